@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import io
 import subprocess
-import tarfile
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
@@ -73,8 +72,8 @@ def released_checkout() -> Path:
             raise WorldError(
                 f"This drill needs the history of the repository (git fetch --unshallow): {error}"
             )
-        with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
-            files.extractall(folder, filter="data")
+        folder.mkdir(parents=True)
+        subprocess.run(["tar", "--extract"], cwd=folder, input=archive.stdout, check=True)
     return folder
 
 
