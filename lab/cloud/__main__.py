@@ -6,6 +6,7 @@ The process runs inside the cluster's namespaces. SIGTERM ends it.
 from __future__ import annotations
 
 import argparse
+import gc
 import json
 import logging
 import signal
@@ -73,6 +74,8 @@ def main() -> int:
 
     try:
         cloud.start(prepare)
+        # moto has loaded its catalogues. The garbage collector need not search them again.
+        gc.freeze()
         log.info("AWS answers at %s", cloud.endpoint)
         ended.wait()
     finally:

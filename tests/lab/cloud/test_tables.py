@@ -82,3 +82,25 @@ def test_parallel_passes_open_no_more_cases_than_there_are_slots(client: Any) ->
         outcomes = list(together.map(attempt, range(1, 9)))
     assert outcomes.count("opened") == len(table.cases()) == 2
     assert set(outcomes) <= {"opened", "RefusedError", "RetryableError"}
+
+
+def test_queries_and_transactions_leave_the_other_partitions_as_they_are(client):
+    table = a_table(lambda _: client)
+
+    def item(partition, name):
+        return {"TableName": table, "Item": {"pk": {"S": partition}, "sk": {"S": name}}}
+
+    def names(partition):
+        found = client.query(
+            TableName=table,
+            KeyConditionExpression="pk = :pk",
+            ExpressionAttributeValues={":pk": {"S": partition}},
+        )
+        return [item["sk"]["S"] for item in found["Items"]]
+
+    client.put_item(**item("history", "old"))
+    client.transact_write_items(TransactItems=[{"Put": item("cases", name)} for name in "ba"])
+    refused = item("cases", "a") | {"ConditionExpression": "attribute_not_exists(pk)"}
+    with pytest.raises(ClientError, match="TransactionCanceledException"):
+        client.transact_write_items(TransactItems=[{"Put": item("slots", "1")}, {"Put": refused}])
+    assert (names("cases"), names("slots"), names("history")) == (["a", "b"], [], ["old"])
