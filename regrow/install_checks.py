@@ -3,15 +3,24 @@
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Any
 from urllib.parse import urlsplit
 
+from botocore.exceptions import BotoCoreError, ClientError
+
+from functions.domain.resources import OWN_HOOK_PREFIX
+from infra.deploy import reject_ended_runtime
 from infra.deployment.chalice_project import Network
+from infra.deployment.errors import DeploymentError
+from infra.deployment.way_out import refuse_closed_subnets
+from regrow.aws_rights import denied_actions
 from regrow.eks import CONFIG_MAP_ONLY, EksCluster
 from regrow.existing import ExistingCluster
+from regrow.installation import Account
 
 _OLDEST_KUBERNETES = (1, 30)
 """Admission policies, which limit the functions, are stable since this version."""
@@ -30,13 +39,16 @@ class Check:
     fix: str = ""
 
 
-def checks(cluster: ExistingCluster, api: Any, ec2: Any) -> Iterator[Check]:
+def checks(cluster: ExistingCluster, api: Any, account: Account) -> Iterator[Check]:
     """Check what can be checked before anything is changed."""
     yield _version(cluster.kubernetes)
     yield from _groups(cluster)
+    yield from _other_hooks(cluster, account.client("autoscaling"))
     yield _rights(api)
+    yield _aws_rights(account.client("sts"), account.client("iam"))
+    yield from _python(account.session, sys.version_info[:2])
     yield from _access(cluster.api.eks)
-    yield from _outgoing_network(cluster.network, cluster.api.url, ec2)
+    yield from _outgoing_network(cluster.network, cluster.api.url, account.client("ec2"))
     yield from _other_healers(api)
 
 
@@ -84,6 +96,43 @@ def _rights(api: Any) -> Check:
     )
 
 
+def _aws_rights(sts: Any, iam: Any) -> Check:
+    """Check the user's rights in AWS.
+
+    A denial is only a note. The simulator also denies actions that a policy allows for some
+    resources, or under conditions.
+    """
+    try:
+        denied = denied_actions(sts, iam)
+    except (BotoCoreError, ClientError):
+        return Check("note", "IAM does not tell your rights. A missing right will be named later.")
+    if denied:
+        text = f"your AWS login seems to lack {', '.join(denied)}"
+        return Check("note", text, "Use another --profile, or let others install: --write DIR")
+    return Check("ok", "you may create CloudFormation stacks, IAM roles and Lambda functions")
+
+
+def _python(session: Any, version: tuple[int, int]) -> Iterator[Check]:
+    """Check that Lambda offers this Python, because the functions get the same version."""
+    try:
+        reject_ended_runtime(session, version)
+    except DeploymentError as error:
+        yield Check("fail", "the functions cannot use this version of Python", str(error))
+
+
+def _other_hooks(cluster: ExistingCluster, autoscaling: Any) -> Iterator[Check]:
+    for group in cluster.groups:
+        answer = autoscaling.describe_lifecycle_hooks(AutoScalingGroupName=group.name)
+        for hook in answer["LifecycleHooks"]:
+            name = hook["LifecycleHookName"]
+            if not name.startswith(OWN_HOOK_PREFIX):
+                yield Check(
+                    "note",
+                    f"{group.name} has the hook {name} ({hook['HeartbeatTimeout']} s). "
+                    "Regrow never completes it, so machines go on waiting for it.",
+                )
+
+
 def _access(eks: EksCluster | None) -> Iterator[Check]:
     """Check that the cluster uses access entries, because the functions' roles need them.
 
@@ -106,9 +155,6 @@ def _outgoing_network(network: Network | None, api_url: str, ec2: Any) -> Iterat
     Functions in a VPC have no public address, so they do not work in public subnets. Outside of a
     VPC, they only reach a public API.
     """
-    from infra.deployment.errors import DeploymentError
-    from infra.deployment.way_out import refuse_closed_subnets
-
     other_subnets = "Name other subnets: regrow install --subnet-ids A,B --security-group-ids SG"
     if not network or not network.subnet_ids:
         if _is_private(api_url):

@@ -147,7 +147,7 @@ def _check(cluster: ExistingCluster, api: Any, account: Account) -> None:
     from regrow.install_checks import checks
 
     click.echo(f"Checking {cluster.name}\n", err=True)
-    results = list(checks(cluster, api, account.client("ec2")))
+    results = list(checks(cluster, api, account))
     for check in results:
         fix = "".join(f"\n        {line}" for line in check.fix.splitlines())
         click.echo(f"  {check.result:<4}  {check.text}{fix}", err=True)

@@ -4,14 +4,24 @@ from __future__ import annotations
 
 import boto3
 import pytest
+from botocore.stub import ANY, Stubber
 from moto import mock_aws
 
 from infra.deployment.chalice_project import Network
 from regrow import installing
 from regrow.errors import UserMustActError
 from regrow.existing import ApiServer, ExistingCluster
+from regrow.install_checks import (
+    _aws_rights as aws_rights_check,
+)
 from regrow.install_checks import _groups as group_checks
+from regrow.install_checks import (
+    _other_hooks as hook_checks,
+)
 from regrow.install_checks import _outgoing_network as network_checks
+from regrow.install_checks import (
+    _python as python_checks,
+)
 from regrow.installation import Account, Installation
 from regrow.installing import _await_machines as await_machines
 from regrow.installing import _network as network_of
@@ -112,3 +122,51 @@ def test_the_installation_waits_until_aws_knows_the_new_rights(
 
 def test_the_user_can_run_the_functions_outside_of_a_vpc():
     assert network_of(cluster(), Account("us-east-1"), "none", None) == Network()
+
+
+SSO_ROLE = "arn:aws:iam::123456789012:role/aws-reserved/sso.amazonaws.com/Admin"
+
+
+@pytest.fixture
+def assumed_role():
+    """Clients of STS and IAM for a session of a role with a path, and the answers of IAM."""
+    sts, iam = (boto3.client(service, "eu-west-1") for service in ("sts", "iam"))
+    session = "arn:aws:sts::123456789012:assumed-role/Admin/anna@example.com"
+    role = {"Path": "/", "RoleName": "Admin", "RoleId": "A" * 16, "CreateDate": 0, "Arn": SSO_ROLE}
+    with Stubber(sts) as identity, Stubber(iam) as answers:
+        identity.add_response("get_caller_identity", {"Arn": session})
+        answers.add_response("get_role", {"Role": role}, {"RoleName": "Admin"})
+        yield (sts, iam), answers
+
+
+@pytest.mark.parametrize("decision", ["allowed", "implicitDeny", "explicitDeny"])
+def test_a_missing_right_in_aws_is_named_before_the_installation(assumed_role, decision):
+    clients, answers = assumed_role
+    results = [{"EvalActionName": "iam:CreateRole", "EvalDecision": decision}]
+    request = {"PolicySourceArn": SSO_ROLE, "ActionNames": ANY, "ContextEntries": ANY}
+    answers.add_response("simulate_principal_policy", {"EvaluationResults": results}, request)
+    check = aws_rights_check(*clients)
+    expected = ("ok", False) if decision == "allowed" else ("note", True)
+    assert (check.result, "lack iam:CreateRole" in check.text) == expected
+
+
+def test_a_login_that_may_not_simulate_its_rights_can_install(assumed_role):
+    clients, answers = assumed_role
+    answers.add_client_error("simulate_principal_policy", "AccessDenied", http_status_code=403)
+    assert aws_rights_check(*clients).result == "note"
+
+
+@pytest.mark.parametrize(("version", "results"), [((3, 9), ["fail"]), ((3, 99), [])])
+def test_a_python_that_lambda_has_ended_fails_before_anything_is_changed(version, results):
+    session = boto3.Session(region_name="us-east-1")
+    assert [check.result for check in python_checks(session, version)] == results
+
+
+def test_only_hooks_of_others_get_a_note():
+    autoscaling = boto3.client("autoscaling", "us-east-1")
+    names = ("regrow-terminate", "backup")
+    hooks = [{"LifecycleHookName": name, "HeartbeatTimeout": 900} for name in names]
+    with Stubber(autoscaling) as answers:
+        answers.add_response("describe_lifecycle_hooks", {"LifecycleHooks": hooks})
+        (check,) = hook_checks(cluster(group()), autoscaling)
+    assert "the hook backup (900 s)" in check.text
