@@ -28,7 +28,9 @@ if TYPE_CHECKING:
     from regrow.installation import Account
 
 TERMINATE_HOOK = "regrow-terminate"
+LAUNCH_HOOK = "regrow-launch"
 HOOK_TIMEOUT_S = 300
+_TRANSITIONS = {TERMINATE_HOOK: Transition.TERMINATING, LAUNCH_HOOK: Transition.LAUNCHING}
 _OURS = (CLUSTER_TAG, ROLE_TAG, JOINS_TAG, MODE_TAG, REPAIR_SILENT_TAG, REPAIR_IMPAIRED_TAG)
 _OF_INSTANCES = (CLUSTER_TAG, ROLE_TAG, MODE_TAG)
 
@@ -152,26 +154,29 @@ def _may_be_deleted() -> Iterator[None]:
             raise
 
 
-def put_hook(group: Group, autoscaling: Any) -> None:
-    """Add a hook that holds leaving machines, so that Regrow can drain them.
+def put_hook(group: Group, autoscaling: Any, name: str = TERMINATE_HOOK) -> None:
+    """Add a hook that holds leaving machines for their drain, or new machines until they join.
 
     If Regrow does not answer, Auto Scaling goes on after the timeout.
     """
     autoscaling.put_lifecycle_hook(
         AutoScalingGroupName=group.name,
-        LifecycleHookName=TERMINATE_HOOK,
-        LifecycleTransition=Transition.TERMINATING.value,
+        LifecycleHookName=name,
+        LifecycleTransition=_TRANSITIONS[name].value,
         HeartbeatTimeout=HOOK_TIMEOUT_S,
         DefaultResult="CONTINUE",
     )
 
 
 def remove_hooks(group: Group, autoscaling: Any) -> None:
-    """Remove Regrow's hooks. Auto Scaling then goes on with the machines that waited in them.
+    """Remove Regrow's hooks, because no function will complete them any more.
 
-    The user may have added a launch hook of Regrow. Nobody would complete it any more, and Auto
-    Scaling would terminate each new machine.
+    New machines go into service first. AWS would abandon their launches when it deletes the hook.
     """
+    client = AutoScalingClient(autoscaling)
+    for member in read_again(group, autoscaling).members:
+        if not member.in_service:
+            client.complete_hooks(member.id, group.name, Transition.LAUNCHING)
     answer = autoscaling.describe_lifecycle_hooks(AutoScalingGroupName=group.name)
     for hook in answer["LifecycleHooks"]:
         name = hook["LifecycleHookName"]
