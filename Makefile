@@ -154,10 +154,10 @@ clean: $(VENV)/complete ## stop and remove every local world
 	@$(LOCAL) clean
 
 create: $(VENV)/complete ## a whole cluster in the AWS account of your environment: make create CLUSTER=file.toml
-	@$(RUN) -m regrow create $(CLUSTER)
+	@$(RUN) -m regrow create --yes $(CLUSTER)
 
 deploy: $(VENV)/complete ## Regrow alone, for a cluster that is there: make deploy CLUSTER=name
-	@$(RUN) -m regrow deploy --cluster $(CLUSTER)
+	@$(RUN) -m regrow deploy --yes --cluster $(CLUSTER)
 
 bench: $(VENV)/complete ## measure what lab/bench/README.md claims
 	@$(RUN) -m bench

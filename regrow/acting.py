@@ -2,94 +2,99 @@
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 from typing import Any
 
 import click
 
+from regrow.asking import Confirmation, ask_first
 from regrow.case_page import with_html, write_page
 from regrow.following import follow, last_entry
-from regrow.options import Target, ask_first, of_a_cluster
-
-_LONGEST_PAUSE_MINUTES = 10_080
-_MINUTES_PER_UNIT = {"": 1, "m": 1, "h": 60, "d": 1440}
+from regrow.options import Target, minutes_of, of_a_cluster
 
 
 @click.command()
 @click.argument("what", required=False)
 @click.option("--for", "duration", default="60m", help="How long, such as 30m, 2h or 1d.")
 @click.option("--reason", required=True, help="Why. Whoever is paged meanwhile reads it.")
+@ask_first
 @of_a_cluster
-def pause(target: Target, what: str | None, duration: str, reason: str) -> None:
+def pause(
+    target: Target, what: str | None, duration: str, reason: str, confirmation: Confirmation
+) -> None:
     """Leave the cluster, a group or a machine alone for some time."""
-    request = {"do": "pause", "minutes": _minutes(duration), "reason": reason}
+    minutes = minutes_of(duration)
+    request = {"do": "pause", "minutes": minutes, "reason": reason}
     if what:
         request["of"] = what
-    _act(target, request)
+    plan = f"Regrow will leave {what or 'the whole cluster'} alone for {minutes} min."
+    _act(target, request, plan, confirmation)
 
 
 @click.command()
 @click.argument("what", required=False)
+@ask_first
 @of_a_cluster
-def resume(target: Target, what: str | None) -> None:
+def resume(target: Target, what: str | None, confirmation: Confirmation) -> None:
     """End a pause."""
     request = {"do": "resume"}
     if what:
         request["of"] = what
-    _act(target, request)
+    plan = f"The pause of {what or 'the whole cluster'} will end. Regrow then acts there again."
+    _act(target, request, plan, confirmation)
 
 
 @click.command()
 @click.argument("machine")
+@ask_first
 @of_a_cluster
-def admit(target: Target, machine: str) -> None:
+def admit(target: Target, machine: str, confirmation: Confirmation) -> None:
     """Let an instance that is in no group join once."""
-    _act(target, {"do": "admit", "machine": machine})
-
-
-_dry_run = click.option("--dry-run", is_flag=True, help="Only say what would be done.")
+    plan = f"Regrow will check {machine}, and give it a token to join as a worker."
+    _act(target, {"do": "admit", "machine": machine}, plan, confirmation)
 
 
 @click.command()
 @click.argument("machine", required=False)
-@_dry_run
 @ask_first
 @click.option("--wait", is_flag=True, help="Show each step until the cluster is whole again.")
 @with_html
 @of_a_cluster
 def drill(
-    target: Target, machine: str | None, *, wait: bool, html: Path | None, **options: bool
+    target: Target,
+    machine: str | None,
+    confirmation: Confirmation,
+    *,
+    wait: bool,
+    html: Path | None,
 ) -> None:
     """Terminate a worker without a shutdown, to see the cluster heal."""
     request = {"do": "drill"}
     if machine:
         request["machine"] = machine
-    _terminate(target, request, "without a shutdown", wait=wait, html=html, **options)
+    _terminate(target, request, "without a shutdown", confirmation, wait=wait, html=html)
 
 
 @click.command()
 @click.argument("machine")
-@_dry_run
 @ask_first
 @click.option("--wait/--no-wait", default=True, help="Whether to show each step until the end.")
 @with_html
 @of_a_cluster
 def replace(
-    target: Target, machine: str, *, wait: bool, html: Path | None, **options: bool
+    target: Target, machine: str, confirmation: Confirmation, *, wait: bool, html: Path | None
 ) -> None:
     """Drain a machine, terminate it, and wait for its replacement."""
     request = {"do": "replace", "machine": machine}
-    _terminate(target, request, "after a drain", wait=wait, html=html, **options)
+    _terminate(target, request, "after a drain", confirmation, wait=wait, html=html)
 
 
 def _terminate(
     target: Target,
     request: dict[str, Any],
     manner: str,
+    confirmation: Confirmation,
     *,
-    dry_run: bool,
-    yes: bool,
     wait: bool,
     html: Path | None,
 ) -> None:
@@ -97,12 +102,10 @@ def _terminate(
     installation = target.installation()
     preview = installation.read(request | {"dry_run": True})
     machine = preview["machine"]
-    if dry_run:
+    if confirmation.dry_run:
         _show_fields(preview, target.output)
         return
-    if not yes:
-        click.echo(f"This terminates {machine} of {preview['group']} {manner}.", err=True)
-        click.confirm("Go on?", abort=True, err=True)
+    confirmation.ask(f"This terminates {machine} of {preview['group']} {manner}.")
     followed = wait or html is not None
     after = last_entry(installation, machine) if followed else ""
     answer = installation.act(request | {"machine": machine})
@@ -113,18 +116,27 @@ def _terminate(
 
 @click.command("dead-letters")
 @click.argument("action", required=False, type=click.Choice(["put-back"]))
+@ask_first
 @of_a_cluster
-def dead_letters(target: Target, action: str | None) -> None:
+def dead_letters(target: Target, action: str | None, confirmation: Confirmation) -> None:
     """List events that Regrow could not process, or return them to their queue."""
     from regrow import dead_letters_text
     from regrow.output import show
 
-    answer = target.installation().act({"do": action or "dead-letters"})
+    installation = target.installation()
+    if action:
+        confirmation.ask_at_terminal(
+            f"Cluster {installation.cluster}: Each valid event that `regrow dead-letters` lists "
+            "will return to its queue."
+        )
+    answer = installation.act({"do": action or "dead-letters"})
     show(answer, dead_letters_text.dead_letters(answer), target.output)
 
 
-def _act(target: Target, request: dict[str, Any]) -> None:
-    _show_fields(target.installation().act(request), target.output)
+def _act(target: Target, request: dict[str, Any], plan: str, confirmation: Confirmation) -> None:
+    installation = target.installation()
+    confirmation.ask_at_terminal(f"Cluster {installation.cluster}: {plan}")
+    _show_fields(installation.act(request), target.output)
 
 
 def _show_fields(answer: dict[str, Any], output: str) -> None:
@@ -132,12 +144,3 @@ def _show_fields(answer: dict[str, Any], output: str) -> None:
 
     lines = [f"{name.replace('_', ' ')}: {value}" for name, value in answer.items()]
     show(answer, "\n".join(lines), output)
-
-
-def _minutes(duration: str) -> int:
-    """Read 90, 30m, 2h or 1d."""
-    match = re.fullmatch(r"(\d+)([mhd]?)", duration)
-    minutes = int(match[1]) * _MINUTES_PER_UNIT[match[2]] if match else 0
-    if not 1 <= minutes <= _LONGEST_PAUSE_MINUTES:
-        raise click.BadParameter(f"{duration!r} is no time from 1m to 7d, such as 30m, 2h or 1d.")
-    return minutes

@@ -12,48 +12,49 @@ from typing import TYPE_CHECKING, NoReturn
 
 import click
 
-from regrow import PROJECT
+from regrow import PROJECT, __version__
+from regrow.asking import Confirmation, ask_first
 from regrow.errors import aws_errors
 from regrow.installation import Account
 from regrow.options import in_an_account
 
 if TYPE_CHECKING:
+    from argparse import Namespace
+
     from infra.deployment.checking import Checked
     from infra.deployment.cluster_spec import ClusterSpec
+    from infra.deployment.differences import StackChange
 
 _file = click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 _output = click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table")
-_yes = click.option("--yes", is_flag=True, help="Remove without a question.")
 
 
 @click.command()
 @_file
 @_output
 @click.option("--build-dir", type=click.Path(file_okay=False), help="Where to build the functions.")
-@click.option("--dry-run", is_flag=True, help="Only show what would change, as `diff` does.")
 @click.option("--remove", is_flag=True, help="Remove the cluster, as `destroy` does.")
-@_yes
+@ask_first
 @in_an_account
 def create(
     account: Account,
     file: Path,
     output: str,
     build_dir: str | None,
+    confirmation: Confirmation,
     *,
-    dry_run: bool,
     remove: bool,
-    yes: bool,
 ) -> None:
     """Make the cluster that FILE describes, or change it to what FILE says now."""
     from infra.create import main as create_cluster
 
-    if dry_run and remove:
-        raise click.UsageError("Use --dry-run or --remove, not both.")
-    if dry_run:
+    if remove:
+        _remove(account, file, build_dir, confirmation)
+    if confirmation.dry_run:
         _show_differences(file, output)
         return
-    if remove:
-        _remove(account, file, build_dir, yes=yes)
+    if confirmation.asks_at_terminal:
+        confirmation.ask(_as_text(_differences(file)))
     build = _build_option(file.stem, build_dir)
     sys.exit(create_cluster([str(file), "--output", output, *build]))
 
@@ -84,19 +85,27 @@ def diff(_: Account, file: Path, output: str) -> None:
 
 def _show_differences(file: Path, output: str) -> bool:
     """Show what `create` would change. Return whether it would change anything."""
+    stacks = _differences(file)
+    _show([stack.to_data() for stack in stacks], _as_text(stacks), output)
+    return any(stack.action != "keep" for stack in stacks)
+
+
+def _differences(file: Path) -> list[StackChange]:
     from infra.deploy import session_of_environment
     from infra.deployment.differences import differences
 
     spec, checked = _checked(file)
     with deployment_errors():
         formation = session_of_environment().client("cloudformation")
-        stacks = list(differences(spec, checked, formation))
+        return list(differences(spec, checked, formation))
+
+
+def _as_text(stacks: list[StackChange]) -> str:
     lines = []
     for stack in stacks:
         lines.append(f"{stack.action:<7} {stack.stack}")
         lines += [f"          {change}" for change in stack.changes]
-    _show([stack.to_data() for stack in stacks], "\n".join(lines), output)
-    return any(stack.action != "keep" for stack in stacks)
+    return "\n".join(lines)
 
 
 def _checked(file: Path) -> tuple[ClusterSpec, Checked]:
@@ -131,40 +140,31 @@ def _show(data: object, text: str, output: str) -> None:
 
 @click.command()
 @_file
-@_yes
+@ask_first
 @in_an_account
-def destroy(account: Account, file: Path, *, yes: bool) -> None:
+def destroy(account: Account, file: Path, confirmation: Confirmation) -> None:
     """Remove the cluster that FILE describes, with all its machines."""
-    _remove(account, file, None, yes=yes)
+    _remove(account, file, None, confirmation)
 
 
-def _remove(account: Account, file: Path, build_dir: str | None, *, yes: bool) -> NoReturn:
+def _remove(
+    account: Account, file: Path, build_dir: str | None, confirmation: Confirmation
+) -> NoReturn:
     from infra.create import main as create_cluster
     from infra.deployment.cluster_spec import read_spec
 
     with deployment_errors():
         name = read_spec(file).name
-    if not yes:
-        _ask_for_name(name, f"{name} in {account.region_name}, with all its machines")
+    confirmation.ask_for_name(name, f"{name} in {account.region_name}, with all its machines")
     build = _build_option(file.stem, build_dir)
     sys.exit(create_cluster([str(file), "--remove", *build]))
 
 
-def _ask_for_name(name: str, what: str) -> None:
-    """Raise an error unless the user types the name of what is to be removed."""
-    try:
-        typed = click.prompt(f"This removes {what}. Type its name to go on", err=True)
-    except click.Abort as error:
-        raise click.ClickException("Nothing was removed. To remove it unasked: --yes") from error
-    if typed != name:
-        raise click.ClickException("This is not its name. Nothing was removed.")
-
-
 @click.command(context_settings={"ignore_unknown_options": True}, add_help_option=False)
 @click.argument("options", nargs=-1, type=click.UNPROCESSED)
-@_yes
+@ask_first
 @in_an_account
-def deploy(account: Account, options: tuple[str, ...], *, yes: bool) -> None:
+def deploy(account: Account, options: tuple[str, ...], confirmation: Confirmation) -> None:
     """Install a new version of the functions, or remove them."""
     from infra.deploy import main as deploy_functions
     from infra.deploy import parse
@@ -173,10 +173,30 @@ def deploy(account: Account, options: tuple[str, ...], *, yes: bool) -> None:
         click.echo(f"{click.get_current_context().get_help()}\n")
     arguments = [*_build_option("functions"), *options]
     chosen = parse(arguments)
-    if chosen.remove and not yes:
+    if chosen.remove:
         what = f"Regrow's functions, queues and table for {chosen.cluster}"
-        _ask_for_name(chosen.cluster, f"{what} in {account.region_name}")
+        confirmation.ask_for_name(chosen.cluster, f"{what} in {account.region_name}")
+    elif confirmation.dry_run or confirmation.asks_at_terminal:
+        confirmation.ask(_deploy_plan(chosen, account.region_name))
     sys.exit(deploy_functions(arguments))
+
+
+def _deploy_plan(chosen: Namespace, region: str) -> str:
+    """Return what a deployment keeps and what it replaces."""
+    kept = "no change"
+    network = (chosen.subnet_ids, chosen.security_group_ids)
+    receivers = (chosen.alarm_email, chosen.slack, chosen.webhook)
+    settings = f"{', '.join(chosen.setting)}; all others return to their defaults"
+    # The plan names no receiver, because the URL of a webhook is a secret.
+    rows = {
+        "network": kept if set(network) == {None} else "the one that you have named",
+        "alerts": kept if set(receivers) == {None} else "only to those that you have named",
+        "settings": settings if chosen.setting else kept,
+        "limits": chosen.limits or "the defaults",
+    }
+    lines = [f"This deploys Regrow {__version__} for {chosen.cluster} in {region}."]
+    lines += [f"  {name:<9} {value}" for name, value in rows.items()]
+    return "\n".join(lines)
 
 
 def build_folder(name: str) -> Path | None:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from regrow.asking import Confirmation, ask_first
 from regrow.deploying import (
     MODE,
     connect_cluster,
@@ -16,7 +17,7 @@ from regrow.deploying import (
 )
 from regrow.errors import UserMustActError
 from regrow.installation import Account, Installation
-from regrow.options import Target, ask_first, of_a_cluster, with_context
+from regrow.options import Target, of_a_cluster, with_context
 
 if TYPE_CHECKING:
     from functions.domain.resources import Group
@@ -30,29 +31,34 @@ without_waiting = click.option(
 @click.command()
 @click.argument("group")
 @click.option("--repair", is_flag=True, help="Also reboot and replace unhealthy machines.")
+@click.option(
+    "--hold-launches",
+    is_flag=True,
+    help="Also keep new machines out of service until they are Ready, and replace failed ones.",
+)
 @ask_first
 @of_a_cluster
 @with_context
-def heal(target: Target, group: str, *, repair: bool, yes: bool) -> None:
+def heal(
+    target: Target, group: str, confirmation: Confirmation, *, repair: bool, hold_launches: bool
+) -> None:
     """Let Regrow act on one group. It shows what it would have done there until now."""
     from infra.deploy import Progress
     from regrow import machine_text
     from regrow.cluster_objects import apply, objects_to_heal
     from regrow.eks import let_functions_in
-    from regrow.group_tags import put_hook, set_tags, tag_load_balancers, tags_to_heal
+    from regrow.group_tags import LAUNCH_HOOK, put_hook, set_tags, tag_load_balancers, tags_to_heal
 
     installation = target.installation()
     if not is_on_existing_cluster(installation):
-        _tag_only(installation, group, "heal")
+        _tag_only(installation, group, "heal", confirmation)
         return
     api, cluster = connect_cluster(target, installed=installation)
     chosen = installed_group(cluster, group)
     observations = installation.read({"do": "report"}).get("observed", ())
     of_group = [observation for observation in observations if observation["group"] == group]
     click.echo(machine_text.observed(of_group, group), err=True)
-    click.echo(_heal_plan(group, repair=repair), err=True)
-    if not yes:
-        click.confirm("Go on?", abort=True, err=True)
+    confirmation.ask(_heal_plan(group, repair=repair, hold_launches=hold_launches))
     progress = Progress()
     eks = cluster.api.eks
     # An interrupted deployment may have changed only some functions. So deploy each time.
@@ -69,23 +75,35 @@ def heal(target: Target, group: str, *, repair: bool, yes: bool) -> None:
     tag_load_balancers(chosen, target.account)
     set_tags(chosen, tags_to_heal(repair=repair), target.account.client("ec2"), autoscaling)
     progress.say("tags")
+    # This comes after the tags, because Regrow completes no hook of a group that it observes.
+    if hold_launches:
+        put_hook(chosen, autoscaling, LAUNCH_HOOK)
+        progress.say(f"hook {LAUNCH_HOOK} on {group}")
     click.echo(f"Regrow heals {group}. To undo: regrow observe {group}")
 
 
-def _heal_plan(group: str, *, repair: bool) -> str:
+def _heal_plan(group: str, *, repair: bool, hold_launches: bool) -> str:
     from regrow.group_tags import tags_as_text, tags_to_heal
 
     tags = tags_as_text(tags_to_heal(repair=repair))
     unhealthy = "report unhealthy machines (with --repair it also reboots and replaces them)"
     if repair:
         unhealthy = "reboot unhealthy machines, and replace them if that does not help"
+    launches = "report machines that never join (with --hold-launches it also replaces them)"
+    hooks = "a termination hook"
+    if hold_launches:
+        launches = (
+            "hold new machines until they are Ready, and replace those that miss the deadline"
+        )
+        hooks = "a launch hook, a termination hook"
     return f"""
 From now on Regrow will, in {group}:
   clean up after terminated machines
   drain machines before scale-in, Spot interruptions and maintenance
   {unhealthy}
+  {launches}
 
-This adds a termination hook and these tags to {group}:
+This adds {hooks} and these tags to {group}:
   {tags}
 Its load balancers get the tag regrow:cluster.
 It also adds the right to change Nodes and pods. Kubernetes cannot limit that to one group.
@@ -97,20 +115,24 @@ To undo: regrow observe {group}
 @click.command()
 @click.argument("group")
 @without_waiting
+@ask_first
 @of_a_cluster
 @with_context
-def observe(target: Target, group: str, *, now: bool) -> None:
+def observe(target: Target, group: str, confirmation: Confirmation, *, now: bool) -> None:
     """Let Regrow only report about a group from now on."""
     from functions.domain.resources import MODE_TAG
     from regrow.stopping import await_cleanups, healed_groups, recorded_nodes, stop_healing
 
     installation = target.installation()
     if not is_on_existing_cluster(installation):
-        _tag_only(installation, group, "observe")
+        _tag_only(installation, group, "observe", confirmation)
         return
     api, cluster = connect_cluster(target, installed=installation)
     chosen = installed_group(cluster, group)
     refuse_if_machines_need_regrow(chosen, target.account)
+    confirmation.ask_at_terminal(
+        f"Regrow will only observe {group}. This removes its hooks there, and its marks on Nodes."
+    )
     healed = healed_groups(installation, cluster.groups)
     if not now:
         await_cleanups(installation, healed & {group})
@@ -123,7 +145,7 @@ def observe(target: Target, group: str, *, now: bool) -> None:
     )
 
 
-def _tag_only(installation: Installation, name: str, mode: str) -> None:
+def _tag_only(installation: Installation, name: str, mode: str, confirmation: Confirmation) -> None:
     """Let Regrow act on a group or not, where it may act on all groups."""
     from functions.clients.autoscaling import AutoScalingClient
     from functions.domain.resources import MODE_TAG
@@ -138,6 +160,7 @@ def _tag_only(installation: Installation, name: str, mode: str) -> None:
             f"Machines join {name} only through Regrow, so Regrow cannot only observe it. "
             f"To stop Regrow there for some time: regrow pause {name} --reason WHY"
         )
+    confirmation.ask_at_terminal(f"Regrow will {mode} {name}.")
     set_tags(chosen, {MODE_TAG: mode}, account.client("ec2"), autoscaling)
     click.echo(f"{name} has the tag {MODE_TAG}={mode} now.")
 

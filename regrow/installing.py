@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from regrow import PROJECT
+from regrow.asking import Confirmation, ask_first
 from regrow.clusters import deployment_errors
 from regrow.deploying import (
     connect_cluster,
@@ -26,7 +27,7 @@ from regrow.deploying import (
 )
 from regrow.errors import NotReadError, UserMustActError
 from regrow.installation import Account, Installation, installed_clusters
-from regrow.options import Target, ask_first, of_a_cluster, with_context
+from regrow.options import Target, of_a_cluster, with_context
 
 if TYPE_CHECKING:
     from infra.deployment.chalice_project import Network
@@ -45,7 +46,6 @@ _ASK_EVERY_S = 5.0
 )
 @click.option("--security-group-ids", help="Belongs to --subnet-ids.")
 @click.option("--alarm-email", help="Who gets alerts by mail. Default: nobody.")
-@click.option("--dry-run", is_flag=True, help="Only check, and show the plan.")
 @click.option(
     "--write",
     "folder",
@@ -64,10 +64,9 @@ def install(
     security_group_ids: str | None,
     alarm_email: str | None,
     *,
-    dry_run: bool,
     folder: Path | None,
     renew: bool,
-    yes: bool,
+    confirmation: Confirmation,
 ) -> None:
     """Install Regrow on the cluster of your kubeconfig. It only observes at first.
 
@@ -82,18 +81,18 @@ def install(
     if renew:
         if cluster.api.eks:
             raise click.UsageError("On EKS, the functions need no tokens.")
+        confirmation.ask_at_terminal(f"The functions for {cluster.name} will get new tokens.")
         _renew(cluster, api, target.account)
         return
     network = _network(cluster, target.account, subnet_ids, security_group_ids)
     cluster = replace(cluster, network=network)
     _check(cluster, api, target.account)
-    click.echo(_plan(cluster, mode), err=True)
+    plan = _plan(cluster, mode)
     if folder:
+        click.echo(plan, err=True)
         _write(cluster, target.account, folder, alarm_email)
-    if folder or dry_run:
         return
-    if not yes:
-        click.confirm("Install?", abort=True, err=True)
+    confirmation.ask(plan, "Install?")
     listeners = AlertTargets(email=alarm_email) if alarm_email else None
     _install(cluster, api, target.account, mode, listeners)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import re
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -12,6 +13,10 @@ import click
 
 from regrow.installation import Account, Installation, find_installation, require_installation
 from regrow.local import run_lab
+
+_MINUTES_PER_UNIT = {"": 1, "m": 1, "h": 60, "d": 1440}
+_WEEK_MINUTES = 10_080
+"""A pause lasts a week at most, and the functions list the machines that ended in the last week."""
 
 
 @dataclass(frozen=True)
@@ -100,8 +105,13 @@ with_context = click.option(
 """For commands that also read a cluster without an installation."""
 
 
-ask_first = click.option("--yes", is_flag=True, help="Do not ask.")
-"""For commands that show their plan and ask."""
+def minutes_of(duration: str) -> int:
+    """Read 90, 30m, 2h or 1d."""
+    match = re.fullmatch(r"(\d+)([mhd]?)", duration)
+    minutes = int(match[1]) * _MINUTES_PER_UNIT[match[2]] if match else 0
+    if not 1 <= minutes <= _WEEK_MINUTES:
+        raise click.BadParameter(f"{duration!r} is no time from 1m to 7d, such as 30m, 2h or 1d.")
+    return minutes
 
 
 def _refuse_empty(values: Mapping[str, object]) -> None:

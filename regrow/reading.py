@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 import time
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +14,7 @@ from regrow import PROJECT
 from regrow.case_page import with_html, write_page
 from regrow.errors import IN_TROUBLE, NotReadError, UserMustActError, aws_errors
 from regrow.following import follow
-from regrow.options import Target, of_a_cluster, with_context
+from regrow.options import Target, minutes_of, of_a_cluster, with_context
 
 _READ_EVERY_S = 10
 
@@ -104,9 +104,12 @@ def explain(target: Target, machine: str) -> None:
 @click.command()
 @click.argument("machine", required=False)
 @click.option("--wait", is_flag=True, help="Show each step until nothing is left to do.")
+@click.option("--since", metavar="TIME", help="Leave out what ended earlier, such as 2h or 7d.")
 @with_html
 @of_a_cluster
-def history(target: Target, machine: str | None, *, wait: bool, html: Path | None) -> None:
+def history(
+    target: Target, machine: str | None, since: str | None, *, wait: bool, html: Path | None
+) -> None:
     """Show what Regrow did about a machine and why.
 
     Without a machine, list the open cases and the machines that ended lately.
@@ -114,21 +117,40 @@ def history(target: Target, machine: str | None, *, wait: bool, html: Path | Non
     from regrow import machine_text
     from regrow.output import show
 
+    if since and (wait or html):
+        raise click.UsageError("--wait and --html show the whole case. Leave out --since.")
+    start = datetime.now(UTC) - timedelta(minutes=minutes_of(since)) if since else None
     installation = target.installation()
     if machine is None:
         if wait or html:
             raise click.UsageError("--wait and --html need a machine.")
-        report = installation.read({"do": "report"})
+        report = _since(start, installation.read({"do": "report"}))
         show(report, machine_text.open_cases(report), target.output)
         return
     if wait:
         report = follow(installation, machine)
     else:
-        report = installation.read({"do": "report", "machine": machine})
+        report = _since(start, installation.read({"do": "report", "machine": machine}))
+    subject = f"{machine} in the last {since}" if since else machine
     # `follow` has already shown each step as text.
     if not wait or target.output == "json":
-        show(report, machine_text.history(machine, report["history"]), target.output)
+        show(report, machine_text.history(subject, report["history"]), target.output)
     write_page(report, html)
+
+
+def _since(start: datetime | None, report: dict[str, Any]) -> dict[str, Any]:
+    """Return the report without what ended before `start`. Problems that still last stay in it."""
+    if start is None:
+        return report
+
+    def is_recent(end: str | None) -> bool:
+        return end is None or datetime.fromisoformat(end) >= start
+
+    recent = dict(report)
+    for part, end in (("history", "at"), ("ended", "ended_at"), ("observed", "until")):
+        if part in report:
+            recent[part] = [entry for entry in report[part] if is_recent(entry[end])]
+    return recent
 
 
 @click.command()

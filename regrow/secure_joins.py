@@ -15,12 +15,13 @@ from urllib.parse import urlsplit
 
 import click
 
+from regrow.asking import Confirmation, ask_first
 from regrow.clusters import deployment_errors
 from regrow.deploying import connect_cluster
 from regrow.errors import UserMustActError
 from regrow.healing import installed_group, require_installed
 from regrow.installation import Account
-from regrow.options import Target, ask_first, of_a_cluster, with_context
+from regrow.options import Target, of_a_cluster, with_context
 
 if TYPE_CHECKING:
     from functions.domain.resources import Group, Instance, InstanceId, Node
@@ -46,28 +47,35 @@ If you have run --finish, also run this on a control plane, with the token of yo
 @ask_first
 @of_a_cluster
 @with_context
-def secure_joins(target: Target, group: str | None, *, finish: bool, undo: bool, yes: bool) -> None:
+def secure_joins(
+    target: Target, group: str | None, *, finish: bool, undo: bool, confirmation: Confirmation
+) -> None:
     """Let Regrow decide which machines of a group may join. `--finish` comes last of all.
 
     Run it again after each change that it asks for.
     """
     if finish == bool(group):
         raise click.UsageError("Name a group, or use --finish after the last one.")
+    if finish and undo:
+        raise click.UsageError(
+            "To undo --finish, run for each group: regrow secure-joins GROUP --undo"
+        )
     api, cluster = connect_cluster(target, installed=target.installation())
     if cluster.api.eks:
         raise click.UsageError("On EKS, AWS decides who joins.")
     if finish:
-        _finish(cluster, api, target.account, yes=yes)
+        _finish(cluster, api, target.account, confirmation)
         return
     chosen = installed_group(cluster, str(group))
     if undo:
+        confirmation.ask_at_terminal(f"Regrow will give new machines of {group} no more tokens.")
         _undo(chosen, cluster.name, target.account)
     else:
-        _secure(chosen, cluster, api, target.account, yes=yes)
+        _secure(chosen, cluster, api, target.account, confirmation)
 
 
 def _secure(
-    group: Group, cluster: ExistingCluster, api: Any, account: Account, *, yes: bool
+    group: Group, cluster: ExistingCluster, api: Any, account: Account, confirmation: Confirmation
 ) -> None:
     """Let Regrow decide who joins this group, or tell the user what must be changed first."""
     from functions.clients.ec2 import Ec2Client
@@ -92,7 +100,7 @@ def _secure(
     templates = templates_of(group.name, autoscaling, ec2)
     if not templates:
         raise UserMustActError(f"{group.name} has no launch template. Give it one first.")
-    _prepare(cluster, api, account, yes=yes)
+    _prepare(cluster, api, account, confirmation)
     if problems := list(problems_of_launches(group, cluster, templates, ec2)):
         raise UserMustActError("\n\n".join([*problems, "Then run this command again."]))
     group = set_tags(group, {JOINS_TAG: _BY_REGROW}, ec2, autoscaling)
@@ -147,7 +155,9 @@ def without_node(
     return [member.id for member in group.members if member.in_service and member.id not in joined]
 
 
-def _prepare(cluster: ExistingCluster, api: Any, account: Account, *, yes: bool) -> None:
+def _prepare(
+    cluster: ExistingCluster, api: Any, account: Account, confirmation: Confirmation
+) -> None:
     """Create the accounts, the tokens and the role that secure joins need. This can be repeated."""
     from functions.clients.own_tokens import JOIN_ACCOUNTS
     from infra.deploy import Progress, stack_name
@@ -156,13 +166,10 @@ def _prepare(cluster: ExistingCluster, api: Any, account: Account, *, yes: bool)
     from regrow.cluster_objects import apply, objects_to_join
     from regrow.deploying import store_tokens
 
-    click.echo(
+    confirmation.ask(
         "This adds two ServiceAccounts that issue join tokens and approve certificates, and a role "
-        f"regrow-{cluster.name}-worker for machines.",
-        err=True,
+        f"regrow-{cluster.name}-worker for machines."
     )
-    if not yes:
-        click.confirm("Go on?", abort=True, err=True)
     progress = Progress()
     apply(api, objects_to_join())
     progress.say("rights in the cluster")
@@ -198,7 +205,9 @@ def _in_code(change: str) -> str:
     return f"If code such as Terraform makes the group, {change} there, too."
 
 
-def _finish(cluster: ExistingCluster, api: Any, account: Account, *, yes: bool) -> None:
+def _finish(
+    cluster: ExistingCluster, api: Any, account: Account, confirmation: Confirmation
+) -> None:
     """Delete the binding that approves every request, and all join tokens but Regrow's own."""
     from kubernetes import client
 
@@ -217,14 +226,11 @@ def _finish(cluster: ExistingCluster, api: Any, account: Account, *, yes: bool) 
     rbac = client.RbacAuthorizationV1Api(api)
     tokens = _tokens_of_others(core)
     bindings = [binding.metadata.name for binding in rbac.list_cluster_role_binding().items]
-    click.echo(
+    confirmation.ask(
         f"This deletes the ClusterRoleBinding {_OLD_APPROVAL} and {len(tokens)} join tokens: "
         f"{', '.join(tokens) or 'there are none'}.\n"
-        "From then on, only machines that Regrow lets in can join.",
-        err=True,
+        "From then on, only machines that Regrow lets in can join."
     )
-    if not yes:
-        click.confirm("Go on?", abort=True, err=True)
     if _OLD_APPROVAL in bindings:
         rbac.delete_cluster_role_binding(_OLD_APPROVAL)
     for token in tokens:

@@ -9,12 +9,13 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from regrow.asking import Confirmation, ask_first
 from regrow.clusters import deployment_errors
 from regrow.deploying import connect_cluster, folder_to_build_in, is_on_existing_cluster
 from regrow.errors import UserMustActError
 from regrow.healing import refuse_if_machines_need_regrow, without_waiting
 from regrow.installation import Account, find_installation, installed_clusters
-from regrow.options import Target, ask_first, of_a_cluster, with_context
+from regrow.options import Target, of_a_cluster, with_context
 
 if TYPE_CHECKING:
     from functions.domain.resources import Group
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 @ask_first
 @of_a_cluster
 @with_context
-def uninstall(target: Target, *, now: bool, yes: bool) -> None:
+def uninstall(target: Target, *, now: bool, confirmation: Confirmation) -> None:
     """Remove Regrow from a cluster that others have made. Its logs are kept."""
     from infra.deployment.stack import describe
     from regrow.stopping import await_cleanups, healed_groups
@@ -50,13 +51,10 @@ def uninstall(target: Target, *, now: bool, yes: bool) -> None:
         refuse_if_machines_need_regrow(group, target.account)
         refuse_if_role_is_in_use(group, cluster, target.account)
     machines = sum(len(group.members) for group in cluster.groups)
-    click.echo(
+    confirmation.ask(
         f"This removes Regrow's functions and stacks for {cluster.name}, its tags on "
-        f"{len(cluster.groups)} groups and {machines} machines, and its rights in the cluster.",
-        err=True,
+        f"{len(cluster.groups)} groups and {machines} machines, and its rights in the cluster."
     )
-    if not yes:
-        click.confirm("Go on?", abort=True, err=True)
     if present and not now:
         await_cleanups(present, healed_groups(present, cluster.groups))
     with deployment_errors("Run the command again. It goes on where it stopped."):

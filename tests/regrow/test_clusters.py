@@ -102,6 +102,21 @@ def test_a_removal_begins_unasked_with_yes(aws: Server, command: tuple[str, ...]
     assert aws.requests
 
 
+@pytest.mark.parametrize(
+    "command",
+    [
+        ("destroy", str(EXAMPLE)),
+        ("create", str(EXAMPLE), "--remove"),
+        ("deploy", "--cluster", "example", "--remove"),
+    ],
+)
+def test_a_dry_run_of_a_removal_removes_nothing(aws, command):
+    result = CliRunner().invoke(main, [*command, "--dry-run", "--yes", "--region", "eu-west-1"])
+    assert result.exit_code == 0, result.output
+    assert result.stdout.startswith("This removes ")
+    assert aws.requests == []
+
+
 def test_a_file_that_cannot_be_read_is_explained(tmp_path: Path) -> None:
     file = tmp_path / "mine.toml"
     file.write_text("name = ")

@@ -66,6 +66,7 @@ def test_a_replacement_is_followed_until_its_case_is_closed(functions: Server) -
     assert result.exit_code == 0, result.output
     assert invoked(functions).count("regrow-prod-drill") == 1
     assert result.stderr.splitlines() == [
+        f"This terminates {ONE} of drill-worker after a drain.",
         "12:00:10  waits: its pods to leave",
         "12:00:12  evict its pods",
         "The function regrow-prod-read failed: DynamoDB: throttled. Trying again.",

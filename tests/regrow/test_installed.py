@@ -7,7 +7,7 @@ import signal
 import subprocess
 import sys
 from dataclasses import replace
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
@@ -517,3 +517,17 @@ def test_a_dry_run_only_says_what_would_be_terminated(functions: Server, command
     assert result.exit_code == 0, result.output
     assert result.output.startswith(f"would: {command}\n")
     assert invoked(functions) == ["regrow-prod-read"]
+
+
+def test_since_leaves_out_what_ended_earlier_but_not_what_still_lasts(functions):
+    old, new = ((datetime.now(UTC) - timedelta(hours=ago)).isoformat() for ago in (3, 1))
+    ended = [{"instance": ONE, "group": "web", "ended_at": at} for at in (old, new)]
+    problem = {"instance": ONE, "verdict": "dead", "steps": ["Fence"], "since": old}
+    observed = [problem | {"until": until} for until in (old, new, None)]
+    report = {"cluster": "prod", "open_cases": [], "joining": []}
+    functions.answers[:] = [answer_json(report | {"ended": ended, "observed": observed})]
+    shown = json.loads(run("history", "--since", "2h", "-o", "json").stdout)
+    assert (shown["ended"], shown["observed"]) == (ended[1:], observed[1:])
+
+    functions.answers[:] = [answer_json(report | {"history": [{"at": old}]})]
+    assert f"nothing about {ONE} in the last 2h" in run("history", ONE, "--since", "2h").stdout

@@ -8,6 +8,7 @@ import pytest
 from moto import mock_aws
 
 from functions.domain.resources import CLUSTER_TAG, JOINS_TAG, MODE_TAG
+from regrow.asking import Confirmation
 from regrow.errors import UserMustActError
 from regrow.existing import ApiServer, ExistingCluster
 from regrow.installation import Account
@@ -105,7 +106,7 @@ def test_a_template_of_only_some_instance_types_is_checked_too(ec2):
 
 def test_an_old_kubernetes_is_refused_before_anything_is_changed():
     with pytest.raises(UserMustActError, match=r"from 1\.31 on"):
-        secure(GROUP, cluster("v1.30.9"), None, ACCOUNT, yes=True)
+        secure(GROUP, cluster("v1.30.9"), None, ACCOUNT, Confirmation(yes=True, dry_run=False))
 
 
 def test_machines_in_service_that_have_not_joined_are_named():

@@ -1,0 +1,69 @@
+"""A command that changes something shows its plan first, and a dry run changes nothing."""
+
+from __future__ import annotations
+
+import io
+import json
+
+import pytest
+
+from regrow.cli import main
+from tests.regrow.installed import invoked, run
+from tests.unit.functions.builders import ONE
+
+ONLY_READ = {"status", "machines", "explain", "history", "etcd", "runbook", "check", "diff"}
+PLANS = [
+    (("pause", "web", "--for", "2h", "--reason", "disk"), "leave web alone for 120 min"),
+    (("resume",), "The pause of the whole cluster will end"),
+    (("admit", ONE), f"check {ONE}, and give it a token"),
+    (("dead-letters", "put-back"), "will return to its queue"),
+]
+
+
+class Terminal(io.BytesIO):
+    def isatty(self):
+        return True
+
+
+@pytest.mark.parametrize("name", sorted(main.commands.keys() - ONLY_READ - {"local"}))
+def test_every_command_that_acts_has_yes_and_dry_run(name):
+    assert {"yes", "dry_run"} <= {option.name for option in main.commands[name].params}
+
+
+@pytest.mark.parametrize(("command", "plan"), PLANS)
+def test_a_dry_run_shows_the_plan_and_sends_nothing_even_with_yes(functions, command, plan):
+    result = run(*command, "--dry-run", "--yes", "-o", "json")
+    assert result.exit_code == 0, result.output
+    assert plan in json.loads(result.stdout)["plan"]
+    assert invoked(functions) == []
+
+
+@pytest.mark.parametrize(("command", "plan"), PLANS)
+@pytest.mark.parametrize(("typed", "acts"), [(b"y\n", True), (b"n\n", False), (b"\n", False)])
+def test_at_a_terminal_only_a_yes_lets_the_command_act(functions, command, plan, typed, acts):
+    result = run(*command, input=Terminal(typed))
+    assert "Cluster prod: " in result.stderr
+    assert plan in result.stderr
+    assert (result.exit_code == 0, bool(invoked(functions))) == (acts, acts)
+
+
+def test_a_script_pauses_without_a_question(functions):
+    assert run("pause", "--reason", "upgrade").exit_code == 0
+    assert invoked(functions) == ["regrow-prod-drill"]
+
+
+def test_the_plan_of_a_deployment_warns_of_lost_settings_and_keeps_the_webhook_secret(functions):
+    options = ("--setting", "REGROW_TELL=all", "--slack", "https://hooks.slack.com/services/SECRET")
+    result = run("deploy", "--cluster", "prod", *options, "--dry-run")
+    assert result.exit_code == 0, result.output
+    assert "REGROW_TELL=all; all others return to their defaults" in result.stdout
+    assert "only to those that you have named" in result.stdout
+    assert "SECRET" not in result.output
+    assert functions.requests == []
+
+
+def test_undo_beside_finish_does_not_finish(functions):
+    result = run("secure-joins", "--finish", "--undo", "--yes")
+    assert result.exit_code == 2
+    assert "regrow secure-joins GROUP --undo" in result.output
+    assert functions.requests == []
