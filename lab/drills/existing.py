@@ -5,6 +5,8 @@ Regrow observes the cluster or heals it, and is removed at the end.
 
 from __future__ import annotations
 
+import os
+import signal
 import subprocess
 import sys
 import time
@@ -27,7 +29,6 @@ from lab.paths import WorldError
 
 _REGROW = (sys.executable, "-m", "regrow")
 _REPLICAS = 20
-_KILLED_AFTER_S = (3.0, 5.0, 9.0)
 
 
 @dataclass
@@ -45,6 +46,7 @@ class ExistingDrill:
         done = subprocess.run(
             [*_REGROW, *arguments],
             env=self.cluster.environment,
+            stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
             check=False,
@@ -55,20 +57,28 @@ class ExistingDrill:
         self.timeline.note(f"{command}: {time.monotonic() - started:.1f} s")
         return done.stdout + done.stderr
 
-    def kill_after(self, seconds: float, *arguments: str) -> None:
-        """Start the command, and kill it before it is finished."""
+    def kill_after(self, progress: str, *arguments: str) -> None:
+        """Start the command, and kill it with its children when it shows this progress."""
+        command = " ".join(["regrow", *arguments])
+        shown = []
         with subprocess.Popen(
             [*_REGROW, *arguments],
             env=self.cluster.environment,
-            stderr=subprocess.PIPE,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
             text=True,
+            process_group=0,
         ) as process:
-            time.sleep(seconds)
-            process.kill()
-            _, errors = process.communicate()
-        last_line = "".join(errors.strip().splitlines()[-1:])
-        command = " ".join(arguments)
-        self.timeline.note(f"regrow {command} is killed after {seconds} s: {last_line}")
+            try:
+                for line in process.stdout or ():
+                    if progress in line:
+                        self.timeline.note(f"{command} is killed after: {line.strip()}")
+                        return
+                    shown.append(line)
+            finally:
+                os.killpg(process.pid, signal.SIGKILL)
+        raise WorldError(f"`{command}` ended before {progress!r}:\n{''.join(shown)}")
 
     def check(self, promise: str, holds: Callable[[], bool]) -> None:
         """Wait until the promise is kept or the time is over. Add a finding with the result."""
@@ -157,27 +167,6 @@ class ExistingKind:
     play: Callable[[ExistingDrill], None]
 
 
-def observe_only(drill: ExistingDrill) -> None:
-    """Install Regrow, lose a worker, and see that Regrow changes nothing.
-
-    The installation is killed several times before it may end.
-    """
-    for seconds in _KILLED_AFTER_S:
-        drill.kill_after(seconds, "install", "--yes")
-    install(drill)
-    dead = drill.workers()[0]
-    node = drill.terminate()
-    drill.check("the group starts another worker, which joins by its own script", drill.is_whole)
-    drill.check(
-        "Regrow says what it would have done",
-        lambda: "Regrow would taint the Node out of service" in drill.regrow("history"),
-    )
-    drill.check("a sweep has found the dead worker, too", lambda: drill.swept_about(dead))
-    marks = drill.cluster.kubectl("get", "node", node, "-o", "jsonpath={.spec.unschedulable}")
-    drill.findings.append(Finding("Regrow has not touched the dead Node", marks == "", marks))
-    uninstall(drill)
-
-
 def heal_and_remove(drill: ExistingDrill) -> None:
     """Install Regrow, change a setting, let Regrow heal a group, and remove it."""
     install(drill)
@@ -193,10 +182,18 @@ def heal_and_remove(drill: ExistingDrill) -> None:
     drill.timeline.note(f"{node} is gone", milestone="node_gone")
     drill.check("its successor has joined by its own script", drill.is_whole)
     drill.timeline.note("the cluster is whole", milestone="closed")
-    leaving = drill.workers()[0]
+    drill.regrow("heal", plain.GROUP, "--hold-launches", "--yes")
+    leaving, staying = drill.workers()
     drill.regrow("replace", leaving, "--yes")
     drill.check("a replaced worker is drained and gone", lambda: leaving not in drill.workers())
     drill.check("the cluster is whole again", drill.is_whole)
+    (successor,) = set(drill.workers()) - {staying}
+    drill.check(
+        "with --hold-launches, Regrow has put its successor into service",
+        lambda: "CompleteHook" in drill.regrow("history", successor, "-o", "json"),
+    )
+    drill.regrow("observe", plain.GROUP)
+    drill.findings.append(_judge_settings(drill, "observe", "after `regrow observe`"))
     uninstall(drill)
 
 

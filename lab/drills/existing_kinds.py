@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from lab.drills.existing import ExistingKind, heal_and_remove, observe_only, reuse_the_address
+from lab.drills.existing import ExistingKind, heal_and_remove, reuse_the_address
+from lab.drills.observing import observe_only
 from lab.drills.securing import secure_the_joins
 
 KINDS = {
@@ -10,7 +11,7 @@ KINDS = {
     for kind in (
         ExistingKind(
             "observed",
-            "Regrow is installed on a cluster that others have made, and a worker dies",
+            "Regrow observes an existing cluster; workers are killed, scaled in and interrupted",
             "Regrow changes nothing, and says what it would have done",
             observe_only,
         ),
