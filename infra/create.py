@@ -156,8 +156,8 @@ def make_stacks(description: ClusterSpec, session: Any, say: Say) -> dict[str, s
     described = {stack_name(name, f"workers-{group}") for group in description.workers}
     for undescribed in sorted(set(worker_stacks(name, formation)) - described):
         say(
-            f"stack {undescribed} is no longer described and left as it is: make its group empty, "
-            "then delete the stack"
+            f"the file no longer describes the stack {undescribed}, which stays. To remove it, "
+            "scale its group to 0 and delete the stack"
         )
     return {**stack_outputs, "Groups": ",".join(groups)}
 
@@ -214,15 +214,12 @@ def remove(
     remove_stack(formation, stack_name(cluster, "cluster"), say, iam=session.client("iam"))
     delete_parameters(cluster, session.client("ssm"), say)
     remove_stack(formation, stack_name(cluster, "network"), say)
-    say(
-        f"kept: the functions' logs, /aws/lambda/regrow-{cluster}-…, in which the reason for "
-        "this may be"
-    )
+    say(f"kept: the functions' logs, /aws/lambda/regrow-{cluster}-…")
     if snapshots := describe(formation, stack_name(cluster, "snapshots")):
         bucket = outputs(snapshots).get("SnapshotBucket")
         say(
-            f"kept: {bucket}, perhaps all that is left of the cluster; empty it, then delete "
-            f"stack {snapshots['StackName']}"
+            f"kept: {bucket}, which may be the last copy of the cluster's data. To remove it, "
+            f"empty it and delete stack {snapshots['StackName']}"
         )
 
 
@@ -275,7 +272,7 @@ def delete_parameters(cluster: str, ssm: Any, say: Say) -> None:
 def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="python -m infra.create",
-        description="Make a whole cluster that heals itself, or take it down.",
+        description="Create a cluster that heals itself, or remove it.",
     )
     parser.add_argument(
         "description",
@@ -288,7 +285,7 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     )
     parser.add_argument("--output", choices=("table", "json"), default="table")
     parser.add_argument(
-        "--remove", action="store_true", help="delete the cluster and all that was made for it"
+        "--remove", action="store_true", help="delete the cluster and its resources in AWS"
     )
     return parser.parse_args(arguments)
 

@@ -140,7 +140,9 @@ def deploy(
             settings = previous.settings
             if previous.no_settings:
                 unknown = ", ".join(previous.no_settings)
-                progress.say(f"left out, being no settings of this version: {unknown}")
+                progress.say(
+                    f"this version does not know these settings, and drops them: {unknown}"
+                )
         else:
             kept = {
                 name: previous.settings[name] for name in kept_settings if name in previous.settings
@@ -187,7 +189,8 @@ def deploy(
             ensure_stack(formation, stack_name(cluster, "monitoring"), alarms, {}, progress.say)
     if missing_roles:
         raise RolesMissingError(
-            f"all is deployed, but rights in the cluster may be those of before: {missing_roles}"
+            "the functions are deployed, but their rights in the cluster may be outdated: "
+            f"{missing_roles}"
         )
     untold = unconfirmed_reason(topic_arn, session.client("sns"), slack=bool(targets.slack))
     duration_s = round(progress.elapsed_s(), 1)
@@ -321,13 +324,13 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     )
     parser.add_argument("--subnet-ids", help="comma-separated; with a path to the Kubernetes API")
     parser.add_argument("--security-group-ids", help="comma-separated")
-    parser.add_argument("--alarm-email", help="who is told, by mail")
+    parser.add_argument("--alarm-email", help="the address that gets alerts by mail")
     parser.add_argument(
         "--slack",
         metavar="URL|WORKSPACE/CHANNEL",
-        help="a Slack channel that is told: the URL of its incoming webhook, or its ids",
+        help="the Slack channel for alerts: the URL of its incoming webhook, or its ids",
     )
-    parser.add_argument("--webhook", help="https URL that gets what is told as JSON")
+    parser.add_argument("--webhook", help="the https URL that gets alerts as JSON")
     parser.add_argument(
         "--setting",
         action="append",
@@ -337,7 +340,9 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
         f"repeat those that you want to keep: {', '.join(SETTINGS)}",
     )
     parser.add_argument(
-        "--limits", type=Path, help="JSON file of limits other than those of infra/node/limits.json"
+        "--limits",
+        type=Path,
+        help="a JSON file with limits that differ from infra/node/limits.json",
     )
     parser.add_argument("--output", choices=("table", "json"), default="table")
     parser.add_argument(

@@ -16,7 +16,7 @@ from regrow.options import Target, minutes_of, of_a_cluster
 @click.command()
 @click.argument("what", required=False)
 @click.option("--for", "duration", default="60m", help="How long, such as 30m, 2h or 1d.")
-@click.option("--reason", required=True, help="Why. Whoever is paged meanwhile reads it.")
+@click.option("--reason", required=True, help="Why. The operator on call reads it.")
 @ask_first
 @of_a_cluster
 def pause(

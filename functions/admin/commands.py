@@ -183,7 +183,9 @@ def _pause(
             f"'minutes' is {minutes!r}; it must be a whole number from 1 to {longest}"
         )
     if not isinstance(reason, str) or not reason:
-        raise PermanentError("'reason' is missing; say why, for whoever is paged meanwhile")
+        raise PermanentError(
+            "'reason' is missing; say why, for the operator who is paged during the pause"
+        )
     subject = _subject(request, admin, settings)
     if (machine := instance_id(subject)) and machine != settings.cluster:
         # If EC2 does not answer, the pause begins all the same, because it may be urgent.

@@ -256,7 +256,7 @@ def _instance(raw: dict[str, Any]) -> Instance:
         state = InstanceState(raw["State"]["Name"])
     except ValueError as error:
         raise RetryableError(
-            f"EC2 says a state that we do not know: {raw['State']['Name']!r}"
+            f"EC2 reports a state that Regrow does not know: {raw['State']['Name']!r}"
         ) from error
     metadata = raw.get("MetadataOptions", {})
     interfaces = raw.get("NetworkInterfaces", [])

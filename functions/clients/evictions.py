@@ -25,7 +25,7 @@ from functions.errors import RetryableError
 from functions.reconcile.ports import BlockedPod
 
 SLOW_DOWN = "the API server asks to slow down"
-TIME_IS_UP = "the API server was too slow for it to have its turn"
+TIME_IS_UP = "the API server was too slow, so the next pass evicts it"
 # Regrow starts no new eviction request after this many seconds.
 ASK_WITHIN_S = 3.0
 # The timeouts for the connection and for the answer.
@@ -276,7 +276,9 @@ def _refusal_reason(error: ApiError) -> str | None:
         # A webhook may refuse with 429 too. The message names the webhook.
         return message
     if error.code == 500 and _SEVERAL_BUDGETS in message:
-        return f"{message} A person has to mend their selectors: as they are, nothing can evict it"
+        return (
+            f"{message} Correct their selectors, because Kubernetes cannot evict the pod until then"
+        )
     if error.code == 403 and message.startswith(_BUDGET_REFUSES):
         # The message names the budget. The budget's count is negative, or it has too many
         # evictions that are not counted yet.

@@ -149,7 +149,9 @@ class StateStore:
             item["expires_at"] = epoch_seconds(keep_until)
         expected = join_attributes(instead_of) if instead_of else {}
         if not self._table.put(item, expected=expected):
-            raise ConflictError(f"the join record of {record.instance} is another one by now")
+            raise ConflictError(
+                f"the join record of {record.instance} has changed since it was read"
+            )
 
     def invitation(self, instance: InstanceId) -> Invitation | Absent:
         item = self._table.get("invitation", instance)
@@ -303,7 +305,9 @@ class StateStore:
         }
         expected = approval_attributes(instead_of) if instead_of else {}
         if not self._table.put(item, expected=expected):
-            raise ConflictError(f"the approval of {approval.instance} is another one by now")
+            raise ConflictError(
+                f"the approval of {approval.instance} has changed since it was read"
+            )
 
     def launch_by_key(self, key_sha256: str) -> str | None:
         item = self._table.get("key", key_sha256)

@@ -151,8 +151,8 @@ def read_message(body: str) -> Outcome:
                 body = message
             case {"Type": "SubscriptionConfirmation", "TopicArn": topic}:
                 return IgnoredEvent(
-                    f"{_printable(topic)} asks whether the inbox shall hear from it: a person has "
-                    "to confirm it"
+                    f"{_printable(topic)} wants to subscribe the inbox: the operator has to "
+                    "confirm it"
                 )
             case {"detail-type": _}:
                 return read_event(content)

@@ -453,7 +453,7 @@ def _security_checks(
         return RetryLater(f"unknown: {cluster.api_server.reason}")
     if blocker := _admission_blocker(arriving, cluster, now):
         return RetryLater(blocker)
-    permission = arriving.group or "a person has invited it"
+    permission = arriving.group or "the operator has admitted it"
     cause = "it has been launched"
     if arriving.record:
         cause = "its earlier token was not delivered, or has run out"

@@ -515,7 +515,7 @@ def _alert_unhealthy_members(
     is_new = notify_if_lasting(ports, message, now=now)
     ports.log.info("etcd_ill", reason=problems)
     after = 2 * MUST_LAST if is_new else None
-    return PassResult((), after, f"whether that lasts: {problems}")
+    return PassResult((), after, f"Regrow checks again whether this lasts: {problems}")
 
 
 def _problem_of(member: EtcdMember, state: ControlPlaneState) -> str:
@@ -536,7 +536,7 @@ def _alert_missing_member(
     names = ", ".join(machines)
     is_new = notify_if_lasting(ports, alert_texts.etcd_member_missing(machines), now=now)
     after = 2 * MUST_LAST if is_new else None
-    return PassResult((), after, f"whether that lasts: {names} has no member of etcd")
+    return PassResult((), after, f"Regrow checks again whether {names} has no member of etcd")
 
 
 def _alert_unhealthy_target(
@@ -549,7 +549,7 @@ def _alert_unhealthy_target(
     names = ", ".join(machines)
     message = alert_texts.api_server_unreachable(machines)
     notify_if_lasting(ports, message, now=now, lasting=FAILING_FOR, recurs_within=3 * FAILING_FOR)
-    return PassResult((), FAILING_FOR, f"whether that lasts: {names} gets no requests")
+    return PassResult((), FAILING_FOR, f"Regrow checks again whether {names} gets no requests")
 
 
 def _alert_unknown(

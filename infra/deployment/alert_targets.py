@@ -40,7 +40,7 @@ class AlertTargets:
         """
         if self.webhook.startswith("https://hooks.slack.com/"):
             raise DeploymentError(
-                "webhook is one of Slack, which takes nothing from SNS: give it as slack"
+                "webhook is a URL of Slack, which cannot subscribe to SNS: give it as slack"
             )
 
     def replaced(self, previous: AlertTargets) -> list[str]:
@@ -95,7 +95,7 @@ def unconfirmed_reason(topic_arn: str, sns: Any, *, slack: bool) -> str:
     try:
         pages = list(sns.get_paginator("list_subscriptions_by_topic").paginate(TopicArn=topic_arn))
     except (ClientError, BotoCoreError) as problem:
-        return f"who is told of alarms could not be read: {problem}"
+        return f"the receivers of alerts could not be read: {problem}"
     subscriptions = [subscription for page in pages for subscription in page["Subscriptions"]]
     return unconfirmed(subscriptions, topic_arn, slack=slack)
 
@@ -117,10 +117,10 @@ def unconfirmed(subscriptions: Sequence[Mapping[str, str]], topic_arn: str, *, s
         f"--notification-endpoint '{first['Endpoint']}'"
     )
     if not pending:
-        return f"nobody is told of alarms, since nobody has subscribed: {subscribe}"
+        return f"alerts have no receiver. To subscribe: {subscribe}"
     endpoints = ", ".join(sorted(subscription["Endpoint"] for subscription in pending))
     verb = "waits" if len(pending) == 1 else "wait"
     state = f"{len(pending)} {verb} for confirmation ({endpoints})"
     if not has_receiver:
-        state = f"nobody is told of alarms yet: {state}"
+        state = f"alerts have no receiver yet: {state}"
     return f"{state}; use the link that AWS sent there, or have it sent again: {subscribe}"

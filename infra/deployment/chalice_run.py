@@ -100,7 +100,7 @@ def remove(project: Project, session: Any, say: Say) -> None:
         try:
             _chalice(project, "delete", "--stage", project.stage, say=say)
         except DeploymentError as problem:
-            say(f"going on by name, since {problem}")
+            say(f"deleting the functions by their names, because {problem}")
         project.state_file.unlink(missing_ok=True)
     remove_by_name(project, session, say)
 
@@ -121,7 +121,7 @@ def repair_deployed_state(project: Project, session: Any, say: Say) -> None:
     """
     functions = session.client("lambda")
     if deployed_state(project) and not existing_functions(project, session):
-        say("chalice remembers functions that this account does not have: starting afresh")
+        say("deleting chalice's records, because this account does not have their functions")
         project.state_file.unlink()
     recorded = {
         resource["event_uuid"]
@@ -132,7 +132,7 @@ def repair_deployed_state(project: Project, session: Any, say: Say) -> None:
         if mapping["UUID"] in recorded and not _is_leaving(mapping):
             continue
         queue = mapping["EventSourceArn"]
-        say(f"taking down the mapping of {queue}, which chalice will make again")
+        say(f"deleting the mapping of {queue}, which chalice will create again")
         delete_mapping(mapping, functions)
         wait_until_deleted(mapping["UUID"], functions)
 

@@ -135,8 +135,8 @@ def refuse_living_machines(cluster: str, ec2: Any) -> None:
     ]
     if instances:
         raise DeploymentError(
-            f"a cluster {cluster} is there already, with {', '.join(sorted(instances)[:3])}: `make "
-            "deploy` brings it the functions alone; for another one take another name"
+            f"a cluster {cluster} is there already, with {', '.join(sorted(instances)[:3])}. "
+            "`regrow deploy` updates its functions. A new cluster needs another name"
         )
 
 
@@ -157,8 +157,8 @@ def refuse_what_no_update_can_do(description: ClusterSpec, session: Any) -> None
     current = parameters_of(standing(f"regrow-{description.name}-cluster", formation) or {})
     if current.get("ApiAddress", wanted["ApiAddress"]) != wanted["ApiAddress"]:
         raise DeploymentError(
-            f"api_address is {current['ApiAddress'] or 'not given'!r} in the cluster that stands, "
-            "and all machines go by it"
+            f"api_address is {current['ApiAddress'] or 'not given'!r} in the existing cluster. It "
+            "cannot change, because all machines use it"
         )
     count = int(wanted["ControlPlaneCount"])
     name = f"regrow-{description.name}-control-plane"
@@ -167,8 +167,8 @@ def refuse_what_no_update_can_do(description: ClusterSpec, session: Any) -> None
     desired = sum(int(group["DesiredCapacity"]) for group in answer["AutoScalingGroups"])
     if desired > count:
         raise DeploymentError(
-            f"control_planes.count is {count}, and there are {desired}, which no update ends: "
-            "see docs/install.md"
+            f"control_planes.count is {count}, and there are {desired}. An update never removes "
+            "control planes: see docs/install.md"
         )
 
 
@@ -177,8 +177,8 @@ def _refuse_smaller_network(current: Mapping[str, str], given: Mapping[str, str]
     has_fewer_zones = int(given.get("Zones", current["Zones"])) < int(current["Zones"])
     if has_fewer_zones or cidr != current["Cidr"]:
         raise DeploymentError(
-            f"network is {current['Cidr']} in {current['Zones']} zones, and machines stand in it: "
-            "it only grows"
+            f"network is {current['Cidr']} in {current['Zones']} zones, and machines use it. You "
+            "can only add zones"
         )
 
 
@@ -258,7 +258,7 @@ def _image(image_id: str, ec2: Any) -> Mapping[str, Any]:
         images = []
     if not images:
         raise DeploymentError(
-            f"image {image_id} is not there, or not for this account, in this region"
+            f"image {image_id} does not exist in this region, or this account may not use it"
         )
     image: Mapping[str, Any] = images[0]
     return image
@@ -285,22 +285,24 @@ def vpc_of(subnets: Sequence[str], ec2: Any) -> dict[str, str]:
     zones = {subnet["AvailabilityZone"] for subnet in described}
     if len(vpcs) > 1:
         raise DeploymentError(
-            f"network.subnets are of {len(vpcs)} VPCs ({', '.join(sorted(vpcs))}); take those of "
-            "one"
+            f"network.subnets are in {len(vpcs)} VPCs ({', '.join(sorted(vpcs))}); use subnets of "
+            "one VPC"
         )
     if len(zones) < 2:
         raise DeploymentError(
-            f"network.subnets are all in {min(zones)}; take some in two zones or more"
+            f"network.subnets are all in {min(zones)}; use subnets in two zones or more"
         )
     if len(zones) < len(subnets):
         raise DeploymentError(
-            "network.subnets has several of one zone; the API's load balancer takes one of each"
+            "network.subnets has several subnets in one zone; the API's load balancer accepts one "
+            "per zone"
         )
     (vpc,) = ec2.describe_vpcs(VpcIds=list(vpcs))["Vpcs"]
     block = IPv4Network(vpc["CidrBlock"])
     if block.overlaps(SERVICES):
         raise DeploymentError(
-            f"network.subnets are of {block}, in which kubeadm has services; take others"
+            f"network.subnets are in {block}, which overlaps kubeadm's network for Services; use "
+            "other subnets"
         )
     outside = [
         subnet["SubnetId"]

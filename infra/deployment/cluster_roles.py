@@ -41,13 +41,13 @@ def apply_roles(cluster: str, session: Any, say: Callable[[str], None]) -> str |
         initialised_by = f"/regrow/{cluster}/initialised-by"
         creators = ssm.get_parameters(Names=[initialised_by])["Parameters"]
         if not creators:
-            say("rights in the cluster: who makes it applies those of its image")
+            say("rights in the cluster: the first control plane will apply them from its image")
             return None
         revoked = groups_without_roles(cluster, ssm)
         if revoked:
             say(
-                f"no rights for {', '.join(sorted(revoked))}: functions with a token, as when a "
-                "certificate has leaked"
+                f"no rights for {', '.join(sorted(revoked))}: these functions use a token, so "
+                "their certificates may have leaked"
             )
             by_hand = "do it by hand, as `regrow runbook credentials` says"
         with_name = [{"Key": "Name", "Values": [document]}]

@@ -101,7 +101,7 @@ def read_spec(file: Path) -> ClusterSpec:
         return parse_spec(tomllib.loads(file.read_text()))
     except OSError as error:
         raise DeploymentError(
-            f"{file} cannot be read ({error.strerror}); infra/cluster/example.toml is one"
+            f"{file} cannot be read ({error.strerror}); see the example infra/cluster/example.toml"
         ) from error
     except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
         raise DeploymentError(f"{file} is no TOML: {error}") from error
@@ -164,10 +164,12 @@ class _Reader:
             field_path = f"{path}.{name}".removeprefix(".")
             text = _text(value)
             if name not in fields:
-                self.wrong.append(f"{field_path} is no field; those here are {', '.join(fields)}")
+                self.wrong.append(
+                    f"{field_path} is no field; the valid fields are {', '.join(fields)}"
+                )
             elif (changed := _changed_by_toml(value)) is not None:
                 self.wrong.append(
-                    f"{field_path} has {changed}, a number that may have been written otherwise; "
+                    f"{field_path} has the number {changed}, which may differ from what you typed; "
                     "quote it"
                 )
             elif wrong := wrong_with(text, declared[fields[name]]):
@@ -184,8 +186,8 @@ class _Reader:
         if given and len(network) > 1:
             other = min(network.keys() - {"subnets"})
             self.wrong.append(
-                f"network.{other} is of a network that is made, but subnets are given; leave one "
-                "out"
+                f"network.{other} describes a new network, but subnets names an existing one; "
+                "remove one of them"
             )
         return tuple(given)
 
@@ -215,7 +217,7 @@ class _Reader:
     def label_names(self, path: str, names: Iterable[str]) -> None:
         """Check that a kubelet may set these labels on its own Node."""
         self.wrong.extend(
-            f"{path} has {name}, with which no kubelet starts; use a domain of yours"
+            f"{path} has {name}, which the kubelet refuses; use a domain of your own"
             for name in names
             if _RESERVED.fullmatch(name) and not KUBELET_SETTABLE_LABELS.fullmatch(name)
         )
@@ -253,7 +255,7 @@ class _Reader:
 
     def listeners(self, given: Mapping[str, Any]) -> AlertTargets:
         self.wrong.extend(
-            f"tell.{name} is no field; those here are {', '.join(ALERT_FIELDS)}"
+            f"tell.{name} is no field; the valid fields are {', '.join(ALERT_FIELDS)}"
             for name in given.keys() - ALERT_FIELDS
         )
         values = {}

@@ -74,7 +74,7 @@ def build_package(project: Project, cache: Path, say: Say) -> Package:
     key = _tree_digest(project.directory, _requirements_key(requirements))
     stored = cache / "packages" / f"{key}.zip"
     if stored.exists():
-        say("package: as it was built before")
+        say("package: unchanged since the last build")
     else:
         dependencies = fetch_requirements(requirements, cache, say)
         _in_one_step(stored, lambda path: _write_zip(path, project, dependencies))

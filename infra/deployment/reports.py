@@ -30,7 +30,7 @@ class Reports:
         try:
             failures = [*self._failed_resources(stack), *self._failed_launches(stack)]
         except ClientError as error:
-            failures = [f"what holds stack {stack['StackName']} up cannot be read: {error}"]
+            failures = [f"cannot read what stack {stack['StackName']} waits for: {error}"]
         for failure in failures:
             if failure not in self._reported:
                 self._reported.add(failure)

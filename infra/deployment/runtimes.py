@@ -20,6 +20,9 @@ def ended_runtime(version: tuple[int, ...], today: date) -> str | None:
         return None
     python = ".".join(map(str, version))
     if not living:
-        return f"Lambda takes no new function of python{python}: use a newer Python"
+        return f"Lambda no longer creates functions with python{python}: use a newer Python"
     oldest = ".".join(map(str, min(living)))
-    return f"Lambda takes no new function of python{python}: run this with Python {oldest} or newer"
+    return (
+        f"Lambda no longer creates functions with python{python}: run this with Python {oldest} or "
+        "newer"
+    )

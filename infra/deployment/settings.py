@@ -27,7 +27,7 @@ def read_settings(given: Iterable[str]) -> dict[str, str]:
         name, _, value = text.partition("=")
         if name not in SETTINGS:
             raise DeploymentError(
-                f"{name!r} is no setting; those that a deployment may change: {', '.join(SETTINGS)}"
+                f"{name!r} is no setting; you can change these: {', '.join(SETTINGS)}"
             )
         if not value:
             raise DeploymentError(f"{name} has no value; write {name}=VALUE")

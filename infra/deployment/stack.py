@@ -58,15 +58,15 @@ def ensure_stack(
     if stack is not None and stack["StackStatus"] in EMPTY_SHELL:
         if stack["StackStatus"] == "ROLLBACK_COMPLETE":
             say(f"stack {name} could not be created: {first_failure(cloudformation, name)}")
-        say(f"stack {name} is the shell of a failed creation: deleting it")
+        say(f"deleting stack {name}, because its creation has failed")
         remove_stack(cloudformation, name, say)
         stack = None
     if stack is not None and stack["StackStatus"] in STUCK:
         status = stack["StackStatus"]
         reason = first_failure(cloudformation, name, of_rollback=True)
         raise DeploymentError(
-            f"stack {name} is {status}: {reason}. Mend that, then: "
-            f"aws cloudformation {STUCK[status]} --stack-name {name}"
+            f"stack {name} is {status}: {reason}. Correct that, then run: aws cloudformation "
+            f"{STUCK[status]} --stack-name {name}"
         )
     arguments = {
         "StackName": name,
@@ -100,8 +100,7 @@ def ensure_stack(
     reason = first_failure(cloudformation, name)
     if DELETED_RECENTLY.search(reason):
         say(
-            "SQS takes no queue of a name that was deleted less than a minute ago: trying again "
-            f"in {FREE_AGAIN_S} s"
+            f"SQS blocks the name of a deleted queue for a minute: trying again in {FREE_AGAIN_S} s"
         )
         sleep(FREE_AGAIN_S)
         return ensure_stack(

@@ -28,9 +28,9 @@ def refuse_closed_subnets(subnets: Sequence[str], vpc: str, ec2: Any) -> None:
     missing = CALLED_BY_FUNCTIONS - _endpoints(vpc, ec2) if closed else frozenset()
     if missing and not _is_of_another_account(vpc, ec2):
         raise DeploymentError(
-            f"network.subnets has {', '.join(closed)}, with an internet gateway or nothing as the "
-            "way out, and functions have no public address. Take subnets with a NAT gateway, or "
-            f"give the VPC endpoints of {', '.join(sorted(missing))}"
+            f"network.subnets has {', '.join(closed)}, from where functions cannot reach AWS, "
+            "because they have no public address. Use subnets with a NAT gateway, or give the VPC "
+            f"endpoints of {', '.join(sorted(missing))}"
         )
 
 

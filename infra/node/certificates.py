@@ -94,7 +94,7 @@ class Certificates:
         owner = self._owner()
         if not owner:
             raise NodeError(
-                f"Secret {UPLOADED} is gone again, or has no token whose end would end it"
+                f"Secret {UPLOADED} is gone again, or is not tied to a token that expires"
             )
         token = json.loads(self._kubectl("get", "secret", owner, "-o", "json"))
         try:

@@ -139,7 +139,7 @@ def refusal(membership: Membership, victim: Member, peer_url: str) -> str | None
         return "it is the last voter"
     unsettled = [member.id for member in membership.members if member.learner or not member.name]
     if unsettled:
-        return f"{', '.join(unsettled)} is still on its way in"
+        return f"{', '.join(unsettled)} is still joining"
     remaining = sum(membership.healthy(voter) for voter in voters if voter.id != victim.id)
     present = remaining + membership.healthy(victim)
     missing_now = _missing_quorum(present, len(voters), "now")

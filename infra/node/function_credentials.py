@@ -154,7 +154,7 @@ def renew(
     try:
         report_lifetimes(machine, api)
     except NodeError as problem:
-        failed.append(f"the sweep does not hear how long identities last: {problem}")
+        failed.append(f"cannot report to the sweep how long the identities last: {problem}")
     if failed:
         raise NodeError("; ".join([*failed, *done]))
     return done
@@ -220,7 +220,7 @@ def renewal_reason(published: dict[str, Any], issuer: Issuer, now: datetime) -> 
         return "it did not say since when it is valid"
     if not same_authority:
         is_newer = issuer.authority_since() > issued_at
-        return "the cluster has another authority since" if is_newer else None
+        return "the cluster has a new certificate authority" if is_newer else None
     if age >= LIVES[way_of(published)].renewed_after:
         return f"it was {age.total_seconds() / 3600:.0f} hours old"
     return None
@@ -243,7 +243,11 @@ def main() -> int:
         prog="identities",
         description="Issue identities of Regrow's functions again, on a control plane, as root.",
     )
-    parser.add_argument("way", choices=(CERTIFICATE, TOKEN), help="what they have from now on")
+    parser.add_argument(
+        "way",
+        choices=(CERTIFICATE, TOKEN),
+        help="the kind of credentials that the functions get from now on",
+    )
     parser.add_argument(
         "identity",
         nargs="*",

@@ -186,8 +186,8 @@ def reset_failed_init(machine: Machine) -> str:
 def refuse_what_is_not_ours() -> None:
     if ADMIN_KUBECONFIG.exists() and not STARTED.exists():
         raise NodeError(
-            f"{ADMIN_KUBECONFIG} is there but Regrow did not make it; this machine is somebody "
-            "else's"
+            f"{ADMIN_KUBECONFIG} is there but Regrow did not make it, so this machine belongs to "
+            "another cluster"
         )
 
 
@@ -202,7 +202,7 @@ def initialise(machine: Machine, configuration: Path) -> None:
     STATE_FOLDER.mkdir(mode=0o700, parents=True, exist_ok=True)
     for attempt in range(1, INIT_ATTEMPTS + 1):
         if STARTED.exists():
-            log("an earlier kubeadm init did not end: taking its remains down")
+            log("resetting the machine, because an earlier kubeadm init did not finish")
             run_loudly(
                 ["kubeadm", "reset", "--force", "--cri-socket", machine.image.cri_socket],
                 timeout_s=300,
@@ -290,10 +290,10 @@ def wait_until_minting_is_confined(within_s: float = SETTLED_WITHIN_S) -> None:
             if MINTING_POLICY in str(refusal):
                 return
             raise
-        raise NodeError("the minter may still make any Secret")
+        raise NodeError("the function mint can still create any Secret")
 
     retry_until(refused, within_s)
-    log("the minter can make join tokens alone")
+    log("the function mint can create only join tokens")
 
 
 def wait_until_ready(machine: Machine) -> None:
@@ -308,8 +308,8 @@ def wait_until_ready(machine: Machine) -> None:
         try:
             ready = run(command, timeout_s=60)
             reason = (
-                "its Node is not Ready; without a network for pods it never is: install one, as "
-                "after any kubeadm init"
+                "its Node is not Ready. It needs a network for pods: install one, as after any "
+                "kubeadm init"
             )
         except NodeError as problem:
             ready = ""
@@ -351,5 +351,7 @@ def publish_that_it_exists(machine: Machine, api: Api) -> None:
     """
     parameter = machine.initialised_parameter
     if not retry_until(lambda: api.publish(parameter, machine.node_name, secret=False)):
-        raise NodeError(f"{parameter} names another machine meanwhile; this cluster is not it")
+        raise NodeError(
+            f"{parameter} now names another machine, so that machine has created the cluster"
+        )
     log(f"published {parameter}: the cluster exists")

@@ -158,8 +158,8 @@ def worker(
         except NodeError as problem:
             if not kubeadm.has_joined():
                 log(
-                    f"not joined: {problem}; taking its remains down, again in {pause_s:.1f} s "
-                    "with the bundle of then"
+                    f"not joined: {problem}; resetting the machine, and trying again in "
+                    f"{pause_s:.1f} s with the newest bundle"
                 )
                 remove_bundle(machine, kubeadm)
                 sleep(pause_s)
@@ -190,7 +190,7 @@ def control_plane(
     for attempt, pause_s in enumerate(pauses(), start=1):
         if kubeadm.runs_etcd():
             raise NodeError(
-                "etcd runs here, but the join did not end; its member is Regrow's to remove"
+                "etcd runs here, but the join did not finish; Regrow will remove its member"
             )
         key = wait_for_certificate_key(machine, api, deadline=deadline, clock=clock, sleep=sleep)
         bundle = wait_for_bundle(machine, api, deadline=deadline, clock=clock, sleep=sleep)
@@ -200,7 +200,10 @@ def control_plane(
         except NodeError as problem:
             log(f"not joined: {problem}")
             if not kubeadm.runs_etcd():
-                log(f"taking its remains down, again in {pause_s:.1f} s with the bundle of then")
+                log(
+                    f"resetting the machine, and trying again in {pause_s:.1f} s with the newest "
+                    "bundle"
+                )
                 remove_bundle(machine, kubeadm)
                 sleep(pause_s)
         else:
@@ -279,8 +282,8 @@ def wait_for(
             break
         sleep(pause_s)
     raise NodeError(
-        f"nobody let this machine in within {GIVE_UP_AFTER_S:.0f} s; at last {reason}; see what "
-        "Regrow reports about it"
+        f"Regrow did not let this machine in within {GIVE_UP_AFTER_S:.0f} s (last result: "
+        f"{reason}); `regrow explain` says why"
     )
 
 
@@ -288,7 +291,7 @@ def remove_bundle(machine: Machine, kubeadm: Kubeadm) -> None:
     try:
         kubeadm.reset(machine)
     except NodeError as problem:
-        log(f"the next try finds remains: {problem}")
+        log(f"the reset is incomplete: {problem}")
 
 
 def delete_join_files(name: str, api: Api) -> None:

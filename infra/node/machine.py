@@ -127,7 +127,7 @@ def read_image(path: Path = IMAGE_FILE) -> Image:
         raise NodeError(f"{path} is no JSON: {problem}") from problem
     unknown = sorted(set(settings) - {field.name for field in fields(Image)})
     if unknown:
-        raise NodeError(f"{path} says {', '.join(unknown)}, which nothing here understands")
+        raise NodeError(f"{path} has {', '.join(unknown)}, which this version does not know")
     return Image(**settings)
 
 
@@ -285,7 +285,7 @@ def run_loudly(command: list[str], *, timeout_s: float) -> None:
     name = " ".join(command[:2])
     if timed_out:
         raise NodeError(f"{name} did not end within {timeout_s:.0f} s")
-    raise NodeError(f"{name} ended with {process.returncode}; its own words are above")
+    raise NodeError(f"{name} ended with {process.returncode}; its output is above")
 
 
 def replace_file(path: Path, content: str | bytes, mode: int = 0o644) -> None:

@@ -50,8 +50,8 @@ SSM_AGENT = Given(
         Path("/etc/systemd/system/amazon-ssm-agent.service"),
         Path("/etc/systemd/system/snap.amazon-ssm-agent.amazon-ssm-agent.service"),
     ),
-    "install amazon-ssm-agent as AWS's guide for this system says; without it Regrow can ask "
-    "this machine nothing",
+    "install amazon-ssm-agent as AWS's guide for this system says; Regrow needs it to run "
+    "commands here",
 )
 CONTAINERD = """# Written by Regrow's prepare.py, which writes it again when it differs.
 # containerd 1 reads this version, and so does 2.
@@ -296,7 +296,9 @@ def apply(arguments: list[str]) -> None:
         if finding.state != FIT:
             log(line(finding))
     if any(finding.state == AMISS for finding in findings):
-        raise NodeError("this machine could not be made fit to be a Node; what is left is above")
+        raise NodeError(
+            "this machine could not be prepared as a Node; the remaining problems are above"
+        )
 
 
 def line(finding: Finding) -> str:
@@ -319,7 +321,7 @@ def summary(findings: Iterable[Finding]) -> str:
 def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     defaults = Versions("")
     parser = argparse.ArgumentParser(
-        prog="prepare.py", description="Make this machine fit to be a Node, as root."
+        prog="prepare.py", description="Prepare this machine as a Node. Run it as root."
     )
     add = parser.add_argument
     add(
@@ -351,7 +353,11 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
         default=defaults.etcd_source,
         help="with etcd's releases; default: %(default)s",
     )
-    add("--check", action="store_true", help="change nothing; exit code 1 if something is amiss")
+    add(
+        "--check",
+        action="store_true",
+        help="change nothing; exit code 1 if a requirement is not met",
+    )
     add("--output", choices=("text", "json"), default="text")
     options = parser.parse_args(arguments)
     options.kubernetes = (options.kubernetes or read_image().kubernetes_version or "").lstrip("v")

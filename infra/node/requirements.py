@@ -105,7 +105,7 @@ class KernelSetting:
 class NoSwap:
     name: str = "swap"
     fix: str = (
-        "swapoff --all, and out with it from /etc/fstab; or failSwapOn: false in kubelet_config "
+        "swapoff --all, and remove swap from /etc/fstab; or failSwapOn: false in kubelet_config "
         "of image.json"
     )
 

@@ -51,12 +51,13 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     parser.add_argument(
         "--group",
         metavar="NAME",
-        help="its group, which its figures go by; the founder completes its launch hook",
+        help="its Auto Scaling group, for its metrics and for the launch hook of the first "
+        "control plane",
     )
     parser.add_argument(
         "--prepare",
         metavar="OPTIONS",
-        help="make a stock machine fit first, with these options of prepare.py",
+        help="first prepare a stock machine, with these options of prepare.py",
     )
     parser.add_argument(
         "--labels", default="", metavar="KEY=VALUE,…", help="worker: labels of its Node"
@@ -132,7 +133,7 @@ def begin_watching() -> None:
         run(["systemctl", "enable", str(WATCH_UNIT)], timeout_s=SYSTEMD_S)
         run(["systemctl", "start", WATCH_UNIT.name], timeout_s=SYSTEMD_S)
     except NodeError as problem:
-        log(f"nobody watches over this machine: {problem}")
+        log(f"the agent does not monitor this machine: {problem}")
 
 
 def _split(text: str) -> list[str]:

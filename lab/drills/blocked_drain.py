@@ -98,7 +98,7 @@ class Blocked:
     """A drain that stays blocked until Regrow has recorded the reason, and for a while longer."""
 
     hook_timeout_s: int | None = None
-    released = "the budget that held its pod lets it go now"
+    released = "the budget now allows the eviction of its pod"
 
     def judge(self, drill: DrillContext, machine: str, budget: Budget) -> tuple[Finding, ...]:
         def named() -> tuple[Finding, ...]:

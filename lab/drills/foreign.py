@@ -146,7 +146,9 @@ def meet_a_stranger(drill: DrillContext) -> DrillResult:
                 if (machine, action) in published_at
             ]
             findings.append(
-                Finding("AWS told Regrow of both hooks", len(hooks) == len(HOOKS), ", ".join(hooks))
+                Finding(
+                    "AWS notified Regrow of both hooks", len(hooks) == len(HOOKS), ", ".join(hooks)
+                )
             )
     restored = drill.until(lambda: (_judge_restored(drill, before),), within_s=60)
     return DrillResult(machine, (*findings, *restored))

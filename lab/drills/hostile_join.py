@@ -85,7 +85,7 @@ def judge_requests(results: RequestResults) -> tuple[Finding, ...]:
         judge_none("none of them was approved", results.decided("Approved")),
         Finding("each was denied", all_denied, pending or f"all {count}"),
         Finding(
-            "its launch was convicted, with the proof",
+            "Regrow has barred its launch, and recorded the reason",
             bool(results.proof),
             results.proof or "no proof",
         ),
@@ -103,7 +103,9 @@ def judge_final_state(state: FinalState) -> tuple[Finding, ...]:
         Finding("its joining has ended", state.join == "ended", state.join),
         judge_none("its token and its bundle are gone", (*state.tokens, *state.bundles), "gone"),
         Finding(
-            "a person was told", "launch-failed" in state.alerts, ", ".join(state.alerts) or "no"
+            "the operator got an alert",
+            "launch-failed" in state.alerts,
+            ", ".join(state.alerts) or "no",
         ),
     )
 
@@ -196,7 +198,7 @@ def decide_requests(drill: DrillContext, machine: str, sent: Mapping[str, str]) 
         decided = {request.name for request in requests if not request.pending}
         return decided.issuperset(sent.values())
 
-    drill.expect("the witness has seen the word on each", all_decided, within_s=60)
+    drill.expect("a decision about each request", all_decided, within_s=60)
 
 
 def decision_on(requests: Iterable[SeenRequest], name: str) -> str:

@@ -72,7 +72,7 @@ def judge_interruption(interruption: Interruption) -> tuple[Finding, ...]:
             CORDONED_WITHIN_S,
         ),
         in_order(
-            "load balancers that controllers own were told before its first pod ended",
+            "it was excluded from load balancers of Services before its first pod ended",
             interruption.excluded_at,
             interruption.first_ended_at,
             first_seen_late_s=WATCHED_LATE_S,
@@ -84,7 +84,7 @@ def judge_interruption(interruption: Interruption) -> tuple[Finding, ...]:
         ),
         *judge_evictions(interruption.lost, interruption.expected, interruption.least_ready),
         in_order(
-            "it was empty before EC2 took it",
+            "it was empty before EC2 interrupted it",
             interruption.drained_at,
             interruption.shutting_down_at,
             first_seen_late_s=WATCHED_LATE_S,
@@ -167,7 +167,7 @@ def judge_advised(advised: Advised) -> tuple[Finding, ...]:
     draining = node is None or node.draining
     serves = f"{advised.state}, {'in' if advised.serves else 'not in'} its target group"
     if excluded:
-        serves += ", kept from load balancers that controllers own"
+        serves += ", excluded from load balancers of Services"
     return (
         within(
             f"it was cordoned within {CORDONED_WITHIN_S:.0f} s of the advice",
@@ -265,7 +265,8 @@ def _watch_spot_worker(drill: DrillContext) -> tuple[Before, Watcher]:
     watcher = watch(drill, machine)
     drill.news.about(before)
     drill.show(
-        f"EC2 speaks of {machine}, a Spot instance, which runs {len(before.pods)} of the pods"
+        f"EC2 sends a notice for {machine}, a Spot instance, which runs {len(before.pods)} of the "
+        "pods"
     )
     return before, watcher
 

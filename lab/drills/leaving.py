@@ -63,7 +63,7 @@ def judge_departure(departure: Departure) -> tuple[Finding, ...]:
             "it was held by its hook until then", departure.held_at, departure.shutting_down_at
         ),
         in_order(
-            "none of its pods was left when it was let go",
+            "none of its pods was left when its hook was completed",
             departure.drained_at,
             departure.shutting_down_at,
             first_seen_late_s=WATCHED_LATE_S,
@@ -197,7 +197,10 @@ def _unblock(drill: DrillContext, machine: str, hold: Hold, budget: Budget) -> t
 
 def _judge_release(drill: DrillContext, shutting_down_at: datetime | None) -> Finding:
     """Return a finding that Regrow completed the hook soon after the drain was unblocked."""
-    promise = f"Regrow let it go within {LET_GO_WITHIN_S:.0f} s after the release, and not before"
+    promise = (
+        f"Regrow completed its hook within {LET_GO_WITHIN_S:.0f} s after the release, and not "
+        "before"
+    )
     released_at = drill.timeline.milestones.get("released")
     if released_at is None or shutting_down_at is None:
         return Finding(promise, False, "not let go")

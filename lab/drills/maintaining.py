@@ -54,7 +54,7 @@ def judge_drained(drained: Drained) -> tuple[Finding, ...]:
     waits = node is not None and node.unschedulable and node.excluded and node.draining
     return (
         within(
-            f"{name} was closed within {CORDONED_WITHIN_S:.0f} s of the event",
+            f"{name} was cordoned within {CORDONED_WITHIN_S:.0f} s of the event",
             drained.announced_at,
             drained.cordoned_at,
             CORDONED_WITHIN_S,
@@ -66,7 +66,7 @@ def judge_drained(drained: Drained) -> tuple[Finding, ...]:
         ),
         judge_none(f"{name} is empty ahead of it", drained.pods, "empty"),
         Finding(
-            f"{name} is in its group and has its Node, closed",
+            f"{name} is in its group, and its Node is cordoned",
             waits and drained.state == "InService",
             f"{drained.state}, {_marks_of(node)}",
         ),
@@ -95,7 +95,7 @@ def judge_restored(restored: Restored) -> tuple[Finding, ...]:
         findings.append(Finding(f"no mark and no label is left on {machine}", clean, marks))
         cordoned = node is not None and node.unschedulable
         if machine == restored.cordoned:
-            promise = f"the person's cordon of {machine} stays"
+            promise = f"the operator's cordon of {machine} stays"
             findings.append(Finding(promise, cordoned, marks))
         else:
             uncordoned = node is not None and not cordoned
@@ -230,9 +230,9 @@ def _complete_another(drill: DrillContext, machine: str, targets: Targets) -> Fi
     complete(drill.cluster, event)
     restored = drill.expect("open again", is_restored, within_s=SWEPT_WITHIN_S)
     return Finding(
-        f"{machine} is closed for the next event, and open again once that is completed",
+        f"{machine} is cordoned for the next event, and schedulable again after it",
         drained.kept and restored.kept,
-        f"closed {drained.seen}, open {restored.seen} of its completion",
+        f"cordoned {drained.seen}, schedulable {restored.seen} of its completion",
     )
 
 

@@ -76,7 +76,7 @@ def judge_suspension(suspension: Suspension) -> tuple[Finding, ...]:
             [launch.recorded for launch in launches],
         ),
         judge_each(
-            "a person was told once of each, with its boot log",
+            "the operator got one alert for each, with its boot log",
             [launch.alerted_once for launch in launches],
         ),
         Finding(
@@ -90,7 +90,7 @@ def judge_suspension(suspension: Suspension) -> tuple[Finding, ...]:
             f"until {until}: {'no reason' if because is None else because}",
         ),
         Finding(
-            "a person was told once of that",
+            "the operator got one alert about the suspension",
             len(suspension.alerts) == 1,
             f"{len(suspension.alerts)} alerts",
         ),
@@ -121,7 +121,7 @@ def launch_what_never_joins(drill: DrillContext) -> DrillResult:
             before = kill_a_worker(drill)
             findings = _await_suspension(drill)
         resume_launch(cluster)
-        drill.show("the fault is mended and the group resumed, as the alert says")
+        drill.show("the fault is corrected and the group resumed, as the alert says")
         drill.timeline.note("the group is resumed", milestone="resumed")
         findings += drill.until(
             lambda: (

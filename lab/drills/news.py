@@ -253,11 +253,11 @@ def _node_changes(before: SeenNode | None, after: SeenNode | None) -> Changes:
     if after.unschedulable and not before.unschedulable:
         yield "is cordoned", "cordoned"
     if after.excluded and not before.excluded:
-        yield "is kept from load balancers that controllers own", "excluded"
+        yield "is excluded from load balancers of Services", "excluded"
     if before.unschedulable and not after.unschedulable:
         yield "is uncordoned", "uncordoned"
     if after.untouched and not before.untouched:
-        yield "is as if nothing had been", "clean"
+        yield "has no marks of Regrow left", "clean"
     if after.out_of_service and not before.out_of_service:
         yield "is tainted out of service", "tainted"
     if after.ready and not before.ready:

@@ -62,7 +62,7 @@ def judge_lost(lost: Lost) -> tuple[Finding, ...]:
         ),
         Finding("no hook was completed", _hooks_wait(lost), ", ".join(states)),
         Finding(
-            "one alert told that the quorum is lost and named the run-book, and there was no other",
+            "the only alert reported the lost quorum and named the run-book",
             len(alerts) == len(lost.alerts) == 1,
             "; ".join(alert.subject for alert in lost.alerts) or "no alert",
         ),
@@ -87,7 +87,7 @@ def lose_the_quorum(drill: DrillContext) -> DrillResult:
         survivor = next(member.name for member in before.voters if member.name not in victims)
         planes.kill(victims)
         drill.expect(
-            "etcd answers no more, and a person was told",
+            "etcd has stopped answering, and the operator got an alert",
             lambda: etcd.last is None and bool(drill.alerts.heard(name=QUORUM_LOST)),
             within_s=ALERTED_WITHIN_S,
         )

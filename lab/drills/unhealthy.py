@@ -255,7 +255,7 @@ def judge_frozen(frozen: Frozen) -> tuple[Finding, ...]:
     launched = [f"{machine} came" for machine in frozen.launched]
     return (
         judge_repair_steps(frozen.steps, (RESTART,)),
-        in_order("its kubelet was heard again", frozen.restarted_at, frozen.renewed_at),
+        in_order("its kubelet reports again", frozen.restarted_at, frozen.renewed_at),
         Finding("it is the same Node, Ready, with nothing on it", same and works, _describe(node)),
         judge_none("none of its pods was ended", frozen.lost),
         Finding(

@@ -49,7 +49,7 @@ def ensure(store: Path, programs: Path, state: Path, progress: Callable[[str], N
     lock = take_lock(stores / "lock", within_s=UNPACKED_WITHIN_S)
     if lock is None:
         raise ImageStoreError(
-            f"Somebody holds {stores / 'lock'} and does not finish: end that program."
+            f"Another process holds {stores / 'lock'} and does not finish: end that process."
         )
     try:
         if not store.is_dir():

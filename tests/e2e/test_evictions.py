@@ -135,7 +135,7 @@ def test_two_budgets_that_select_one_pod_are_reported_for_the_operator_to_correc
         budget(core, name, "held", min_available=0)
     (blocked,) = kubernetes.evict(kubernetes.pods_on(NAME))
     assert "more than one PodDisruptionBudget" in blocked.reason
-    assert "A person has to mend" in blocked.reason
+    assert "Correct their selectors" in blocked.reason
     assert blocked.reason.endswith(": one, two")
     assert len(kubernetes.pods_on(NAME)) == 1
 

@@ -328,7 +328,7 @@ def _plan_joining(
         executor = state.queried_instance
         blocker = join_blocker(verdict, facts, state)
         if blocker or executor is None:
-            wait = _wait_to_join(facts, state, blocker or "nobody answers for etcd")
+            wait = _wait_to_join(facts, state, blocker or "no control plane answers for etcd")
             return (*heartbeats(verdict, facts), *extensions, wait)
         admit = _admit(executor, facts, state, already_admitted=stored is not None)
         steps = _insert_before(steps, (IssueJoinToken,), admit)

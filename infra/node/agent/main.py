@@ -41,12 +41,12 @@ Prometheus waits ten seconds for a page. If the API hangs, it must still get thi
 def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="watch.py",
-        description="Watch over this machine: start again what hangs, report what is wrong, "
-        "measure. As root.",
+        description="Monitor this machine, restart services that hang, and report problems. Run it as "
+        "root.",
         epilog="Under systemd, arguments are REGROW_WATCH in /etc/regrow/watch.env.",
     )
     parser.add_argument(
-        "--once", action="store_true", help="say what this machine is like now, and change nothing"
+        "--once", action="store_true", help="show the state of this machine, and change nothing"
     )
     parser.add_argument(
         "--output",
@@ -58,8 +58,7 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
         "--listen",
         metavar="[ADDRESS]:PORT",
         type=_address,
-        help="serve the figures to Prometheus there, at /metrics; without an address, at the "
-        "machine's own. Without it nothing is served",
+        help="serve /metrics for Prometheus there. The default address is the machine's own",
     )
     return parser.parse_args(arguments)
 
@@ -232,7 +231,7 @@ def serve(machine: Machine, agent: Agent, host: str, port: int) -> None:
         threading.Thread(target=server.serve_forever, name="prometheus", daemon=True).start()
     except OSError as problem:
         # Usually another program uses this port. The agent's other tasks are more important.
-        log(f"nobody can read figures at port {port}: {problem}")
+        log(f"cannot serve metrics at port {port}: {problem}")
 
 
 if __name__ == "__main__":

@@ -132,7 +132,7 @@ def judge(history: ServiceHistory, restarts: Iterable[Restart], now_s: float) ->
         reason = f"{name} hangs and was started again {len(recent)} times in an hour"
         return Verdict(name, False, reason, restarts_failed=True)
     if history.hangs_in_a_row < hangs_needed:
-        reason = f"{name} hangs at {history.hangs_in_a_row} looks of {hangs_needed}"
+        reason = f"{name} hangs in {history.hangs_in_a_row} of {hangs_needed} checks"
         return Verdict(name, False, reason)
     if recent:
         since_s = now_s - max(recent)

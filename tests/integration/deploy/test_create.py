@@ -149,7 +149,7 @@ def test_create_is_repeatable_and_an_upgrade_keeps_open_cases(
         "regrow-whole-worker",
         "regrow-whole-batch",
     )
-    assert "nobody is told of alarms, since nobody has subscribed" in table(created)
+    assert "alerts have no receiver. To subscribe" in table(created)
     groups = site.client("autoscaling").describe_auto_scaling_groups(
         AutoScalingGroupNames=list(created.groups)
     )
@@ -241,16 +241,19 @@ def test_a_removal_keeps_the_snapshots_and_does_not_touch_a_cluster_with_a_simil
 @pytest.mark.parametrize(
     ("networks", "said"),
     [
-        ({"10.1.0.0/16": "us-east-1a", "10.2.0.0/16": "us-east-1b"}, "are of 2 VPCs"),
-        ({"10.3.0.0/16": "us-east-1a"}, "are all in us-east-1a; take some in two zones or more"),
-        ({"10.100.1.0/24": "us-east-1a", "10.100.2.0/24": "us-east-1b"}, "kubeadm has services"),
+        ({"10.1.0.0/16": "us-east-1a", "10.2.0.0/16": "us-east-1b"}, "are in 2 VPCs"),
+        ({"10.3.0.0/16": "us-east-1a"}, "are all in us-east-1a; use subnets in two zones or more"),
+        (
+            {"10.100.1.0/24": "us-east-1a", "10.100.2.0/24": "us-east-1b"},
+            "kubeadm's network for Services",
+        ),
         (
             {
                 "10.4.0.0/18": "us-east-1a",
                 "10.4.64.0/18": "us-east-1a",
                 "10.4.128.0/18": "us-east-1b",
             },
-            "several of one",
+            "several subnets in one",
         ),
     ],
 )
@@ -282,7 +285,7 @@ def test_a_check_without_the_necessary_right_is_skipped_and_reported():
 @pytest.mark.parametrize(
     ("images", "said"),
     [
-        ([], "is not there"),
+        ([], "does not exist"),
         ([{"RootDeviceName": "/dev/sda1"}], "has no tag regrow:kubernetes-version"),
         (
             [
@@ -470,7 +473,7 @@ def test_missing_rights_in_the_cluster_are_reported_after_everything_else_is_dep
         Name="/regrow/alone/initialised-by", Value="i-0abc", Type="String"
     )
     with pytest.raises(
-        DeploymentError, match=r"all is deployed, but .*: i-0abc: .*; run this again"
+        DeploymentError, match=r"the functions are deployed, but .*: i-0abc: .*; run this again"
     ):
         made(site, described(site, "alone", workers={"worker": {"count": 4, "minimum": 3}}))
     # whoever applies the rights by hand does not run this again
@@ -491,9 +494,9 @@ def test_an_existing_cluster_keeps_its_network_and_control_planes(world: World) 
     made(site, described(site, "stands", control_planes={"count": 3}))
     for change, said in (
         ({"network": {"zones": 2}}, r"network is 10\.60\.0\.0/16 in 3 zones"),
-        ({"network": {"cidr": "10.61.0.0/16"}}, "it only grows"),
+        ({"network": {"cidr": "10.61.0.0/16"}}, "You can only add zones"),
         ({"control_planes": {"count": 1}}, "control_planes.count is 1, and there are 3"),
-        ({"api_address": "10.60.0.9"}, "api_address is 'not given' in the cluster that stands"),
+        ({"api_address": "10.60.0.9"}, "api_address is 'not given' in the existing cluster"),
     ):
         with pytest.raises(DeploymentError, match=said):
             made(site, described(site, "stands", **{"control_planes": {"count": 3}} | change))

@@ -428,7 +428,7 @@ def test_a_webhook_is_stored_as_a_secret_and_receives_alerts(site: Site) -> None
         )
         topic = deployment.outputs["TopicArn"]
         assert "secret" not in deployment.to_json()
-        assert ("nobody is told" in deployment.untold) is (slack == "")
+        assert ("alerts have no receiver" in deployment.untold) is (slack == "")
         listed = site.client("sns").list_subscriptions_by_topic(TopicArn=topic)["Subscriptions"]
         return [each["Endpoint"].rpartition(":")[2] for each in listed]
 
@@ -465,7 +465,7 @@ def test_a_deployment_reports_missing_subscribers_until_somebody_has_subscribed(
     mute = site.deploy("mute")
     said = command.table(mute).splitlines()[-1]
     assert said.startswith(
-        "nobody is told of alarms, since nobody has subscribed: aws sns subscribe --topic-arn arn:"
+        "alerts have no receiver. To subscribe: aws sns subscribe --topic-arn arn:"
     )
     topic = mute.outputs["TopicArn"]
     site.client("sns").subscribe(TopicArn=topic, Protocol="email", Endpoint="ops@example.org")

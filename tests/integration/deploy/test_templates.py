@@ -143,5 +143,5 @@ def test_a_stack_that_exists_only_as_a_reviewed_change_set_is_created(site: Site
         == "REVIEW_IN_PROGRESS"
     )
     ensure_stack(formation, "reviewed", template, {}, said.append)
-    assert said[0] == "stack reviewed is the shell of a failed creation: deleting it"
+    assert said[0] == "deleting stack reviewed, because its creation has failed"
     assert said[-1] == "creating stack reviewed"

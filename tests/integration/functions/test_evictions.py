@@ -189,7 +189,7 @@ def test_two_budgets_for_one_pod_are_reported_as_a_problem_for_the_operator() ->
     with answering(failure(500, SEVERAL)) as server:
         (blocked,) = edge(server).evict(PODS[:1])
     assert blocked.reason.startswith(SEVERAL)
-    assert "A person has to mend" in blocked.reason
+    assert "Correct their selectors" in blocked.reason
 
 
 LABELLED = replace(PODS[0], labels={"app": "web", "tier": "front"})
@@ -241,7 +241,7 @@ def test_budgets_that_protect_the_same_pod_are_named() -> None:
     listed = answer_json({"metadata": {}, "items": there})
     with answering(failure(500, SEVERAL), at={BUDGETS: listed}) as server:
         (blocked,) = edge(server).evict([LABELLED])
-    assert blocked.reason.startswith(f"{SEVERAL} A person has to mend their selectors")
+    assert blocked.reason.startswith(f"{SEVERAL} Correct their selectors")
     assert blocked.reason.rpartition(": ")[2].split(", ") == [
         name for name, (_, holds) in SELECTORS.items() if holds
     ]

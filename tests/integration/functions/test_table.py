@@ -332,7 +332,7 @@ def test_a_join_record_is_replaced_only_if_it_is_unchanged(table: StateStore) ->
     first, second = join(), join(token_id="def456")
     table.write_join(first, instead_of=None, keep_until=None)
     table.write_join(second, instead_of=first, keep_until=None)
-    with pytest.raises(ConflictError, match="another one by now"):
+    with pytest.raises(ConflictError, match="has changed since it was read"):
         table.write_join(join(state=JoinState.ENDED), instead_of=first, keep_until=None)
     assert table.joins() == (second,)
 

@@ -263,7 +263,9 @@ def test_each_obstacle_is_reported_once(capsys: pytest.CaptureFixture[str]) -> N
 
 def test_a_machine_that_is_not_admitted_gives_up_at_its_deadline_with_the_reason(api: Api) -> None:
     pauses = Pauses()
-    with pytest.raises(NodeError, match=r"nobody let this machine in .* it is not there yet"):
+    with pytest.raises(
+        NodeError, match=r"Regrow did not let this machine in .* it is not there yet"
+    ):
         wait_for_bundle(
             machine_of("never"), api, deadline=60, clock=pauses.clock, sleep=pauses.sleep
         )
@@ -289,7 +291,7 @@ def test_after_a_failed_join_the_bundle_is_read_again(
                 api.publish(
                     machine.bundle_parameter, bundle_for(machine, token=renewed), overwrite=True
                 )
-                raise NodeError("kubeadm join ended with 1; its own words are above")
+                raise NodeError("kubeadm join ended with 1; its output is above")
 
         def reset(self, _: Machine) -> None:
             type(self).resets += 1
@@ -328,7 +330,7 @@ def test_a_failed_join_is_not_reset_if_the_kubelet_has_a_certificate(
     class FailsLate(Kubeadm):
         def join(self, _: Machine, bundle: Bundle) -> None:
             self.certificate.touch()
-            raise NodeError("kubeadm join ended with 1; its own words are above")
+            raise NodeError("kubeadm join ended with 1; its output is above")
 
         def reset(self, _: Machine) -> None:
             raise AssertionError("it is taken down")

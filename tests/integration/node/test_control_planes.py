@@ -224,7 +224,7 @@ class Tried(ControlPlaneKubeadm):
         self.tries.append((bundle.token, key))
         if key != self.takes:
             self.dies()
-            raise NodeError("kubeadm join ended with 1; its own words are above")
+            raise NodeError("kubeadm join ended with 1; its output is above")
         self.joined.touch()
 
     def reset(self, machine: Machine) -> None:
@@ -285,7 +285,7 @@ def test_once_etcd_has_started_a_failed_join_is_neither_reset_nor_repeated(
     api.publish(machine.certificate_key_parameter(machine.node_name), KEY)
     kubeadm = kubeadm_in(tmp_path, takes=RENEWED, dies=lambda: (tmp_path / "etcd.yaml").touch())
     for _ in range(2):  # nor by a second boot
-        with pytest.raises(NodeError, match="its member is Regrow's to remove"):
+        with pytest.raises(NodeError, match="Regrow will remove its member"):
             control_plane(machine, api, kubeadm, sleep=Pauses().sleep)
         assert len(kubeadm.tries) == 1
         assert kubeadm.resets == []

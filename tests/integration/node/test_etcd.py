@@ -166,7 +166,7 @@ def test_a_learner_that_never_started_prevents_removals_and_can_itself_be_remove
     etcd.wait_until_they_answer("one", "two")
     three = etcd.id("three", by="one")
     refused = etcd.at("one").remove(three, etcd.processes["three"].peer_url)
-    assert refused == {"refused": f"{learner} is still on its way in"}
+    assert refused == {"refused": f"{learner} is still joining"}
     assert etcd.at("one").remove(learner, etcd.processes["four"].peer_url) == {"removed": True}
     assert etcd.at("one").remove(three, etcd.processes["three"].peer_url) == {"removed": True}
 

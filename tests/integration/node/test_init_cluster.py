@@ -83,7 +83,7 @@ def test_publishing_waits_for_the_admission_policy(
         (0, "secret/regrow-probe created (server dry run)", ""), (1, "", DENIED_BY_POLICY)
     )
     wait_until_minting_is_confined()
-    assert "not yet: the minter may still make any Secret" in capsys.readouterr().out
+    assert "not yet: the function mint can still create any Secret" in capsys.readouterr().out
     assert json.loads((folder / "given-1").read_text())["kind"] == "Secret"
 
 

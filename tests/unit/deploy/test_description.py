@@ -74,7 +74,7 @@ def test_the_api_may_have_any_free_address_of_the_first_subnet(address):
     ("change", "said"),
     [
         ({"name": "Mine"}, "name is 'Mine'; it must be a lower-case letter, then"),
-        ({"nmae": "mine"}, "nmae is no field; those here are name, image"),
+        ({"nmae": "mine"}, "nmae is no field; the valid fields are name, image"),
         (
             {"control_planes": {"count": 2}},
             "control_planes.count is 2; it must be one of 1, 3, 5, 7",
@@ -108,7 +108,7 @@ def test_the_api_may_have_any_free_address_of_the_first_subnet(address):
         ),
         (
             {"workers": {"a": {"labels": {"node-role.kubernetes.io/worker": "x"}}}},
-            "with which no kubelet starts",
+            "which the kubelet refuses",
         ),
         (
             {"network": {"cidr": "10.1.2.0/24"}},
@@ -117,7 +117,7 @@ def test_the_api_may_have_any_free_address_of_the_first_subnet(address):
         ({"network": {"subnets": "subnet-1"}}, "network.subnets is 'subnet-1'; it must be a list"),
         (
             {"network": {"subnets": ["subnet-1"], "zones": 2}},
-            "network.zones is of a network that is made",
+            "network.zones describes a new network",
         ),
         ({"settings": {"REGROW_TABLE": "x"}}, "settings: 'REGROW_TABLE' is no setting"),
         (
@@ -183,7 +183,7 @@ def test_the_api_may_have_any_free_address_of_the_first_subnet(address):
         ),
         (
             {"tell": {"webhook": "https://hooks.slack.com/services/T0/B0/secret"}},
-            "takes nothing from SNS: give it as slack",
+            "cannot subscribe to SNS: give it as slack",
         ),
         ({"tell": {"slack": "T012AB/#ops"}}, "tell.slack is .*; it must be the channel's id"),
         ({"tell": {"slack": "http://a.test/x"}}, "tell.slack is an address that does not begin"),

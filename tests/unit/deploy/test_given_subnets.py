@@ -80,7 +80,7 @@ def test_an_internet_gateway_is_no_way_out_for_functions(vpc):
     gateway = vpc.ec2.create_internet_gateway()["InternetGateway"]["InternetGatewayId"]
     vpc.ec2.attach_internet_gateway(InternetGatewayId=gateway, VpcId=vpc.id)
     vpc.route_out(GatewayId=gateway)
-    with pytest.raises(DeploymentError, match="with an internet gateway or nothing as the way out"):
+    with pytest.raises(DeploymentError, match="from where functions cannot reach AWS"):
         vpc.check()
 
 
@@ -139,7 +139,7 @@ def test_subnets_from_which_functions_can_reach_aws_are_accepted(way_out):
     ids=str,
 )
 def test_subnets_without_a_working_route_to_aws_are_refused(no_way_out):
-    with pytest.raises(DeploymentError, match="or nothing as the way out"):
+    with pytest.raises(DeploymentError, match="functions cannot reach AWS"):
         refuse_closed_subnets(["subnet-1"], "vpc-1", RouteTables(no_way_out))
 
 

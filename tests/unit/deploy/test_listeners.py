@@ -31,16 +31,13 @@ def test_without_subscribers_the_command_that_adds_a_subscriber_is_shown(
     subscriptions: list[dict[str, str]],
 ) -> None:
     said = unconfirmed(subscriptions, TOPIC, slack=False)
-    assert (
-        said
-        == f"nobody is told of alarms, since nobody has subscribed: {SUBSCRIBE} 'YOU@example.org'"
-    )
+    assert said == f"alerts have no receiver. To subscribe: {SUBSCRIBE} 'YOU@example.org'"
 
 
 def test_unconfirmed_subscribers_are_named_if_nobody_receives_alarms() -> None:
     said = unconfirmed([PENDING, HOOK], TOPIC, slack=False)
     assert said.startswith(
-        "nobody is told of alarms yet: 2 wait for confirmation (https://example.org/regrow, "
+        "alerts have no receiver yet: 2 wait for confirmation (https://example.org/regrow, "
         "ops@example.org); "
     )
     assert said.endswith(f"{SUBSCRIBE} 'ops@example.org'")

@@ -95,7 +95,7 @@ def test_a_deployment_that_may_not_read_scaling_activities_continues_and_reports
             )
 
     (said,) = said_of(Denied())
-    assert said.startswith(f"what holds stack {NAME} up cannot be read: ")
+    assert said.startswith(f"cannot read what stack {NAME} waits for: ")
     assert "AccessDenied" in said
 
 

@@ -75,7 +75,7 @@ class RolledBack:
 
 def test_a_stuck_stack_is_reported_with_its_cause_and_the_way_out() -> None:
     said = (
-        r"Group .*: its image is gone\. Mend that, then: aws cloudformation "
+        r"Group .*: its image is gone\. Correct that, then run: aws cloudformation "
         r"continue-update-rollback --stack-name"
     )
     with pytest.raises(DeploymentError, match=said):

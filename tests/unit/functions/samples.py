@@ -131,8 +131,8 @@ INBOX: dict[str, list[list[Followed] | str]] = {
     "inbox-event": [spot("terminate")],
     "inbox-event-by-topic": [health(REBOOT, "upcoming", ONE, TWO)],
     "inbox-subscription": [
-        "arn:aws:sns:us-east-1:123456789012:drill-machines asks whether the inbox shall hear from "
-        "it: a person has to confirm it"
+        "arn:aws:sns:us-east-1:123456789012:drill-machines wants to subscribe the inbox: "
+        "the operator has to confirm it"
     ],
     "inbox-stranger": [STRANGER],
     "inbox-batch": [

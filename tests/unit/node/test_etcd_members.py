@@ -105,7 +105,7 @@ def test_the_leader_is_known_only_if_all_members_agree_and_it_answers() -> None:
 def test_no_voter_is_removed_while_a_member_has_not_started() -> None:
     victim = member(VICTIM, DOWN)
     members = cluster(member(ASKED), member("b1"), member("b2"), victim, member("e0", name=""))
-    assert refusal(members, victim, url(victim)) == "e0 is still on its way in"
+    assert refusal(members, victim, url(victim)) == "e0 is still joining"
 
 
 @pytest.fixture

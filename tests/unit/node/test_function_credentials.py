@@ -65,7 +65,7 @@ def test_of_two_certificate_authorities_the_newer_one_stays_published(issuer: Is
     )  # this machine's is older than what is published
     assert renewal_reason(published, issuer, NOW + timedelta(days=20)) is None
     os.utime(issuer.authority, (NOW.timestamp(), NOW.timestamp()))
-    assert renewal_reason(published, issuer, NOW) == "the cluster has another authority since"
+    assert renewal_reason(published, issuer, NOW) == "the cluster has a new certificate authority"
 
 
 MACHINE = Machine(

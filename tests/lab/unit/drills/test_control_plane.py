@@ -142,7 +142,7 @@ MEMBERS = (member(A), member(B), member(C))
 ALERT = Alert("etcd-quorum-lost", "etcd of c has no quorum", "Restore it: regrow runbook etcd")
 HELD = {A: "InService", B: "Terminating:Wait", C: "Terminating:Wait", "i-new": "Pending:Wait"}
 LOST = Lost(A, MEMBERS, MEMBERS, (B, C), HELD, True, (ALERT,))
-ONE_ALERT = "one alert told that the quorum is lost and named the run-book, and there was no other"
+ONE_ALERT = "the only alert reported the lost quorum and named the run-book"
 
 
 @pytest.mark.parametrize(

@@ -44,7 +44,7 @@ def test_a_hostile_machine_that_got_nothing_breaks_no_promise() -> None:
         ({"decisions": {**WAYS, "way 7": "Pending"}}, ["each was denied"]),
         ({"decisions": dict(list(WAYS.items())[:19])}, ["it could ask in 20 ways and more"]),
         ({"decisions": {}}, ["it could ask in 20 ways and more"]),
-        ({"proof": None}, ["its launch was convicted, with the proof"]),
+        ({"proof": None}, ["Regrow has barred its launch, and recorded the reason"]),
     ],
 )
 def test_each_promise_about_hostile_requests_can_be_broken(
@@ -60,7 +60,7 @@ def test_each_promise_about_hostile_requests_can_be_broken(
         ({"join": "issued"}, "its joining has ended"),
         ({"tokens": ("secret/bootstrap-token-aaaaaa",)}, "its token and its bundle are gone"),
         ({"bundles": ("/regrow/drill/join/i-1",)}, "its token and its bundle are gone"),
-        ({"alerts": ()}, "a person was told"),
+        ({"alerts": ()}, "the operator got an alert"),
     ],
 )
 def test_each_promise_about_the_end_of_a_hostile_machine_can_be_broken(

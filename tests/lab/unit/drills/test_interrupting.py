@@ -25,9 +25,9 @@ from lab.drills.witness import DRAINING, NOTICE, SeenNode
 
 BEGAN = datetime(2026, 1, 1, tzinfo=UTC)
 CORDONED = f"it was cordoned within {CORDONED_WITHIN_S:.0f} s of the warning"
-EMPTY = "it was empty before EC2 took it"
+EMPTY = "it was empty before EC2 interrupted it"
 EVICTED = "every pod of it was evicted, none deleted"
-TOLD = "load balancers that controllers own were told before its first pod ended"
+TOLD = "it was excluded from load balancers of Services before its first pod ended"
 
 
 def after(seconds: float) -> datetime:

@@ -67,9 +67,12 @@ def test_a_machine_that_was_drained_and_released_in_order_keeps_every_promise() 
         (replace(IN_ORDER, held_at=None), "it was held by its hook until then"),
         (
             replace(IN_ORDER, drained_at=after(9.1 + WATCHED_LATE_S)),
-            "none of its pods was left when it was let go",
+            "none of its pods was left when its hook was completed",
         ),
-        (replace(IN_ORDER, drained_at=None), "none of its pods was left when it was let go"),
+        (
+            replace(IN_ORDER, drained_at=None),
+            "none of its pods was left when its hook was completed",
+        ),
         (
             replace(IN_ORDER, node_gone_at=after(10.9)),
             "its Node went only when EC2 said terminated",

@@ -86,7 +86,7 @@ def test_only_the_cordon_of_the_operator_stays() -> None:
         ),
         (
             replace(REOPENED, nodes={**OPEN, KEPT: node(KEPT)}),
-            f"the person's cordon of {KEPT} stays",
+            f"the operator's cordon of {KEPT} stays",
         ),
         (
             replace(REOPENED, nodes={**OPEN, FREE: replace(OPEN[FREE], marks={DRAINING: "then"})}),

@@ -75,14 +75,14 @@ def test_launches_that_were_given_up_correctly_keep_every_promise() -> None:
             with_last(history=({"verdict": "arriving"},)),
             "the history keeps each one's reason and boot log",
         ),
-        (with_last(alerts=()), "a person was told once of each, with its boot log"),
+        (with_last(alerts=()), "the operator got one alert for each, with its boot log"),
         (
             with_last(alerts=(Alert("launch-failed", "i-2 never joined", "no token"),)),
-            "a person was told once of each, with its boot log",
+            "the operator got one alert for each, with its boot log",
         ),
         (
             with_last(alerts=HANDLED.launches[2].alerts * 2),
-            "a person was told once of each, with its boot log",
+            "the operator got one alert for each, with its boot log",
         ),
         (replace(HANDLED, suspended=False), "after 3 in a row the group launches no more"),
         (
@@ -94,8 +94,11 @@ def test_launches_that_were_given_up_correctly_keep_every_promise() -> None:
             "its tags say why, and until when",
         ),
         (replace(HANDLED, tags={}), "its tags say why, and until when"),
-        (replace(HANDLED, alerts=()), "a person was told once of that"),
-        (replace(HANDLED, alerts=HANDLED.alerts * 2), "a person was told once of that"),
+        (replace(HANDLED, alerts=()), "the operator got one alert about the suspension"),
+        (
+            replace(HANDLED, alerts=HANDLED.alerts * 2),
+            "the operator got one alert about the suspension",
+        ),
     ],
 )
 def test_each_missing_report_about_failed_launches_breaks_only_its_own_promise(

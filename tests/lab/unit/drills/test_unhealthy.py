@@ -136,8 +136,8 @@ def test_a_machine_that_needed_only_a_restarted_kubelet_keeps_every_promise() ->
     [
         (replace(FROZEN, steps=()), "what was tried is RestartService"),
         (replace(FROZEN, steps=(RESTART, REBOOT)), "what was tried is RestartService"),
-        (replace(FROZEN, renewed_at=after(29)), "its kubelet was heard again"),
-        (replace(FROZEN, restarted_at=None), "its kubelet was heard again"),
+        (replace(FROZEN, renewed_at=after(29)), "its kubelet reports again"),
+        (replace(FROZEN, restarted_at=None), "its kubelet reports again"),
         (replace(FROZEN, node=None), SAME),
         (replace(FROZEN, node_uid="another"), SAME),
         (replace(FROZEN, node=replace(WELL, ready=False)), SAME),
