@@ -35,7 +35,7 @@ from tests.faults.test_control_planes import (
     replacements,
     stop_when,
 )
-from tests.faults.test_doubtful_worker import READS, TELLS
+from tests.faults.test_unhealthy_worker import READS, TELLS
 from tests.unit.functions.builders import SETTINGS, machine
 from tests.unit.functions.etcds import address
 from tests.unit.functions.fake_world import Call, Crash, World

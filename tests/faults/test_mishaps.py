@@ -12,17 +12,17 @@ import pytest
 
 from tests.faults import (
     test_announced_worker,
-    test_arriving_worker,
     test_changing_control_planes,
     test_control_planes,
     test_dead_worker,
-    test_doubtful_control_plane,
-    test_doubtful_worker,
+    test_joining_worker,
     test_leaving_worker,
+    test_unhealthy_control_plane,
+    test_unhealthy_worker,
 )
 from tests.faults.driving import Story, run_for, run_to_end
 from tests.faults.mishaps import MISHAPS, WEATHER
-from tests.faults.test_doubtful_worker import READS, TELLS
+from tests.faults.test_unhealthy_worker import READS, TELLS
 from tests.unit.functions.fake_world import World
 from tests.unit.functions.worlds import a_cluster
 
@@ -70,7 +70,7 @@ STORIES: dict[str, Story] = {
         test_leaving_worker.a_scale_in, partial(to_its_end, test_leaving_worker.assert_left)
     ),
     "a worker joins": Story(
-        test_arriving_worker.a_launch, partial(to_its_end, test_arriving_worker.assert_joined)
+        test_joining_worker.a_launch, partial(to_its_end, test_joining_worker.assert_joined)
     ),
     "a worker is stopped and started": Story(
         test_dead_worker.a_stop, test_dead_worker.starts_again
@@ -88,12 +88,12 @@ STORIES: dict[str, Story] = {
     },
     **{name: announced(tell) for name, tell in test_announced_worker.STORIES.items()},
     **{
-        f"a worker is silent, {name}": Story(test_doubtful_worker.a_pool, tell)
-        for name, tell in test_doubtful_worker.STORIES.items()
+        f"a worker is silent, {name}": Story(test_unhealthy_worker.a_pool, tell)
+        for name, tell in test_unhealthy_worker.STORIES.items()
     },
     **{
-        f"a control plane is silent, {name}": Story(test_doubtful_control_plane.a_plane, tell)
-        for name, tell in test_doubtful_control_plane.STORIES.items()
+        f"a control plane is silent, {name}": Story(test_unhealthy_control_plane.a_plane, tell)
+        for name, tell in test_unhealthy_control_plane.STORIES.items()
     },
 }
 

@@ -22,7 +22,7 @@ from infra.node.signing import Credentials
 from infra.rights import of_roles
 from lab.cloud.access import trail
 from tests.lab.cloud.access.account import CLUSTER, Account
-from tests.lab.cloud.access.test_access_edges import (
+from tests.lab.cloud.access.test_access_clients import (
     CALLS,
     FUNCTIONS,
     MASTERS,

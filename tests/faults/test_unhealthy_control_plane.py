@@ -19,7 +19,7 @@ from functions.domain.resources import REGROW_ANNOTATIONS, InstanceId
 from functions.errors import ConfigurationError, RegrowError, RetryableError
 from tests.faults.driving import at, run_for, run_to_end, with_another_pass_at
 from tests.faults.test_control_planes import assert_whole, replacements
-from tests.faults.test_doubtful_worker import READS, TELLS
+from tests.faults.test_unhealthy_worker import READS, TELLS
 from tests.unit.functions.builders import NOW, ONE, TWO, machine
 from tests.unit.functions.etcds import etcd_member
 from tests.unit.functions.fake_world import Call, Crash, World
