@@ -6,7 +6,7 @@ WORLD ?= drill
 CONTROL_PLANES ?= 1
 WORKER_GROUPS ?= 1
 export KUBERNETES  # of local clusters: 1.34 or 1.37
-# Python keeps all byte code in one folder. Without it, each process compiles moto and the Kubernetes client anew.
+# Python keeps all byte code in one folder. Without it, each process compiles moto and the Kubernetes client again.
 unexport PYTHONDONTWRITEBYTECODE
 export PYTHONPYCACHEPREFIX ?= $(or $(REGROW_CACHE),$(HOME)/.cache/regrow)/bytecode
 VENV := .venv
@@ -20,7 +20,7 @@ BY_FILE := --numprocesses=2 --dist=loadfile
 OF_ITS_OWN := tests/e2e/test_leftovers.py
 
 .PHONY: help python drill test test-all programs lint unit clients released healing integration e2e e2e_control_planes drills \
-	rare_faults rare_workers rare_control_planes large_clusters existing_clusters upgrades mutation up status down clean shell create deploy bench
+	integration_aws integration_kubernetes rare_faults rare_workers rare_control_planes large_clusters existing_clusters upgrades mutation up status down clean shell create deploy bench
 
 help: ## what there is to do
 	@grep -hE '^[a-z0-9_-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-18s %s\n", $$1, $$2}'
@@ -67,7 +67,7 @@ lint: $(VENV)/complete ## style, types, import layers
 unit: $(VENV)/complete ## decisions, as tables and properties
 	$(VENV)/bin/pytest --numprocesses=2 -m "not before_release" tests/unit tests/regrow tests/lab/unit tests/faults
 
-# Two runs, for the reason that `integration` has.
+# Two runs, for the reason that `integration_aws` has.
 clients: $(VENV)/complete ## each client against its real other side; a cluster is created and removed
 	$(VENV)/bin/pytest $(BY_FILE) tests/integration/functions
 	$(VENV)/bin/pytest -m every_change tests/integration/deploy
@@ -78,10 +78,18 @@ released: $(VENV)/complete ## what users of released versions rely on
 healing: programs ## on a real cluster: machines heal, a drain keeps to budgets, a hostile machine does not join
 	$(VENV)/bin/pytest -m every_change tests/e2e_control_planes
 
+integration: ## each client and program against its real other side
+	@$(MAKE) --no-print-directory integration_aws
+	@$(MAKE) --no-print-directory integration_kubernetes
+
 # Two runs: in a process that has extended moto for the local world, the other tests would find it extended.
-integration: programs ## one edge each, against its real other side
-	$(VENV)/bin/pytest $(BY_FILE) -m "not before_release" tests/integration/functions tests/integration/node
-	$(VENV)/bin/pytest $(BY_FILE) tests/lab/cloud tests/integration/deploy tests/lab/local
+integration_aws: programs
+	$(VENV)/bin/pytest $(BY_FILE) tests/integration/functions
+	$(VENV)/bin/pytest $(BY_FILE) tests/lab/cloud tests/integration/deploy
+
+integration_kubernetes: programs
+	$(VENV)/bin/pytest $(BY_FILE) -m "not before_release" tests/integration/node
+	$(VENV)/bin/pytest $(BY_FILE) tests/lab/local
 
 # Clusters wait more than they work. A third one beside two would need more inotify instances than hosts commonly allow (128).
 e2e: programs ## drills and bad input on real clusters: two, that share the tests

@@ -2,7 +2,7 @@
 
 A part that has passed does not run again until a file changes that it depends on. So an interrupted
 run continues where it stopped, also in another checkout of the same code. `make test-all` ends with
-an error unless all parts have passed. `make test-all PARTS="e2e integration" KUBERNETES=1.34` runs
+an error unless all parts have passed. `make test-all PARTS="e2e unit" KUBERNETES=1.34` runs
 only these parts, on this version.
 """
 
@@ -23,9 +23,9 @@ from lab.building.cache import cache_root  # noqa: E402
 from lab.versions import OFFERED, VARIABLE, chosen  # noqa: E402
 
 PASSED = cache_root() / "test-all"
-RUN_ONCE = ("lint", "unit", "released", "rare_faults", "upgrades")
+RUN_ONCE = ("lint", "unit", "released", "integration_aws", "rare_faults", "upgrades")
 RUN_ON_EACH_VERSION = (
-    "integration",
+    "integration_kubernetes",
     "e2e",
     "e2e_control_planes",
     "rare_workers",
