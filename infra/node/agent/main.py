@@ -41,8 +41,7 @@ Prometheus waits ten seconds for a page. If the API hangs, it must still get thi
 def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="watch.py",
-        description="Monitor this machine, restart services that hang, and report problems. Run it as "
-        "root.",
+        description="Monitor this machine as root: restart services that hang, report problems.",
         epilog="Under systemd, arguments are REGROW_WATCH in /etc/regrow/watch.env.",
     )
     parser.add_argument(
