@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import IO, Any
 
 from click.testing import CliRunner, Result
 
@@ -16,7 +16,7 @@ from tests.unit.functions.fakes import desk_of
 FUNCTIONS = "/2015-03-31/functions"
 
 
-def run(*arguments: str, input: str | None = None) -> Result:  # noqa: A002
+def run(*arguments: str, input: str | IO[bytes] | None = None) -> Result:  # noqa: A002
     return CliRunner().invoke(main, [*arguments, "--region", "us-east-1"], input=input)
 
 
