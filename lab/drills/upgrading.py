@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from lab.cluster import Cluster, create_again, wait_for
+from lab.drills import setup
 from lab.drills.actions import REPLICAS, before_kill, change_template, invoke_drill, suspended
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.findings import Finding
@@ -57,6 +58,9 @@ def upgrade(drill: DrillContext) -> DrillResult:
         )
     finally:
         _deploy(cluster, CHECKOUT)
+    # Later drills use the programs of this version on each machine.
+    drill.show(f"replacing {newest}, which has the released version's image")
+    setup.replace(cluster, drill.witness, newest, within_s=drill.healed_within_s)
     return DrillResult(victim, (*findings, keeps_its_image))
 
 
