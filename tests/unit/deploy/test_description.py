@@ -150,11 +150,11 @@ def test_the_api_may_have_any_free_address_of_the_first_subnet(address):
         ),
         (
             {"workers": {"a": {"labels": {"version": 1.30}}}},
-            r"workers.a.labels has 1.3, a number .*; quote it",
+            r"workers.a.labels has the number 1.3, .*; quote it",
         ),
         (
             {"workers": {"a": {"labels": {"version": 0.00}}}},
-            r"workers.a.labels has 0.0, a number .*; quote it",
+            r"workers.a.labels has the number 0.0, .*; quote it",
         ),
         ({"pod_cidr": "0.0.0.0/0"}, "pod_cidr is '0.0.0.0/0'; it must be a private network"),
         ({"pod_cidr": "8.8.0.0/16"}, "it must be a private network"),
