@@ -26,7 +26,7 @@ _ACTIONS = (
 
 
 def denied_actions(sts: Any, iam: Any) -> list[str]:
-    """Return the actions that the simulator denies. Raise ClientError if IAM does not answer."""
+    """Return the actions that the simulator denies."""
     principal = sts.get_caller_identity()["Arn"]
     if ":assumed-role/" in principal:
         # The simulator refuses the ARN of a session, and that ARN lacks the path of its role.

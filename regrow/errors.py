@@ -47,6 +47,7 @@ class UserMustActError(NotReadError):
 def aws_errors() -> Iterator[None]:
     """Say what the user can do when AWS refuses or does not answer."""
     from botocore import exceptions as aws
+    from botocore.parsers import ResponseParserError
 
     try:
         yield
@@ -64,6 +65,8 @@ def aws_errors() -> Iterator[None]:
         ) from error
     except aws.BotoCoreError as error:
         raise NotReadError(f"AWS does not answer: {error}") from error
+    except ResponseParserError as error:
+        raise NotReadError("The answer of AWS cannot be read. A proxy may have sent it.") from error
     except aws.ClientError as error:
         if error.response["Error"]["Code"] in _REFUSALS:
             raise UserMustActError(str(error)) from error

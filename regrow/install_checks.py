@@ -10,8 +10,6 @@ from ipaddress import ip_address
 from typing import Any
 from urllib.parse import urlsplit
 
-from botocore.exceptions import BotoCoreError, ClientError
-
 from functions.domain.resources import OWN_HOOK_PREFIX
 from infra.deploy import reject_ended_runtime
 from infra.deployment.chalice_project import Network
@@ -19,6 +17,7 @@ from infra.deployment.errors import DeploymentError
 from infra.deployment.way_out import refuse_closed_subnets
 from regrow.aws_rights import denied_actions
 from regrow.eks import CONFIG_MAP_ONLY, EksCluster
+from regrow.errors import NotReadError, aws_errors
 from regrow.existing import ExistingCluster
 from regrow.installation import Account
 
@@ -92,7 +91,7 @@ def _rights(api: Any) -> Check:
     return Check(
         "fail",
         "you may not create ClusterRoleBindings",
-        "Ask somebody who may to run this command.",
+        "Ask an administrator of the cluster to run this command.",
     )
 
 
@@ -103,9 +102,10 @@ def _aws_rights(sts: Any, iam: Any) -> Check:
     resources, or under conditions.
     """
     try:
-        denied = denied_actions(sts, iam)
-    except (BotoCoreError, ClientError):
-        return Check("note", "IAM does not tell your rights. A missing right will be named later.")
+        with aws_errors():
+            denied = denied_actions(sts, iam)
+    except NotReadError:
+        return Check("note", "your AWS rights could not be checked. AWS will name a missing right.")
     if denied:
         text = f"your AWS login seems to lack {', '.join(denied)}"
         return Check("note", text, "Use another --profile, or let others install: --write DIR")

@@ -25,7 +25,7 @@ from regrow.install_checks import (
 from regrow.installation import Account, Installation
 from regrow.installing import _await_machines as await_machines
 from regrow.installing import _network as network_of
-from tests.integration.functions.answering import Answer, answer_json
+from tests.integration.functions.answering import Answer, answer_json, answering
 from tests.unit.functions.builders import ONE, group
 
 PRIVATE_API, PUBLIC_API = "https://10.0.0.10:6443", "https://api.example.com:6443"
@@ -160,6 +160,13 @@ def test_a_login_that_may_not_simulate_its_rights_can_install(assumed_role):
 def test_a_python_that_lambda_has_ended_fails_before_anything_is_changed(version, results):
     session = boto3.Session(region_name="us-east-1")
     assert [check.result for check in python_checks(session, version)] == results
+
+
+def test_an_error_page_in_place_of_an_answer_does_not_stop_the_checks(monkeypatch):
+    with answering(Answer(500, b"<!doctype html><title>Error</title>")) as server:
+        monkeypatch.setenv("AWS_ENDPOINT_URL", server.url)
+        clients = [Account("us-east-1").client(name, attempts=1) for name in ("sts", "iam")]
+        assert "could not be checked" in aws_rights_check(*clients).text
 
 
 def test_only_hooks_of_others_get_a_note():
