@@ -27,6 +27,12 @@ class Commands(click.Group):
     `status` uses exit code 1 for a cluster in trouble.
     """
 
+    def format_commands(self, _: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the commands in the order of use. click would cut long summaries off."""
+        rows = [(name, item.get_short_help_str(200)) for name, item in self.commands.items()]
+        with formatter.section("Commands"):
+            formatter.write_dl(rows)
+
     def invoke(self, context: click.Context) -> object:
         try:
             return super().invoke(context)

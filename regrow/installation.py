@@ -191,4 +191,7 @@ def require_installation(account: Account, cluster: str | None) -> Installation:
     """Return the installation, or say that there is none."""
     if installation := find_installation(account, cluster):
         return installation
-    raise UserMustActError(f"Regrow is not installed in {account.region_name}. {_HOW_TO_READ}")
+    raise UserMustActError(
+        f"Regrow is not installed in {account.region_name}. Name another --region, or first run "
+        "`regrow install` with the same options."
+    )

@@ -41,5 +41,6 @@ def run_lab(arguments: Sequence[str]) -> NoReturn:
     if own_path := os.environ.get("PYTHONPATH"):
         paths.append(own_path)
     environment = {**os.environ, "PYTHONPATH": os.pathsep.join(paths)}
-    command = [sys.executable, "-m", "lab", *arguments]
+    # With -P, Python imports nothing from the current directory, which may be another checkout.
+    command = [sys.executable, "-P", "-m", "lab", *arguments]
     os.execve(sys.executable, command, environment)  # noqa: S606

@@ -37,6 +37,21 @@ class Target:
         return None if self.context else find_installation(self.account, self.cluster)
 
 
+def _run_in_local_cluster(_: click.Context, __: click.Parameter, wanted: bool) -> None:
+    """Run the same command inside the local cluster's network, and do not return."""
+    if wanted:
+        arguments = [argument for argument in sys.argv[1:] if argument != "--local"]
+        run_lab(["shell", "--", sys.executable, "-P", "-m", "regrow", *arguments])
+
+
+_local = click.option(
+    "--local",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=_run_in_local_cluster,
+    help="Use the local cluster, which `regrow local up` starts.",
+)
 # boto3 reads only AWS_DEFAULT_REGION. So that one wins, for scripts that set it beside the other.
 _region = click.option(
     "--region", envvar=["AWS_DEFAULT_REGION", "AWS_REGION"], help="The AWS region."
@@ -58,7 +73,7 @@ def in_an_account(command: Callable[..., None]) -> Callable[..., None]:
         account.export()
         command(account, **others)
 
-    return _region(_profile(with_account))
+    return _region(_profile(_local(with_account)))
 
 
 def of_a_cluster(command: Callable[..., None]) -> Callable[..., None]:
@@ -78,14 +93,7 @@ def of_a_cluster(command: Callable[..., None]) -> Callable[..., None]:
         command(Target(Account(region, profile), cluster, output, context), **others)
 
     options = (
-        click.option(
-            "--local",
-            is_flag=True,
-            is_eager=True,
-            expose_value=False,
-            callback=_run_in_local_cluster,
-            help="Ask the local cluster, which `regrow local up` starts.",
-        ),
+        _local,
         click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table"),
         _profile,
         _region,
@@ -122,10 +130,3 @@ def _refuse_empty(values: Mapping[str, object]) -> None:
     for name, value in values.items():
         if value == "":
             raise click.UsageError(f"The value of {name.upper()} is empty.")
-
-
-def _run_in_local_cluster(_: click.Context, __: click.Parameter, wanted: bool) -> None:
-    """Run the same command inside the local cluster's network, and do not return."""
-    if wanted:
-        arguments = [argument for argument in sys.argv[1:] if argument != "--local"]
-        run_lab(["shell", "--", sys.executable, "-m", "regrow", *arguments])

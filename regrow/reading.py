@@ -69,7 +69,7 @@ def status(target: Target, *, wait: bool, watch: bool) -> None:
 @of_a_cluster
 @with_context
 def machines(target: Target, group: str | None) -> None:
-    """List every machine with its state and the next step."""
+    """List the machines of all managed groups, each with its state and next step."""
     from regrow import status_text
     from regrow.output import NOT_INSTALLED, show
 

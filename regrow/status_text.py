@@ -151,7 +151,7 @@ def _groups(overview: Answer) -> Table:
         groups.add_row(group, str(total), str(healthy), ", ".join(others))
     if nodes := overview.get("control_plane_nodes"):
         ready = sum(node["ready"] for node in nodes)
-        groups.add_row("control planes", str(len(nodes)), str(ready), "only read")
+        groups.add_row("control planes", str(len(nodes)), str(ready), "not managed")
     return groups
 
 

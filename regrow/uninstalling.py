@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 @of_a_cluster
 @with_context
 def uninstall(target: Target, *, now: bool, confirmation: Confirmation) -> None:
-    """Remove Regrow from a cluster that others have made. Its logs are kept."""
+    """Remove what `regrow install` has added. The functions' logs are kept."""
     from infra.deployment.stack import describe
     from regrow.stopping import await_cleanups, healed_groups
 
@@ -50,11 +50,18 @@ def uninstall(target: Target, *, now: bool, confirmation: Confirmation) -> None:
     for group in cluster.groups:
         refuse_if_machines_need_regrow(group, target.account)
         refuse_if_role_is_in_use(group, cluster, target.account)
-    machines = sum(len(group.members) for group in cluster.groups)
-    confirmation.ask(
-        f"This removes Regrow's functions and stacks for {cluster.name}, its tags on "
-        f"{len(cluster.groups)} groups and {machines} machines, and its rights in the cluster."
+    place = f"{cluster.name} in {target.account.region_name}"
+    groups = ", ".join(group.name for group in cluster.groups) or "no group"
+    plan = (
+        f"This removes Regrow's functions and stacks for {place}, and its rights in the cluster.\n"
+        f"It removes Regrow's hooks and tags from: {groups}"
     )
+    if not present:
+        plan = (
+            f"Regrow has no functions for {place}. Is this the right cluster?\n"
+            f"This removes what an interrupted command may have left, also on: {groups}"
+        )
+    confirmation.ask(plan)
     if present and not now:
         await_cleanups(present, healed_groups(present, cluster.groups))
     with deployment_errors("Run the command again. It goes on where it stopped."):

@@ -22,7 +22,9 @@ main()
 """
 
 
-@pytest.mark.parametrize("arguments", [["local", "status"], ["status", "--local"]])
+@pytest.mark.parametrize(
+    "arguments", [["local", "status"], ["status", "--local"], ["deploy", "--local"]]
+)
 def test_without_root_the_whole_command_with_sudo_is_shown(arguments: list[str]) -> None:
     command = [sys.executable, "-c", AS_NOBODY, *arguments]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
