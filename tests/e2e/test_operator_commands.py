@@ -109,7 +109,7 @@ def test_a_dry_run_and_an_explanation_touch_nothing(scene: Scene) -> None:
             "is not a worker in service of this cluster",
         ),
         ({"do": "pause", "minutes": 0, "reason": "x"}, "must be a whole number from 1"),
-        ({"do": "pause", "minutes": 5, "reason": "x", "of": "regrow-typo"}, "must be the cluster"),
+        ({"do": "pause", "minutes": 5, "reason": "x", "of": "regrow-typo"}, "has no group"),
         ({}, "'do' is None; it must be one of"),
     ],
 )

@@ -329,7 +329,7 @@ def test_an_unsuitable_image_is_refused(
 
 
 def test_a_missing_image_is_named(site):
-    with pytest.raises(DeploymentError, match="image ami-0123456789abcdef0 is not there"):
+    with pytest.raises(DeploymentError, match="image ami-0123456789abcdef0 does not exist"):
         image_of(WORKERS, {"ImageId": "ami-0123456789abcdef0"}, site.client("ec2"), print)
 
 
