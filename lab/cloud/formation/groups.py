@@ -6,6 +6,7 @@ moto ignores hooks, and replaces a group even if only a number has changed.
 # ruff: noqa: ARG003 - moto fixes the arguments
 from __future__ import annotations
 
+import time
 from typing import Any, cast
 
 from moto.autoscaling.models import FakeAutoScalingGroup, autoscaling_backends
@@ -14,9 +15,23 @@ from moto.core.common_models import CloudFormationModel
 from lab.cloud.groups.autoscaling import GroupsBackend
 from lab.cloud.groups.group import Group
 
+_DELETED_WITHIN_S = 50.0
+"""The request waits for the deletion, and boto3 waits a minute for its answer."""
+
 
 def _backend(account_id: str, region_name: str) -> GroupsBackend:
     return cast(GroupsBackend, autoscaling_backends[account_id][region_name])
+
+
+def await_deleted_groups(account_id: str, region_name: str) -> None:
+    """Wait until no group is being deleted, but not longer than the caller can wait."""
+    backend = _backend(account_id, region_name)
+    deadline = time.monotonic() + _DELETED_WITHIN_S
+    while time.monotonic() < deadline:
+        # Only a group that is being deleted has a status.
+        if all(group.status is None for group in backend.groups()):
+            return
+        time.sleep(0.05)
 
 
 class GroupResource(CloudFormationModel):

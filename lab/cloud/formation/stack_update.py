@@ -13,6 +13,8 @@ from typing import Any
 from moto.cloudformation import models as cloudformation_models
 from moto.cloudformation.parsing import ResourceMap
 
+from lab.cloud.formation.groups import await_deleted_groups
+
 UPDATED_WITH_REFERENCES = ("AWS::AutoScaling::AutoScalingGroup",)
 """Resources of these types are also updated when a resource that they refer to has changed. Other
 types do not need that.
@@ -67,6 +69,14 @@ class FollowingResources(ResourceMap):
         super().update(template, parameters)
         for name in (before | template["Resources"].keys()) - _present(self):
             self._parsed_resources.pop(name, None)
+
+    def delete(self) -> None:
+        """Delete the resources, and wait until the groups are gone, as AWS does.
+
+        Otherwise the next stack could delete the subnets of machines that are still shutting down.
+        """
+        super().delete()
+        await_deleted_groups(self._account_id, self._region_name)
 
     def _apply_conditions(
         self, diff: dict[str, Any], template: dict[str, Any], parameters: dict[str, Any] | None

@@ -148,5 +148,5 @@ def test_a_stack_notifies_its_topics_about_launches_and_terminations(aws: Aws) -
 def test_deleting_the_stack_ends_its_machines(aws: Aws) -> None:
     fleet = make(aws)
     aws.client("cloudformation").delete_stack(StackName="s")
-    eventually(lambda: not aws.machines.running())
-    eventually(lambda: not fleet.api.describe_auto_scaling_groups()["AutoScalingGroups"])
+    assert not aws.machines.running()
+    assert not fleet.api.describe_auto_scaling_groups()["AutoScalingGroups"]
