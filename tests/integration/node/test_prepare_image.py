@@ -17,6 +17,7 @@ from lab.progress import Progress
 from lab.versions import chosen
 
 PROGRAMS = build.build(Progress(io.StringIO()))
+ETCD_OF_KUBEADM = {"1.34": "3.6.5", "1.37": "3.7.0"}
 
 
 def test_containerd_and_etcds_tools_have_the_versions_that_kubeadm_needs(
@@ -29,8 +30,8 @@ def test_containerd_and_etcds_tools_have_the_versions_that_kubeadm_needs(
     )
     (tools,) = [one for one in decided if isinstance(one, EtcdTools)]
     there = run([f"{PROGRAMS}/etcdctl", "version"], timeout_s=60).split("\n")[0].rpartition(" ")[2]
-    # all local clusters share one patch version
-    assert there.rpartition(".")[0] == tools.version.rpartition(".")[0]
+    assert tools.version == ETCD_OF_KUBEADM[chosen().minor]
+    # All local clusters share one etcd, which has another version.
     assert replace(tools, version=there).problem() is None
 
     (settings,) = [
