@@ -115,6 +115,12 @@ def test_a_running_machine_does_not_count_if_its_etcd_is_dead() -> None:
     assert quorum.removal_blocker(two, two.members[0], dead=False) is not None
 
 
+def test_a_healthy_voter_has_one_vote_for_its_own_removal() -> None:
+    two = etcd_of(etcd_member(1), etcd_member(2, responds=False))
+    reason = quorum.removal_blocker(two, two.members[0], dead=False)
+    assert reason == f"1 of 2 voters are healthy, and it takes 2 to remove {two.members[0]}"
+
+
 def test_a_refusal_gives_the_numbers_of_the_quorum() -> None:
     three = etcd_of(etcd_member(1), etcd_member(2, responds=False), etcd_member(3))
     reason = quorum.removal_blocker(three, three.members[0], dead=False)
