@@ -46,6 +46,7 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
     "assess": (
         ("domain/assess.py",),
         (
+            "test_modes.py",
             "test_assess.py",
             "test_node_matching.py",
             "test_plan.py",
@@ -54,7 +55,7 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
             "domain/test_health.py",
         ),
     ),
-    "guards": (("reconcile/guards.py",), ("test_guards.py",)),
+    "guards": (("reconcile/guards.py",), ("test_guards.py", "test_modes.py")),
     "interruptions": (
         ("domain/interruptions.py", "domain/pause_settings.py"),
         (
@@ -73,6 +74,7 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
             "reconcile/plans/hooks.py",
         ),
         (
+            "test_modes.py",
             "test_hooks.py",
             "test_plan.py",
             "test_node_matching.py",
