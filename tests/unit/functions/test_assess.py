@@ -375,6 +375,27 @@ VERDICTS: dict[str, tuple[Facts, VerdictKind, str]] = {
         VerdictKind.DEAD,
         "EC2: terminated",
     ),
+    # The lifecycle state in its group
+    "forgotten, while its terminate hook holds it": (
+        facts(**FORGOTTEN | {"fleet": fleet(group(member(ONE, "Terminating:Wait")))}),
+        VerdictKind.DEAD,
+        "EC2 no longer knows the instance",
+    ),
+    "its root volume is being replaced": (
+        facts(fleet=fleet(group(member(ONE, "ReplacingRootVolume")))),
+        VerdictKind.UNDECIDED,
+        "ReplacingRootVolume. Regrow does not drain a machine whose root volume is replaced",
+    ),
+    "in an unknown lifecycle state": (
+        facts(fleet=fleet(group(member(ONE, "Migrating")))),
+        VerdictKind.UNDECIDED,
+        "Migrating. This version of Regrow does not know that state",
+    ),
+    "in service with a Node, maintenance comes before its join has ended": (
+        facts(instance=launched(), stored=memory(joins=(join(),)), notice=MAINTENANCE),
+        VerdictKind.LEAVING,
+        str(MAINTENANCE),
+    ),
 }
 
 
@@ -630,3 +651,11 @@ def test_a_forgotten_machine_in_a_lifecycle_hook_is_dead_once_its_join_is_old_en
         facts(instance=Absent(), fleet=listed, node=Absent(), stored=memory(joins=(issued,)))
     )
     assert verdict.kind is (kind if proved else VerdictKind.UNDECIDED)
+
+
+def test_a_silent_machine_is_unhealthy_only_while_it_runs_and_is_in_service() -> None:
+    starting = silent(600, instance=instance(ONE, InstanceState.PENDING))
+    unlisted = silent(600, fleet=WITHOUT_IT)
+    assert assess(silent(600)).kind is VerdictKind.UNHEALTHY
+    assert assess(starting).kind is VerdictKind.HEALTHY
+    assert assess(unlisted).kind is VerdictKind.HEALTHY

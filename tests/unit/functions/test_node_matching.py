@@ -160,6 +160,33 @@ def test_a_node_that_may_belong_to_another_machine_is_not_touched(
     assert why in verdict.reason
 
 
+def test_an_older_node_belongs_to_the_instance_that_renews_its_lease() -> None:
+    reused = old_style(created_at=OLD)
+    assert assess(facts(node=reused, lease_renewed_at=NOW)).kind is VerdictKind.HEALTHY
+    assert assess(facts(node=reused, lease_renewed_at=OLD)).has_conflicting_data
+
+
+@pytest.mark.parametrize(
+    ("of", "name", "kind"),
+    [
+        (TERMINATED, NAME, VerdictKind.DEAD),
+        (instance(), NAME, VerdictKind.UNDECIDED),
+        (TERMINATED, TWO, VerdictKind.UNDECIDED),
+    ],
+    ids=["ended", "still running", "the Node is named after the other instance"],
+)
+def test_the_record_of_an_ended_machine_counts_more_than_the_provider_id_of_a_reused_node(
+    of: Instance, name: str, kind: VerdictKind
+) -> None:
+    reused = old_style(name=name, provider_id=f"aws:///us-east-1a/{TWO}", created_at=OLD)
+    seen = facts(instance=of, node=reused, stored=memory(record=record(node_name=name)))
+    assert assess(seen).kind is kind
+
+
+def test_a_node_with_the_right_provider_id_may_have_any_address() -> None:
+    assert assess(facts(node=node(addresses=("10.77.1.9",)))).kind is VerdictKind.HEALTHY
+
+
 def test_a_node_as_old_as_its_instance_does_not_belong_to_an_earlier_one() -> None:
     of = instance()
     assert (

@@ -11,6 +11,7 @@ import pytest
 from functions.domain.assess import INVITATION_GRACE, VerdictKind, assess
 from functions.domain.facts import Absent, Facts, Phase
 from functions.domain.join_records import Invitation, JoinState
+from functions.domain.notice import Cause, Notice
 from functions.domain.policy import Policy
 from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, STANDALONE, InstanceState
 from functions.reconcile.plan import AlertLaunchFailed, AlertNotReplaced, CloseCase, RevokeJoinToken
@@ -30,6 +31,7 @@ from tests.unit.functions.builders import (
     memory,
     node,
     record,
+    silent,
 )
 from tests.unit.functions.changes import FactsChanges
 
@@ -111,3 +113,13 @@ def test_after_its_cleanup_a_dead_machine_is_reported_and_its_case_is_closed() -
         AlertNotReplaced(ONE, "EC2: terminated"),
         CloseCase(ONE, "it was in no group, so nothing replaces it", archives_instance=True),
     )
+
+
+def test_a_machine_with_a_silent_kubelet_is_unhealthy_also_without_a_group() -> None:
+    seen = silent(600, instance=instance(tags=OWN), fleet=fleet(group(member(TWO))))
+    assert assess(seen).kind is VerdictKind.UNHEALTHY
+
+
+def test_an_invited_machine_goes_on_joining_despite_scheduled_maintenance() -> None:
+    reboot = Notice(Cause.MAINTENANCE, "instance-reboot", NOW, UNTIL)
+    assert assess(own(invitation=INVITATION, notice=reboot)).kind is VerdictKind.JOINING
