@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from functions.domain.assess import Verdict, VerdictKind
+from functions.domain.assess import Verdict, VerdictKind, assess
 from functions.domain.facts import Absent, ManagedGroups
 from functions.domain.resources import Transition
+from functions.reconcile.plan import SendHeartbeat
+from functions.reconcile.planner import plan_heartbeats
 from functions.reconcile.plans.hooks import heartbeats
-from tests.unit.functions.builders import ONE, facts, group, member
+from tests.unit.functions.builders import ONE, facts, fleet, group, member
 
 
 @pytest.mark.parametrize(
@@ -31,3 +33,10 @@ def test_of_forgotten_machines_only_a_leaving_control_plane_keeps_its_lifecycle_
         instance=Absent(), fleet=ManagedGroups((ours,), ec2_knows_others=others_known)
     )
     assert [beat.transition for beat in heartbeats(verdict, forgotten)] == kept
+
+
+def test_the_plan_of_heartbeats_only_extends_the_hook_that_holds_the_machine() -> None:
+    seen = facts(fleet=fleet(group(member(ONE, "Terminating:Wait"))))
+    (heartbeat,) = plan_heartbeats(assess(seen), seen).steps
+    assert isinstance(heartbeat, SendHeartbeat)
+    assert (heartbeat.instance, heartbeat.transition) == (ONE, Transition.TERMINATING)

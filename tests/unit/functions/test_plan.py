@@ -1214,6 +1214,16 @@ def test_with_many_dead_machines_only_the_sweep_checks_whether_groups_are_comple
     assert any(isinstance(step, Requeue) for step in steps) == looks
 
 
+def test_the_group_of_a_dead_machine_is_checked_again_if_the_table_cannot_be_read() -> None:
+    steps = plan_of(facts(instance=TERMINATED, stored=Unknown("no answer"))).steps
+    assert steps[-1] == Requeue(SOON, "its group may not be complete yet")
+
+
+def test_a_machine_that_joins_by_itself_waits_for_its_node_instead_of_a_token() -> None:
+    steps = plan_of(arriving(fleet=BY_ITSELF)).steps
+    assert steps[-1] == Requeue(SOON, "it joins by itself, and has no Node")
+
+
 def test_every_step_gives_a_reason_and_names_what_it_changes() -> None:
     steps = plan_of(facts(instance=TERMINATED, fleet=WAITS, pods=PODS)).steps
     assert all(step.reason for step in steps)
