@@ -12,7 +12,7 @@ import pytest
 
 from functions.domain.assess import Verdict, VerdictKind, assess
 from functions.domain.drain_policy import DrainPolicy, OnDeadline
-from functions.domain.facts import Facts, Unknown
+from functions.domain.facts import Absent, Facts, Unknown
 from functions.domain.notice import REBALANCE_VALID_FOR, SPOT_NOTICE, Cause, Notice
 from functions.domain.policy import Policy
 from functions.domain.resources import (
@@ -138,6 +138,47 @@ def test_the_drain_begins_as_soon_as_the_node_is_cordoned() -> None:
     assert plan_of(facts(fleet=HELD, pods=(WEB,)))[-1] == Requeue(
         IMMEDIATELY, "its Node is cordoned, so the drain begins"
     )
+
+
+def test_a_rebalance_notice_for_a_machine_without_a_node_needs_no_step() -> None:
+    assert plan_of(facts(notice=ADVICE, node=Absent())) == []
+
+
+# Maintenance
+
+
+def terminated_for(age: timedelta) -> Notice:
+    """Return the notice of maintenance for a machine that its group began to terminate."""
+    return replace(MAINTENANCE, action="terminate", received_at=NOW - age)
+
+
+@pytest.mark.parametrize(
+    "recorded",
+    [replace(MAINTENANCE, received_at=NOW - 2 * HOUR), terminated_for(-MINUTE)],
+    ids=["drained for maintenance", "the recorded time is in the future"],
+)
+def test_the_node_records_when_a_termination_follows_a_drain_for_maintenance(
+    recorded: Notice,
+) -> None:
+    seen = facts(fleet=HELD, node=drained_for(2 * HOUR, recorded), pods=(WEB,))
+    assert one(Cordon, seen).notice == terminated_for(timedelta(0))
+
+
+@pytest.mark.parametrize(
+    ("age", "is_released"), [(timedelta(0), False), (HOUR - SECOND, False), (HOUR, True)]
+)
+def test_the_terminate_hook_gets_all_of_its_time_after_a_drain_for_maintenance(
+    age: timedelta, is_released: bool
+) -> None:
+    steps = kinds(facts(fleet=HELD, node=drained_for(2 * HOUR, terminated_for(age)), pods=(WEB,)))
+    assert EvictPods in steps
+    assert (CompleteLifecycleAction in steps) is is_released
+
+
+def test_a_pod_with_local_data_stays_for_a_reboot_but_is_evicted_for_an_interruption() -> None:
+    cache = replace(pod("cache"), local_data=True)
+    assert one(EvictPods, announced(MAINTENANCE, MINUTE, WEB, cache)).pods == (WEB,)
+    assert set(one(EvictPods, announced(SPOT, MINUTE, WEB, cache)).pods) == {WEB, cache}
 
 
 # Its load balancers
