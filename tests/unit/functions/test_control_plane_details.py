@@ -53,6 +53,7 @@ from functions.reconcile.plan import (
     DeregisterTargets,
     EvictPods,
     ExtendJoinDeadline,
+    IssueJoinToken,
     MoveEtcdLeader,
     OpenCase,
     Plan,
@@ -348,6 +349,7 @@ def test_every_step_names_the_machine_the_executor_and_the_reason(name: str) -> 
         "instance": ONE,
         "subject": ONE,
         "group": NAME,
+        "asked": THREE,
         "executor": THREE,
         "load_balancers": (API,),
         "node_name": node_.name if node_ else None,
@@ -743,3 +745,32 @@ def test_a_control_plane_that_waits_for_its_turn_to_join_causes_no_alert() -> No
     assert plan_of(waited, over).steps[-1] == BlockedByEtcd(
         ONE, f"{ONE} wants to join since 11:30Z and has to wait: {why}"
     )
+
+
+@pytest.mark.parametrize(("listed", "may_join"), [("Pending:Wait", False), ("Terminating", True)])
+def test_an_admitted_machine_without_a_token_keeps_its_turn_until_its_launch_is_abandoned(
+    listed: str, may_join: bool
+) -> None:
+    (ours,) = of_three("Pending:Wait").groups
+    with_admitted = replace(ours, members=(*ours.members, member(FOUR, listed)))
+    next_machine = replace(ARRIVING, fleet=fleet(with_admitted))
+    there = replace(TWO_THREE, admission=replace(OVER, instance=FOUR))
+    assert (IssueJoinToken in kinds(plan_of(next_machine, there))) is may_join
+
+
+def test_etcd_is_checked_again_for_an_admitted_machine_that_is_not_a_member_yet() -> None:
+    steps = plan_of(ARRIVING, replace(TWO_THREE, admission=ADMITTED)).steps
+    (admit,) = (step for step in steps if isinstance(step, AdmitToEtcd))
+    assert admit.already_admitted
+
+
+def test_another_control_plane_deletes_the_certificates_of_an_admitted_machine_that_died() -> None:
+    steps = plan_of(DEAD, replace(OF_THREE, admission=ADMITTED)).steps
+    assert DeleteJoinCertificates(ONE, THREE, "it does not join any more") in steps
+
+
+def test_a_control_plane_that_left_its_group_during_its_join_gets_no_load_balancer() -> None:
+    tags = {key: value for key, value in TAGS.items() if key != GROUP_TAG}
+    others = fleet(group(member(TWO), member(THREE), **OURS))
+    detached = replace(JOINING, instance=replace(LAUNCHED, tags=tags), fleet=others)
+    assert kinds(plan_of(detached, TWO_THREE)) == [ApproveCertificates, Requeue]

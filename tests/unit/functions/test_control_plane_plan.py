@@ -578,6 +578,7 @@ def test_the_most_urgent_control_plane_comes_first_and_among_equals_the_one_with
     order = [
         (VerdictKind.DEAD, begun),
         (VerdictKind.DEAD, facts()),
+        (VerdictKind.LEAVING, begun),
         (VerdictKind.LEAVING, facts()),
         (VerdictKind.HEALTHY, facts()),
         (VerdictKind.JOINING, facts(stored=memory(joins=(join(),)))),
