@@ -14,6 +14,7 @@ from functions.domain.facts import Facts, Unknown
 from functions.domain.interruptions import (
     MAINTENANCE_WINDOW,
     cordon_blocker,
+    early_drain_blocker,
     effective_notice,
     is_last_schedulable,
     workers_that_can_take_pods,
@@ -28,6 +29,7 @@ from tests.unit.functions.builders import (
     TWO,
     facts,
     facts_but,
+    fleet,
     group,
     instance,
     member,
@@ -154,3 +156,34 @@ def test_a_cordon_that_came_long_after_regrows_belongs_to_the_operator(
 
 def test_a_rebalance_notice_cordons_no_worker_while_its_groups_are_unknown() -> None:
     assert cordon_blocker(facts(fleet=Unknown("no answer"), other_workers=frozenset()))
+
+
+def test_a_rebalance_notice_ends_when_the_instance_is_started_again() -> None:
+    restarted = instance(is_spot=True, launched_at=NOW + timedelta(seconds=1))
+    assert effective_notice(of_spot(announced=ADVICE), POLICY) == ADVICE
+    assert effective_notice(of_spot(announced=ADVICE, instance=restarted), POLICY) is None
+
+
+def test_the_last_worker_stays_cordoned_if_aws_interrupts_it() -> None:
+    marks = {NOTICE_ANNOTATION: SPOT.to_json(), CORDONED_ANNOTATION: NOW.isoformat()}
+    cordoned = node(unschedulable=True, annotations=marks)
+    assert not is_last_schedulable(of_spot(node=cordoned, other_workers=frozenset()))
+
+
+def test_workers_that_ec2_also_stops_take_pods_only_if_they_are_at_least_half() -> None:
+    workers = (group(member(ONE), member(TWO), member(THREE)),)
+    schedulable = dict.fromkeys((ONE, TWO, THREE), True)
+    stops = dict.fromkeys(schedulable, (ScheduledEvent("instance-stop", NOW),))
+    assert workers_that_can_take_pods(ONE, workers, schedulable, stops) == {TWO, THREE}
+    assert workers_that_can_take_pods(TWO, workers, schedulable, stops) == set()
+
+
+def test_one_other_worker_is_enough_for_the_drain_before_a_stop() -> None:
+    seen = facts(
+        fleet=fleet(group(member(ONE), member(TWO), member(THREE))),
+        notice=replace(MAINTENANCE, action="instance-stop"),
+    )
+    assert early_drain_blocker(replace(seen, other_workers=frozenset({TWO}))) is None
+    assert early_drain_blocker(replace(seen, other_workers=frozenset())) == (
+        "0 of 3 workers accept pods while EC2 works on it, and at least one must"
+    )
