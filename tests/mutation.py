@@ -112,6 +112,7 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
             "domain/test_repair_policy.py",
             "domain/test_circuit_breaker.py",
             "test_unhealthy_plan.py",
+            "test_control_plane_details.py",
             "test_sweep.py",
         ),
     ),

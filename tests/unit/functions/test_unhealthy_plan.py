@@ -12,6 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from functions.domain.alert_texts import KEEP_CONTROL_PLANE
 from functions.domain.assess import VerdictKind, assess
 from functions.domain.facts import Absent, Facts, Unknown
 from functions.domain.health import LEASE_TIMEOUT
@@ -27,7 +28,7 @@ from functions.domain.repair_policy import (
     next_repair,
     repair_policy_of,
 )
-from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, STANDALONE, Instance, Node
+from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, STANDALONE, Instance, Node, Role
 from functions.reconcile.plan import (
     LATER,
     AlertUnrepairable,
@@ -362,3 +363,16 @@ def test_a_plan_has_at_most_one_repair_step_with_its_reason(seen: Facts) -> None
     ]
     assert len(rungs) <= 1
     assert all(step.reason for step in steps)
+
+
+def test_the_advice_is_to_keep_a_control_plane_even_if_only_its_group_has_the_role() -> None:
+    control_planes = group(member(ONE), role=Role.CONTROL_PLANE, tags={REPAIR_SILENT_TAG: "reboot"})
+    seen = silent(
+        3600,
+        instance=instance(tags={}),
+        fleet=fleet(control_planes),
+        stored=memory(repair_record=doubt(3600, (RepairAction.REBOOT, 1800))),
+    )
+    steps = plan_repair(assess(seen, Role.CONTROL_PLANE), seen, REPAIR)
+    (alert,) = (step for step in steps if isinstance(step, AlertUnrepairable))
+    assert KEEP_CONTROL_PLANE in alert.reason

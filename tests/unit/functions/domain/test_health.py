@@ -455,3 +455,19 @@ def test_an_unhealthy_machine_is_running_and_in_service_and_its_verdict_has_evid
     assert verdict.problem.evidence
     assert verdict.reason == str(verdict.problem)
     assert verdict.problem.since <= NOW
+
+
+@pytest.mark.parametrize(
+    "incomplete",
+    [
+        Condition("KernelDeadlock", "True", since=ago(900)),
+        Condition("KernelDeadlock", "True", heartbeat_at=NOW),
+    ],
+)
+def test_a_condition_that_lacks_a_time_is_skipped_and_the_next_condition_counts(
+    incomplete: Condition,
+) -> None:
+    complete = Condition("ReadonlyFilesystem", "True", since=ago(600), heartbeat_at=NOW)
+    problem = find_problem(signed(600, 0, node=node(conditions=(incomplete, complete))))
+    assert problem is not None
+    assert problem.since == ago(600)
