@@ -13,6 +13,7 @@ from functions.domain.facts import Phase, Unknown
 from functions.domain.health import agent_silent_since
 from functions.domain.join_records import JoinState
 from functions.domain.notice import Cause, Notice, ScheduledEvent
+from functions.domain.policy import Mode, Policy
 from functions.domain.repair_policy import RepairRecord
 from functions.domain.requests import ALL_CONTROL_PLANES as LINE
 from functions.domain.requests import ReconcileRequest
@@ -22,6 +23,7 @@ from functions.domain.resources import (
     CONTROL_PLANE_LABEL,
     DRAINING_ANNOTATION,
     GROUP_TAG,
+    MODE_TAG,
     NOTICE_ANNOTATION,
     ROLE_TAG,
     STANDALONE,
@@ -889,6 +891,16 @@ def test_the_sweep_sends_no_more_dead_machines_a_minute_than_can_be_processed() 
     assert len(looked_at(many_dead(*open_cases))) == 22
 
 
+def test_the_same_dead_machines_have_their_turn_for_a_whole_minute() -> None:
+    last_second = BETWEEN + timedelta(seconds=59)
+    assert found(many_dead(), BETWEEN).requests == found(many_dead(), last_second).requests
+
+
+def test_dead_machines_that_wait_for_their_turn_still_count_as_needing_a_pass() -> None:
+    dead = {machine(number) for number in range(100, 130)}
+    assert swept(many_dead()).workers_needing_pass == dead
+
+
 def test_a_reconcile_request_contains_the_notice_from_ec2() -> None:
     soon = (ScheduledEvent("system-reboot", BETWEEN + timedelta(minutes=30), "scheduled reboot"),)
     far = (ScheduledEvent("system-reboot", BETWEEN + timedelta(days=3), "scheduled reboot"),)
@@ -954,3 +966,57 @@ def test_a_stopped_machine_in_standby_gets_a_reconcile_request_every_ten_minutes
     assert [request.instance for request in looks] == (
         [ONE] if state is InstanceState.STOPPED and minute % 10 == 0 else []
     )
+
+
+def test_a_drained_machine_that_runs_in_standby_needs_no_reconcile_request() -> None:
+    groups = (group(member(ONE, "Standby"), member(TWO), desired=1),)
+    drained = node(unschedulable=True, annotations={DRAINING_ANNOTATION: NOW.isoformat()})
+    assert looked_at(cluster(groups=groups, nodes={ONE: drained, TWO: node(TWO)})) == []
+
+
+def test_a_machine_of_a_deleted_group_is_skipped_and_the_next_machine_is_recorded() -> None:
+    stray = instance(ONE, tags=instance().tags | {GROUP_TAG: "deleted"})
+    seen = cluster(
+        groups=(group(member(TWO)),), instances={ONE: stray, TWO: instance(TWO)}, records={}
+    )
+    assert [new.instance for new in found(seen).records] == [TWO]
+
+
+def test_if_a_read_fails_an_urgent_worker_is_reconciled_beside_the_control_planes() -> None:
+    nodes = {ONE: control_plane_node(ONE), TWO: node(TWO)}
+    seen = cluster(nodes=nodes, cases={TWO: case(TWO)}, read_error="no answer")
+    assert looked_at(seen) == [LINE, TWO]
+
+
+def test_an_old_instance_without_a_node_is_reconciled_if_regrow_only_observes() -> None:
+    seen = cluster(nodes={TWO: node(TWO)}, records={})
+    (request,) = find_work(seen, CLUSTER, Policy(mode=Mode.OBSERVE), now=NOW).requests
+    assert request.reason.endswith("it is in service, but has no Node")
+
+
+def test_the_reconcile_request_for_an_open_case_says_that_its_group_is_only_observed() -> None:
+    observed = group(member(ONE), member(TWO), tags={MODE_TAG: "observe"})
+    (request,) = found(cluster(groups=(observed,), cases={ONE: case()})).requests
+    assert request.reason == f"the sweep: its case is open, and Regrow only observes {WORKERS}"
+
+
+def test_a_machine_that_joins_again_after_its_cleanup_gets_a_reconcile_request() -> None:
+    groups = (group(member(ONE, "Pending:Wait"), member(TWO)),)
+    assert looked_at(cluster(groups=groups, cases={ONE: case(ONE, Phase.REPLACING)})) == [ONE]
+
+
+def test_a_machine_that_ec2_has_forgotten_is_stuck_while_its_group_does_not_replace_it() -> None:
+    seen = cluster(
+        groups=(group(member(TWO)),),
+        instances={TWO: instance(TWO)},
+        nodes={TWO: node(TWO)},
+        cases={ONE: case(ONE, Phase.REPLACING, opened_at=NOW - timedelta(hours=2))},
+    )
+    (stuck,) = found(seen).stuck
+    assert (stuck.machines, stuck.description) == ((ONE,), "are dead and not replaced")
+
+
+def test_a_machine_with_an_open_case_may_have_joined_although_it_has_no_node() -> None:
+    seen = cluster(nodes={TWO: node(TWO)}, records={})
+    assert found(seen).stuck
+    assert found(replace(seen, cases={ONE: case()})).stuck == ()
