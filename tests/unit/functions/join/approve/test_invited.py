@@ -11,9 +11,11 @@ import pytest
 
 from functions.domain.join_records import Invitation
 from functions.domain.resources import CLUSTER_TAG, GROUP_TAG, ROLE_TAG, STANDALONE
+from functions.errors import RetryableError
 from tests.unit.functions.builders import CLUSTER, NOW, ONE, TWO, member
 from tests.unit.functions.join.approve.cluster import (
     LAUNCHED_AT,
+    Call,
     Cluster,
     a_machine,
     a_record,
@@ -88,3 +90,21 @@ def test_an_admitted_machine_keeps_serving_long_after_its_invitation_has_expired
     )
     world.approve()
     assert world.word_on(request) == word
+
+
+def test_both_approvals_say_that_the_machine_is_in_no_group() -> None:
+    joining = invited(client_request())
+    joining.approve()
+    assert f"{ONE} in no group, admitted by hand" in joining.decided["csr-client"][1]
+    serving = invited(serving_request(), approvals={an_approval().launch: an_approval()})
+    serving.approve()
+    assert f"{ONE} in no group, launched at" in serving.decided["csr-serving"][1]
+
+
+def test_an_unreadable_invitation_leaves_the_request_pending_with_the_reason() -> None:
+    def fail(call: Call) -> None:
+        if call.method == "invitation":
+            raise RetryableError("the table does not answer")
+
+    (pending,) = invited(client_request(), before=fail).approve()["held"]
+    assert "the table does not answer" in pending["reason"]

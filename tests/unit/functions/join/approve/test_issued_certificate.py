@@ -148,6 +148,16 @@ def test_c32_a_serving_certificate_with_more_names_than_approved_ends_its_launch
     assert good.approve()["did"] == "nothing"
 
 
+def test_c32_a_serving_certificate_is_not_recorded_as_a_client_certificate() -> None:
+    world = cluster(serving_request(), approvals={an_approval().launch: an_approval()})
+    world.approve()
+    approved = the_approval(world)
+    issued = certificate(ONE, ONE, ADDRESS, uses=(SERVER,))
+    world.requests["csr-serving"] = issued_to(world.requests["csr-serving"], issued)
+    world.approve()
+    assert the_approval(world) == approved
+
+
 def test_c32_an_unreadable_certificate_is_read_by_the_next_call_and_delays_no_other() -> None:
     world = let_in_with(certificate(ONE))
     two = client_request(client_csr(TWO, key=a_key(2)), of=TWO, name="two")

@@ -12,6 +12,7 @@ from functions.join.certificate_names import format_names
 from functions.join.pkcs10 import (
     DNS_NAME,
     IP_ADDRESS,
+    LONGEST,
     InvalidRequest,
     ParsedRequest,
     read_client_request,
@@ -85,3 +86,14 @@ def test_a_pem_block_with_another_end_line_is_refused() -> None:
 )
 def test_a_name_is_shown_in_readable_form(name: tuple[int, bytes], said: str) -> None:
     assert format_names(name) == said
+
+
+@pytest.mark.parametrize(
+    ("size", "reason"),
+    [
+        (LONGEST, "it is not one PEM block as Go writes it"),
+        (LONGEST + 1, f"it has {LONGEST + 1} bytes, more than {LONGEST}"),
+    ],
+)
+def test_a_request_is_refused_for_its_size_only_above_the_limit(size: int, reason: str) -> None:
+    assert read_client_request(spec(b"a" * size), ONE) == InvalidRequest(reason)

@@ -605,3 +605,9 @@ def test_s20_a_renewal_is_approved_and_replaces_the_stored_certificate() -> None
     assert world.approve(now=a_year_later)["did"] == "approved"
     (approval,) = world.approvals.values()
     assert (approval.serving_uid, approval.serving_approved_at) == ("new", a_year_later)
+
+
+def test_a_request_for_the_private_name_waits_while_ec2_reports_neither_name_nor_zone() -> None:
+    unnamed = a_machine(private_dns_name=None, zone="")
+    (pending,) = let_in(asks_for(*GOOD), instances={ONE: unnamed}).approve()["held"]
+    assert pending["reason"] == "EC2 does not say the private DNS name of the machine yet"
