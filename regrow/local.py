@@ -17,7 +17,11 @@ _PACKAGES = ("moto", "pyroute2", "rattler")
 """Packages of the extra `local`."""
 
 
-@click.command(context_settings={"ignore_unknown_options": True}, add_help_option=False)
+# click must stop reading at the first argument. Otherwise it drops the `--` of `shell -- COMMAND`.
+@click.command(
+    context_settings={"ignore_unknown_options": True, "allow_interspersed_args": False},
+    add_help_option=False,
+)
 @click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
 def local(arguments: tuple[str, ...]) -> None:
     """Run a cluster on this machine: up, drill, status, shell, down, clean."""
