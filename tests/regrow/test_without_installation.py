@@ -107,7 +107,7 @@ def test_a_healthy_cluster_that_regrow_does_not_know_is_healthy(account: Account
     rows = [line.split() for line in result.output.splitlines()]
     assert ["batch", "2", "2"] in rows
     assert ["web", "3", "3"] in rows
-    assert ["control", "planes", "1", "1", "only", "read"] in rows
+    assert ["control", "planes", "1", "1", "not", "managed"] in rows
 
 
 def test_a_terminated_worker_is_shown_with_what_regrow_would_do(account: Account) -> None:
