@@ -233,7 +233,7 @@ class News:
             self._timeline.add(at, "pods", f"{pod.name} is evicted", milestone="evicted")
         milestones = self._timeline.milestones
         pods = self._witness.pods
-        is_empty = victim not in {other.node for other in pods.values()}
+        is_empty = victim not in {other.node for other in pods.values() if not other.finished}
         if is_empty and "evicted" in milestones and "drained" not in milestones:
             self._timeline.add(at, "pods", f"none is left on {victim}", milestone="drained")
         if "pods_ready" not in milestones and not pods_missing(self._before, pods):

@@ -82,6 +82,8 @@ class SeenPod:
     app: str = "web"
     evicted: bool = False
     ending: bool = False
+    finished: bool = False
+    """Whether all of its containers have ended for good. Its object may stay longer."""
 
 
 @dataclass(frozen=True)
@@ -317,6 +319,7 @@ def _pod(raw: dict[str, Any]) -> SeenPod:
         app=metadata.get("labels", {}).get("app", ""),
         evicted=disruption.get("reason") == EVICTED_BY,
         ending=ending,
+        finished=raw.get("status", {}).get("phase") in ("Succeeded", "Failed"),
     )
 
 

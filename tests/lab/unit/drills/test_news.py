@@ -270,3 +270,13 @@ def test_only_repair_steps_on_the_unhealthy_machine_are_milestones(
     at = scene.timeline.milestone_seconds()
     expected = {"noticed": 2, "restarted": 2, "rebooted": 20, "replaced": 30}
     assert {name: at.get(name) for name in expected} == expected
+
+
+def test_a_machine_is_drained_when_its_last_pod_has_finished_but_not_while_it_ends(tmp_path):
+    scene = Scene(tmp_path)
+    running = scene.seen.pods["a"]
+    for finished in (False, True):
+        pod = replace(running, ready=False, evicted=True, ending=True, finished=finished)
+        scene.seen.pods = {"a": pod}
+        scene.news.on_change(Change(after(1), pod, running, pod))
+        assert ("drained" in scene.timeline.milestones) is finished
