@@ -51,6 +51,11 @@ def heal(
 
     installation = target.installation()
     if not is_on_existing_cluster(installation):
+        if repair or hold_launches:
+            raise click.UsageError(
+                "--repair and --hold-launches work only after `regrow install`. "
+                "Here, the group's own tags and hooks decide."
+            )
         _tag_only(installation, group, "heal", confirmation)
         return
     api, cluster = connect_cluster(target, installed=installation)
@@ -89,7 +94,7 @@ def _heal_plan(group: str, *, repair: bool, hold_launches: bool) -> str:
     unhealthy = "report unhealthy machines (with --repair it also reboots and replaces them)"
     if repair:
         unhealthy = "reboot unhealthy machines, and replace them if that does not help"
-    launches = "report machines that never join (with --hold-launches it also replaces them)"
+    launches = "report machines that never join (after --hold-launches it also replaces them)"
     hooks = "a termination hook"
     if hold_launches:
         launches = (

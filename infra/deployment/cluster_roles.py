@@ -46,8 +46,8 @@ def apply_roles(cluster: str, session: Any, say: Callable[[str], None]) -> str |
         revoked = groups_without_roles(cluster, ssm)
         if revoked:
             say(
-                f"no rights for {', '.join(sorted(revoked))}: these functions use a token, so "
-                "their certificates may have leaked"
+                f"no rights for {', '.join(sorted(revoked))}: these functions use a token now, and "
+                "their old certificates may have leaked"
             )
             by_hand = "do it by hand, as `regrow runbook credentials` says"
         with_name = [{"Key": "Name", "Values": [document]}]

@@ -38,6 +38,15 @@ def test_a_group_whose_machines_need_regrow_to_join_cannot_be_switched_to_observ
     assert "regrow pause web" in result.output
 
 
+@pytest.mark.parametrize("option", ["--repair", "--hold-launches"])
+def test_an_option_without_effect_in_a_created_cluster_is_refused(account, option):
+    install_functions("prod", REGROW_CLUSTER="prod")
+    tag_group()
+    result = account.run("heal", "web", option, "--yes")
+    assert result.exit_code == 2, result.output
+    assert "only after `regrow install`" in result.output
+
+
 def observe(world, recorded=()):
     ports = outside_of(world)
     group = world.groups[WORKERS]
