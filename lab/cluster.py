@@ -67,10 +67,12 @@ class Cluster:
 
     @property
     def name(self) -> str:
+        """The name of the cluster. The names of its groups, functions and table contain it."""
         return self.beside or self.world.name
 
     @property
     def worker_group(self) -> str:
+        """The name of the first Auto Scaling group of workers."""
         return f"regrow-{self.name}-worker"
 
     @property
@@ -88,6 +90,7 @@ class Cluster:
 
     @property
     def kubeconfig(self) -> Path:
+        """The file with the admin's kubeconfig. Raise WorldError if no control plane has one."""
         kubeconfig = self.world.admin_kubeconfig(self.name)
         if kubeconfig is None:
             raise WorldError(f"Cluster {self.name!r} has no control plane; `make up` makes one.")
@@ -110,6 +113,7 @@ class Cluster:
 
     @property
     def _settings(self) -> dict[str, Any]:
+        """The settings of the world, read from its file each time."""
         settings: dict[str, Any] = json.loads(self.world.place.settings.read_text())
         return settings
 
@@ -180,7 +184,10 @@ class Cluster:
         return items
 
     def kubectl(self, *arguments: str, check: bool = True) -> str:
-        """Run kubectl as the cluster's admin, and return its standard output."""
+        """Run kubectl as the cluster's admin, and return its standard output.
+
+        Raise WorldError if kubectl fails, unless `check` is false.
+        """
         done = subprocess.run(
             ["kubectl", *arguments],
             env=self.environment,
@@ -189,7 +196,8 @@ class Cluster:
             check=False,
         )
         if check and done.returncode:
-            raise WorldError(f"kubectl {' '.join(arguments)} failed: {done.stderr.strip()}")
+            command = " ".join(arguments)
+            raise WorldError(f"kubectl {command} failed: {done.stderr.strip()}")
         return done.stdout
 
 
@@ -270,12 +278,14 @@ def describe(
     The first group of workers is called `worker`.
     """
     ec2 = cluster.client("ec2")
-    image = ec2.describe_images(Owners=["self"])["Images"][0]["ImageId"]
+    own_images = ec2.describe_images(Owners=["self"])["Images"]
+    image = own_images[0]["ImageId"]
     of_world = {"Name": "tag:Name", "Values": ["regrow"]}
     subnets = ec2.describe_subnets(Filters=[of_world])["Subnets"]
     subnets.sort(key=lambda subnet: str(subnet["CidrBlock"]))
     subnet_ids = [subnet["SubnetId"] for subnet in subnets]
-    groups = ["worker", *(f"worker{number}" for number in range(2, worker_groups + 1))]
+    further_groups = [f"worker{number}" for number in range(2, worker_groups + 1)]
+    groups = ["worker", *further_groups]
     return "\n".join(
         [
             f'name = "{cluster.name}"',
@@ -312,7 +322,8 @@ def wait_until_ready(
                 ready = ready_nodes(cluster)
                 states = _lifecycle_states(cluster)
                 in_service = states.count("InService")
-                if ready >= machines and in_service == len(states) == machines:
+                all_in_service = in_service == len(states) == machines
+                if ready >= machines and all_in_service:
                     return
                 status = (
                     f"{ready} of {machines} Nodes are Ready, {in_service} of {machines} machines "
@@ -328,15 +339,15 @@ def wait_until_ready(
             if time.monotonic() > deadline:
                 logs = cluster.world.place.directory / "machines"
                 raise WorldError(
-                    f"{status}, no more for {within_s:.0f} s. The machines' logs are in "
+                    f"No progress for {within_s:.0f} s: {status}. The machines' logs are in "
                     f"{logs}/*/log."
                 )
-            # Each look starts kubectl, which takes time away from the machines.
+            # Each check starts kubectl, which takes processor time away from the machines.
             time.sleep(1)
 
 
 def ready_nodes(cluster: Cluster) -> int:
-    """Return how many Nodes are Ready."""
+    """Return how many Nodes are Ready, or 0 if the API server does not answer."""
     listing = cluster.kubectl("get", "nodes", "--no-headers", "--request-timeout=2s", check=False)
     conditions = [line.split()[1:2] for line in listing.splitlines()]
     return conditions.count(["Ready"])
@@ -367,6 +378,10 @@ def remove(cluster: Cluster, progress: Progress) -> None:
 
 
 def _run_create(cluster: Cluster, *options: str, checkout: Path = CHECKOUT) -> None:
+    """Run `infra.create` from `checkout` with the cluster's description file.
+
+    Raise WorldError with the command's output if the command fails.
+    """
     build_directory = cluster.world.place.directory / f"deploy-{cluster.name}"
     command = [
         sys.executable,
@@ -403,9 +418,12 @@ def wait_for(
     within_s: float = COMES_WITHIN_S,
     every_s: float = 0.2,
 ) -> None:
-    """Wait until `has_happened` returns True. Raise WorldError after `within_s` seconds."""
+    """Wait until `has_happened` returns True. Raise WorldError after `within_s` seconds.
+
+    `event` says in words what is awaited. It appears only in the error.
+    """
     deadline = time.monotonic() + within_s
     while not has_happened():
         if time.monotonic() > deadline:
-            raise WorldError(f"This did not come within {within_s:.0f} s: {event}.")
+            raise WorldError(f"Timed out after {within_s:.0f} s while waiting for: {event}.")
         time.sleep(every_s)

@@ -43,6 +43,13 @@ FIXABLE_ERRORS = (
 
 @dataclass(frozen=True)
 class Command:
+    """One subcommand of `python -m lab`.
+
+    - `run` gets the parsed arguments, and returns the exit code.
+    - `arguments` adds the command's own arguments to its parser.
+    - `of_one_world` says that the command has the option `--world`.
+    """
+
     name: str
     help: str
     run: Callable[[argparse.Namespace], int]
@@ -51,6 +58,7 @@ class Command:
 
 
 def up(arguments: argparse.Namespace) -> int:
+    """Start a world with a cluster. With `--plain`, the cluster has no Regrow."""
     name = arguments.world
     if arguments.plain:
         plain.up(name, delays=arguments.delays, workers=cluster.WORKERS, progress=Progress())
@@ -63,11 +71,12 @@ def up(arguments: argparse.Namespace) -> int:
         worker_groups=arguments.worker_groups,
         progress=Progress(),
     )
-    _say(f"world {name!r} is up; `regrow local shell --world {name}` goes in")
+    _say(f"world {name!r} is up; enter it with `regrow local shell --world {name}`")
     return 0
 
 
 def run_drill(arguments: argparse.Namespace) -> int:
+    """Run one drill. The exit code is 1 if the cluster did not heal."""
     healed = drill(
         arguments.kind,
         arguments.world,
@@ -79,11 +88,13 @@ def run_drill(arguments: argparse.Namespace) -> int:
 
 
 def down(arguments: argparse.Namespace) -> int:
+    """Stop a world, and keep its logs."""
     World.find(arguments.world).down()
     return 0
 
 
 def status(arguments: argparse.Namespace) -> int:
+    """Print what runs in a world, as a table or as JSON."""
     world = World.find(arguments.world)
     describe = world_status.as_json if arguments.output == "json" else world_status.as_table
     print(describe(world))
@@ -91,35 +102,42 @@ def status(arguments: argparse.Namespace) -> int:
 
 
 def explain(arguments: argparse.Namespace) -> int:
+    """Print what the deployed Regrow would do now, for one machine or for all machines."""
     request = {"do": "explain"}
     if arguments.machine:
         request["machine"] = arguments.machine
-    explanation = invoke_drill(cluster.enter(World.find(arguments.world)), request)
+    entered_cluster = cluster.enter(World.find(arguments.world))
+    explanation = invoke_drill(entered_cluster, request)
     as_json = arguments.output == "json"
     print(json.dumps(explanation, indent=2) if as_json else as_text(explanation))
     return 0
 
 
 def remove_all(_arguments: argparse.Namespace) -> int:
+    """Stop and remove every world."""
     names = clean()
-    _say(f"removed: {', '.join(names)}" if names else "nothing to remove")
+    removed = ", ".join(names)
+    _say(f"removed: {removed}" if names else "nothing to remove")
     return 0
 
 
 def shell(arguments: argparse.Namespace) -> int:
     """Start a shell in the world. This does not return, because the shell replaces this process."""
     world = World.find(arguments.world)
-    variables = {**world.environment(), "PS1": f"[{world.name}] \\w # "}
+    prompt = f"[{world.name}] \\w # "
+    variables = {**world.environment(), "PS1": prompt}
     if "KUBECONFIG" not in variables:
         _say("no control plane has been initialised yet, so kubectl has no cluster to talk to")
-    argv = world.command(arguments.argv or ["bash", "--norc"])
+    program = arguments.argv or ["bash", "--norc"]
+    argv = world.command(program)
     os.execvpe(argv[0], argv, variables)  # noqa: S606
 
 
 def run_in_machine(arguments: argparse.Namespace) -> int:
     """Start a command in a machine. This does not return, because it replaces this process."""
     program = arguments.argv or ["bash", "--norc"]
-    argv = World.find(arguments.world).machine_command(arguments.machine, program)
+    world = World.find(arguments.world)
+    argv = world.machine_command(arguments.machine, program)
     os.execvp(argv[0], argv)  # noqa: S606
 
 
@@ -128,7 +146,7 @@ def _up_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--plain",
         action="store_true",
-        help="a cluster as others make it, by plain kubeadm and without Regrow",
+        help="create the cluster with plain kubeadm, without Regrow",
     )
     parser.add_argument(
         "--worker-groups",
@@ -140,31 +158,32 @@ def _up_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _world_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the options for a new world, which `up` and `drill` share."""
     parser.add_argument(
         "--delays",
         default="instant",
         choices=["instant", "aws"],
-        help="how slow AWS is (default: instant)",
+        help="the speed of the simulated AWS (default: instant)",
     )
     parser.add_argument(
         "--control-planes",
         type=int,
         choices=[1, 3, 5],
-        help="how many a world that is brought up has (default: 1, or what the drill needs)",
+        help="number of control planes in a new world (default: 1, or what the drill needs)",
     )
 
 
 def _drill_arguments(parser: argparse.ArgumentParser) -> None:
+    """Add the arguments of `drill`, and describe each drill at the end of its help."""
     kinds: list[Kind | ExistingKind] = [*KINDS.values(), *existing_kinds.KINDS.values()]
     parser.add_argument(
         "kind",
         choices=[kind.name for kind in kinds],
-        help="which one; below is what happens in each, and what it proves",
+        help="the drill to run; the list below says what each drill does and proves",
     )
     texts = (f"{kind.name}: {kind.about}. Proves that {kind.proves}." for kind in kinds)
-    parser.epilog = "\n\n".join(
-        textwrap.fill(text, 100, subsequent_indent="    ") for text in texts
-    )
+    paragraphs = [textwrap.fill(text, 100, subsequent_indent="    ") for text in texts]
+    parser.epilog = "\n\n".join(paragraphs)
     parser.formatter_class = argparse.RawDescriptionHelpFormatter
     _world_arguments(parser)
 
@@ -175,7 +194,7 @@ def _status_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _explain_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "machine", nargs="?", help="its instance id (default: every machine of the cluster)"
+        "machine", nargs="?", help="an instance id (default: every machine of the cluster)"
     )
     _status_arguments(parser)
 
@@ -185,15 +204,15 @@ def _shell_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def _exec_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("machine", help="its instance id")
+    parser.add_argument("machine", help="the instance id of the machine")
     parser.add_argument("argv", nargs="*", help="what to run in it (after --; default: a shell)")
 
 
 COMMANDS = (
-    Command("up", "a cluster from nothing, with Regrow deployed", up, _up_arguments),
+    Command("up", "create a new cluster, with Regrow deployed", up, _up_arguments),
     Command(
         "drill",
-        "lose a machine and watch the cluster heal; brings one up if none is",
+        "lose a machine and watch the cluster heal; creates a cluster if none is up",
         run_drill,
         _drill_arguments,
     ),
@@ -204,7 +223,7 @@ COMMANDS = (
     ),
     Command(
         "clean",
-        "stop and remove every world, and all that crashed ones left",
+        "stop and remove every world, and the leftovers of crashed worlds",
         remove_all,
         of_one_world=False,
     ),
@@ -219,6 +238,11 @@ COMMANDS = (
 
 
 def main(argv: list[str], commands: tuple[Command, ...] = COMMANDS) -> int:
+    """Run the command that `argv` names, and return its exit code.
+
+    An error that the operator can fix, or an error of the simulated AWS, is printed without a
+    traceback. The exit code is then 1. After Ctrl-C, it is 130.
+    """
     parser = argparse.ArgumentParser(
         prog="regrow local", description="A whole AWS with a kubeadm cluster, on this machine."
     )
@@ -227,7 +251,9 @@ def main(argv: list[str], commands: tuple[Command, ...] = COMMANDS) -> int:
         subparser = parsers.add_parser(command.name, help=command.help, description=command.help)
         if command.of_one_world:
             subparser.add_argument(
-                "--world", default=DEFAULT_WORLD, help=f"its name (default: {DEFAULT_WORLD})"
+                "--world",
+                default=DEFAULT_WORLD,
+                help=f"name of the world (default: {DEFAULT_WORLD})",
             )
         command.arguments(subparser)
         subparser.set_defaults(run=command.run)
@@ -239,7 +265,7 @@ def main(argv: list[str], commands: tuple[Command, ...] = COMMANDS) -> int:
         print(f"error: {error}", file=sys.stderr)
         return 1
     except (BotoCoreError, ClientError) as error:
-        print(f"error: the world's AWS did not do what was asked: {error}", file=sys.stderr)
+        print(f"error: a request to the simulated AWS failed: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
         print("interrupted; `regrow local status` says what is up", file=sys.stderr)
@@ -247,4 +273,5 @@ def main(argv: list[str], commands: tuple[Command, ...] = COMMANDS) -> int:
 
 
 def _say(text: str) -> None:
+    """Print a message to standard error, so that standard output has only the results."""
     print(text, file=sys.stderr, flush=True)

@@ -19,6 +19,7 @@ def as_text(explanation: dict[str, Any]) -> str:
 
 
 def _machine_lines(machine: dict[str, Any]) -> Iterator[str]:
+    """Yield the lines about one machine: its verdict, its plan, a refusal and unknown facts."""
     yield f"{machine['machine']} is {machine['verdict']}: {machine['reason']}"
     yield "plan:" if machine["plan"] else "plan: nothing is to be done"
     for step in machine["plan"]:
@@ -32,6 +33,7 @@ def _machine_lines(machine: dict[str, Any]) -> Iterator[str]:
 
 
 def _cluster_lines(cluster: dict[str, Any]) -> Iterator[str]:
+    """Yield the table of machines, and then the lines about the whole cluster."""
     yield _machine_table(cluster["machines"])
     if cluster["held"]:
         yield f"nothing is done: {cluster['held']}"
@@ -41,19 +43,26 @@ def _cluster_lines(cluster: dict[str, Any]) -> Iterator[str]:
         yield f"joining: {join['instance']}"
     for machine in cluster["in_flight"]:
         yield f"in flight: {machine}"
+    # The list of pauses is None if it could not be read.
     for pause in cluster["pauses"] or []:
         until = pause["until"] or "it is corrected"
         yield f"paused: {pause['of']} until {until} ({pause['source']}): {pause['reason']}"
     for setting in cluster["pauses_not_understood"]:
         yield f"not understood: {setting['source']} of {setting['of']}: {setting['wrong']}"
     for group in cluster["suspended"]:
-        yield f"suspended: {', '.join(group['processes'])} of {group['group']}"
+        processes = ", ".join(group["processes"])
+        yield f"suspended: {processes} of {group['group']}"
 
 
 def _machine_table(machines: Sequence[dict[str, Any]]) -> str:
+    """Return a table with one row for each machine.
+
+    The column PLAN has the steps that are due. If there are none, it says what Regrow waits for.
+    """
     rows = [("MACHINE", "ROLE", "VERDICT", "WHY", "PLAN", "REFUSED")]
     for machine in machines:
-        plan = ", ".join(machine["planned"]) or machine["then"] or ""
+        due_steps = ", ".join(machine["planned"])
+        plan = due_steps or machine["then"] or ""
         role = machine["role"] or ""
         refused = machine["refused"] or ""
         rows.append(

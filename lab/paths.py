@@ -36,7 +36,9 @@ class WorldError(Exception):
 
 
 def state_directory() -> Path:
-    return Path(os.environ.get("REGROW_STATE") or DEFAULT_STATE).absolute()
+    """Return the directory with the state of all worlds. The variable REGROW_STATE can set it."""
+    directory = os.environ.get("REGROW_STATE") or DEFAULT_STATE
+    return Path(directory).absolute()
 
 
 def group_suffix(state: Path) -> str:
@@ -95,6 +97,7 @@ class MachinePaths:
 
     @property
     def log(self) -> Path:
+        """The directory that the machine sees as /var/log."""
         return self.directory / "log"
 
     @property
@@ -112,12 +115,17 @@ class WorldPaths:
 
     @classmethod
     def of(cls, name: str, state: Path | None = None) -> WorldPaths:
+        """Return the paths of the world with this name, whether or not the world exists.
+
+        Raise WorldError if the name is invalid.
+        """
         if not WORLD_NAME.fullmatch(name):
             raise WorldError(f"{name!r} cannot name a world: use 1 to 20 of a-z, 0-9 and '-'.")
         return cls(state or state_directory(), name)
 
     @classmethod
     def every(cls, state: Path) -> Iterator[WorldPaths]:
+        """Yield each world that has a directory in `state`, whether or not the world runs."""
         for entry in _entries(state / "worlds"):
             if WORLD_NAME.fullmatch(entry.name):
                 yield cls(state, entry.name)
@@ -154,9 +162,11 @@ class WorldPaths:
         return self.directory / "storage"
 
     def admin_kubeconfig(self, cluster: str) -> Path:
+        """Return the path for the host's copy of this cluster's admin kubeconfig."""
         return self.directory / f"{cluster}.conf"
 
     def machine(self, instance_id: str) -> MachinePaths:
+        """Return the paths of one machine. Raise WorldError if the instance id is invalid."""
         if not re.fullmatch(r"[a-zA-Z0-9-]{1,40}", instance_id):
             raise WorldError(
                 f"{instance_id!r} cannot name a machine: an instance id looks like "
@@ -165,16 +175,20 @@ class WorldPaths:
         return MachinePaths(self.directory / "machines" / instance_id)
 
     def machines(self) -> Iterator[tuple[str, MachinePaths]]:
+        """Yield the instance id and the paths of each machine that has a directory."""
         for entry in _entries(self.directory / "machines"):
             yield entry.name, MachinePaths(entry)
 
 
 def _entries(directory: Path) -> list[Path]:
+    """Return the sorted entries of the directory, or an empty list if it does not exist."""
     return sorted(directory.iterdir()) if directory.is_dir() else []
 
 
 def take_lock(path: Path, within_s: float = 0.0) -> int | None:
     """Return a file descriptor that holds the lock, or None if another process holds it.
+
+    Wait up to `within_s` seconds for the other process to release the lock.
 
     Child processes can inherit the descriptor. The lock then lasts until all of them have ended.
     """

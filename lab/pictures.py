@@ -30,17 +30,19 @@ _TROUBLE_WITHIN_S = 60.0
 
 
 def main() -> int:
+    """Start a cluster, terminate a worker, and write the three pictures to `PICTURES`."""
     progress = Progress()
     PICTURES.mkdir(exist_ok=True)
     cluster = local_cluster.up(_WORLD, delays="instant", workers=3, progress=progress)
     try:
         _run_regrow(cluster, "pause", "--for", "1h", "--reason", "'network maintenance'")
-        victim = cluster.workers()["Instances"][0]["InstanceId"]
+        workers = cluster.workers()["Instances"]
+        victim = workers[0]["InstanceId"]
         cluster.client("ec2").terminate_instances(InstanceIds=[victim])
         deadline = time.monotonic() + _TROUBLE_WITHIN_S
         while victim not in (status := _run_regrow(cluster, "status")):
             if time.monotonic() > deadline:
-                raise WorldError(f"{victim} was never shown in trouble.")
+                raise WorldError(f"`regrow status` did not show the terminated worker {victim}.")
         explanation = _run_regrow(cluster, "explain", victim)
     finally:
         cluster.world.down()
@@ -61,13 +63,16 @@ def _run_regrow(cluster: Cluster, *arguments: str) -> str:
 
 
 def _draw(title: str, text: str, file: Path) -> None:
+    """Write terminal output with its colours to an SVG file, without its `@font-face` rules."""
     console = Console(record=True, width=_WIDTH, file=StringIO())
     console.print(Text.from_ansi(text.rstrip()))
     picture = console.export_svg(title=title, unique_id=file.stem)
-    file.write_text(re.sub(r"@font-face \{.*?\}\s*", "", picture, flags=re.DOTALL))
+    without_fonts = re.sub(r"@font-face \{.*?\}\s*", "", picture, flags=re.DOTALL)
+    file.write_text(without_fonts)
 
 
 def _take_screenshot(page: Path, file: Path) -> None:
+    """Write a picture of an HTML page. Raise WorldError if Chromium or the page is missing."""
     browser = shutil.which("chromium")
     if browser is None or not page.exists():
         raise WorldError("This needs Chromium, and a drill: `make drill` writes its page.")

@@ -58,8 +58,13 @@ def _ready_nodes(cluster: Cluster) -> int:
 
 
 def _start_machines(cluster: Cluster, workers: int) -> None:
+    """Launch the control plane at a fixed address, and create the group of workers.
+
+    The user data of the machines runs `kubeadm init` or `kubeadm join`.
+    """
     ec2 = cluster.client("ec2")
-    image = ec2.describe_images(Owners=["self"])["Images"][0]["ImageId"]
+    own_images = ec2.describe_images(Owners=["self"])["Images"]
+    image = own_images[0]["ImageId"]
     of_world = {"Name": "tag:Name", "Values": ["regrow"]}
     subnets = ec2.describe_subnets(Filters=[of_world])["Subnets"]
     (first_subnet,) = [
@@ -103,8 +108,10 @@ def _start_machines(cluster: Cluster, workers: int) -> None:
 
 
 def _default_security_group(ec2: Any, vpc: str) -> str:
-    filters = [{"Name": "vpc-id", "Values": [vpc]}, {"Name": "group-name", "Values": ["default"]}]
-    groups = ec2.describe_security_groups(Filters=filters)["SecurityGroups"]
+    """Return the id of the VPC's default security group."""
+    of_vpc = {"Name": "vpc-id", "Values": [vpc]}
+    named_default = {"Name": "group-name", "Values": ["default"]}
+    groups = ec2.describe_security_groups(Filters=[of_vpc, named_default])["SecurityGroups"]
     return str(groups[0]["GroupId"])
 
 

@@ -42,7 +42,9 @@ class Progress:
 
         def show() -> None:
             while not done.wait(self._every_s):
-                text = f"{describe()} ({time.monotonic() - started:.0f} s)"
+                task = describe()
+                elapsed_s = time.monotonic() - started
+                text = f"{task} ({elapsed_s:.0f} s)"
                 self._write(text if self._terminal else f"{text}\n")
 
         thread = threading.Thread(target=show, daemon=True)
@@ -56,5 +58,6 @@ class Progress:
                 self._write("")
 
     def _write(self, text: str) -> None:
+        """Write the text at once. On a terminal, it replaces the line that shows the progress."""
         self._stream.write(f"{self._clear_line}{text}")
         self._stream.flush()

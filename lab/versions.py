@@ -40,15 +40,13 @@ UPGRADED_TO = OFFERED[-1]
 def chosen(minor: str | None = None) -> Kubernetes:
     """Return the version for `minor`, such as 1.37.
 
-    Without `minor`, the environment variable KUBERNETES decides, and then the first of `OFFERED`.
+    Without `minor`, the environment variable KUBERNETES decides, and then the first of `OFFERED`. A
+    full version, such as v1.37.3, is accepted too. Raise WorldError for an unknown version.
     """
     minor = minor or os.environ.get(VARIABLE) or OFFERED[0].minor
     for kubernetes in (*OFFERED, UPGRADED_FROM):
-        if minor.strip() in (
-            kubernetes.minor,
-            kubernetes.version,
-            kubernetes.version.removeprefix("v"),
-        ):
+        spellings = (kubernetes.minor, kubernetes.version, kubernetes.version.removeprefix("v"))
+        if minor.strip() in spellings:
             return kubernetes
     offered = " or ".join(kubernetes.minor for kubernetes in OFFERED)
     raise WorldError(
