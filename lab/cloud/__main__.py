@@ -58,6 +58,7 @@ class Part(Protocol):
 
 
 def main() -> int:
+    """Start the simulated AWS of the named world, and serve requests until SIGTERM."""
     parser = argparse.ArgumentParser(prog="python -m lab.cloud", description=__doc__)
     parser.add_argument("name", help="the world")
     paths = WorldPaths.of(parser.parse_args().name)
@@ -67,6 +68,7 @@ def main() -> int:
     cloud, parts = assemble(paths)
 
     def prepare(endpoint: str) -> None:
+        """Create the network and the image, and start the parts that run in the background."""
         make_network(endpoint)
         make_image(endpoint)
         for part in parts:
@@ -135,7 +137,9 @@ def make_network(endpoint: str) -> None:
     ec2 = _ec2(endpoint)
 
     def tagged(kind: str) -> list[dict[str, object]]:
-        return [{"ResourceType": kind, "Tags": [{"Key": "Name", "Value": "regrow"}]}]
+        """Return the `TagSpecifications` that tag a resource of this type with Name=regrow."""
+        name_tag = {"Key": "Name", "Value": "regrow"}
+        return [{"ResourceType": kind, "Tags": [name_tag]}]
 
     vpc = ec2.create_vpc(CidrBlock=str(VPC), TagSpecifications=tagged("vpc"))["Vpc"]
     for zone, cidr_block in SUBNETS.items():
@@ -149,7 +153,10 @@ def make_network(endpoint: str) -> None:
 
 
 def add_nat_gateway(ec2: Any, vpc: str, subnet: str) -> None:
-    """Let functions leave the VPC, as `regrow create` demands of subnets that the user gives."""
+    """Give the VPC a default route through a new NAT gateway, so that functions can leave it.
+
+    `regrow create` demands this of subnets that the user gives.
+    """
     gateway = ec2.create_nat_gateway(SubnetId=subnet, ConnectivityType="private")
     of_vpc = [{"Name": "vpc-id", "Values": [vpc]}]
     (routes,) = ec2.describe_route_tables(Filters=of_vpc)["RouteTables"]
@@ -172,12 +179,14 @@ def make_image(endpoint: str) -> None:
 
 
 def _ec2(endpoint: str) -> Any:
+    """Return a boto3 client for the simulated EC2."""
     # moto does not check signatures, so any key works.
     credentials = {"aws_access_key_id": "world", "aws_secret_access_key": "world"}
     return boto3.client("ec2", region_name=REGION, endpoint_url=endpoint, **credentials)
 
 
 def _log_to(file: Path) -> None:
+    """Write this process's log to the file, and the trail of API calls to `trail.log` beside it."""
     file.parent.mkdir(parents=True, exist_ok=True)
     line_format = "%(asctime)s %(levelname)s %(name)s: %(message)s"
     logging.basicConfig(filename=file, level=logging.INFO, format=line_format)

@@ -81,9 +81,8 @@ class Delays:
         """
         presets = {preset.name: preset for preset in (INSTANT, AWS)}
         if name not in presets:
-            raise ValueError(
-                f"There are no delays named '{name}'; choose one of: {', '.join(sorted(presets))}."
-            )
+            choices = ", ".join(sorted(presets))
+            raise ValueError(f"There are no delays named '{name}'; choose one of: {choices}.")
         return presets[name]
 
 

@@ -27,7 +27,7 @@ def replace_backend(backends: BackendDict[Any], backend: type[Any]) -> None:
     if any(len(account) for account in backends.values()):
         raise RuntimeError(
             f"A backend of {backends.service_name} exists already: install the extensions before "
-            "the first request, or forget all state before."
+            "the first request, or delete moto's state first."
         )
     # moto searches for the service's URLs next to the module that the backend's class names.
     backend.__module__ = backends.backend.__module__
@@ -38,11 +38,13 @@ def replace(
     owner: ModuleType | BackendDict[Any] | type[Any], name: str, model: Callable[..., Any]
 ) -> None:
     """Make moto use `model` in place of its own class or method with this name."""
-    _undoings.append(partial(setattr, owner, name, getattr(owner, name)))
+    original = getattr(owner, name)
+    _undoings.append(partial(setattr, owner, name, original))
     setattr(owner, name, model)
 
 
 def restore() -> None:
     """Undo all replacements, so that another AWS in the same process can run without them."""
     while _undoings:
-        _undoings.pop()()
+        undo = _undoings.pop()
+        undo()

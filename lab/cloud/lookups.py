@@ -15,6 +15,7 @@ from lab.cloud.extension import replace
 
 
 def install() -> None:
+    """Replace both look-ups in moto by versions that remember their results."""
     services = tuple(backends.list_of_moto_modules())
     replace(backends, "list_of_moto_modules", lambda: services)
     replace(responses, "method_names_from_class", cache(utils.method_names_from_class))

@@ -35,10 +35,12 @@ _traces: dict[str, str] = {}
 
 
 def continued(traces: Iterable[str], function: str) -> tuple[str, int]:
-    """Return the trace of the function's next invocation, and how often the function ran in that
-    chain before.
+    """Return the trace of the function's next invocation, and the number of its earlier runs.
 
-    `traces` belong to the requests that caused this invocation.
+    `traces` belong to the requests that caused this invocation. A trace counts the runs of each
+    function in one chain of requests.
+
+    Example: `["Lineage=a:2,b:1"]` and the function `a` give `("Lineage=a:3,b:1", 2)`.
     """
     runs: dict[str, int] = {}
     for trace in traces:
@@ -51,9 +53,7 @@ def continued(traces: Iterable[str], function: str) -> tuple[str, int]:
 
 
 def begin(access_key: str, trace: str) -> None:
-    """Assign all requests with this access key to this chain, until the key's next invocation
-    begins.
-    """
+    """Give this trace to all requests with this access key, until its next invocation begins."""
     _traces[access_key] = trace
 
 
@@ -65,16 +65,19 @@ def trace_of_request() -> str:
 
 def may_go_on(function: str) -> bool:
     """Return whether the function's configuration allows loops."""
-    return _setting(lambda_backends[ACCOUNT][REGION].get_function(function)) == _ALLOW
+    backend = lambda_backends[ACCOUNT][REGION]
+    return _setting(backend.get_function(function)) == _ALLOW
 
 
 def _setting(function: LambdaFunction) -> str:
+    """Return the function's setting RecursiveLoop. The default is `Terminate`."""
     return str(getattr(function, "recursive_loop", _TERMINATE))
 
 
 def _answer(http_request: Any, url: str, _headers: Any) -> tuple[int, dict[str, str], str]:
     """Answer GetFunctionRecursionConfig and PutFunctionRecursionConfig."""
-    name = unquote(url.rpartition("/functions/")[2].partition("/")[0])
+    path_from_name = url.rpartition("/functions/")[2]
+    name = unquote(path_from_name.partition("/")[0])
     function = lambda_backends[ACCOUNT][REGION].get_function(name)
     if http_request.method == "PUT":
         function.recursive_loop = json.loads(http_request.get_data())["RecursiveLoop"]
@@ -84,6 +87,5 @@ def _answer(http_request: Any, url: str, _headers: Any) -> tuple[int, dict[str, 
 
 def install() -> None:
     """Add the API for loop settings to moto. Call this before the server is created."""
-    urls.url_paths[r"{0}/2024-08-31/functions/(?P<function_name>[\w_:%-]+)/recursion-config$"] = (
-        _answer
-    )
+    url_pattern = r"{0}/2024-08-31/functions/(?P<function_name>[\w_:%-]+)/recursion-config$"
+    urls.url_paths[url_pattern] = _answer

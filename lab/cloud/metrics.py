@@ -43,14 +43,16 @@ def take_embedded(line: str) -> None:
         return
     try:
         content = json.loads(line)
-        at = datetime.fromtimestamp(content["_aws"]["Timestamp"] / 1000, UTC)
+        timestamp_ms = content["_aws"]["Timestamp"]
+        at = datetime.fromtimestamp(timestamp_ms / 1000, UTC)
         directives = content["_aws"]["CloudWatchMetrics"]
     except (ValueError, KeyError, TypeError):
         return
     for directive in directives:
         for metric in directive["Metrics"]:
             name = metric["Name"]
-            values = content[name] if isinstance(content[name], list) else [content[name]]
+            value_or_list = content[name]
+            values = value_or_list if isinstance(value_or_list, list) else [value_or_list]
             for dimension_names in directive["Dimensions"]:
                 dimensions = {dimension: content[dimension] for dimension in dimension_names}
                 for value in values:

@@ -49,7 +49,8 @@ class QuietHandler(MotoRequestHandler):
         log.debug("%s %s %s", self.address_string(), self.requestline, code)
 
     def log(self, type: str, message: str, *args: Any) -> None:  # noqa: A002 - werkzeug's name
-        log.log(logging.ERROR if type == "error" else logging.INFO, message, *args)
+        level = logging.ERROR if type == "error" else logging.INFO
+        log.log(level, message, *args)
 
 
 class Readiness:
@@ -101,7 +102,8 @@ class Cloud:
         """Return the value for AWS_ENDPOINT_URL."""
         if self._server is None:
             raise RuntimeError("The cloud has no endpoint before start().")
-        return f"http://{self._address[0]}:{self._server.port}"
+        host, _ = self._address
+        return f"http://{host}:{self._server.port}"
 
     @property
     def metadata_endpoint(self) -> str:
@@ -134,7 +136,8 @@ class Cloud:
         `prepare` receives the endpoint and may use it. GET / is answered only after `prepare`
         returns.
         """
-        app = Readiness(Gate(AgentApi(DomainDispatcherApplication(create_backend_app))))
+        moto_app = DomainDispatcherApplication(create_backend_app)
+        app = Readiness(Gate(AgentApi(moto_app)))
         self._server = make_server(*self._address, app, threaded=True, request_handler=QuietHandler)
         serve = self._server.serve_forever
         threading.Thread(target=serve, args=(POLL_S,), name="aws", daemon=True).start()

@@ -49,6 +49,7 @@ class OneCallAtATime(DynamoDBBackend):
             setattr(self, name, _locked(getattr(self, name), lock))
 
     def query(self, table_name: str, hash_key_dict: Any, *arguments: Any, **named: Any) -> Any:
+        """Query the table, and show moto only the partition that the request names."""
         with ExitStack() as stack:
             # An index has other partitions than its table.
             if hash_key_dict and not named.get("index_name"):
@@ -56,6 +57,7 @@ class OneCallAtATime(DynamoDBBackend):
             return super().query(table_name, hash_key_dict, *arguments, **named)
 
     def transact_write_items(self, transact_items: list[dict[str, Any]]) -> None:
+        """Run the transaction, and show moto only the partitions that it names."""
         writes = [write for item in transact_items for write in item.values()]
         partitions = defaultdict(list)
         for write in writes:

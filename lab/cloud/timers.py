@@ -17,7 +17,10 @@ log = logging.getLogger(__name__)
 
 @dataclass(order=True)
 class Timer:
-    """One action that will run later."""
+    """One action that will run later.
+
+    `due` is a time of the monotonic clock. `order` sorts timers that are due at the same time.
+    """
 
     due: float
     order: int
@@ -66,9 +69,11 @@ class Timers:
             self._changed.notify()
         self._thread.join()
         for thread in list(self._actions):
-            thread.join(max(0.0, until - time.monotonic()))
+            remaining_s = max(0.0, until - time.monotonic())
+            thread.join(remaining_s)
 
     def _run(self) -> None:
+        """Start a thread for each timer that becomes due, until `stop` is called."""
         while (timer := self._next()) is not None:
             if not timer.cancelled:
                 thread = threading.Thread(target=self._perform, args=(timer,), daemon=True)
@@ -76,15 +81,18 @@ class Timers:
                 thread.start()
 
     def _next(self) -> Timer | None:
+        """Wait until the earliest timer is due, and return it. Return None after `stop`."""
         with self._changed:
             while not self._stopped:
                 now = time.monotonic()
                 if self._due and self._due[0].due <= now:
                     return heapq.heappop(self._due)
-                self._changed.wait(self._due[0].due - now if self._due else None)
+                wait_s = self._due[0].due - now if self._due else None
+                self._changed.wait(wait_s)
             return None
 
     def _perform(self, timer: Timer) -> None:
+        """Run the timer's action. Log its exception, unless the timers have been stopped."""
         try:
             timer.action()
         except Exception:
