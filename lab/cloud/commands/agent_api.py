@@ -67,12 +67,17 @@ class AgentApi:
 def _answer(
     operation: str, instance_id: str, region: str, environ: dict[str, Any]
 ) -> dict[str, Any]:
+    """Run one operation of an agent, and return the body of the answer.
+
+    `instance_id` is the machine that has signed the request. Raise RefusedError if the request
+    names another machine, an unknown operation or a message that is no longer valid.
+    """
     backend = cast(RunCommandBackend, ssm_backends[ACCOUNT][region])
     params = _params(environ)
-    named = params.get("InstanceId") or params.get("Destination") or instance_id
-    if named != instance_id:
+    addressed_id = params.get("InstanceId") or params.get("Destination") or instance_id
+    if addressed_id != instance_id:
         raise RefusedError(
-            "AccessDeniedException", f"{instance_id} speaks for itself, not for {named}."
+            "AccessDeniedException", f"{instance_id} speaks for itself, not for {addressed_id}."
         )
     if operation == "UpdateInstanceInformation":
         backend.register(instance_id, params)
@@ -89,7 +94,8 @@ def _answer(
     if operation == "AcknowledgeMessage":
         valid = backend.acknowledge(instance_id, message_id)
     elif operation == "SendReply":
-        valid = _reply(backend, instance_id, message_id, str(params.get("Payload")))
+        payload = str(params.get("Payload"))
+        valid = _reply(backend, instance_id, message_id, payload)
     else:
         raise RefusedError(
             "UnknownOperationException", f"The local AWS does not know ec2messages:{operation}."
@@ -102,6 +108,10 @@ def _answer(
 
 
 def _reply(backend: RunCommandBackend, instance_id: str, message_id: str, payload: str) -> bool:
+    """Store the agent's reply. Return False if the backend no longer expects this reply.
+
+    Raise RefusedError if the payload is malformed.
+    """
     try:
         return backend.reply(instance_id, message_id, json.loads(payload))
     except (ValueError, KeyError, TypeError) as error:
@@ -111,17 +121,23 @@ def _reply(backend: RunCommandBackend, instance_id: str, message_id: str, payloa
 
 
 def _instance_of(access_key: str) -> str:
-    """Return the machine that got these credentials from its metadata service."""
+    """Return the machine that got these credentials from its metadata service.
+
+    Raise RefusedError for all other credentials.
+    """
     temporary = access_key.startswith(sessions.TEMPORARY)
     caller = sessions.principal(access_key) if temporary else None
     if caller is None or _SOURCE not in caller.context:
         raise RefusedError(
             "AccessDeniedException", "Only a machine's own credentials speak for its agent."
         )
-    return caller.context[_SOURCE][0].rpartition("/")[2]
+    instance_arn = caller.context[_SOURCE][0]
+    return instance_arn.rpartition("/")[2]
 
 
 def _params(environ: dict[str, Any]) -> dict[str, Any]:
-    body: bytes = environ["wsgi.input"].read(int(environ.get("CONTENT_LENGTH") or 0))
+    """Return the parameters in the request's body, and keep the body readable."""
+    length = int(environ.get("CONTENT_LENGTH") or 0)
+    body: bytes = environ["wsgi.input"].read(length)
     environ["wsgi.input"] = io.BytesIO(body)
     return calls.agents_params(body)

@@ -25,7 +25,12 @@ _REFERENCE = re.compile(r"\{\{\s*(\w+)\s*\}\}")
 
 @dataclass(frozen=True)
 class Parameter:
-    """A parameter of a document. If `default` is None, the sender must give a value."""
+    """A parameter of a document.
+
+    - `several` is true for the type StringList, and false for the type String.
+    - If `default` is None, the sender must give a value.
+    - If `allowed_values` or `allowed_pattern` is None, that restriction does not apply.
+    """
 
     name: str
     several: bool
@@ -35,6 +40,10 @@ class Parameter:
 
     @classmethod
     def parse(cls, name: str, given: Mapping[str, Any]) -> Parameter:
+        """Read one entry of a document's `parameters`.
+
+        Raise InvalidDocument unless its type is String or StringList.
+        """
         kind = given.get("type")
         if kind not in ("String", "StringList"):
             raise InvalidDocumentError(
@@ -46,12 +55,14 @@ class Parameter:
             default = [str(value) for value in default] if several else [str(default)]
         values = given.get("allowedValues")
         pattern = given.get("allowedPattern")
+        allowed_values = None if values is None else frozenset(map(str, values))
+        allowed_pattern = None if pattern is None else re.compile(pattern)
         return cls(
             name=name,
             several=several,
             default=default,
-            allowed_values=None if values is None else frozenset(map(str, values)),
-            allowed_pattern=None if pattern is None else re.compile(pattern),
+            allowed_values=allowed_values,
+            allowed_pattern=allowed_pattern,
         )
 
     def checked(self, given: Sequence[str] | None) -> Sequence[str]:
@@ -83,7 +94,7 @@ class Parameter:
 
 @dataclass(frozen=True)
 class CommandDocument:
-    """A command document.
+    """A command document. `step` is the name of its only step.
 
     The agent gets `content`, fills in the values and runs the step itself.
     """
@@ -97,13 +108,15 @@ class CommandDocument:
         """Read a document. Raise InvalidDocument if it cannot run here."""
         steps = content.get("mainSteps") or []
         actions = [step.get("action") for step in steps]
-        if str(content.get("schemaVersion")) != SCHEMA or actions != [ACTION]:
+        schema = str(content.get("schemaVersion"))
+        if schema != SCHEMA or actions != [ACTION]:
             raise InvalidDocumentError(
                 f"The local AWS runs documents of schema {SCHEMA} with one step, {ACTION}."
             )
         declared = (content.get("parameters") or {}).items()
         parameters = {name: Parameter.parse(name, given) for name, given in declared}
-        return cls(str(steps[0].get("name", "")), parameters, content)
+        step_name = str(steps[0].get("name", ""))
+        return cls(step_name, parameters, content)
 
     def values(self, given: Values) -> Values:
         """Return the values for a command, or raise InvalidParameters."""
@@ -120,10 +133,12 @@ class CommandDocument:
         """
 
         def value_of(reference: re.Match[str]) -> str:
+            """Return the value for a `{{ name }}`. An unknown reference stays as it is."""
             text, name = reference[0], reference[1]
             return "".join(values.get(name, [text]))
 
-        inputs = self.content["mainSteps"][0].get("inputs", {})
+        step = self.content["mainSteps"][0]
+        inputs = step.get("inputs", {})
         given = str(inputs.get("timeoutSeconds", EXECUTION_TIMEOUT_S))
         timeout = _REFERENCE.sub(value_of, given)
         if not timeout.isdigit():

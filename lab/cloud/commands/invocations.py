@@ -42,14 +42,17 @@ class Status(Enum):
 
     @property
     def word(self) -> str:
+        """The value of the field `Status` in the API."""
         return self.value[0]
 
     @property
     def details(self) -> str:
+        """The value of the field `StatusDetails` in the API."""
         return self.value[1]
 
     @property
     def final(self) -> bool:
+        """Whether the invocation has ended."""
         return self not in (Status.PENDING, Status.IN_PROGRESS, Status.CANCELLING)
 
 
@@ -131,6 +134,7 @@ class Invocation:
         return True
 
     def end(self, status: Status) -> None:
+        """Set the final status, and record the time of the end."""
         self.status = status
         self.ended_at = utcnow()
 

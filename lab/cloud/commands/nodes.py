@@ -40,7 +40,12 @@ class Node:
     information: dict[str, Any]
 
     def connected(self, now_s: float, second_s: float) -> bool:
-        return now_s - self.heartbeat_s < LOST_AFTER_S * second_s
+        """Return whether the last heartbeat is younger than `LOST_AFTER_S`.
+
+        `second_s` says how long one second of that limit lasts.
+        """
+        silent_s = now_s - self.heartbeat_s
+        return silent_s < LOST_AFTER_S * second_s
 
     def described(self, connected: bool) -> dict[str, Any]:
         """Return the machine's entry in DescribeInstanceInformation."""

@@ -58,9 +58,16 @@ class RunCommandBackend(SimpleSystemManagerBackend):
         comment: str,
         timeout_s: int,
     ) -> Command:
-        """SendCommand, with the same errors as in AWS."""
+        """SendCommand, with the same errors as in AWS.
+
+        `document_name` may be an ARN. `given` has the values for the document's parameters.
+        `timeout_s` limits the time until an agent begins the command.
+
+        If a machine's agent has lost its connection, its invocation ends at once as undeliverable.
+        """
         version = None if document_version == "$DEFAULT" else document_version
-        versions = self._get_documents(document_name.rpartition("document/")[2])
+        name = document_name.rpartition("document/")[2]
+        versions = self._get_documents(name)
         stored = versions.find(version)
         document = CommandDocument.parse(stored.content_json)
         values = document.values(given)
@@ -78,7 +85,8 @@ class RunCommandBackend(SimpleSystemManagerBackend):
                     deliver_by_s=now_s + timeout_s * self._second_s,
                     expires_s=now_s + lasting_s * self._second_s,
                 )
-                if not self._nodes[instance_id].connected(now_s, self._second_s):
+                node = self._nodes[instance_id]
+                if not node.connected(now_s, self._second_s):
                     invocation.end(Status.UNDELIVERABLE)
                 invocations[instance_id] = invocation
             command = Command(
@@ -99,6 +107,7 @@ class RunCommandBackend(SimpleSystemManagerBackend):
         return command
 
     def command(self, command_id: str) -> Command:
+        """Return the command with this id, or raise InvalidCommandId."""
         if command_id not in self._sent:
             raise InvalidCommandIdError
         return self._sent[command_id]
@@ -111,6 +120,10 @@ class RunCommandBackend(SimpleSystemManagerBackend):
         return commands[::-1]
 
     def invocation(self, command_id: str, instance_id: str) -> tuple[Command, Invocation]:
+        """Return the command and its invocation for this machine.
+
+        Raise InvalidCommandId or InvocationDoesNotExist if either is missing.
+        """
         command = self.command(command_id)
         if instance_id not in command.invocations:
             raise InvocationDoesNotExistError
@@ -159,13 +172,15 @@ class RunCommandBackend(SimpleSystemManagerBackend):
         """GetMessages: wait for the next message of the machine.
 
         A message that is not acknowledged within `visibility_s` is returned again.
+
+        Return None after `wait_s`, or as soon as the same machine polls or registers again.
         """
         until_s = time.monotonic() + wait_s
         with self._changed:
-            number = self._polls.get(instance_id, 0) + 1
-            self._polls[instance_id] = number
+            this_poll = self._polls.get(instance_id, 0) + 1
+            self._polls[instance_id] = this_poll
             self._changed.notify_all()
-            while self._polls[instance_id] == number:
+            while self._polls[instance_id] == this_poll:
                 now_s = time.monotonic()
                 waiting = [
                     (command, invocation)
@@ -179,7 +194,8 @@ class RunCommandBackend(SimpleSystemManagerBackend):
                 if now_s >= until_s:
                     break
                 visible_again_s = [invocation.hidden_until_s for _, invocation in waiting]
-                self._changed.wait(min([until_s, *visible_again_s]) - now_s)
+                wake_at_s = min([until_s, *visible_again_s])
+                self._changed.wait(wake_at_s - now_s)
         return None
 
     def acknowledge(self, instance_id: str, message_id: str) -> bool:
@@ -221,6 +237,7 @@ class RunCommandBackend(SimpleSystemManagerBackend):
         ]
 
     def _require_known(self, instance_ids: Iterable[str]) -> None:
+        """Raise InvalidInstanceId unless each instance has registered and is in a valid state."""
         unknown = [
             instance_id
             for instance_id in instance_ids
@@ -230,7 +247,9 @@ class RunCommandBackend(SimpleSystemManagerBackend):
             raise InvalidInstanceIdError(unknown, self.account_id)
 
     def _state(self, instance_id: str) -> str:
-        for instance in ec2_backends[self.account_id][self.region_name].all_instances():
+        """Return the EC2 state of the instance. An unknown instance counts as terminated."""
+        ec2 = ec2_backends[self.account_id][self.region_name]
+        for instance in ec2.all_instances():
             if instance.id == instance_id:
                 return str(instance.state)
         return "terminated"
@@ -266,4 +285,5 @@ def _message(command: Command, invocation: Invocation) -> dict[str, Any]:
 
 
 def _cancel_message_id(invocation: Invocation) -> str:
+    """Return the id of the message that tells the agent to cancel this invocation."""
     return f"aws.ssm.{invocation.cancel_id}.{invocation.instance_id}"

@@ -56,15 +56,16 @@ class CommandsResponse(SimpleSystemManagerResponse):
 
     def list_commands(self) -> ActionResult:
         self._refuse(("Filters",))
-        commands = self._commands.commands(
-            self._get_param("CommandId"), self._get_param("InstanceId")
-        )
+        command_id = self._get_param("CommandId")
+        instance_id = self._get_param("InstanceId")
+        commands = self._commands.commands(command_id, instance_id)
         return ActionResult({"Commands": [_described(command) for command in commands]})
 
     def get_command_invocation(self) -> ActionResult:
-        command, invocation = self._commands.invocation(
-            self._get_param("CommandId"), self._get_param("InstanceId")
-        )
+        """GetCommandInvocation. A command that has never begun gets no end time."""
+        command_id = self._get_param("CommandId")
+        instance_id = self._get_param("InstanceId")
+        command, invocation = self._commands.invocation(command_id, instance_id)
         if self._get_param("PluginName") not in (None, command.document.step):
             raise InvocationDoesNotExistError
         ended_at = invocation.ended_at if invocation.started_at else None
@@ -84,9 +85,10 @@ class CommandsResponse(SimpleSystemManagerResponse):
         )
 
     def list_command_invocations(self) -> ActionResult:
+        """ListCommandInvocations. The entries have the output only if `Details` is set."""
         self._refuse(("Filters",))
         instance_id = self._get_param("InstanceId")
-        details = bool(self._get_param("Details"))
+        wants_details = bool(self._get_param("Details"))
         entries = []
         for command in self._commands.commands(self._get_param("CommandId"), instance_id):
             for invocation in command.invocations.values():
@@ -95,16 +97,19 @@ class CommandsResponse(SimpleSystemManagerResponse):
                 entry = {
                     **_shared_fields(command, invocation),
                     "RequestedDateTime": command.requested_at,
-                    "CommandPlugins": [_plugin(command, invocation)] if details else [],
+                    "CommandPlugins": [_plugin(command, invocation)] if wants_details else [],
                 }
                 entries.append(entry)
         return ActionResult({"CommandInvocations": entries})
 
     def cancel_command(self) -> ActionResult:
-        self._commands.cancel(self._get_param("CommandId"), self._get_param("InstanceIds", []))
+        command_id = self._get_param("CommandId")
+        instance_ids = self._get_param("InstanceIds", [])
+        self._commands.cancel(command_id, instance_ids)
         return EmptyResult()
 
     def describe_instance_information(self) -> ActionResult:
+        """DescribeInstanceInformation, with only the filters in `_INFORMATION_FILTERS`."""
         self._refuse(("InstanceInformationFilterList",))
         filters = {entry["Key"]: entry["Values"] for entry in self._get_param("Filters", [])}
         if unknown := filters.keys() - _INFORMATION_FILTERS.keys():
@@ -116,15 +121,15 @@ class CommandsResponse(SimpleSystemManagerResponse):
         return ActionResult({"InstanceInformationList": nodes})
 
     def _refuse(self, names: tuple[str, ...]) -> None:
-        """Raise an error if the request has one of these parameters, because the local AWS does not
-        support them.
-        """
+        """Raise NotKnownHereError if the request has one of these unsupported parameters."""
         for name in names:
             if self._get_param(name):
                 raise NotKnownHereError(f"{name} of {self._get_action()}")
 
 
 def _described(command: Command) -> dict[str, Any]:
+    """Return the command as SendCommand and ListCommands describe it."""
+    # This comes first, because reading the status times out the invocations that are too late.
     status = command.status(time.monotonic())
     statuses = [invocation.status for invocation in command.invocations.values()]
     return {
@@ -161,6 +166,7 @@ def _shared_fields(command: Command, invocation: Invocation) -> dict[str, Any]:
 
 
 def _plugin(command: Command, invocation: Invocation) -> Mapping[str, Any]:
+    """Return the entry of `CommandPlugins` for the document's only step."""
     return {
         "Name": command.document.step,
         "Status": invocation.status.word,
@@ -177,10 +183,12 @@ def _elapsed(invocation: Invocation) -> str:
     if invocation.started_at is None:
         return ""
     until = invocation.ended_at or datetime.now(UTC).replace(tzinfo=None)
-    return f"PT{(until - invocation.started_at).total_seconds():.3f}S"
+    elapsed_s = (until - invocation.started_at).total_seconds()
+    return f"PT{elapsed_s:.3f}S"
 
 
 def _text(moment: datetime | None) -> str:
+    """Return a UTC time in ISO 8601 with milliseconds, or "" for None."""
     return "" if moment is None else moment.isoformat(timespec="milliseconds") + "Z"
 
 
