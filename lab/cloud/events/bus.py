@@ -108,6 +108,7 @@ class EventBus:
             return tuple(delivery for delivery in self._deliveries if matching(delivery))
 
     def _through_rules(self, event: Event, bus: str) -> None:
+        """Deliver the event through each enabled rule of the bus whose pattern matches it."""
         for rule in rules_of(bus):
             # In moto, the pattern of a rule that only has a schedule would match every event.
             has_pattern = bool(rule.event_pattern.get_pattern())
@@ -130,6 +131,7 @@ class EventBus:
         return None
 
     def _record(self, rule: Rule, target: dict[str, Any], event: Event, error: str | None) -> None:
+        """Remember one delivery, and write it to the log file."""
         delivery = Delivery(
             at=_now(),
             event_id=event["id"],
@@ -144,13 +146,15 @@ class EventBus:
             self._write({"delivered": asdict(delivery)})
 
     def _write(self, line: dict[str, Any]) -> None:
+        """Append one JSON line to the log file. The caller must hold the lock."""
         with self._log.open("a", encoding="utf-8") as file:
             file.write(json.dumps(line) + "\n")
 
 
 def rules_of(bus: str) -> list[Rule]:
     """Return the rules of this event bus."""
-    return list(events_backends[ACCOUNT][REGION].describe_event_bus(bus).rules.values())
+    event_bus = events_backends[ACCOUNT][REGION].describe_event_bus(bus)
+    return list(event_bus.rules.values())
 
 
 def _now() -> str:

@@ -43,7 +43,7 @@ class Rate:
 
 @dataclass(frozen=True)
 class Cron:
-    """Fixed times, in UTC."""
+    """Fixed times, in UTC. Each field has all values that match. Sunday is weekday 1."""
 
     minutes: frozenset[int]
     hours: frozenset[int]
@@ -57,7 +57,8 @@ class Cron:
 
         Raise ExpressionError if there is none within five years.
         """
-        at = moment.astimezone(UTC).replace(second=0, microsecond=0) + timedelta(minutes=1)
+        this_minute = moment.astimezone(UTC).replace(second=0, microsecond=0)
+        at = this_minute + timedelta(minutes=1)
         end = at + _FIVE_YEARS
         while at < end:
             if not self._day_fits(at):
@@ -71,6 +72,8 @@ class Cron:
         raise ExpressionError("The cron expression names no time within five years.")
 
     def _day_fits(self, at: datetime) -> bool:
+        """Return whether the year, the month, the day and the weekday all match."""
+        # Python counts the weekdays from Monday, but the expression counts them from Sunday.
         weekday = at.isoweekday() % 7 + 1
         return (
             at.year in self.years
@@ -87,18 +90,21 @@ def parse(expression: str) -> Schedule:
     """
     if rate := _RATE.fullmatch(expression):
         count = int(rate[1])
-        plural = bool(rate[3])
-        if count < 1 or plural == (count == 1):
+        is_plural = bool(rate[3])
+        needs_plural = count != 1
+        if count < 1 or is_plural != needs_plural:
             raise ExpressionError(
                 f"{expression}: the value must be positive, and the unit singular for 1 alone."
             )
-        return Rate(timedelta(seconds=count * _UNIT_S[rate[2]]))
+        unit_s = _UNIT_S[rate[2]]
+        return Rate(timedelta(seconds=count * unit_s))
     if expression.startswith("cron(") and expression.endswith(")"):
         return _cron(expression)
     raise ExpressionError(f"{expression}: neither rate(value unit) nor cron(six fields).")
 
 
 def _cron(expression: str) -> Cron:
+    """Read an expression such as `cron(0/15 8-17 ? * MON-FRI *)`."""
     fields = expression.removeprefix("cron(").removesuffix(")").split()
     if len(fields) != 6:
         raise ExpressionError(f"{expression}: six fields are needed, minutes to year.")
@@ -118,7 +124,11 @@ def _cron(expression: str) -> Cron:
 
 
 def _values(field: str, first: int, last: int, names: Sequence[str] = ()) -> frozenset[int]:
-    """Return the values of one cron field, such as `1-5`, `0/15` or `MON,FRI`."""
+    """Return the values of one cron field, such as `1-5`, `0/15` or `MON,FRI`.
+
+    `first` and `last` are the lowest and the highest valid value. `names` may stand for the numbers
+    from 1 upwards.
+    """
     values: set[int] = set()
     for part in field.split(","):
         span, _, step = part.partition("/")
@@ -138,6 +148,7 @@ def _values(field: str, first: int, last: int, names: Sequence[str] = ()) -> fro
 
 
 def _number(text: str, names: Sequence[str], field: str) -> int:
+    """Return the number that digits or a name stand for. `field` appears only in the error."""
     if text.upper() in names:
         return names.index(text.upper()) + 1
     if not text.isdecimal():

@@ -34,5 +34,6 @@ def _merged(value: Any) -> Any:
     fields: dict[str, list[Any]] = {}
     for item in objects:
         for name, inner in item.items():
-            fields.setdefault(name, []).extend(inner if isinstance(inner, list) else [inner])
+            inner_values = inner if isinstance(inner, list) else [inner]
+            fields.setdefault(name, []).extend(inner_values)
     return {name: _merged(values) for name, values in fields.items()}

@@ -45,7 +45,11 @@ class Location:
 
 @dataclass(frozen=True)
 class LifecycleActionEvent:
-    """A machine waits for a lifecycle hook."""
+    """A machine waits for a lifecycle hook.
+
+    `transition` is `LAUNCHING` or `TERMINATING`. `route` gives its `origin` and `destination`.
+    `metadata` is the hook's notification metadata, if it has any.
+    """
 
     token: str
     group: str
@@ -60,7 +64,10 @@ class LifecycleActionEvent:
 
 @dataclass(frozen=True)
 class ActivityEvent:
-    """A group's launch or termination of a machine has ended."""
+    """A group's launch or termination of a machine has ended.
+
+    `instance_id`, `zone` and `subnet_id` are empty if the activity has no machine.
+    """
 
     activity_id: str
     request_id: str
@@ -105,7 +112,8 @@ def stamp(moment: datetime) -> str:
 
 def stamp_ms(moment: datetime) -> str:
     """Return the time in the format of notifications: UTC, in milliseconds."""
-    return utc(moment).replace(tzinfo=None).isoformat(timespec="milliseconds") + "Z"
+    without_zone = utc(moment).replace(tzinfo=None)
+    return without_zone.isoformat(timespec="milliseconds") + "Z"
 
 
 def utc(moment: datetime) -> datetime:
@@ -113,7 +121,9 @@ def utc(moment: datetime) -> datetime:
 
     moto omits the time zone and means UTC.
     """
-    return moment.replace(tzinfo=UTC) if moment.tzinfo is None else moment.astimezone(UTC)
+    if moment.tzinfo is None:
+        return moment.replace(tzinfo=UTC)
+    return moment.astimezone(UTC)
 
 
 def envelope(
@@ -210,6 +220,7 @@ def scheduled_change(location: Location, news: ScheduledChangeNews, at: datetime
 
 
 def _http_date(moment: datetime) -> str:
+    """Return the time in the format of AWS Health, such as `Thu, 01 Jan 2026 00:00:00 GMT`."""
     return format_datetime(utc(moment), usegmt=True)
 
 
@@ -249,7 +260,8 @@ def activity_ended(location: Location, news: ActivityEvent) -> Event:
         "Origin": origin,
         "Destination": destination,
     }
-    title = f"EC2 Instance {_WORD[news.transition].capitalize()} {outcome}"
+    action = _WORD[news.transition].capitalize()
+    title = f"EC2 Instance {action} {outcome}"
     resources = [news.group_arn]
     if news.instance_id:
         resources.append(location.instance_arn(news.instance_id))

@@ -32,6 +32,7 @@ class RoutedEvents(EventsBackend):
         return [self._put(entry) for entry in events]
 
     def _put(self, entry: dict[str, Any]) -> dict[str, Any]:
+        """Publish one entry, and return its part of the answer: an event id or an error."""
         for name in ("Source", "DetailType", "Detail"):
             if not entry.get(name):
                 reason = f"Parameter {name} is not valid. Reason: {name} is a required argument."
@@ -45,6 +46,7 @@ class RoutedEvents(EventsBackend):
         if not isinstance(detail, dict):
             return _refused("MalformedDetail", "Detail is malformed.")
         bus = self._normalize_event_bus_arn(entry.get("EventBusName"))
+        # This call raises an error if the bus does not exist.
         self.describe_event_bus(bus)
         event_id = str(uuid4())
         at = datetime.now(UTC)
@@ -66,7 +68,8 @@ class RoutedEvents(EventsBackend):
 
 def install(bus: EventBus) -> None:
     """Install this EventBridge in moto. Call this before the first backend is created."""
-    replace_backend(models.events_backends, type("RoutedThroughBus", (RoutedEvents,), {"bus": bus}))
+    backend_class = type("RoutedThroughBus", (RoutedEvents,), {"bus": bus})
+    replace_backend(models.events_backends, backend_class)
 
 
 def _refused(code: str, message: str) -> dict[str, Any]:

@@ -22,6 +22,8 @@ _CHECK_PERIOD_S = 0.2
 
 @dataclass(frozen=True)
 class _Planned:
+    """The next time of a rule. `expression` is kept to notice when the rule changes."""
+
     expression: str
     schedule: Schedule
     due: datetime
@@ -44,6 +46,7 @@ class Schedules:
         self._thread.start()
 
     def stop(self) -> None:
+        """Stop the checks and wait for their thread. Do nothing if they were never started."""
         if not self._stopping.is_set() and self._thread.ident is not None:
             self._stopping.set()
             self._thread.join()
@@ -85,11 +88,12 @@ class Schedules:
         self._planned[rule.name] = _Planned(expression, schedule, due)
 
     def _run(self) -> None:
+        """Fire the due rules again and again, until `stop` is called."""
         while not self._stopping.wait(_CHECK_PERIOD_S):
             try:
                 self.fire_due(datetime.now(UTC))
             except Exception:
-                log.exception("The schedules could not be looked at")
+                log.exception("The schedules could not be checked")
 
 
 def scheduled_event(rule_arn: str, at: datetime) -> dict[str, Any]:

@@ -34,6 +34,10 @@ class FunctionSubscription(Subscription):
         deduplication_id: str | None = None,
         message_structure: str | None = None,
     ) -> None:
+        """Send the message to the subscriber. moto serves all subscribers except functions.
+
+        A function is invoked only if the message passes the subscription's filter policy.
+        """
         if self.protocol != "lambda":
             super().publish(
                 message,
@@ -94,6 +98,7 @@ def _describing(method: Callable[..., Any]) -> Callable[..., Any]:
 def install(functions: Functions) -> None:
     """Make moto use this class for every new subscription."""
     for name in ("list_subscriptions", "list_subscriptions_by_topic"):
-        replace(SNSBackend, name, _describing(getattr(SNSBackend, name)))
+        original = getattr(SNSBackend, name)
+        replace(SNSBackend, name, _describing(original))
     subscription_class = type("Subscription", (FunctionSubscription,), {"functions": functions})
     replace(models, "Subscription", subscription_class)
