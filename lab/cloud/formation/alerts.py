@@ -62,6 +62,7 @@ class AlarmResource(CloudFormationModel):
         **kwargs: Any,
     ) -> AlarmResource:
         properties = cloudformation_json["Properties"]
+        actions_enabled = str(properties.get("ActionsEnabled", True)).lower() == "true"
         cloudwatch_backends[account_id][region_name].put_metric_alarm(
             name=resource_name,
             namespace=properties.get("Namespace"),
@@ -80,7 +81,7 @@ class AlarmResource(CloudFormationModel):
             ok_actions=properties.get("OKActions", []),
             insufficient_data_actions=properties.get("InsufficientDataActions", []),
             unit=properties.get("Unit"),
-            actions_enabled=str(properties.get("ActionsEnabled", True)).lower() == "true",
+            actions_enabled=actions_enabled,
             treat_missing_data=properties.get("TreatMissingData"),
         )
         return cls(resource_name, make_arn_for_alarm(region_name, account_id, resource_name))
@@ -94,6 +95,7 @@ class AlarmResource(CloudFormationModel):
         account_id: str,
         region_name: str,
     ) -> AlarmResource:
+        """Put the alarm again. If its name has changed, delete the old alarm first."""
         name = cloudformation_json["Properties"].get("AlarmName", original_resource.name)
         if name != original_resource.name:
             original_resource.delete(account_id, region_name)
@@ -106,7 +108,7 @@ class AlarmResource(CloudFormationModel):
 
 
 class SubscriptionResource(CloudFormationModel):
-    """`AWS::SNS::Subscription`."""
+    """`AWS::SNS::Subscription`. Its `key` is the topic's ARN, the endpoint and the protocol."""
 
     def __init__(self, arn: str, key: tuple[str, str, str]) -> None:
         self.arn = arn
@@ -154,6 +156,7 @@ class SubscriptionResource(CloudFormationModel):
         account_id: str,
         region_name: str,
     ) -> SubscriptionResource:
+        """Subscribe again. If the key has changed, delete the old subscription afterwards."""
         updated = cls.create_from_cloudformation_json(
             new_resource_name, cloudformation_json, account_id, region_name
         )
@@ -205,6 +208,7 @@ class TopicResource(CloudFormationModel):
         account_id: str,
         region_name: str,
     ) -> Topic:
+        """Keep the topic, and add the template's subscriptions. A new name replaces the topic."""
         properties = cloudformation_json["Properties"]
         if properties.get("TopicName", original_resource.name) != original_resource.name:
             original_resource.delete(account_id, region_name)
@@ -221,6 +225,7 @@ class TopicResource(CloudFormationModel):
 
 
 def _query(query: Any) -> MetricDataQuery:
+    """Convert one entry of an alarm's `Metrics`. Only an expression is supported."""
     if "Expression" not in query:
         raise NotImplementedError(
             "Alarms on metric math cannot be made by a stack in the local world."

@@ -181,8 +181,9 @@ def _configure(backend: S3Backend, bucket: FakeBucket, properties: Mapping[str, 
         backend.put_public_access_block(bucket.name, settings)
     else:
         backend.delete_public_access_block(bucket.name)
-    rules = properties.get("LifecycleConfiguration", {}).get("Rules", [])
-    backend.put_bucket_lifecycle_configuration(bucket.name, [_rule(rule) for rule in rules])
+    given_rules = properties.get("LifecycleConfiguration", {}).get("Rules", [])
+    lifecycle_rules = [_rule(rule) for rule in given_rules]
+    backend.put_bucket_lifecycle_configuration(bucket.name, lifecycle_rules)
     ownership_rules = properties.get("OwnershipControls", {}).get("Rules")
     bucket.ownership_rule = ownership_rules[0]["ObjectOwnership"] if ownership_rules else None
     if versioning := properties.get("VersioningConfiguration"):
@@ -190,6 +191,7 @@ def _configure(backend: S3Backend, bucket: FakeBucket, properties: Mapping[str, 
 
 
 def _rule(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert a lifecycle rule from its form in a template to its form in the S3 API."""
     _require_known("a lifecycle rule", given, _RULE_PROPERTIES.keys() | _RESTRUCTURED_PROPERTIES)
     rule: dict[str, Any] = {"Filter": {"Prefix": given.get("Prefix", "")}}
     for name, api_name in _RULE_PROPERTIES.items():
@@ -201,6 +203,7 @@ def _rule(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _require_known(owner: str, given: Mapping[str, Any], known: frozenset[str] | set[str]) -> None:
+    """Raise ValidationError if `given` has an unknown property. `owner` appears in the error."""
     if unknown := given.keys() - known:
         raise ValidationError(message=f"The local AWS does not know {sorted(unknown)} of {owner}.")
 

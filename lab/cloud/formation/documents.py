@@ -96,6 +96,7 @@ def _backend(account_id: str, region_name: str) -> SimpleSystemManagerBackend:
 
 
 def _text(content: Any) -> str:
+    """Return a document's content as text. Content that is not yet text becomes JSON."""
     return content if isinstance(content, str) else json.dumps(content)
 
 

@@ -63,7 +63,7 @@ class FunctionResource(CloudFormationModel):
 
 
 class AsynchronousCalls(CloudFormationModel):
-    """`AWS::Lambda::EventInvokeConfig`."""
+    """`AWS::Lambda::EventInvokeConfig`. Its physical id is `<function>|$LATEST`."""
 
     def __init__(self, function: str) -> None:
         self.physical_resource_id = f"{function}|$LATEST"

@@ -79,9 +79,14 @@ class GroupResource(CloudFormationModel):
         account_id: str,
         region_name: str,
     ) -> FakeAutoScalingGroup:
+        """Change the group in place: its settings, tags, hooks and notifications.
+
+        Hooks that the template no longer lists stay.
+        """
         backend = _backend(account_id, region_name)
         properties = cloudformation_json["Properties"]
         group = cast(Group, original_resource)
+        subnet_ids = ",".join(properties.get("VPCZoneIdentifier", []))
         backend.update_auto_scaling_group(
             name=group.name,
             availability_zones=properties.get("AvailabilityZones", []),
@@ -90,7 +95,7 @@ class GroupResource(CloudFormationModel):
             min_size=_number(properties.get("MinSize")),
             launch_config_name=properties.get("LaunchConfigurationName"),
             launch_template=properties.get("LaunchTemplate", {}),
-            vpc_zone_identifier=",".join(properties.get("VPCZoneIdentifier", [])) or None,
+            vpc_zone_identifier=subnet_ids or None,
             health_check_period=_number(properties.get("HealthCheckGracePeriod")),
             health_check_type=properties.get("HealthCheckType"),
             new_instances_protected_from_scale_in=properties.get(
@@ -102,8 +107,9 @@ class GroupResource(CloudFormationModel):
             tags = properties.get("Tags", [])
             keys = frozenset(tag["Key"] for tag in tags)
             # Keep the tags that did not come from the stack.
-            others = [tag for tag in group.tags if tag["Key"] not in group.stack_tags | keys]
-            group.tags = [*tags, *others]
+            stack_keys = group.stack_tags | keys
+            other_tags = [tag for tag in group.tags if tag["Key"] not in stack_keys]
+            group.tags = [*tags, *other_tags]
             group.stack_tags = keys
             group.put_lifecycle_policy(properties.get("InstanceLifecyclePolicy", {}))
             for hook in properties.get("LifecycleHookSpecificationList", []):
@@ -155,6 +161,7 @@ class HookResource(CloudFormationModel):
         account_id: str,
         region_name: str,
     ) -> HookResource:
+        """Put the hook again. If its name or its group has changed, delete the old hook first."""
         properties = cloudformation_json["Properties"]
         name = properties.get("LifecycleHookName", original_resource.name)
         group_name = properties["AutoScalingGroupName"]

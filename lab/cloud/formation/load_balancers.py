@@ -19,8 +19,9 @@ from moto.elbv2.models import (
 
 
 class LoadBalancerResource(CloudFormationModel):
-    """`AWS::ElasticLoadBalancingV2::LoadBalancer`, with its type, subnet mappings, attributes and
-    tags.
+    """`AWS::ElasticLoadBalancingV2::LoadBalancer`.
+
+    This class applies its type, subnet mappings, attributes and tags.
     """
 
     @staticmethod
@@ -71,9 +72,8 @@ class LoadBalancerResource(CloudFormationModel):
 
         In AWS, other changes may replace the load balancer. They have no effect here.
         """
-        return _with_attributes(
-            _backend(account_id, region_name), original_resource, cloudformation_json["Properties"]
-        )
+        backend = _backend(account_id, region_name)
+        return _with_attributes(backend, original_resource, cloudformation_json["Properties"])
 
 
 class TargetGroupResource(CloudFormationModel):
@@ -199,14 +199,16 @@ class ListenerResource(CloudFormationModel):
         cls, resource_name: str, cloudformation_json: Any, account_id: str, region_name: str
     ) -> None:
         backend = _backend(account_id, region_name)
+        balancers = backend.load_balancers.values()
         # If the load balancer was deleted first, its listeners are already gone.
-        if any(resource_name in balancer.listeners for balancer in backend.load_balancers.values()):
+        if any(resource_name in balancer.listeners for balancer in balancers):
             backend.delete_listener(resource_name)
 
 
 def _with_attributes(
     backend: ELBv2Backend, balancer: FakeLoadBalancer, properties: dict[str, Any]
 ) -> FakeLoadBalancer:
+    """Apply the template's attributes to the load balancer, and return the load balancer."""
     attributes = _attributes(properties.get("LoadBalancerAttributes"))
     backend.modify_load_balancer_attributes(balancer.arn, attributes)
     return balancer
@@ -224,6 +226,7 @@ def _with_targets(
 
 
 def _attributes(entries: list[dict[str, Any]] | None) -> dict[str, str]:
+    """Convert a template's list of `Key` and `Value` pairs to a dict of texts."""
     return {entry["Key"]: str(entry["Value"]) for entry in entries or []}
 
 

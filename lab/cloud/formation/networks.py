@@ -26,6 +26,7 @@ def _route_table(ec2: Any, table: RouteTable) -> None:
 
 
 def _internet_gateway(ec2: Any, gateway: InternetGateway) -> None:
+    """Delete an internet gateway. Detach it from its VPC first."""
     if gateway.vpc:
         ec2.detach_internet_gateway(gateway.id, gateway.vpc.id)
     ec2.delete_internet_gateway(gateway.id)
@@ -43,7 +44,7 @@ _DELETIONS: dict[type[Any], Callable[[Any, Any], object]] = {
 def install() -> None:
     """Add a deletion to moto's classes for these resources."""
     for model, deletion in _DELETIONS.items():
-
+        # Without the default value, every method would use the last deletion of the loop.
         def delete(self: Any, account_id: str, region_name: str, deletion: Any = deletion) -> None:
             deletion(ec2_backends[account_id][region_name], self)
 

@@ -26,7 +26,8 @@ def _delete(policy: Any, account_id: str, region_name: str) -> None:
     """
     if policy.attachment_count:
         raise DeleteConflictException("Cannot delete a policy attached to entities.")
-    iam_backends[account_id][get_partition(region_name)].delete_policy(policy.arn)
+    backend = iam_backends[account_id][get_partition(region_name)]
+    backend.delete_policy(policy.arn)
 
 
 def _update(
@@ -60,8 +61,8 @@ def _update_with_policies(
     )
     backend = iam_backends[account_id][get_partition(region_name)]
     policies = backend.inline_policies.values()
-    resources = {policy.policy_name for policy in policies if role.name in policy.role_names}
-    for name in role.policies.keys() - resources:
+    separate_names = {policy.policy_name for policy in policies if role.name in policy.role_names}
+    for name in role.policies.keys() - separate_names:
         role.delete_policy(name)
     for policy in cloudformation_json["Properties"].get("Policies", []):
         role.put_policy(policy["PolicyName"], policy["PolicyDocument"])

@@ -31,8 +31,9 @@ class DescribedStack(cloudformation_models.Stack):
 
     @property
     def exports(self) -> list[Any]:
-        """Return no exports for a deleted stack, because moto would create the resources again to
-        name them.
+        """Return the stack's exports. A deleted stack has none.
+
+        moto would create the resources of a deleted stack again to name its exports.
         """
         return [] if self.status == "DELETE_COMPLETE" else super().exports
 
@@ -47,7 +48,11 @@ class FollowingResources(ResourceMap):
     def build_resource_diff(
         self, other_template: dict[str, Any], parameters: dict[str, Any] | None = None
     ) -> dict[str, Any]:
-        """Return which resources an update adds, changes and removes."""
+        """Return which resources an update adds, changes and removes.
+
+        The keys `Add`, `Modify` and `Remove` each have a list of resource names. In `Modify`, a
+        resource comes after the resources that it refers to.
+        """
         diff: dict[str, Any] = super().build_resource_diff(other_template, parameters)
         self._apply_conditions(diff, other_template, parameters)
         resources = other_template["Resources"]
@@ -57,7 +62,8 @@ class FollowingResources(ResourceMap):
                 continue
             if not changed.isdisjoint(_references(resource)):
                 changed.add(name)
-        diff["Modify"] = _in_order([name for name in resources if name in changed], resources)
+        changed_names = [name for name in resources if name in changed]
+        diff["Modify"] = _in_order(changed_names, resources)
         return diff
 
     def update(self, template: dict[str, Any], parameters: dict[str, Any] | None = None) -> None:
@@ -67,7 +73,8 @@ class FollowingResources(ResourceMap):
         """
         before = set(self._resource_json_map)
         super().update(template, parameters)
-        for name in (before | template["Resources"].keys()) - _present(self):
+        known_names = before | template["Resources"].keys()
+        for name in known_names - _present(self):
             self._parsed_resources.pop(name, None)
 
     def delete(self) -> None:
@@ -96,9 +103,12 @@ class FollowingResources(ResourceMap):
         updated.load_conditions()
         before = _present(self)
         after = _present(updated)
-        diff["Remove"] = [name for name in self._resource_json_map if name in before - after]
-        diff["Add"] = [name for name in template["Resources"] if name in after - before]
-        diff["Modify"] = [name for name in diff["Modify"] if name in before & after]
+        removed = before - after
+        added = after - before
+        kept = before & after
+        diff["Remove"] = [name for name in self._resource_json_map if name in removed]
+        diff["Add"] = [name for name in template["Resources"] if name in added]
+        diff["Modify"] = [name for name in diff["Modify"] if name in kept]
 
 
 def _as_given(parameter: dict[str, Any]) -> dict[str, Any]:
@@ -143,6 +153,7 @@ def _in_order(names: list[str], resources: dict[str, Any]) -> list[str]:
     ordered: list[str] = []
 
     def add(name: str) -> None:
+        """Append the resource to `ordered`, after the resources that it refers to."""
         for reference in _references(resources[name]):
             if reference in names and reference not in ordered and reference != name:
                 add(reference)

@@ -64,6 +64,7 @@ class QueueResource(CloudFormationModel):
         account_id: str,
         region_name: str,
     ) -> Queue:
+        """Change the attributes that the template names. A new name replaces the queue."""
         properties = cloudformation_json["Properties"]
         backend = sqs_backends[account_id][region_name]
         if properties.get("QueueName", original_resource.name) != original_resource.name:
@@ -129,12 +130,14 @@ class QueuePolicyResource(CloudFormationModel):
         account_id: str,
         region_name: str,
     ) -> QueuePolicyResource:
+        """Remove the old policy from its queues, and then apply the new policy."""
         original_resource.delete(account_id, region_name)
         return cls.create_from_cloudformation_json(
             original_resource.name, cloudformation_json, account_id, region_name
         )
 
     def delete(self, account_id: str, region_name: str) -> None:
+        """Remove the policy from each of its queues that still exists."""
         backend = sqs_backends[account_id][region_name]
         for queue in self.queues:
             if queue in backend.queues:
@@ -183,6 +186,7 @@ class TableResource(CloudFormationModel):
         account_id: str,
         region_name: str,
     ) -> Table:
+        """Keep the table and its items. Apply only the time to live and point-in-time recovery."""
         table: Table = original_resource
         _configure(table, cloudformation_json["Properties"], account_id, region_name)
         return table
