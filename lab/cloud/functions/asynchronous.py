@@ -31,6 +31,13 @@ _THROTTLED_LAST_S = 300.0
 
 @dataclass(frozen=True)
 class _Item:
+    """One queued invocation.
+
+    - `function` is the function's ARN.
+    - `since` is the time of the monotonic clock when the invocation was accepted.
+    - `errors` and `throttles` count the earlier attempts that failed or were throttled.
+    """
+
     function: str
     payload: bytes
     request_id: str
@@ -48,6 +55,7 @@ class AsynchronousQueue:
     def __init__(
         self, invoke: Callable[[str, bytes], Invocation], retry_after_s: tuple[float, float]
     ) -> None:
+        """`invoke` runs a function once. `retry_after_s` has the delays before the retries."""
         self._invoke = invoke
         self._retry_after_s = retry_after_s
         self._timers = Timers()
@@ -89,8 +97,10 @@ class AsynchronousQueue:
         if invocation.error is None:
             self._send_record(settings.on_success, item, invocation, "Success")
         elif item.errors < settings.retries and not self._too_old(item, settings):
-            delay_s = self._retry_after_s[min(item.errors, len(self._retry_after_s) - 1)]
-            self._timers.after(delay_s, self._run, replace(item, errors=item.errors + 1))
+            retry_index = min(item.errors, len(self._retry_after_s) - 1)
+            delay_s = self._retry_after_s[retry_index]
+            retry = replace(item, errors=item.errors + 1)
+            self._timers.after(delay_s, self._run, retry)
         else:
             self._give_up(item, settings, invocation)
 
@@ -104,17 +114,18 @@ class AsynchronousQueue:
             self._give_up(item, settings, Invocation(error="Throttled"))
             return
         delay_s = min(_THROTTLED_FIRST_S * 2**item.throttles, _THROTTLED_LAST_S)
-        self._timers.after(delay_s, self._run, replace(item, throttles=item.throttles + 1))
+        retry = replace(item, throttles=item.throttles + 1)
+        self._timers.after(delay_s, self._run, retry)
 
     def _too_old(self, item: _Item, settings: AsynchronousSettings) -> bool:
+        """Return whether the invocation was accepted longer ago than the maximum event age."""
         return time.monotonic() - item.since > settings.max_age_s
 
     def _give_up(self, item: _Item, settings: AsynchronousSettings, invocation: Invocation) -> None:
-        """Send the invocation to the failure destination and to the dead-letter queue, if they are
-        set.
-        """
+        """Send the invocation to the failure destination and the dead-letter queue, if set."""
+        answer_start = invocation.payload[:200]
         log.warning(
-            "%s failed for good (%s): %r", item.function, item.request_id, invocation.payload[:200]
+            "%s failed and is not retried (%s): %r", item.function, item.request_id, answer_start
         )
         self._send_record(settings.on_failure, item, invocation, "RetriesExhausted")
         if settings.dead_letter:
@@ -134,9 +145,10 @@ class AsynchronousQueue:
         response_context = {"statusCode": 200, "executedVersion": "$LATEST"}
         if invocation.error:
             response_context["functionError"] = invocation.error
+        timestamp = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%f}"[:-3] + "Z"
         record = {
             "version": "1.0",
-            "timestamp": f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%f}"[:-3] + "Z",
+            "timestamp": timestamp,
             "requestContext": {
                 "requestId": item.request_id,
                 "functionArn": f"{item.function}:$LATEST",
@@ -165,6 +177,7 @@ def _error_message(payload: bytes) -> str:
 
 
 def _json(text: bytes) -> Any:
+    """Return the parsed JSON. Empty input gives None, and invalid JSON is returned as text."""
     try:
         return json.loads(text or b"null")
     except ValueError:

@@ -14,6 +14,9 @@ class Deployed:
     """A function as it is deployed now.
 
     Warm environments are reused only while this record stays equal. Any difference retires them.
+    The comparison ignores `reserved_concurrency`, and uses `code_sha256` in place of `code`.
+
+    `variables` has the function's own environment variables as sorted pairs of name and value.
     """
 
     name: str
@@ -74,16 +77,21 @@ def asynchronous_settings(name_or_arn: str) -> AsynchronousSettings:
     dead_letter = getattr(function, "dead_letter_config", None) or {}
     config = function.event_invoke_config[-1].config if function.event_invoke_config else {}
     destinations = config.get("DestinationConfig") or {}
+    retries = config.get("MaximumRetryAttempts", AsynchronousSettings.retries)
+    max_age_s = config.get("MaximumEventAgeInSeconds", AsynchronousSettings.max_age_s)
+    on_success = destinations.get("OnSuccess") or {}
+    on_failure = destinations.get("OnFailure") or {}
     return AsynchronousSettings(
-        retries=int(config.get("MaximumRetryAttempts", AsynchronousSettings.retries)),
-        max_age_s=float(config.get("MaximumEventAgeInSeconds", AsynchronousSettings.max_age_s)),
-        on_success=(destinations.get("OnSuccess") or {}).get("Destination"),
-        on_failure=(destinations.get("OnFailure") or {}).get("Destination"),
+        retries=int(retries),
+        max_age_s=float(max_age_s),
+        on_success=on_success.get("Destination"),
+        on_failure=on_failure.get("Destination"),
         dead_letter=dead_letter.get("TargetArn"),
     )
 
 
 def lambda_backend() -> LambdaBackend:
+    """Return moto's Lambda for the account and region of the local AWS."""
     return lambda_backends[ACCOUNT][REGION]
 
 

@@ -45,7 +45,9 @@ class Emulator(Protocol):
     """The paths of the programs in an environment."""
 
     @property
-    def rie(self) -> Path: ...
+    def rie(self) -> Path:
+        """The program of AWS's runtime interface emulator."""
+        ...
 
     @property
     def python(self) -> Path: ...
@@ -85,10 +87,8 @@ class Environment:
         self._code = code
         # The emulator's own timeout includes the initialisation. Set it so high that it is never
         # reached.
-        self._variables = {
-            **variables,
-            "AWS_LAMBDA_FUNCTION_TIMEOUT": str(timeout_s + 2 * round(INIT_LIMIT_S)),
-        }
+        emulator_timeout_s = timeout_s + 2 * round(INIT_LIMIT_S)
+        self._variables = {**variables, "AWS_LAMBDA_FUNCTION_TIMEOUT": str(emulator_timeout_s)}
         self._timeout_s = timeout_s
         self._write_line = write_line
         self._process: subprocess.Popen[str] | None = None
@@ -183,6 +183,7 @@ class Environment:
 
     @property
     def alive(self) -> bool:
+        """Whether the emulator has been started and has not ended."""
         return self._process is not None and self._process.poll() is None
 
     def _exit_reason(self) -> str:
@@ -195,9 +196,17 @@ class Environment:
             code = process.wait(timeout=_LAST_LINES_LIMIT_S)
         except subprocess.TimeoutExpired:
             return "connection lost"
-        return f"signal: {signal.Signals(-code).name}" if code < 0 else f"exit status {code}"
+        if code < 0:
+            signal_name = signal.Signals(-code).name
+            return f"signal: {signal_name}"
+        return f"exit status {code}"
 
     def _spawn(self, runtime_port: int) -> subprocess.Popen[str]:
+        """Start the emulator in a new PID namespace, with all its output in one pipe.
+
+        The emulator accepts invocations on `_port`. The function's runtime calls it on
+        `runtime_port`.
+        """
         command = [
             *(
                 "setpriv",
@@ -233,6 +242,7 @@ class Environment:
             ) from error
 
     def _is_up(self) -> bool:
+        """Wait until the emulator listens. Return False if it ends first or takes too long."""
         deadline = time.monotonic() + _UP_LIMIT_S
         while self.alive and time.monotonic() < deadline:
             with (
@@ -244,6 +254,11 @@ class Environment:
         return False
 
     def _read(self, process: subprocess.Popen[str]) -> None:
+        """Pass the function's output to `write_line`, until the environment has ended.
+
+        The emulator's own lines are left out. They show how long the initialisation took, and when
+        an invocation has ended.
+        """
         output = cast("IO[str]", process.stdout)
         for line in output:
             text = line.rstrip("\n")
@@ -296,10 +311,12 @@ def exited(request_id: str, how: str) -> bytes:
 
 
 def _error(kind: str, message: str) -> bytes:
+    """Return the body of an error in Lambda's format."""
     return json.dumps({"errorType": kind, "errorMessage": message}).encode()
 
 
 def _free_ports() -> tuple[int, int]:
+    """Return two different ports that are free now. Another process may still take them."""
     with socket.socket() as first, socket.socket() as second:
         first.bind(("127.0.0.1", 0))
         second.bind(("127.0.0.1", 0))

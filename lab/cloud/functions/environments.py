@@ -37,7 +37,13 @@ _REAPER_PERIOD_S = 0.5
 
 @dataclass(eq=False)
 class _Running:
-    """An execution environment, with the function that it was made from."""
+    """An execution environment, with the function that it was made from.
+
+    - `access_key` identifies the environment's requests to the loop detection.
+    - `scratch` is the directory that replaces /tmp.
+    - `idle_since` is a time of the monotonic clock. It matters only while `busy` is false.
+    - `killed` is set before a kill, so that the environment does not return to the pool.
+    """
 
     id: str
     made_from: Deployed
@@ -50,6 +56,7 @@ class _Running:
     killed: threading.Event = field(default_factory=threading.Event)
 
     def end(self) -> None:
+        """Kill the environment, and delete its scratch directory."""
         self.environment.kill()
         shutil.rmtree(self.scratch, ignore_errors=True)
 
@@ -89,6 +96,7 @@ class Functions:
         self._queue = AsynchronousQueue(self.invoke, retry_after_s)
 
     def start(self) -> None:
+        """Start the thread that retires idle and outdated environments."""
         self._reaper.start()
 
     def stop(self) -> None:
@@ -155,7 +163,8 @@ class Functions:
         """
         name = deployed(function).name
         with self._lock:
-            victims = [running for running in self._pool.get(name, []) if running.busy]
+            pool = self._pool.get(name, [])
+            victims = [running for running in pool if running.busy]
         for running in victims:
             running.killed.set()
             running.environment.kill()
@@ -167,12 +176,17 @@ class Functions:
             return {name: len(pool) for name, pool in self._pool.items() if pool}
 
     def _acquire(self, function: Deployed) -> tuple[_Running, bool]:
-        """Return a free warm environment or a new one, and whether it is new."""
+        """Return a free warm environment or a new one, and whether it is new.
+
+        The environment is busy until `_release`. Raise ThrottledError if the function's concurrency
+        is used up, or after `stop`.
+        """
         with self._lock:
             if self._stopping.is_set():
                 raise ThrottledError(function.name, "the functions are being stopped")
             pool = self._pool.setdefault(function.name, [])
-            busy = sum(running.busy for running in pool) + self._starting[function.name]
+            busy_in_pool = sum(running.busy for running in pool)
+            busy = busy_in_pool + self._starting[function.name]
             limit = function.reserved_concurrency
             if limit is None:
                 limit = ACCOUNT_CONCURRENCY
@@ -181,7 +195,8 @@ class Functions:
                     function.name, f"{busy} of {limit} concurrent executions are in use"
                 )
             for running in reversed(pool):
-                if not running.busy and running.made_from == function and running.environment.alive:
+                is_free_and_current = not running.busy and running.made_from == function
+                if is_free_and_current and running.environment.alive:
                     running.busy = True
                     return running, False
             self._starting[function.name] += 1
@@ -228,6 +243,10 @@ class Functions:
     def _run(
         self, running: _Running, cold: bool, payload: bytes, request_id: str, trace: str
     ) -> Invocation:
+        """Run one invocation in this environment, and record its log and its metrics.
+
+        `cold` says that the environment is new. `trace` is for the loop detection.
+        """
         running.log.begin(request_id)
         loop_detection.begin(running.access_key, trace)
         began = time.monotonic()
@@ -243,11 +262,11 @@ class Functions:
             "Errors": int(answer.error is not None),
             "Duration": duration_s * 1000,
         }
-        metrics.put("AWS/Lambda", values, {"FunctionName": function.name}, datetime.now(UTC))
+        dimensions = {"FunctionName": function.name}
+        metrics.put("AWS/Lambda", values, dimensions, datetime.now(UTC))
         init_s = running.environment.init_s if cold else None
-        tail = running.log.end(
-            request_id, duration_s, function.memory_mb, init_s, _log_status(answer)
-        )
+        status = _log_status(answer)
+        tail = running.log.end(request_id, duration_s, function.memory_mb, init_s, status)
         return Invocation(
             payload=answer.payload,
             error=answer.error,
@@ -274,6 +293,7 @@ class Functions:
         running.end()
 
     def _outdated(self, running: _Running) -> bool:
+        """Return whether the function was changed or deleted after the environment was made."""
         try:
             return deployed(running.made_from.arn) != running.made_from
         except UnknownFunctionException:
@@ -283,12 +303,12 @@ class Functions:
         """Retire idle and outdated environments, until `stop` is called."""
         while not self._stopping.wait(_REAPER_PERIOD_S):
             with self._lock:
-                warm = [
-                    running for pool in self._pool.values() for running in pool if not running.busy
-                ]
+                environments = [running for pool in self._pool.values() for running in pool]
+                warm = [running for running in environments if not running.busy]
             now = time.monotonic()
             for running in warm:
-                if now - running.idle_since > self._idle_s or self._outdated(running):
+                idle_s = now - running.idle_since
+                if idle_s > self._idle_s or self._outdated(running):
                     self._retire(running)
 
     def _retire(self, running: _Running) -> None:

@@ -30,13 +30,21 @@ def kill_function(world: Path, function: str) -> int:
 
 
 def _processes() -> list[int]:
-    return [int(entry.name) for entry in Path("/proc").iterdir() if entry.name.isdecimal()]
+    """Return the ids of all processes that /proc shows."""
+    entries = Path("/proc").iterdir()
+    return [int(entry.name) for entry in entries if entry.name.isdecimal()]
 
 
 def _is_first_of_environment(pid: int, name: bytes, code: bytes) -> bool:
+    """Return whether this is the `unshare` process of one of the function's environments.
+
+    The process must have the environment variable `name`, and a variable that begins with `code`.
+    Both are in the form `NAME=value`.
+    """
+    process = Path(f"/proc/{pid}")
     try:
-        command = Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-        variables = Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
+        command = (process / "cmdline").read_bytes().split(b"\0")
+        variables = (process / "environ").read_bytes().split(b"\0")
     except OSError:
         # The process has ended in the meantime.
         return False

@@ -26,7 +26,8 @@ class FunctionLog:
 
     def __init__(self, function: str, version: str, environment_id: str, file: Path) -> None:
         self._group = f"/aws/lambda/{function}"
-        self.stream = f"{datetime.now(UTC):%Y/%m/%d}/[{version}]{environment_id}"
+        today = datetime.now(UTC)
+        self.stream = f"{today:%Y/%m/%d}/[{version}]{environment_id}"
         self._version = version
         self._file = file
         self._lock = threading.Lock()
@@ -40,11 +41,13 @@ class FunctionLog:
             # go backwards, so never use an earlier timestamp than before.
             last_ms = self._lines[-1][0] if self._lines else 0
             now_ms = int(time.time() * 1000)
-            self._lines.append((max(now_ms, last_ms), text))
+            at_ms = max(now_ms, last_ms)
+            self._lines.append((at_ms, text))
             with self._file.open("a", encoding="utf-8") as file:
                 file.write(text + "\n")
 
     def begin(self, request_id: str) -> None:
+        """Begin an invocation with Lambda's START line."""
         self.line(f"START RequestId: {request_id} Version: {self._version}")
 
     def end(
@@ -57,7 +60,9 @@ class FunctionLog:
     ) -> str:
         """End the invocation with Lambda's END and REPORT lines, and send its lines to CloudWatch.
 
-        Return the tail of the log.
+        `init_s` is None for a warm environment. `status` is appended to the REPORT line as it is.
+
+        Return the tail of the log: the last 4096 bytes of this invocation's lines.
         """
         self.line(f"END RequestId: {request_id}")
         duration_ms = duration_s * 1000

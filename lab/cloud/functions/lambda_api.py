@@ -24,6 +24,8 @@ from lab.cloud.loop_detection import trace_of_request
 
 
 class TooManyRequestsError(LambdaClientError):
+    """The API's answer if the function is throttled."""
+
     code = 429
 
     def __init__(self) -> None:
@@ -31,11 +33,15 @@ class TooManyRequestsError(LambdaClientError):
 
 
 class RecursiveInvocationError(LambdaClientError):
+    """The API's answer if the loop detection has stopped the invocation."""
+
     def __init__(self, reason: str) -> None:
         super().__init__("RecursiveInvocationException", reason)
 
 
 class InvalidRequestContentError(LambdaClientError):
+    """The API's answer if the payload is not JSON."""
+
     def __init__(self, reason: str) -> None:
         super().__init__(
             "InvalidRequestContentException", f"Could not parse request body into json: {reason}"
@@ -43,6 +49,8 @@ class InvalidRequestContentError(LambdaClientError):
 
 
 class ServiceError(LambdaClientError):
+    """The API's answer if the package or the emulator cannot run."""
+
     code = 500
 
     def __init__(self, reason: str) -> None:
@@ -50,6 +58,8 @@ class ServiceError(LambdaClientError):
 
 
 class MappingInUseError(LambdaClientError):
+    """The API's answer if a mapping is deleted too soon after its creation."""
+
     def __init__(self) -> None:
         reason = "Cannot delete the event source mapping because it is in use."
         super().__init__("ResourceInUseException", reason)
@@ -84,19 +94,23 @@ class EmulatedLambda(LambdaBackend):
     mapping_deletes_s = 0.0
 
     def create_event_source_mapping(self, spec: dict[str, Any]) -> EventSourceMapping:
+        """Create the mapping. It cannot be deleted for the next `mapping_settles_s` seconds."""
         mapping = super().create_event_source_mapping(spec)
         self._settled_at[mapping.uuid] = time.monotonic() + self.mapping_settles_s
         return mapping
 
     def get_event_source_mapping(self, uuid: str) -> EventSourceMapping | None:
         """Return the mapping, or None once its deletion has ended."""
-        if time.monotonic() >= self._gone_at.get(uuid, math.inf):
+        gone_at = self._gone_at.get(uuid, math.inf)
+        if time.monotonic() >= gone_at:
             super().delete_event_source_mapping(uuid)
         return super().get_event_source_mapping(uuid)
 
     def list_event_source_mappings(
         self, event_source_arn: str, function_name: str
     ) -> list[EventSourceMapping]:
+        """Return the mappings, without those whose deletion has ended."""
+        # Reading a mapping removes it if its deletion has ended.
         for uuid in list(self._gone_at):
             self.get_event_source_mapping(uuid)
         return list(super().list_event_source_mappings(event_source_arn, function_name))
@@ -120,10 +134,12 @@ class EmulatedLambda(LambdaBackend):
 
     @cached_property
     def _settled_at(self) -> dict[str, float]:
+        """For each mapping, the time of the monotonic clock from which it may be deleted."""
         return {}
 
     @cached_property
     def _gone_at(self) -> dict[str, float]:
+        """For each deleted mapping, the time of the monotonic clock when it disappears."""
         return {}
 
     def create_function(self, spec: dict[str, Any]) -> LambdaFunction:
@@ -169,7 +185,7 @@ class EmulatedLambda(LambdaBackend):
             return b""
         try:
             invocation = self.functions.invoke(
-                function.arn, payload, kind == "Event", [trace_of_request()]
+                function.arn, payload, asynchronous=kind == "Event", traces=[trace_of_request()]
             )
         except LoopError as error:
             raise RecursiveInvocationError(str(error)) from error
@@ -180,8 +196,9 @@ class EmulatedLambda(LambdaBackend):
         response_headers["x-amzn-RequestId"] = invocation.request_id
         if invocation.error is not None:
             response_headers["X-Amz-Function-Error"] = invocation.error
+        encoded_log = base64.b64encode(invocation.log.encode()).decode()
         # moto removes this header again, unless the caller asked for the tail of the log.
-        response_headers["x-amz-log-result"] = base64.b64encode(invocation.log.encode()).decode()
+        response_headers["x-amz-log-result"] = encoded_log
         return invocation.payload
 
 
@@ -198,4 +215,5 @@ def install(
         "mapping_settles_s": mapping_settles_s,
         "mapping_deletes_s": mapping_deletes_s,
     }
-    replace_backend(models.lambda_backends, type("RunningLambda", (EmulatedLambda,), attributes))
+    backend_class = type("RunningLambda", (EmulatedLambda,), attributes)
+    replace_backend(models.lambda_backends, backend_class)

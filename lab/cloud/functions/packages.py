@@ -16,7 +16,7 @@ from pathlib import Path
 
 
 class PackageRefusedError(Exception):
-    """The package is not the deployed one, or it is no zip file."""
+    """The package is not the deployed package, or it is not a zip file."""
 
 
 class Packages:
@@ -38,7 +38,8 @@ class Packages:
         processes are unpacked again, because they may be incomplete.
         """
         digest = hashlib.sha256(code)
-        if base64.b64encode(digest.digest()).decode() != sha256:
+        actual_sha256 = base64.b64encode(digest.digest()).decode()
+        if actual_sha256 != sha256:
             raise PackageRefusedError(
                 f"The package of {function} does not have the digest {sha256} it was deployed "
                 "with: deploy it again."
@@ -68,12 +69,14 @@ def _unpack(code: bytes, target: Path) -> Path:
         raise PackageRefusedError(
             f"The package with the digest {target.name} is no zip file: {error}."
         ) from error
-    for directory in (target, *(path for path in target.rglob("*") if path.is_dir())):
+    subdirectories = [path for path in target.rglob("*") if path.is_dir()]
+    for directory in (target, *subdirectories):
         directory.chmod(0o555)
     return target
 
 
 def _make_writable(target: Path) -> None:
+    """Make all directories of an unpacked package writable, so that it can be deleted."""
     for directory in (target, *target.rglob("*")):
         if directory.is_dir():
             directory.chmod(stat.S_IRWXU)

@@ -42,11 +42,9 @@ def most_batches(busy_s: float, configured: int | None) -> int:
 
     The mapping may set its own maximum.
     """
-    return min(
-        int(configured or _MOST_BATCHES),
-        _MOST_BATCHES,
-        _FIRST_BATCHES + int(busy_s * _MORE_BATCHES_EACH_S),
-    )
+    mapping_limit = int(configured or _MOST_BATCHES)
+    scaled_up_to = _FIRST_BATCHES + int(busy_s * _MORE_BATCHES_EACH_S)
+    return min(mapping_limit, _MOST_BATCHES, scaled_up_to)
 
 
 class Pollers:
@@ -69,7 +67,7 @@ class Pollers:
         self._thread.start()
 
     def stop(self) -> None:
-        """Stop polling. Batches that run end by themselves, or with the functions."""
+        """Stop polling. A running batch ends by itself, or when the functions are stopped."""
         if self._stopping.is_set():
             return
         self._stopping.set()
@@ -83,11 +81,12 @@ class Pollers:
         return frozenset(self._pollers)
 
     def _reconcile(self) -> None:
+        """Keep the pollers in line with the mappings, until `stop` is called."""
         while not self._stopping.wait(_RECONCILE_PERIOD_S):
             try:
                 self._update_pollers()
             except Exception:
-                log.exception("The mappings could not be looked at")
+                log.exception("The pollers of the queue mappings could not be updated")
 
     def _update_pollers(self) -> None:
         """Stop the pollers of deleted or disabled mappings, and start missing ones."""
@@ -114,14 +113,15 @@ class Pollers:
 
         After a denial, the role is checked again later.
         """
-        if time.monotonic() < self._recheck_role_at.get(mapping.uuid, 0.0):
+        recheck_at = self._recheck_role_at.get(mapping.uuid, 0.0)
+        if time.monotonic() < recheck_at:
             return False
         try:
             role = deployed(mapping.function_arn).role
             context = context_of({"aws:PrincipalArn": role})
+            needed_accesses = of_a_poller(mapping.event_source_arn)
             decisions = {
-                self._authority.decision(role, role, access, context)
-                for access in of_a_poller(mapping.event_source_arn)
+                self._authority.decision(role, role, access, context) for access in needed_accesses
             }
             if decisions == {Decision.ALLOWED}:
                 return True
@@ -157,9 +157,11 @@ class _Poller:
 
     @property
     def alive(self) -> bool:
+        """Whether the poller's thread runs, and its queue was neither deleted nor replaced."""
         return self._thread.is_alive() and queue_of(self._queue.queue_arn) is self._queue
 
     def stop(self) -> None:
+        """Stop receiving, and wait for the poller's thread. Batches in flight continue."""
         self._stopping.set()
         self._queue.wake()
         with self._changed:
@@ -167,14 +169,16 @@ class _Poller:
         self._thread.join()
 
     def _poll(self) -> None:
+        """Receive batches until `stop` is called, and process each batch on its own thread."""
         while self._slot_free():
             messages = self._receive()
             if messages:
                 with self._changed:
                     self._in_flight += 1
-                threading.Thread(
+                worker = threading.Thread(
                     target=self._work, args=(messages,), name="batch", daemon=True
-                ).start()
+                )
+                worker.start()
 
     def _slot_free(self) -> bool:
         """Wait until another batch may be in flight. Return False when the poller must stop."""
@@ -186,6 +190,10 @@ class _Poller:
             return False
 
     def _most_batches(self) -> int:
+        """Return how many batches may be in flight now.
+
+        The limit grows while the poller is busy. It starts again when no batch is in flight.
+        """
         if self._in_flight == 0:
             self._busy_since = None
         elif self._busy_since is None:
@@ -254,6 +262,7 @@ class _Poller:
         return set()
 
     def _delete(self, receipt: str) -> None:
+        """Delete the message with this receipt handle. If SQS refuses, only log the error."""
         try:
             self._queue.delete_message(receipt)
         except SQSException as error:

@@ -67,6 +67,7 @@ def trace_of(message: Message) -> str:
 
 
 def _record(message: Message, queue_arn: str, region: str) -> dict[str, Any]:
+    """Return the entry of `Records` for one message. Attributes without a value are left out."""
     attributes = {
         "ApproximateReceiveCount": str(message.approximate_receive_count),
         "SentTimestamp": str(message.sent_timestamp),
@@ -78,11 +79,12 @@ def _record(message: Message, queue_arn: str, region: str) -> dict[str, Any]:
         ATTRIBUTE: trace_of(message) or None,
     }
     message_attributes = message.message_attributes
+    given_attributes = {name: value for name, value in attributes.items() if value is not None}
     record = {
         "messageId": message.id,
         "receiptHandle": message.receipt_handle,
         "body": message.body,
-        "attributes": {name: value for name, value in attributes.items() if value is not None},
+        "attributes": given_attributes,
         "messageAttributes": {
             name: _attribute(attribute) for name, attribute in message_attributes.items()
         },
@@ -97,6 +99,7 @@ def _record(message: Message, queue_arn: str, region: str) -> dict[str, Any]:
 
 
 def _attribute(attribute: dict[str, Any]) -> dict[str, Any]:
+    """Convert a message attribute from the form of SQS to the form in Lambda's event."""
     record: dict[str, Any] = {
         "stringListValues": [],
         "binaryListValues": [],
