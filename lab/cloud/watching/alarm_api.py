@@ -15,6 +15,8 @@ from lab.cloud.watching.evaluation import State
 
 
 class WatchingCloudWatch(CloudWatchBackend):
+    """moto's CloudWatch, in which `put_metric_alarm` leaves the alarm in the right state."""
+
     def put_metric_alarm(self, name: str, *arguments: Any, **settings: Any) -> Alarm:
         before = self.alarms.get(name)
         alarm = super().put_metric_alarm(name, *arguments, **settings)

@@ -19,6 +19,8 @@ as the guide says.
 
 
 class State(StrEnum):
+    """The state of an alarm, with the values of CloudWatch's API."""
+
     OK = "OK"
     ALARM = "ALARM"
     UNKNOWN = "INSUFFICIENT_DATA"
@@ -41,7 +43,8 @@ class Rule:
 def evaluate(values: Sequence[float | None], rule: Rule, now: State) -> State:
     """Return the state that follows from the values of the last periods.
 
-    The oldest value comes first. None stands for a period without data.
+    The oldest value comes first. None stands for a period without data. `now` is the alarm's
+    current state, which stays if the rule ignores missing data.
     """
     # Older values replace missing ones.
     existing = [value for value in values if value is not None]
@@ -57,6 +60,6 @@ def evaluate(values: Sequence[float | None], rule: Rule, now: State) -> State:
                 return now
             if not existing:
                 return State.UNKNOWN
-            oldest = len(values) - values.index(existing[0])
-            return State.ALARM if oldest >= rule.to_alarm else State.OK
+            periods_since_oldest = len(values) - values.index(existing[0])
+            return State.ALARM if periods_since_oldest >= rule.to_alarm else State.OK
     return State.ALARM if breaching >= rule.to_alarm else State.OK

@@ -49,6 +49,7 @@ class Watch:
         self._thread.start()
 
     def stop(self) -> None:
+        """Stop the evaluations and wait for their thread. Do nothing if they never started."""
         if not self._stopping.is_set() and self._thread.ident is not None:
             self._stopping.set()
             self._thread.join()
@@ -64,12 +65,16 @@ class Watch:
             try:
                 self._evaluate_alarm(alarm, data, now)
             except NotImplementedError as error:
-                log.error("An alarm is never raised: %s", error)
+                log.error("An alarm cannot be evaluated, so it never fires: %s", error)
 
     def _evaluate_alarm(
         self, alarm: Alarm, data: defaultdict[tuple[str, str], list[MetricDatumBase]], now: datetime
     ) -> None:
-        """Evaluate one alarm, and change its state if necessary."""
+        """Evaluate one alarm, and change its state if necessary.
+
+        `data` has the data points of all metrics, by namespace and name. Raise NotImplementedError
+        if the local CloudWatch cannot evaluate this kind of alarm.
+        """
         series = series_of(alarm)
         compare = _COMPARISONS.get(alarm.comparison_operator)
         if compare is None:
@@ -82,18 +87,19 @@ class Watch:
             breaches=lambda value: compare(value, threshold),
             missing=alarm.treat_missing_data or "missing",
         )
-        values = series.values(
-            data[series.namespace, series.name], now, periods + LOOKS_FURTHER_BACK, self._second_s
-        )
+        data_points = data[series.namespace, series.name]
+        periods_to_read = periods + LOOKS_FURTHER_BACK
+        values = series.values(data_points, now, periods_to_read, self._second_s)
         before = State(alarm.state_value)
         state = evaluate(values, rule, before)
         if state is not before:
-            self._change(alarm, state, _reason(alarm, values[-periods:]), now)
+            reason = _reason(alarm, values[-periods:])
+            self._change(alarm, state, reason, now)
 
     def _change(self, alarm: Alarm, state: State, reason: str, now: datetime) -> None:
-        change = notifications.Change(
-            alarm, State(alarm.state_value), alarm.state_reason, state, reason, now
-        )
+        """Store the new state, publish its event, and notify the alarm's actions if enabled."""
+        before = State(alarm.state_value)
+        change = notifications.Change(alarm, before, alarm.state_reason, state, reason, now)
         alarm.update_state(reason, "{}", state.value)
         log.info("%s is %s: %s", alarm.name, state.value, reason)
         location = Location(ACCOUNT, REGION)
@@ -104,28 +110,34 @@ class Watch:
                 send(arn, message, subject=notifications.subject(change))
 
     def _run(self) -> None:
+        """Evaluate all alarms once a minute, until `stop` is called."""
         while not self._stopping.wait(60 * self._second_s):
             try:
                 self.evaluate(datetime.now(UTC))
             except Exception:
-                log.exception("The alarms could not be looked at")
+                log.exception("The alarms could not be evaluated")
 
 
 def _reason(alarm: Alarm, values: Sequence[float | None]) -> str:
-    shown = ", ".join("none" if value is None else f"{value:g}" for value in values)
-    condition = f"{alarm.comparison_operator} {float(alarm.threshold):g}"
+    """Return the reason for a new state: the last values and the alarm's condition."""
+    value_texts = ["none" if value is None else f"{value:g}" for value in values]
+    shown = ", ".join(value_texts)
+    threshold = float(alarm.threshold)
+    condition = f"{alarm.comparison_operator} {threshold:g}"
     return f"Threshold Crossed: the last values are {shown}; {condition}."
 
 
 def _measure_queues(now: datetime) -> None:
     """Store the queue metrics that SQS itself sends to CloudWatch each minute."""
     at = now - timedelta(milliseconds=1)
-    for name, queue in list(sqs_backends[ACCOUNT][REGION].queues.items()):
+    queues = sqs_backends[ACCOUNT][REGION].queues
+    for name, queue in list(queues.items()):
         messages = queue.messages
         sent_s = [(message.sent_timestamp or 0) / 1000 for message in messages]
         oldest_s = min(sent_s, default=now.timestamp())
+        oldest_age_s = max(0.0, now.timestamp() - oldest_s)
         values = {
             "ApproximateNumberOfMessagesVisible": len(messages),
-            "ApproximateAgeOfOldestMessage": max(0.0, now.timestamp() - oldest_s),
+            "ApproximateAgeOfOldestMessage": oldest_age_s,
         }
         metrics.put("AWS/SQS", values, {"QueueName": name}, at)

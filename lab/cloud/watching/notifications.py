@@ -31,6 +31,7 @@ class Change:
 
 
 def event(change: Change, location: Location) -> Event:
+    """Return the event that CloudWatch publishes to EventBridge for this change."""
     alarm = change.alarm
     detail = {
         "alarmName": alarm.name,
@@ -49,10 +50,12 @@ def event(change: Change, location: Location) -> Event:
 
 
 def subject(change: Change) -> str:
+    """Return the subject of the message to the alarm's topics."""
     return f'{change.after.value}: "{change.alarm.name}" in US East (N. Virginia)'
 
 
 def message(change: Change, location: Location) -> str:
+    """Return the message to the alarm's topics, as JSON."""
     alarm = change.alarm
     trigger = {
         "MetricName": alarm.metric_name,
@@ -93,10 +96,13 @@ def _state(state: State, reason: str, at: datetime) -> dict[str, str]:
 
 
 def _moment(at: datetime) -> str:
-    return f"{utc(at):%Y-%m-%dT%H:%M:%S.%f}"[:-3] + "+0000"
+    """Return the time in the format of alarms, such as `2026-01-01T00:00:00.000+0000`."""
+    with_microseconds = f"{utc(at):%Y-%m-%dT%H:%M:%S.%f}"
+    return with_microseconds[:-3] + "+0000"
 
 
 def _metric(alarm: Alarm) -> dict[str, Any]:
+    """Describe what the alarm watches, for the event: its first query, or its metric."""
     if alarm.metric_data_queries:
         query = alarm.metric_data_queries[0]
         return {

@@ -23,7 +23,11 @@ _STATISTICS = {"MAX": "Maximum", "MIN": "Minimum", "SUM": "Sum", "AVG": "Average
 
 @dataclass(frozen=True)
 class Series:
-    """All metrics with this name and matching dimensions, combined into one series."""
+    """All metrics with this name and matching dimensions, combined into one series.
+
+    `fits` says whether the dimensions of a data point match. `statistic`, such as `Sum`, combines
+    the data points of one period.
+    """
 
     namespace: str
     name: str
@@ -36,20 +40,24 @@ class Series:
     ) -> list[float | None]:
         """Return one value for each period up to `until`, with the oldest first.
 
-        `second_s` says how long one second of a period lasts.
+        A period without data has the value None. `second_s` says how long one second of a period
+        lasts.
         """
         period = timedelta(seconds=self.period_s * second_s)
         data_by_period: list[list[MetricDatumBase]] = [[] for _ in range(periods)]
         for datum in data:
-            # The last period, which ends just before `until`, has the number 1.
-            number = -((until - utc(datum.timestamp)) // -period)
+            age = until - utc(datum.timestamp)
+            # Round up, so that the last period, which ends just before `until`, has the number 1.
+            number = -(age // -period)
             if not 1 <= number <= periods:
                 continue
-            if self.fits({dimension.name: dimension.value for dimension in datum.dimensions}):
+            dimensions = {dimension.name: dimension.value for dimension in datum.dimensions}
+            if self.fits(dimensions):
                 data_by_period[-number].append(datum)
         return [self._combined(in_period) if in_period else None for in_period in data_by_period]
 
     def _combined(self, data: list[MetricDatumBase]) -> float:
+        """Return the statistic of the data points of one period. There must be at least one."""
         statistics = Statistics([self.statistic], data[0].timestamp)
         statistics.metric_data = data
         return float(statistics.get_statistics_for_type(self.statistic))
@@ -81,7 +89,10 @@ def series_of(alarm: Alarm) -> Series:
     labels = set(re.findall(r"\w+", parsed["labels"]))
 
     def fits(dimensions: Mapping[str, str]) -> bool:
-        return set(dimensions) == labels and dimensions[parsed["label"]] == parsed["value"]
+        """Return whether the dimensions have exactly the query's labels and satisfy its WHERE."""
+        if set(dimensions) != labels:
+            return False
+        return dimensions[parsed["label"]] == parsed["value"]
 
     return Series(
         parsed["namespace"],
