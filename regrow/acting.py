@@ -1,4 +1,8 @@
-"""Commands that have Regrow's functions do something."""
+"""Commands that ask Regrow's functions to change something.
+
+Each command builds a request such as `{"do": "resume"}`. `functions.admin.commands` lists the
+requests and runs them.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +31,8 @@ def pause(
     request = {"do": "pause", "minutes": minutes, "reason": reason}
     if what:
         request["of"] = what
-    plan = f"Regrow will leave {what or 'the whole cluster'} alone for {minutes} min."
+    subject = what or "the whole cluster"
+    plan = f"Regrow will leave {subject} alone for {minutes} min."
     _act(target, request, plan, confirmation)
 
 
@@ -40,7 +45,8 @@ def resume(target: Target, what: str | None, confirmation: Confirmation) -> None
     request = {"do": "resume"}
     if what:
         request["of"] = what
-    plan = f"The pause of {what or 'the whole cluster'} will end. Regrow then acts there again."
+    subject = what or "the whole cluster"
+    plan = f"The pause of {subject} will end. Regrow then acts there again."
     _act(target, request, plan, confirmation)
 
 
@@ -51,7 +57,8 @@ def resume(target: Target, what: str | None, confirmation: Confirmation) -> None
 def admit(target: Target, machine: str, confirmation: Confirmation) -> None:
     """Let an instance that is in no group join once."""
     plan = f"Regrow will check {machine}, and give it a token to join as a worker."
-    _act(target, {"do": "admit", "machine": machine}, plan, confirmation)
+    request = {"do": "admit", "machine": machine}
+    _act(target, request, plan, confirmation)
 
 
 @click.command()
@@ -98,20 +105,29 @@ def _terminate(
     wait: bool,
     html: Path | None,
 ) -> None:
-    """Show what would be terminated, ask, do it, and follow the machine's case to its end."""
+    """Show which machine would be terminated, ask, and terminate it.
+
+    The first request is a dry run, in which the function chooses the machine. The second request
+    names that machine, so that only the confirmed machine is terminated.
+
+    `manner` ends the sentence of the plan, for example "after a drain". With `wait` or `html`, the
+    command follows the machine's case to its end.
+    """
     installation = target.installation()
     preview = installation.read(request | {"dry_run": True})
     machine = preview["machine"]
     if confirmation.dry_run:
         _show_fields(preview, target.output)
         return
-    confirmation.ask(f"This terminates {machine} of {preview['group']} {manner}.")
-    followed = wait or html is not None
-    after = last_entry(installation, machine) if followed else ""
+    group = preview["group"]
+    confirmation.ask(f"This terminates {machine} of {group} {manner}.")
+    follows_case = wait or html is not None
+    after = last_entry(installation, machine) if follows_case else ""
     answer = installation.act(request | {"machine": machine})
     _show_fields(answer, target.output)
-    if followed:
-        write_page(follow(installation, machine, after=after), html)
+    if follows_case:
+        report = follow(installation, machine, after=after)
+        write_page(report, html)
 
 
 @click.command("dead-letters")
@@ -130,17 +146,24 @@ def dead_letters(target: Target, action: str | None, confirmation: Confirmation)
             "will return to its queue."
         )
     answer = installation.act({"do": action or "dead-letters"})
-    show(answer, dead_letters_text.dead_letters(answer), target.output)
+    text = dead_letters_text.dead_letters(answer)
+    show(answer, text, target.output)
 
 
 def _act(target: Target, request: dict[str, Any], plan: str, confirmation: Confirmation) -> None:
+    """Send the request and show the answer. Ask first only if the user is at a terminal."""
     installation = target.installation()
     confirmation.ask_at_terminal(f"Cluster {installation.cluster}: {plan}")
-    _show_fields(installation.act(request), target.output)
+    answer = installation.act(request)
+    _show_fields(answer, target.output)
 
 
 def _show_fields(answer: dict[str, Any], output: str) -> None:
+    """Print each field of the answer in one line, or the whole answer as JSON."""
     from regrow.output import show
 
-    lines = [f"{name.replace('_', ' ')}: {value}" for name, value in answer.items()]
+    lines = []
+    for name, value in answer.items():
+        label = name.replace("_", " ")
+        lines.append(f"{label}: {value}")
     show(answer, "\n".join(lines), output)

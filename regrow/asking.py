@@ -14,35 +14,48 @@ import click
 
 @dataclass(frozen=True)
 class Confirmation:
-    """The options `--yes` and `--dry-run`. Each method returns only if the command may act."""
+    """The options `--yes` and `--dry-run`. Each method returns only if the command may act.
+
+    With `--dry-run`, each method prints the plan to stdout and ends the command with exit code 0.
+    Otherwise the plan and the question go to stderr.
+    """
 
     yes: bool
     dry_run: bool
 
     @property
     def asks_at_terminal(self) -> bool:
+        """Whether the input is a terminal and the user has not given `--yes`."""
         return not self.yes and sys.stdin.isatty()
 
     def ask(self, plan: str, question: str = "Go on?") -> None:
-        """Show the plan and ask. A script needs `--yes`."""
+        """Show the plan and ask. A script needs `--yes`.
+
+        Raises ClickException if the user declines, or if the input ends without an answer.
+        """
         self._show(plan)
         if self.yes:
             return
         try:
             click.confirm(question, abort=True, err=True)
         except click.Abort as error:
-            raise click.ClickException("Nothing was changed. To go on unasked: --yes") from error
+            message = "Nothing was changed. To skip the question: --yes"
+            raise click.ClickException(message) from error
 
     def ask_at_terminal(self, plan: str) -> None:
-        """Like `ask`, but let a script go on.
+        """Like `ask`, but let a script continue without `--yes`.
 
-        A script that failed to pause Regrow might reboot its machines all the same.
+        A script that failed to pause Regrow might still reboot its machines.
         """
         if self.dry_run or self.asks_at_terminal:
             self.ask(plan)
 
     def ask_for_name(self, name: str, what: str) -> None:
-        """Let the user type the name of what is to be removed."""
+        """Ask the user to confirm a removal by typing `name`.
+
+        `what` completes the sentence "This removes …". Raises ClickException if the user types
+        anything else.
+        """
         self._show(f"This removes {what}.")
         if self.yes:
             return
@@ -61,7 +74,8 @@ class Confirmation:
             return
         context = click.get_current_context()
         as_json = context.params.get("output") == "json"
-        click.echo(json.dumps({"plan": plan.strip()}) if as_json else plan)
+        text = json.dumps({"plan": plan.strip()}) if as_json else plan
+        click.echo(text)
         click.echo("This was a dry run. Nothing was changed.", err=True)
         context.exit()
 

@@ -26,7 +26,10 @@ _ACTIONS = (
 
 
 def denied_actions(sts: Any, iam: Any) -> list[str]:
-    """Return the actions that the simulator denies."""
+    """Return the actions that the simulator does not allow the current login in this region.
+
+    For an assumed role, the role itself is simulated. The simulation names no resources.
+    """
     principal = sts.get_caller_identity()["Arn"]
     if ":assumed-role/" in principal:
         # The simulator refuses the ARN of a session, and that ARN lacks the path of its role.
@@ -37,7 +40,8 @@ def denied_actions(sts: Any, iam: Any) -> list[str]:
         "ContextKeyType": "string",
         "ContextKeyValues": [sts.meta.region_name],
     }
-    pages = iam.get_paginator("simulate_principal_policy").paginate(
+    paginator = iam.get_paginator("simulate_principal_policy")
+    pages = paginator.paginate(
         PolicySourceArn=principal, ActionNames=list(_ACTIONS), ContextEntries=[region]
     )
     results = pages.search("EvaluationResults")

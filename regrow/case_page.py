@@ -1,4 +1,12 @@
-"""The page about one machine, made from what Regrow did about it."""
+"""The page about one machine, made from what Regrow did about it.
+
+The source is the machine's history, oldest entry first. Each entry is one pass of the functions:
+
+- `at` is its ISO time.
+- `verdict` and `reason` say what Regrow found.
+- `steps` are the completed steps. Each has its name in `step`, its time in `at`, and a `reason`.
+- `then` says what Regrow waited for afterwards. It may be empty.
+"""
 
 from __future__ import annotations
 
@@ -14,14 +22,20 @@ from regrow.words import STEPS, VERDICTS, Answer
 
 
 def _with_its_folder(_: click.Context, __: click.Parameter, file: Path | None) -> Path | None:
-    """Make the folder of the file now. The page is written only at the end of a long command."""
+    """Make the folder of the file now, and raise an error if the user may not write there.
+
+    The page is written only at the end of a long command. A wrong path must show before that
+    command begins.
+    """
     if file:
+        folder = file.parent
         try:
-            file.parent.mkdir(parents=True, exist_ok=True)
+            folder.mkdir(parents=True, exist_ok=True)
         except OSError as error:
             raise click.BadParameter(str(error)) from error
-        if not file.exists() and not os.access(file.parent, os.W_OK):
-            raise click.BadParameter(f"You may not write to {file.parent}.")
+        is_new = not file.exists()
+        if is_new and not os.access(folder, os.W_OK):
+            raise click.BadParameter(f"You may not write to {folder}.")
     return file
 
 
@@ -42,26 +56,37 @@ _PHASES = (
 def write_page(report: Answer, file: Path | None) -> None:
     """Write the page, if the user asked for one."""
     if file:
-        file.write_text(render(case_page(report)))
+        page = case_page(report)
+        file.write_text(render(page))
         click.echo(f"written: {file}", err=True)
 
 
 def case_page(report: Answer) -> Page:
-    """Make the page from the function's answer to `report` about one machine."""
+    """Make the page from the function's answer to `report` about one machine.
+
+    The page covers only the machine's latest trouble. Its time begins with the first step, or with
+    the first entry if there is no step.
+    """
     history = _latest(report["history"])
     if not history:
         return Page(report["machine"], "Regrow has done nothing about this machine.", "", (), ())
     steps = [step for entry in history for step in entry["steps"]]
     times = [datetime.fromisoformat(step["at"]) for step in steps]
-    began_at = min(times, default=datetime.fromisoformat(history[0]["at"]))
+    first_entry = history[0]
+    first_entry_at = datetime.fromisoformat(first_entry["at"])
+    began_at = min(times, default=first_entry_at)
     reached_s = {step["step"]: _seconds_since(began_at, step["at"]) for step in steps}
-    verdict = VERDICTS[history[0]["verdict"]]
-    state = f"Now: {history[-1]['then']}."
+    verdict = VERDICTS[first_entry["verdict"]]
+    current_wait = history[-1]["then"]
+    state = f"Now: {current_wait}."
     if "CloseCase" in reached_s:
-        state = f"Closed after {reached_s['CloseCase']:.0f} s."
+        closed_after_s = reached_s["CloseCase"]
+        state = f"Closed after {closed_after_s:.0f} s."
+    title = f"{report['machine']} in {report['cluster']}"
+    summary = f"{verdict}: {first_entry['reason']}. {state}"
     return Page(
-        title=f"{report['machine']} in {report['cluster']}",
-        summary=f"{verdict}: {history[0]['reason']}. {state}",
+        title=title,
+        summary=summary,
         began_at=f"{began_at:%Y-%m-%d %H:%M:%S} UTC",
         phases=tuple(_phases(reached_s)),
         events=tuple(_events(history, began_at)),
@@ -71,24 +96,35 @@ def case_page(report: Answer) -> Page:
 def _latest(history: Sequence[Answer]) -> Sequence[Answer]:
     """Return the entries since the machine's last trouble began.
 
-    Its join and its earlier cases may be weeks old.
+    Its join and its earlier cases may be weeks old, so they are left out. The newest entry always
+    stays, even if it closes a case.
     """
     begin = 0
-    for number, entry in enumerate(history[:-1], 1):
-        closed = any(step["step"] == "CloseCase" for step in entry["steps"])
-        if closed or entry["verdict"] == "arriving":
+    earlier_entries = history[:-1]
+    for number, entry in enumerate(earlier_entries, 1):
+        closes_case = any(step["step"] == "CloseCase" for step in entry["steps"])
+        is_join = entry["verdict"] == "arriving"
+        if closes_case or is_join:
             begin = number
     return history[begin:]
 
 
 def _seconds_since(began_at: datetime, at: str) -> float:
-    return round((datetime.fromisoformat(at) - began_at).total_seconds(), 1)
+    """Return the seconds from `began_at` to the ISO time `at`, rounded to a tenth."""
+    elapsed = datetime.fromisoformat(at) - began_at
+    return round(elapsed.total_seconds(), 1)
 
 
 def _phases(reached_s: Mapping[str, float]) -> Iterator[Phase]:
+    """Yield each phase that has begun. A phase has no end until its last step is done.
+
+    `reached_s` maps the name of each completed step to its time on the page.
+    """
     for name, first_step, last_step in _PHASES:
         if first_step in reached_s:
-            yield Phase(name, reached_s[first_step], reached_s.get(last_step))
+            start_s = reached_s[first_step]
+            end_s = reached_s.get(last_step)
+            yield Phase(name, start_s, end_s)
 
 
 def _events(history: Sequence[Answer], began_at: datetime) -> Iterator[Event]:
@@ -96,8 +132,10 @@ def _events(history: Sequence[Answer], began_at: datetime) -> Iterator[Event]:
     for entry in history:
         for step in entry["steps"]:
             if step["step"] in STEPS:
-                text = f"{STEPS[step['step']]}: {step['reason']}"
-                yield Event(_seconds_since(began_at, step["at"]), "Regrow", text)
-        if entry["then"]:
+                action = STEPS[step["step"]]
+                text = f"{action}: {step['reason']}"
+                at_s = _seconds_since(began_at, step["at"])
+                yield Event(at_s, "Regrow", text)
+        if wait := entry["then"]:
             at_s = _seconds_since(began_at, entry["at"])
-            yield Event(at_s, "Regrow", f"waits: {entry['then']}")
+            yield Event(at_s, "Regrow", f"waits: {wait}")

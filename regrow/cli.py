@@ -34,6 +34,10 @@ class Commands(click.Group):
             formatter.write_dl(rows)
 
     def invoke(self, context: click.Context) -> object:
+        """Run the chosen command, and turn known errors into a message and an exit code.
+
+        An error that comes from neither Regrow, AWS nor Kubernetes keeps its traceback.
+        """
         try:
             return super().invoke(context)
         except KeyboardInterrupt:

@@ -1,4 +1,9 @@
-"""Regrow's accounts and rights in an existing cluster, applied with the user's kubeconfig."""
+"""Regrow's accounts and rights in an existing cluster, applied with the user's kubeconfig.
+
+The objects come from the manifests in infra/kubernetes. There are three sets: `regrow install`
+applies the set to observe, `regrow heal` the set to heal, and `regrow secure-joins` the set to
+join.
+"""
 
 from __future__ import annotations
 
@@ -34,19 +39,24 @@ def objects_to_join() -> Objects:
     kubeadm's own bindings are left out, because the cluster needs them without Regrow too.
     """
     names = ("mint", "approve")
-    of_machines = [item for item in _read("joining.yaml") if not _name(item).startswith("kubeadm:")]
+    joining = _read("joining.yaml")
+    of_machines = [item for item in joining if not _name(item).startswith("kubeadm:")]
+    accounts = [item for item in _read(_ACCOUNTS) if _name(item) in names]
     return [
         *of_machines,
         *_roles("mint.yaml"),
         *_roles("approve.yaml"),
-        *(item for item in _read(_ACCOUNTS) if _name(item) in names),
+        *accounts,
         *_bindings_of("regrow:mint", "regrow:approve"),
         *_read("installed/joining.yaml"),
     ]
 
 
 def apply(api: Any, objects: Objects) -> None:
-    """Apply the objects as `kubectl apply --server-side` does. Repeating this changes nothing."""
+    """Apply the objects as `kubectl apply --server-side` does. Repeating this changes nothing.
+
+    Conflicts are forced, so Regrow's value wins over that of another field manager.
+    """
     from kubernetes.dynamic import DynamicClient
 
     dynamic = DynamicClient(api)
@@ -80,7 +90,12 @@ def _roles(manifest: str) -> Objects:
 
 def _bindings_of(*roles: str) -> Objects:
     """Return the bindings that give these roles to the ServiceAccounts."""
-    return [item for item in _read(_ACCOUNTS) if item.get("roleRef", {}).get("name") in roles]
+    bindings = []
+    for item in _read(_ACCOUNTS):
+        role = item.get("roleRef", {}).get("name")
+        if role in roles:
+            bindings.append(item)
+    return bindings
 
 
 def _name(item: dict[str, Any]) -> str:
@@ -88,5 +103,7 @@ def _name(item: dict[str, Any]) -> str:
 
 
 def _read(manifest: str) -> Objects:
+    """Return the objects of a file in infra/kubernetes, without its empty YAML documents."""
     text = (_MANIFESTS / manifest).read_text()
-    return list(filter(None, yaml.safe_load_all(text)))
+    documents = yaml.safe_load_all(text)
+    return list(filter(None, documents))

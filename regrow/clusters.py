@@ -1,4 +1,8 @@
-"""Commands that make, change and remove what is installed in an AWS account."""
+"""Commands that make, change and remove what is installed in an AWS account.
+
+These commands only show the plan and ask. `infra.create` and `infra.deploy` do the work. They get
+their options as a command line, and their result becomes the exit code.
+"""
 
 from __future__ import annotations
 
@@ -54,9 +58,11 @@ def create(
         _show_differences(file, output)
         return
     if confirmation.asks_at_terminal:
-        confirmation.ask(_as_text(_differences(file)))
+        plan = _as_text(_differences(file))
+        confirmation.ask(plan)
     build = _build_option(file.stem, build_dir)
-    sys.exit(create_cluster([str(file), "--output", output, *build]))
+    arguments = [str(file), "--output", output, *build]
+    sys.exit(create_cluster(arguments))
 
 
 @click.command()
@@ -68,7 +74,8 @@ def check(_: Account, file: Path, output: str) -> None:
     spec, checked = _checked(file)
     result = {"cluster": spec.name, "new": checked.new, "zones": list(checked.zones)}
     action = "created" if checked.new else "updated"
-    _show(result, f"{spec.name} can be {action}.", output)
+    text = f"{spec.name} can be {action}."
+    _show(result, text, output)
 
 
 @click.command()
@@ -80,17 +87,20 @@ def diff(_: Account, file: Path, output: str) -> None:
 
     Exit code: 0 nothing, 1 something.
     """
-    sys.exit(1 if _show_differences(file, output) else 0)
+    has_differences = _show_differences(file, output)
+    sys.exit(1 if has_differences else 0)
 
 
 def _show_differences(file: Path, output: str) -> bool:
     """Show what `create` would change. Return whether it would change anything."""
     stacks = _differences(file)
-    _show([stack.to_data() for stack in stacks], _as_text(stacks), output)
+    data = [stack.to_data() for stack in stacks]
+    _show(data, _as_text(stacks), output)
     return any(stack.action != "keep" for stack in stacks)
 
 
 def _differences(file: Path) -> list[StackChange]:
+    """Check the file and the account, and return what `create` would do with each stack."""
     from infra.deploy import session_of_environment
     from infra.deployment.differences import differences
 
@@ -101,6 +111,7 @@ def _differences(file: Path) -> list[StackChange]:
 
 
 def _as_text(stacks: list[StackChange]) -> str:
+    """Return one line for each stack, with its changes indented below it."""
     lines = []
     for stack in stacks:
         lines.append(f"{stack.action:<7} {stack.stack}")
@@ -109,7 +120,11 @@ def _as_text(stacks: list[StackChange]) -> str:
 
 
 def _checked(file: Path) -> tuple[ClusterSpec, Checked]:
-    """Run the checks of `create`, which report all problems at once."""
+    """Run the checks of `create`, which report all problems at once.
+
+    Return the description in the file, and what the checks found in the account. A problem raises
+    ClickException.
+    """
     from infra.create import with_as_many_control_planes
     from infra.deploy import reject_ended_runtime, session_of_environment
     from infra.deployment.checking import check as check_account
@@ -117,25 +132,35 @@ def _checked(file: Path) -> tuple[ClusterSpec, Checked]:
 
     with deployment_errors():
         session = session_of_environment()
-        spec = with_as_many_control_planes(read_spec(file), session)
-        reject_ended_runtime(session, sys.version_info[:2])
-        return spec, check_account(spec, session, partial(click.echo, err=True))
+        written_spec = read_spec(file)
+        spec = with_as_many_control_planes(written_spec, session)
+        python_version = sys.version_info[:2]
+        reject_ended_runtime(session, python_version)
+        say = partial(click.echo, err=True)
+        return spec, check_account(spec, session, say)
 
 
 @contextmanager
 def deployment_errors(advice: str = "") -> Iterator[None]:
-    """Show why a deployment was refused, and what the user can do."""
+    """Turn a refused deployment or an error of AWS into a message for the user.
+
+    `advice` says what the user can do. It follows the message of a refused deployment.
+    """
     from infra.deployment.errors import DeploymentError
 
     with aws_errors():
         try:
             yield
         except DeploymentError as error:
-            raise click.ClickException(f"{error}\n{advice}".rstrip()) from error
+            message = f"{error}\n{advice}".rstrip()
+            raise click.ClickException(message) from error
 
 
 def _show(data: object, text: str, output: str) -> None:
-    click.echo(json.dumps(data, indent=2) if output == "json" else text)
+    """Print `data` as JSON if the user asked for that, and otherwise `text`."""
+    if output == "json":
+        text = json.dumps(data, indent=2)
+    click.echo(text)
 
 
 @click.command()
@@ -150,14 +175,17 @@ def destroy(account: Account, file: Path, confirmation: Confirmation) -> None:
 def _remove(
     account: Account, file: Path, build_dir: str | None, confirmation: Confirmation
 ) -> NoReturn:
+    """Ask for the cluster's name, remove the cluster, and exit."""
     from infra.create import main as create_cluster
     from infra.deployment.cluster_spec import read_spec
 
     with deployment_errors():
         name = read_spec(file).name
-    confirmation.ask_for_name(name, f"{name} in {account.region_name}, with all its machines")
+    what = f"{name} in {account.region_name}, with all its machines"
+    confirmation.ask_for_name(name, what)
     build = _build_option(file.stem, build_dir)
-    sys.exit(create_cluster([str(file), "--remove", *build]))
+    arguments = [str(file), "--remove", *build]
+    sys.exit(create_cluster(arguments))
 
 
 @click.command(context_settings={"ignore_unknown_options": True}, add_help_option=False)
@@ -169,28 +197,39 @@ def deploy(account: Account, options: tuple[str, ...], confirmation: Confirmatio
     from infra.deploy import main as deploy_functions
     from infra.deploy import parse
 
-    if not {"-h", "--help"}.isdisjoint(options):
-        click.echo(f"{click.get_current_context().get_help()}\n")
-    arguments = [*_build_option("functions"), *options]
+    wants_help = not {"-h", "--help"}.isdisjoint(options)
+    if wants_help:
+        own_help = click.get_current_context().get_help()
+        click.echo(f"{own_help}\n")
+    build = _build_option("functions")
+    arguments = [*build, *options]
     chosen = parse(arguments)
     if chosen.remove:
         what = f"Regrow's functions, queues and table for {chosen.cluster}"
         confirmation.ask_for_name(chosen.cluster, f"{what} in {account.region_name}")
     elif confirmation.dry_run or confirmation.asks_at_terminal:
-        confirmation.ask(_deploy_plan(chosen, account.region_name))
+        plan = _deploy_plan(chosen, account.region_name)
+        confirmation.ask(plan)
     sys.exit(deploy_functions(arguments))
 
 
 def _deploy_plan(chosen: Namespace, region: str) -> str:
-    """Return what a deployment keeps and what it replaces."""
+    """Return what a deployment keeps and what it replaces.
+
+    `chosen` has the options as `infra.deploy` has parsed them. An option that the user left out
+    keeps its deployed value, except for the limits.
+    """
     kept = "no change"
     network = (chosen.subnet_ids, chosen.security_group_ids)
     receivers = (chosen.alarm_email, chosen.slack, chosen.webhook)
-    settings = f"{', '.join(chosen.setting)}; all others return to their defaults"
+    named_settings = ", ".join(chosen.setting)
+    settings = f"{named_settings}; all others return to their defaults"
+    keeps_network = set(network) == {None}
+    keeps_receivers = set(receivers) == {None}
     # The plan names no receiver, because the URL of a webhook is a secret.
     rows = {
-        "network": kept if set(network) == {None} else "the one that you have named",
-        "alerts": kept if set(receivers) == {None} else "only to those that you have named",
+        "network": kept if keeps_network else "the one that you have named",
+        "alerts": kept if keeps_receivers else "only to those that you have named",
         "settings": settings if chosen.setting else kept,
         "limits": chosen.limits or "the defaults",
     }
@@ -204,11 +243,16 @@ def build_folder(name: str) -> Path | None:
 
     An installed package builds in the user's cache, so that the package itself stays unchanged.
     """
-    if (PROJECT / "pyproject.toml").exists():
+    is_checkout = (PROJECT / "pyproject.toml").exists()
+    if is_checkout:
         return None
     return Path("~/.cache/regrow/deploy").expanduser() / name
 
 
 def _build_option(name: str, chosen: str | None = None) -> list[str]:
+    """Return the option `--build-dir` for `infra`, or nothing for the default folder.
+
+    The folder that the user has `chosen` wins over `build_folder`.
+    """
     folder = chosen or build_folder(name)
     return ["--build-dir", str(folder)] if folder else []

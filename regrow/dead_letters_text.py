@@ -9,7 +9,11 @@ from regrow.words import Answer
 
 
 def dead_letters(answer: Answer) -> RenderableType:
-    """Return the events that could not be processed, and what became of them."""
+    """Return the events that could not be processed, and what became of them.
+
+    The answer to `dead-letters` lists them under `dead_letters`. The answer to `put-back` divides
+    them into `put_back` and `left`.
+    """
     returned = answer.get("put_back", ())
     remaining = [*answer.get("dead_letters", ()), *answer.get("left", ())]
     if not returned and not remaining:
@@ -18,10 +22,13 @@ def dead_letters(answer: Answer) -> RenderableType:
     for letter in returned:
         rows.add_row(*_columns(letter), "returned")
     for letter in remaining:
-        state = f"stays: {letter['stays']}" if letter["stays"] else "can be returned"
+        obstacle = letter["stays"]
+        state = f"stays: {obstacle}" if obstacle else "can be returned"
         rows.add_row(*_columns(letter), state)
     return rows
 
 
 def _columns(letter: Answer) -> tuple[str, str, str, str]:
-    return letter["sent_at"], letter["queue"], ", ".join(letter["machines"]), letter["id"]
+    """Return the cells SENT, QUEUE, MACHINES and ID of one event."""
+    machines = ", ".join(letter["machines"])
+    return letter["sent_at"], letter["queue"], machines, letter["id"]

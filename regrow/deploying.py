@@ -1,4 +1,8 @@
-"""Read an existing cluster, and deploy Regrow's functions for it."""
+"""Read an existing cluster, and deploy Regrow's functions for it.
+
+The functions' settings are their environment variables. The commands read them back to learn the
+installed mode and the address of the API server.
+"""
 
 from __future__ import annotations
 
@@ -32,13 +36,22 @@ def connect_cluster(
     address: str | None = None,
     installed: Installation | None = None,
 ) -> tuple[Any, ExistingCluster]:
-    """Connect with the user's kubeconfig, and read the cluster."""
+    """Connect with the user's kubeconfig. Return the connection and the cluster.
+
+    The cluster's name comes from `installed`, or else from `--cluster`, or else from the
+    kubeconfig. `address` is the HOST:PORT at which the functions reach the API server. Without it,
+    installed functions keep their address.
+
+    Raises UserMustActError if a group or the installed functions belong to another cluster.
+    """
     from regrow.existing import cluster_name, read_existing
     from regrow.kubeconfig import api_client, find_context
 
     context = find_context(target.context)
     api = api_client(context)
-    name = installed.cluster if installed else target.cluster or cluster_name(context.cluster)
+    name = installed.cluster if installed else target.cluster
+    if not name:
+        name = cluster_name(context.cluster)
     cluster = read_existing(name, api, target.account, address=address)
     _refuse_groups_of_others(cluster)
     installed = installed or installed_clusters(target.account).get(name)
@@ -55,16 +68,18 @@ def _with_deployed_address(
 ) -> ExistingCluster:
     """Keep the address of the API server that the functions use.
 
-    The user may have named it, because they do not reach the published one.
+    The user may have named this address because the functions do not reach the published address.
     """
-    url = settings.get(_API_URL, cluster.api.url)
-    if url != cluster.api.url and not is_loopback(cluster.api.url):
+    published_url = cluster.api.url
+    url = settings.get(_API_URL, published_url)
+    if url != published_url and not is_loopback(published_url):
         click.echo(
-            f"The functions use the API at {url}, and the cluster publishes {cluster.api.url}. "
+            f"The functions use the API at {url}, and the cluster publishes {published_url}. "
             "To change that: regrow install --api HOST:PORT",
             err=True,
         )
-    return replace(cluster, api=replace(cluster.api, url=url))
+    api = replace(cluster.api, url=url)
+    return replace(cluster, api=api)
 
 
 def is_on_existing_cluster(installation: Installation) -> bool:
@@ -98,7 +113,9 @@ def _refuse_another_cluster(
     """
     url = settings.get(_API_URL)
     authority = settings.get(_API_AUTHORITY)
-    if url and url != cluster.api.url and authority != cluster.api.ca_data:
+    has_other_address = bool(url) and url != cluster.api.url
+    has_other_authority = authority != cluster.api.ca_data
+    if has_other_address and has_other_authority:
         raise UserMustActError(
             f"Regrow's functions for {name} belong to another cluster, with the API "
             f"{url}. Your kubeconfig leads to {cluster.api.url}. Choose another --context, or give "
@@ -132,6 +149,15 @@ def deploy_functions(
     *,
     keeps_limits: bool = False,
 ) -> None:
+    """Create or update the functions of an existing cluster.
+
+    Settings other than the mode and the API server keep their deployed values.
+
+    - `mode` is observe, by-group or heal; see `functions.domain.policy.Mode`.
+    - `listeners` are the `AlertTargets`. None keeps the deployed targets.
+    - `progress` is the `infra.deploy.Progress` that prints each step.
+    - `keeps_limits` leaves existing alarms as they are.
+    """
     from infra.deploy import deploy
     from infra.deployment.settings import SETTINGS
 
@@ -152,6 +178,7 @@ def deploy_functions(
 
 
 def is_loopback(url: str) -> bool:
+    """Return whether the URL's host is the user's own computer."""
     return urlsplit(url).netloc.startswith(_LOOPBACK)
 
 
@@ -178,8 +205,9 @@ def settings_of(cluster: ExistingCluster) -> dict[str, str]:
 
 
 def deployed_settings(installation: Installation) -> dict[str, str]:
-    """Return the settings that the functions have now."""
-    return dict(installation.configuration.get("Environment", {}).get("Variables", {}))
+    """Return the settings that the functions have now, which are their environment variables."""
+    environment = installation.configuration.get("Environment", {})
+    return dict(environment.get("Variables", {}))
 
 
 def deployed_network(installation: Installation) -> Network:
@@ -187,7 +215,9 @@ def deployed_network(installation: Installation) -> Network:
     from infra.deployment.chalice_project import Network
 
     vpc = installation.configuration.get("VpcConfig", {})
-    return Network(tuple(vpc.get("SubnetIds", ())), tuple(vpc.get("SecurityGroupIds", ())))
+    subnet_ids = tuple(vpc.get("SubnetIds", ()))
+    security_group_ids = tuple(vpc.get("SecurityGroupIds", ()))
+    return Network(subnet_ids, security_group_ids)
 
 
 def store_tokens(
@@ -198,11 +228,16 @@ def store_tokens(
     *,
     now: datetime,
 ) -> None:
-    """Write the first tokens of these ServiceAccounts. The functions renew them later."""
+    """Write the first tokens of these ServiceAccounts. The functions renew them later.
+
+    The tokens are requested with the user's rights and stored as SSM parameters. `name` is the
+    cluster's name. Without `accounts`, the tokens are those of `remediate` and `read`.
+    """
     from functions.clients.kubernetes_api import KubernetesApi
     from functions.clients.own_tokens import ACCOUNTS, write_tokens
     from regrow.kubeconfig import no_credentials
 
     as_user = KubernetesApi(no_credentials, connect=lambda _: api)
     path = f"/regrow/{name}/kubeconfig"
-    write_tokens(as_user, account.client("ssm"), path, accounts or ACCOUNTS, now=now)
+    ssm = account.client("ssm")
+    write_tokens(as_user, ssm, path, accounts or ACCOUNTS, now=now)

@@ -1,4 +1,10 @@
-"""Errors that end a command, with their exit codes."""
+"""Errors that end a command, with their exit codes.
+
+- 1: the cluster is in trouble, or the command was refused with a plain ClickException.
+- 2: click's own code for wrong arguments.
+- 3: the cluster was not read, or the user must change something first.
+- 130: the user interrupted the command.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +32,7 @@ _REFUSALS = frozenset(
         "UnrecognizedClientException",
     }
 )
-"""Error codes of AWS for a login without the right, or without any right any more."""
+"""Error codes of AWS for a login that lacks a right, is invalid or has expired."""
 
 
 class NotReadError(click.ClickException):
@@ -45,7 +51,11 @@ class UserMustActError(NotReadError):
 
 @contextmanager
 def aws_errors() -> Iterator[None]:
-    """Say what the user can do when AWS refuses or does not answer."""
+    """Say what the user can do when AWS refuses or does not answer.
+
+    A problem with the login, its rights or the region becomes UserMustActError. Every other error
+    of botocore becomes NotReadError, after which a command may try again.
+    """
     from botocore import exceptions as aws
     from botocore.parsers import ResponseParserError
 
@@ -60,22 +70,28 @@ def aws_errors() -> Iterator[None]:
     except aws.NoRegionError as error:
         raise UserMustActError("No AWS region is set. Name one with --region.") from error
     except (aws.SSOError, aws.TokenRetrievalError) as error:
+        command = _login_command()
         raise UserMustActError(
-            f"Your AWS login has expired or is missing. Run `{_login_command()}`. ({error})"
+            f"Your AWS login has expired or is missing. Run `{command}`. ({error})"
         ) from error
     except aws.BotoCoreError as error:
         raise NotReadError(f"AWS does not answer: {error}") from error
     except ResponseParserError as error:
         raise NotReadError("The answer of AWS cannot be read. A proxy may have sent it.") from error
     except aws.ClientError as error:
-        if error.response["Error"]["Code"] in _REFUSALS:
+        code = error.response["Error"]["Code"]
+        if code in _REFUSALS:
             raise UserMustActError(str(error)) from error
         raise NotReadError(str(error)) from error
 
 
 @contextmanager
 def kubernetes_errors() -> Iterator[None]:
-    """Say what the user can do when the API server refuses or does not answer."""
+    """Say what the user can do when the API server refuses or does not answer.
+
+    Every error that the API server returns becomes UserMustActError. A failed connection becomes
+    NotReadError.
+    """
     from kubernetes.client import ApiException
     from urllib3.exceptions import HTTPError
 
@@ -88,6 +104,7 @@ def kubernetes_errors() -> Iterator[None]:
 
 
 def _login_command() -> str:
+    """Return the command for a new SSO login, with the profile that the user has named."""
     context = click.get_current_context(silent=True)
     profile = context.params.get("profile") if context else None
     return f"aws sso login --profile {profile}" if profile else "aws sso login"

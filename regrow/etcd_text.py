@@ -1,4 +1,8 @@
-"""The text of `regrow etcd`."""
+"""The text of `regrow etcd`, and what `regrow status` says about etcd.
+
+`etcd` is the field `control_plane.etcd` of an overview. If etcd was read, it has `members`.
+Otherwise it has only the `reason`, and the functions of this module must not be called.
+"""
 
 from __future__ import annotations
 
@@ -13,47 +17,63 @@ _QUORUM_LOST = "etcd quorum lost: regrow runbook etcd"
 
 
 def voters_that_may_fail(etcd: Answer) -> int:
-    """Return how many members etcd can lose now and still take writes. Below 0, it takes none."""
+    """Return how many voters etcd can lose now and still take writes.
+
+    For example, the result is 1 if all three voters answer, and 0 if two of them answer. Below 0,
+    etcd takes no writes. Learners do not count.
+    """
     voters = [member for member in etcd["members"] if not member["learner"]]
     answering = [member for member in voters if member["answers"]]
-    return len(answering) - quorum_size(len(voters))
+    quorum = quorum_size(len(voters))
+    return len(answering) - quorum
 
 
 def has_lost_quorum(etcd: Answer) -> bool:
     """Return whether etcd takes no writes.
 
-    If a quorum has confirmed the list, there is one. A silent voter may then be a new member.
+    A linearizable member list proves that there is a quorum. A silent voter may then be a new
+    member.
     """
-    return voters_that_may_fail(etcd) < 0 and not etcd.get("linearizable")
+    too_few_answer = voters_that_may_fail(etcd) < 0
+    return too_few_answer and not etcd.get("linearizable")
 
 
 def trouble(etcd: Answer) -> list[str]:
-    """Return what is wrong with etcd, the worst first."""
+    """Return what is wrong with etcd, the worst first.
+
+    The order is a lost quorum, members that do not answer, and alarms. A member has no name until
+    it has started for the first time.
+    """
     texts = [_QUORUM_LOST] if has_lost_quorum(etcd) else []
-    silent = [member["name"] for member in etcd["members"] if not member["answers"]]
-    texts += [f"etcd: {name or 'a member that never started'} does not answer" for name in silent]
+    for member in etcd["members"]:
+        if not member["answers"]:
+            name = member["name"] or "a member that never started"
+            texts.append(f"etcd: {name} does not answer")
     for member in etcd["members"]:
         texts += [f"etcd: {member['name']} has the alarm {alarm}" for alarm in member["alarms"]]
     return texts
 
 
 def members(control_plane: Answer) -> RenderableType:
-    """Return every member in one row, then what holds for all."""
+    """Return a row for each member, then how many may fail and the time of the last snapshot."""
+    etcd = control_plane["etcd"]
     rows = table("MEMBER", "ROLE", "STATE", "VERSION", "ALARMS")
-    for member in control_plane["etcd"]["members"]:
+    for member in etcd["members"]:
         name = member["name"] or "not started"
         role = "learner" if member["learner"] else "voter"
         alarms = ", ".join(member["alarms"])
-        rows.add_row(name, role, _state(member), member["version"] or "", alarms)
-    may_fail = max(0, voters_that_may_fail(control_plane["etcd"]))
+        version = member["version"] or ""
+        rows.add_row(name, role, _state(member), version, alarms)
+    may_fail = max(0, voters_that_may_fail(etcd))
     spare = f"{may_fail} more may fail"
-    if has_lost_quorum(control_plane["etcd"]):
+    if has_lost_quorum(etcd):
         spare = _QUORUM_LOST
     snapshot = control_plane["snapshot_at"] or "none"
     return Group(rows, "", spare, f"last snapshot: {snapshot}")
 
 
 def _state(member: Answer) -> RenderableType:
+    """Return the member's cell in the column STATE."""
     if not member["answers"]:
         return Text("does not answer", style="red")
     return "leader" if member["leads"] else "answers"

@@ -28,7 +28,11 @@ _MANAGED_BY_AWS = "eks:nodegroup-name"
 
 @dataclass(frozen=True)
 class ApiServer:
-    """The address and the authority of the API server, as functions in the VPC see it."""
+    """The API server, as functions in the VPC see it.
+
+    `ca_data` is the certificate of its authority, in base64. `eks` is None unless EKS runs the
+    cluster.
+    """
 
     url: str
     ca_data: str
@@ -39,9 +43,11 @@ class ApiServer:
 class ExistingCluster:
     """An existing cluster.
 
-    `groups` are the Auto Scaling groups that Regrow can manage. `left_out` names the other groups
-    with the reason. `network` is where the functions must run, or None to keep their present
-    network.
+    - `kubernetes` is the version of the API server, such as v1.31.2.
+    - `groups` are the Auto Scaling groups that Regrow can manage.
+    - `instances` are the members of these groups.
+    - `network` is where the functions must run, or None to keep their present network.
+    - `left_out` names the other groups, each with the reason.
     """
 
     name: str
@@ -54,11 +60,15 @@ class ExistingCluster:
 
 
 def cluster_name(text: str) -> str:
-    """Turn a cluster's name in a kubeconfig into a valid name for AWS resources."""
+    """Turn a cluster's name in a kubeconfig into a valid name for AWS resources.
+
+    For example, `Prod_EU` becomes `prod-eu`, and `1st` becomes `k-1st`. A long name is cut off.
+    """
     # `aws eks update-kubeconfig` names a cluster after its ARN.
     text = re.sub(r"^arn:.*:cluster/", "", text.lower())
     name = re.sub(r"[^a-z0-9]+", "-", text).strip("-")
-    if not name[:1].isalpha():
+    begins_with_letter = name[:1].isalpha()
+    if not begins_with_letter:
         name = f"k-{name}"
     return name[:_LONGEST_NAME].rstrip("-")
 
@@ -66,7 +76,11 @@ def cluster_name(text: str) -> str:
 def read_existing(
     name: str, api: Any, account: Account, *, address: str | None = None
 ) -> ExistingCluster:
-    """Read the cluster. `api` is a connection of the Kubernetes client, with the user's rights."""
+    """Read the cluster. `api` is a connection of the Kubernetes client, with the user's rights.
+
+    `address` is a HOST:PORT that replaces the address of the API server. It has no effect on EKS.
+    Managed node groups of EKS are left out.
+    """
     from kubernetes import client
 
     core = client.CoreV1Api(api)
@@ -78,32 +92,44 @@ def read_existing(
     managed_by_aws = [group for group in cluster.groups if _MANAGED_BY_AWS in group.tags]
     groups = [group for group in cluster.groups if _MANAGED_BY_AWS not in group.tags]
     members = {member.id for group in groups for member in group.members}
+    version = client.VersionApi(api).get_code().git_version
+    api_server = _api_server(core, address, account)
+    instances = tuple(instance for instance in cluster.instances if instance.id in members)
+    left_out = tuple(f"{group.name}: AWS manages this group" for group in managed_by_aws)
     return ExistingCluster(
         name=name,
-        kubernetes=client.VersionApi(api).get_code().git_version,
-        api=_api_server(core, address, account),
+        kubernetes=version,
+        api=api_server,
         groups=tuple(groups),
-        instances=tuple(instance for instance in cluster.instances if instance.id in members),
+        instances=instances,
         network=None,
-        left_out=tuple(f"{group.name}: AWS manages this group" for group in managed_by_aws),
+        left_out=left_out,
     )
 
 
 def _nodes(core: Any) -> list[Node]:
+    """Return all Nodes of the cluster, in the form that the functions' code uses."""
     answer = core.api_client.sanitize_for_serialization(core.list_node())
     return [node_of(item) for item in answer["items"]]
 
 
 def _api_server(core: Any, address: str | None, account: Account) -> ApiServer:
-    """Return how functions reach the API server, from the first source that knows it."""
+    """Return how functions reach the API server, from the first source that knows it.
+
+    The sources are EKS, the ConfigMap `cluster-info`, and the user's kubeconfig. Except on EKS,
+    `address` replaces the address that the source gives.
+    """
     configuration = core.api_client.configuration
     if _OF_EKS.search(configuration.host):
         return _eks_api_server(configuration.host, account)
     url, authority = _published(core) or (configuration.host, _authority_of(configuration))
-    return ApiServer(f"https://{address}" if address else url, authority)
+    if address:
+        url = f"https://{address}"
+    return ApiServer(url, authority)
 
 
 def _eks_api_server(endpoint: str, account: Account) -> ApiServer:
+    """Return the API server as EKS describes it, or raise an error if EKS does not know it."""
     eks = find_eks_cluster(endpoint, account.client("eks"))
     if eks is None:
         raise UserMustActError(
@@ -114,7 +140,10 @@ def _eks_api_server(endpoint: str, account: Account) -> ApiServer:
 
 
 def _published(core: Any) -> tuple[str, str] | None:
-    """Return the address and the authority that kubeadm publishes for machines that join."""
+    """Return the address and the authority that kubeadm publishes for machines that join.
+
+    Return None if the cluster has no ConfigMap `cluster-info`.
+    """
     from kubernetes.client import ApiException
 
     try:
@@ -123,23 +152,26 @@ def _published(core: Any) -> tuple[str, str] | None:
         if error.status == 404:
             return None
         raise
-    cluster = yaml.safe_load(cluster_info.data["kubeconfig"])["clusters"][0]["cluster"]
+    kubeconfig = yaml.safe_load(cluster_info.data["kubeconfig"])
+    cluster = kubeconfig["clusters"][0]["cluster"]
     return str(cluster["server"]), str(cluster["certificate-authority-data"])
 
 
 def _authority_of(configuration: Any) -> str:
-    """Return the authority of the user's kubeconfig."""
+    """Return the certificate authority of the user's kubeconfig, in base64."""
     if not configuration.ssl_ca_cert:
         raise UserMustActError(
             "The kubeconfig names no certificate authority, which the functions need."
         )
-    return base64.b64encode(Path(configuration.ssl_ca_cert).read_bytes()).decode()
+    certificate = Path(configuration.ssl_ca_cert).read_bytes()
+    return base64.b64encode(certificate).decode()
 
 
 def network_of(groups: Sequence[Group], ec2: Any) -> Network:
     """Return the subnets and the security groups of the largest group's machines.
 
-    These machines reach the API server, so the functions can reach it from there too.
+    These machines reach the API server, so the functions can reach it from there too. If no group
+    has a machine, the network is empty, which means outside of a VPC.
     """
     largest = max(groups, key=lambda group: len(group.members), default=None)
     if largest is None or not largest.members:
@@ -147,10 +179,13 @@ def network_of(groups: Sequence[Group], ec2: Any) -> Network:
     ids = [member.id for member in largest.members]
     subnets: set[str] = set()
     security_groups: set[str] = set()
-    for reservation in ec2.describe_instances(InstanceIds=ids)["Reservations"]:
+    reservations = ec2.describe_instances(InstanceIds=ids)["Reservations"]
+    for reservation in reservations:
         for instance in reservation["Instances"]:
             # A terminated instance has lost its subnet.
             if "SubnetId" in instance:
                 subnets.add(instance["SubnetId"])
                 security_groups.update(group["GroupId"] for group in instance["SecurityGroups"])
-    return Network(tuple(sorted(subnets)), tuple(sorted(security_groups)))
+    subnet_ids = tuple(sorted(subnets))
+    security_group_ids = tuple(sorted(security_groups))
+    return Network(subnet_ids, security_group_ids)

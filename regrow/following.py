@@ -1,4 +1,8 @@
-"""Show what Regrow does about a machine until nothing is left to do."""
+"""Show what Regrow does about a machine until nothing is left to do.
+
+The command only reads the machine's history. It prints the steps to stderr, so that stdout has only
+the command's answer.
+"""
 
 from __future__ import annotations
 
@@ -15,18 +19,28 @@ _READ_EVERY_S = 2.0
 _QUIET_S = 20.0
 """After this time without news, ask whether anything is left to do."""
 _TO_DO = STEPS.keys() | {"LookAgain"}
+"""Steps which show that Regrow is not done with a machine: a change, or a wait."""
 
 
 def last_entry(installation: Installation, machine: str) -> str:
-    """Return the time of the newest entry in the machine's history. Only later entries are new."""
-    history = installation.read({"do": "report", "machine": machine})["history"]
-    return str(history[-1]["at"]) if history else ""
+    """Return the time of the newest entry in the machine's history, or "" if there is none.
+
+    Pass it to `follow` as `after`, so that only later entries are shown.
+    """
+    report = installation.read({"do": "report", "machine": machine})
+    history = report["history"]
+    if not history:
+        return ""
+    return str(history[-1]["at"])
 
 
 def follow(installation: Installation, machine: str, *, after: str = "") -> dict[str, Any]:
     """Show each new step, and return the machine's report when its case is closed.
 
-    The user may interrupt this. Regrow goes on by itself.
+    It also returns if nothing is left to do without a case. Entries up to the ISO time `after` are
+    skipped. There is no timeout.
+
+    The user may interrupt this. Regrow continues by itself.
     """
     try:
         return _follow(installation, machine, after)
@@ -36,12 +50,17 @@ def follow(installation: Installation, machine: str, *, after: str = "") -> dict
 
 
 def _follow(installation: Installation, machine: str, after: str) -> dict[str, Any]:
+    """Read the machine's history again and again, and print each new step and each new wait.
+
+    A failed read is repeated, unless the user must act first.
+    """
     shown_wait = ""
     quiet_since = time.monotonic()
     while True:
         try:
             report = installation.read({"do": "report", "machine": machine})
-            is_quiet = time.monotonic() - quiet_since > _QUIET_S
+            quiet_s = time.monotonic() - quiet_since
+            is_quiet = quiet_s > _QUIET_S
             if is_quiet and _is_finished(installation, machine, report):
                 return report
         except UserMustActError:
@@ -62,7 +81,8 @@ def _follow(installation: Installation, machine: str, after: str) -> dict[str, A
                 if name == "CloseCase" and not report.get("open_cases"):
                     _show(step["at"], f"done: {step['reason']}")
                     return report
-            if entry["then"] not in ("", shown_wait):
+            is_new_wait = entry["then"] not in ("", shown_wait)
+            if is_new_wait:
                 shown_wait = entry["then"]
                 _show(entry["at"], f"waits: {shown_wait}")
         time.sleep(_READ_EVERY_S)
@@ -71,8 +91,9 @@ def _follow(installation: Installation, machine: str, after: str) -> dict[str, A
 def _is_finished(installation: Installation, machine: str, report: Answer) -> bool:
     """Return whether nothing is left to do, although no case was closed.
 
-    A machine that is healthy again, or that somebody else has cleaned up, has no case. Nor has one
-    that Regrow cannot repair.
+    A machine has no case if it is healthy again, or if the operator has cleaned up after it. A
+    machine that Regrow cannot repair has no case either. If the result is true, this function also
+    prints why.
     """
     if report.get("open_cases"):
         return False
@@ -83,12 +104,16 @@ def _is_finished(installation: Installation, machine: str, report: Answer) -> bo
         if step["step"] == "TellDoubt":
             click.echo(f"Regrow cannot repair it: {step['reason']}", err=True)
             return True
-    if not is_over(explained) or any(step["step"] in _TO_DO for step in explained["plan"]):
+    if not is_over(explained):
+        return False
+    has_steps_to_do = any(step["step"] in _TO_DO for step in explained["plan"])
+    if has_steps_to_do:
         return False
     click.echo(f"Nothing is left to do: {explained['reason']}", err=True)
     return True
 
 
 def _show(at: str, text: str) -> None:
+    """Print the text after the time of day, which is cut out of the ISO time `at`."""
     time_of_day = at[11:19]
     click.echo(f"{time_of_day}  {text}", err=True)

@@ -36,14 +36,18 @@ _OF_INSTANCES = (CLUSTER_TAG, ROLE_TAG, MODE_TAG)
 
 
 def tags_of(cluster: str) -> Mapping[str, str]:
-    """Return the tags by which Regrow finds a group and its machines."""
+    """Return the tags by which Regrow finds a group and its machines.
+
+    They also say that the machines are workers and join by the user's own script.
+    """
     return {CLUSTER_TAG: cluster, ROLE_TAG: Role.WORKER.value, JOINS_TAG: "by-itself"}
 
 
 def missing_tags(group: Group, cluster: str) -> Mapping[str, str]:
     """Return the tags to set on this group.
 
-    If Regrow is already installed there, the tag about joins stays as it is.
+    If Regrow is already installed there, the tag about joins stays as it is. Otherwise a second
+    `regrow install` would undo `regrow secure-joins`.
     """
     tags = tags_of(cluster)
     if group.tags.get(CLUSTER_TAG) != cluster:
@@ -55,6 +59,7 @@ def tags_to_heal(*, repair: bool) -> Mapping[str, str]:
     """Return the tags that let Regrow act on a group.
 
     With `repair`, Regrow also repairs unhealthy machines. Otherwise it only reports them.
+    `functions.domain.repair_policy` reads the values of the two repair tags.
     """
     return {
         MODE_TAG: Mode.HEAL.value,
@@ -64,8 +69,9 @@ def tags_to_heal(*, repair: bool) -> Mapping[str, str]:
 
 
 def tags_as_text(tags: Mapping[str, str]) -> str:
-    """Return the tags as a message shows them."""
-    return ", ".join(f"{key}={value}" for key, value in tags.items())
+    """Return the tags as a message shows them: key=value, separated by commas."""
+    pairs = [f"{key}={value}" for key, value in tags.items()]
+    return ", ".join(pairs)
 
 
 def set_tags(group: Group, tags: Mapping[str, str], ec2: Any, autoscaling: Any) -> Group:
@@ -74,20 +80,25 @@ def set_tags(group: Group, tags: Mapping[str, str], ec2: Any, autoscaling: Any) 
     The group may launch machines meanwhile. So its members are read before and after its own tags
     change. Return the group as it is now.
     """
-    tagged = _machines(read_again(group, autoscaling))
-    _tag_machines(tagged, tags, ec2)
-    autoscaling.create_or_update_tags(
-        Tags=[
-            _of_group(group, key) | {"Value": value, "PropagateAtLaunch": key in _OF_INSTANCES}
-            for key, value in tags.items()
-        ]
-    )
+    tagged_machines = _machines(read_again(group, autoscaling))
+    _tag_machines(tagged_machines, tags, ec2)
+    group_tags = []
+    for key, value in tags.items():
+        is_for_instances = key in _OF_INSTANCES
+        setting = {"Value": value, "PropagateAtLaunch": is_for_instances}
+        group_tags.append(_of_group(group, key) | setting)
+    autoscaling.create_or_update_tags(Tags=group_tags)
     present = read_again(group, autoscaling)
-    _tag_machines(_machines(present) - tagged, tags, ec2)
+    new_machines = _machines(present) - tagged_machines
+    _tag_machines(new_machines, tags, ec2)
     return present
 
 
 def _tag_machines(machines: set[str], tags: Mapping[str, str], ec2: Any) -> None:
+    """Give the machines the tags for cluster, role and mode, if `tags` has any of them.
+
+    The tags about joins and repairs belong only on the group.
+    """
     instance_tags = [{"Key": key, "Value": tags[key]} for key in _OF_INSTANCES if key in tags]
     if machines and instance_tags:
         ec2.create_tags(Resources=sorted(machines), Tags=instance_tags)
@@ -98,18 +109,22 @@ def remove_tags(group: Group, ec2: Any, autoscaling: Any) -> None:
 
     Its members are read after that, because new machines had the tags until then.
     """
-    autoscaling.delete_tags(Tags=[_of_group(group, key) for key in _OURS])
+    group_tags = [_of_group(group, key) for key in _OURS]
+    autoscaling.delete_tags(Tags=group_tags)
     if machines := _machines(read_again(group, autoscaling)):
-        ec2.delete_tags(Resources=sorted(machines), Tags=[{"Key": key} for key in _OURS])
+        instance_tags = [{"Key": key} for key in _OURS]
+        ec2.delete_tags(Resources=sorted(machines), Tags=instance_tags)
 
 
 def read_again(group: Group, autoscaling: Any) -> Group:
     """Return the group as it is now. A deleted group has no members."""
-    found = AutoScalingClient(autoscaling).named([group.name], group.cluster)
+    client = AutoScalingClient(autoscaling)
+    found = client.named([group.name], group.cluster)
     return found[0] if found else replace(group, members=())
 
 
 def _machines(group: Group) -> set[str]:
+    """Return the instance ids of the group's members."""
     return {member.id for member in group.members}
 
 
@@ -119,13 +134,14 @@ def delete_tag(group: Group, key: str, autoscaling: Any) -> None:
 
 
 def tag_load_balancers(group: Group, account: Account) -> None:
-    """Let Regrow take leaving machines off the group's load balancers, and put others back.
+    """Tag the group's load balancers, so that Regrow may deregister and register machines.
 
-    Its rights in AWS are limited to load balancers with this tag. AWS accepts only one classic load
-    balancer in each call.
+    Regrow's rights in AWS are limited to load balancers with this tag. AWS accepts only one classic
+    load balancer in each call.
     """
     tags = [{"Key": CLUSTER_TAG, "Value": group.cluster}]
-    elbv2, elb = account.client("elbv2"), account.client("elb")
+    elbv2 = account.client("elbv2")
+    elb = account.client("elb")
     for target_group in group.target_groups:
         with _may_be_deleted():
             elbv2.add_tags(ResourceArns=[target_group], Tags=tags)
@@ -135,7 +151,9 @@ def tag_load_balancers(group: Group, account: Account) -> None:
 
 
 def untag_load_balancers(group: Group, account: Account) -> None:
-    elbv2, elb = account.client("elbv2"), account.client("elb")
+    """Remove the tag of `tag_load_balancers`. Load balancers that no longer exist are skipped."""
+    elbv2 = account.client("elbv2")
+    elb = account.client("elb")
     for target_group in group.target_groups:
         with _may_be_deleted():
             elbv2.remove_tags(ResourceArns=[target_group], TagKeys=[CLUSTER_TAG])
@@ -157,7 +175,8 @@ def _may_be_deleted() -> Iterator[None]:
 def put_hook(group: Group, autoscaling: Any, name: str = TERMINATE_HOOK) -> None:
     """Add a hook that holds leaving machines for their drain, or new machines until they join.
 
-    If Regrow does not answer, Auto Scaling goes on after the timeout.
+    `name` is `TERMINATE_HOOK` or `LAUNCH_HOOK`, and decides which of the two it is. If Regrow does
+    not answer, Auto Scaling continues after the timeout.
     """
     autoscaling.put_lifecycle_hook(
         AutoScalingGroupName=group.name,
@@ -187,4 +206,5 @@ def remove_hooks(group: Group, autoscaling: Any) -> None:
 
 
 def _of_group(group: Group, key: str) -> dict[str, Any]:
+    """Return the fields that identify one tag of the group in a call to Auto Scaling."""
     return {"ResourceId": group.name, "ResourceType": "auto-scaling-group", "Key": key}

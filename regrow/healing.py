@@ -1,4 +1,8 @@
-"""Let Regrow act on a group of an existing cluster, or only observe the group again."""
+"""Let Regrow act on a group of an existing cluster, or only observe the group again.
+
+After `regrow install`, these commands also change the functions' mode, their rights and the group's
+hooks. After `regrow create` or `regrow deploy`, they only set the group's tag.
+"""
 
 from __future__ import annotations
 
@@ -60,17 +64,20 @@ def heal(
         return
     api, cluster = connect_cluster(target, installed=installation)
     chosen = installed_group(cluster, group)
-    observations = installation.read({"do": "report"}).get("observed", ())
+    report = installation.read({"do": "report"})
+    observations = report.get("observed", ())
     of_group = [observation for observation in observations if observation["group"] == group]
     click.echo(machine_text.observed(of_group, group), err=True)
-    confirmation.ask(_heal_plan(group, repair=repair, hold_launches=hold_launches))
+    plan = _heal_plan(group, repair=repair, hold_launches=hold_launches)
+    confirmation.ask(plan)
     progress = Progress()
     eks = cluster.api.eks
     # An interrupted deployment may have changed only some functions. So deploy each time.
     heals_all = deployed_settings(installation).get(MODE) == "heal"
     mode = "heal" if heals_all else "by-group"
     deploy_functions(cluster, target.account, mode, None, progress, keeps_limits=True)
-    apply(api, objects_to_heal(on_eks=bool(eks)))
+    rights = objects_to_heal(on_eks=bool(eks))
+    apply(api, rights)
     progress.say("rights in the cluster")
     if eks:
         let_functions_in(cluster.name, eks.name, target.account.session, heals=True)
@@ -78,7 +85,9 @@ def heal(
     put_hook(chosen, autoscaling)
     progress.say(f"hook regrow-terminate on {group}")
     tag_load_balancers(chosen, target.account)
-    set_tags(chosen, tags_to_heal(repair=repair), target.account.client("ec2"), autoscaling)
+    tags = tags_to_heal(repair=repair)
+    ec2 = target.account.client("ec2")
+    set_tags(chosen, tags, ec2, autoscaling)
     progress.say("tags")
     # This comes after the tags, because Regrow completes no hook of a group that it observes.
     if hold_launches:
@@ -88,6 +97,7 @@ def heal(
 
 
 def _heal_plan(group: str, *, repair: bool, hold_launches: bool) -> str:
+    """Return the plan that `heal` shows before it asks."""
     from regrow.group_tags import tags_as_text, tags_to_heal
 
     tags = tags_as_text(tags_to_heal(repair=repair))
@@ -141,8 +151,10 @@ def observe(target: Target, group: str, confirmation: Confirmation, *, now: bool
     healed = healed_groups(installation, cluster.groups)
     if not now:
         await_cleanups(installation, healed & {group})
-    stop_healing(chosen, api, target.account, recorded_nodes(installation, group))
-    if not healed - {group}:
+    nodes = recorded_nodes(installation, group)
+    stop_healing(chosen, api, target.account, nodes)
+    other_healed_groups = healed - {group}
+    if not other_healed_groups:
         _take_rights_away(cluster, api, target.account)
     click.echo(
         f"Regrow only observes {group} from now on. Its hooks are gone.\n"
@@ -151,7 +163,11 @@ def observe(target: Target, group: str, confirmation: Confirmation, *, now: bool
 
 
 def _tag_only(installation: Installation, name: str, mode: str, confirmation: Confirmation) -> None:
-    """Let Regrow act on a group or not, where it may act on all groups."""
+    """Set the mode tag of the group `name` to `mode`, which is heal or observe.
+
+    This is enough after `regrow create` or `regrow deploy`, where Regrow may act on all groups. A
+    group whose machines join through Regrow cannot be only observed, so that is refused.
+    """
     from functions.clients.autoscaling import AutoScalingClient
     from functions.domain.resources import MODE_TAG
     from regrow.group_tags import set_tags
@@ -166,12 +182,17 @@ def _tag_only(installation: Installation, name: str, mode: str, confirmation: Co
             f"To stop Regrow there for some time: regrow pause {name} --reason WHY"
         )
     confirmation.ask_at_terminal(f"Regrow will {mode} {name}.")
-    set_tags(chosen, {MODE_TAG: mode}, account.client("ec2"), autoscaling)
+    ec2 = account.client("ec2")
+    set_tags(chosen, {MODE_TAG: mode}, ec2, autoscaling)
     click.echo(f"{name} has the tag {MODE_TAG}={mode} now.")
 
 
 def _take_rights_away(cluster: ExistingCluster, api: Any, account: Account) -> None:
-    """Take away the rights to change anything, because Regrow heals no group any more."""
+    """Take away the rights to change anything, because Regrow heals no group any more.
+
+    If the user deploys the stack from the files of `regrow install --write`, the stack stays as it
+    is. The user is then asked to change its mode.
+    """
     from infra.deploy import Progress, stack_name
     from infra.deployment.previous import comes_from_files
     from infra.deployment.stack import describe
@@ -179,18 +200,24 @@ def _take_rights_away(cluster: ExistingCluster, api: Any, account: Account) -> N
     from regrow.eks import let_functions_in
 
     eks = cluster.api.eks
-    stack = describe(account.client("cloudformation"), stack_name(cluster.name))
+    formation = account.client("cloudformation")
+    stack = describe(formation, stack_name(cluster.name))
     if comes_from_files(stack):
         click.echo("Also deploy your stack with the parameter Mode=observe.")
     else:
         deploy_functions(cluster, account, "observe", None, Progress(), keeps_limits=True)
     if eks:
         let_functions_in(cluster.name, eks.name, account.session, heals=False)
-    delete(api, reversed(objects_to_heal(on_eks=bool(eks))))
+    rights = objects_to_heal(on_eks=bool(eks))
+    delete(api, reversed(rights))
 
 
 def refuse_if_machines_need_regrow(group: Group, account: Account) -> None:
-    """Raise an error if new machines could not join without Regrow, after `secure-joins`."""
+    """Raise an error if new machines could not join without Regrow, after `secure-joins`.
+
+    Both the group's tag and its launch templates count. `secure-joins --undo` changes only the tag,
+    and the user must change the templates.
+    """
     from functions.domain.resources import CLUSTER_TAG
     from regrow.launch_templates import templates_of, way_back
 
@@ -200,11 +227,12 @@ def refuse_if_machines_need_regrow(group: Group, account: Account) -> None:
             f"Run first: regrow secure-joins {group.name} --undo"
         )
     ec2 = account.client("ec2")
-    for template in templates_of(group.name, account.client("autoscaling"), ec2):
+    autoscaling = account.client("autoscaling")
+    for template in templates_of(group.name, autoscaling, ec2):
         if template.boots_with_regrow:
+            advice = way_back(group.name, template, group.cluster, ec2)
             raise UserMustActError(
-                f"New machines of {group.name} would still wait for Regrow to let them in. "
-                f"{way_back(group.name, template, group.cluster, ec2)}"
+                f"New machines of {group.name} would still wait for Regrow to let them in. {advice}"
             )
 
 

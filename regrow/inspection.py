@@ -50,7 +50,9 @@ _VPC_VARIABLE = "REGROW_VPC"
 class Cluster:
     """The machines behind the workers' Nodes, as if they had Regrow's tags.
 
-    `control_planes` also has the servers that only run etcd.
+    - `nodes` are only the workers' Nodes.
+    - `control_planes` also has the servers that only run etcd.
+    - `instances` also has the members of the `groups` that have no Node.
     """
 
     name: str
@@ -65,21 +67,25 @@ def inspect(
 ) -> dict[str, Any]:
     """Return the same answer as the installed function gives to `explain`.
 
-    Machines that need something are read in full, so their entries also have `steps`.
+    `name` is the cluster's name. Machines that need something are read in full, so their entries
+    also have `steps`. Control planes get no verdict. The answer only says whether their Nodes are
+    Ready.
     """
     cluster, ports = _open(name, kubernetes, account)
     settings = _settings(name)
     overview = explain_cluster(ports, settings, now=now)
-    overview = replace(overview, decisions=tuple(map(_as_if_it_healed, overview.decisions)))
+    decisions = tuple(map(_as_if_it_healed, overview.decisions))
+    overview = replace(overview, decisions=decisions)
     report = overview_report(overview, cluster=name, at=now)
     details: dict[str, dict[str, Any]] = {}
     for decision in overview.decisions:
         if decision.plan.has_side_effects:
             machine = decision.facts.instance_id
             details[machine] = _explain(machine, ports, settings, now)
-    machines = [
-        _with_details(summary, details.get(summary["machine"])) for summary in report["machines"]
-    ]
+    machines = []
+    for summary in report["machines"]:
+        explained = details.get(summary["machine"])
+        machines.append(_with_details(summary, explained))
     control_planes = [{"node": node.name, "ready": node.ready} for node in cluster.control_planes]
     return report | {"machines": machines, "control_plane_nodes": control_planes}
 
@@ -87,7 +93,10 @@ def inspect(
 def inspect_machine(
     machine: str, name: str, kubernetes: KubernetesClient, account: Account, *, now: datetime
 ) -> dict[str, Any]:
-    """Return the same answer as the installed function gives to `explain` with this machine."""
+    """Return the same answer as the installed function gives to `explain` with this machine.
+
+    `name` is the cluster's name. Raises ValueError if `machine` is not an instance id.
+    """
     instance = instance_id(machine)
     if instance is None:
         raise ValueError(f"{machine!r} is no instance id; one looks like i-0123456789abcdef0")
@@ -98,12 +107,18 @@ def inspect_machine(
 def _explain(
     machine: InstanceId, ports: Ports, settings: Settings, now: datetime
 ) -> dict[str, Any]:
+    """Read one machine in full, and return what Regrow would do if it healed the cluster."""
     explained = explain_machine(machine, ports, settings, now=now)
-    return explained_report(replace(explained, decision=_as_if_it_healed(explained.decision)))
+    decision = _as_if_it_healed(explained.decision)
+    return explained_report(replace(explained, decision=decision))
 
 
 def _as_if_it_healed(decision: Decision) -> Decision:
-    """Replace a refusal that only says that Regrow does not act here."""
+    """Replace a refusal that only says that Regrow does not act here.
+
+    The guards run again in the mode `heal`. So the user sees whether anything else would block the
+    plan.
+    """
     if decision.refusal is None or not decision.refusal.observed:
         return decision
     healing = _settings(decision.facts.cluster, Mode.HEAL)
@@ -114,10 +129,13 @@ def _open(name: str, kubernetes: KubernetesClient, account: Account) -> tuple[Cl
     """Find the cluster's machines, and let the functions' code read them."""
     ec2 = Ec2Client(account.client("ec2"))
     autoscaling = AutoScalingClient(account.client("autoscaling"))
-    balancing = LoadBalancingClient(account.client("elbv2"), account.client("elb"))
+    elbv2 = account.client("elbv2")
+    elb = account.client("elb")
+    balancing = LoadBalancingClient(elbv2, elb)
     cluster = find_machines(name, kubernetes.nodes(), ec2, autoscaling)
     refuse_wrong_region(cluster, account)
-    return cluster, _ports(cluster, kubernetes, ec2, autoscaling, balancing)
+    ports = _ports(cluster, kubernetes, ec2, autoscaling, balancing)
+    return cluster, ports
 
 
 def refuse_wrong_region(cluster: Cluster, account: Account) -> None:
@@ -131,7 +149,8 @@ def refuse_wrong_region(cluster: Cluster, account: Account) -> None:
 
 def _settings(name: str, mode: Mode = Mode.OBSERVE) -> Settings:
     """Return Regrow's defaults, without names of queues, table and topic, which do not exist."""
-    return Settings(name, "", "", "", "", "", policy=Policy(mode=mode))
+    policy = Policy(mode=mode)
+    return Settings(name, "", "", "", "", "", policy=policy)
 
 
 def find_machines(
@@ -139,33 +158,44 @@ def find_machines(
 ) -> Cluster:
     """Find the instances and the groups of the workers' Nodes.
 
+    1. Find each Node's instance by its id, or by its address if the Node names no instance.
+    2. Find the groups of these instances.
+    3. Add the members of these groups that have no Node.
+
     A group may have no machine now. It is found by the tags that `regrow install` has given it.
     """
     workers = tuple(node for node in nodes if not _is_server(node))
     ids = {node.instance for node in workers if node.instance}
     named = ec2.listed(sorted(ids))
-    of_nodes = [*named, *_machines_at_addresses(name, nodes, named, ec2)]
+    by_address = _machines_at_addresses(name, nodes, named, ec2)
+    of_nodes = [*named, *by_address]
     instances = {instance.id: instance for instance in of_nodes}
     group_names = {instance.group for instance in of_nodes if instance.group}
     tagged = autoscaling.groups(name)
     group_names |= {group.name for group in tagged if group.role is Role.WORKER}
     groups = autoscaling.named(sorted(group_names), name)
     members = {member.id for group in groups for member in group.members}
-    without_node = ec2.listed(sorted(members - instances.keys()))
+    ids_without_node = members - instances.keys()
+    without_node = ec2.listed(sorted(ids_without_node))
     instances |= {instance.id: instance for instance in without_node}
     tags = {CLUSTER_TAG: name, ROLE_TAG: Role.WORKER.value}
+    servers = tuple(node for node in nodes if _is_server(node))
+    worker_groups = tuple(replace(group, role=Role.WORKER) for group in groups)
+    tagged_instances = []
+    for instance in instances.values():
+        all_tags = instance.tags | tags
+        tagged_instances.append(replace(instance, tags=all_tags))
     return Cluster(
         name=name,
         nodes=workers,
-        control_planes=tuple(node for node in nodes if _is_server(node)),
-        groups=tuple(replace(group, role=Role.WORKER) for group in groups),
-        instances=tuple(
-            replace(instance, tags=instance.tags | tags) for instance in instances.values()
-        ),
+        control_planes=servers,
+        groups=worker_groups,
+        instances=tuple(tagged_instances),
     )
 
 
 def _is_server(node: Node) -> bool:
+    """Return whether the Node is a control plane, or a server that only runs etcd."""
     return node.control_plane or _ETCD_LABEL in node.labels
 
 
@@ -184,41 +214,57 @@ def _machines_at_addresses(
             for address in node.addresses:
                 nodes_at[address].append(node)
     found = ec2.at_addresses(nodes_at)
-    matches = [
-        (instance, node)
-        for instance in found
-        for address in instance.node_addresses & nodes_at.keys()
-        for node in nodes_at[address]
-        if writes(instance, node, node.reported_at or Absent())
-    ]
+    matches: list[tuple[Instance, Node]] = []
+    for instance in found:
+        shared_addresses = instance.node_addresses & nodes_at.keys()
+        for address in shared_addresses:
+            for node in nodes_at[address]:
+                reported_at = node.reported_at or Absent()
+                if writes(instance, node, reported_at):
+                    matches.append((instance, node))
     vpcs = {instance.vpc for instance in named if instance.vpc}
-    vpcs = vpcs or _vpc_in_use(name, found, [instance for instance, node in matches if node.ready])
-    return [instance for instance, node in matches if instance.vpc in vpcs and not _is_server(node)]
+    if not vpcs:
+        of_ready_nodes = [instance for instance, node in matches if node.ready]
+        vpcs = _vpc_in_use(name, found, of_ready_nodes)
+    of_workers = [instance for instance, node in matches if not _is_server(node)]
+    return [instance for instance in of_workers if instance.vpc in vpcs]
 
 
 def _vpc_in_use(name: str, found: Iterable[Instance], of_ready: Iterable[Instance]) -> set[str]:
     """Return the VPC that has a machine for most of the Ready Nodes.
 
-    A Node that is not Ready says nothing, because its machine may be gone.
+    A Node that is not Ready says nothing, because its machine may be gone. The set is empty if no
+    machine was `found`.
+
+    Raises UserMustActError if several VPCs have equally many. The user then names the VPC in an
+    environment variable, which always wins.
     """
     if chosen := os.environ.get(_VPC_VARIABLE):
         return {chosen}
     matches = Counter({instance.vpc: 0 for instance in found})
     matches.update(instance.vpc for instance in of_ready)
-    vpcs = sorted(vpc for vpc, count in matches.items() if count == max(matches.values()))
+    most_matches = max(matches.values(), default=0)
+    vpcs = sorted(vpc for vpc, count in matches.items() if count == most_matches)
     if len(vpcs) > 1:
+        listed = ", ".join(vpcs)
         raise UserMustActError(
-            f"The Nodes of {name} have addresses that several VPCs use: {', '.join(vpcs)}. "
+            f"The Nodes of {name} have addresses that several VPCs use: {listed}. "
             f"Name the VPC of this cluster: export {_VPC_VARIABLE}={vpcs[0]}"
         )
     return set(vpcs)
 
 
 def _with_details(summary: dict[str, Any], details: dict[str, Any] | None) -> dict[str, Any]:
+    """Return a machine's summary with the plan, reason and refusal of its full explanation.
+
+    `details` is None for a machine that was not read in full.
+    """
     if details is None:
         return summary
+    step_names = [step["step"] for step in details["plan"]]
+    planned = [name for name in step_names if name != "LookAgain"]
     return summary | {
-        "planned": [step["step"] for step in details["plan"] if step["step"] != "LookAgain"],
+        "planned": planned,
         "reason": details["reason"],
         "refused": details["refused"],
         "steps": details["plan"],
@@ -234,7 +280,9 @@ def _ports(
 ) -> Ports:
     """Give the functions' code clients that can only read.
 
-    The groups look as if `regrow install` had tagged them.
+    The lists of instances, groups and Nodes come from `cluster`. The groups look as if `regrow
+    install` had tagged them. Regrow's table looks empty. The clients for joins, commands, queues
+    and alerts refuse every call.
     """
     read_ec2: Any = _ReadOnly(
         ec2,
@@ -243,10 +291,11 @@ def _ports(
         instances=lambda _: cluster.instances,
         instance=lambda machine: _tagged_instance(cluster, machine) or ec2.instance(machine),
     )
-    groups = tuple(
-        replace(group, tags={**group.tags, **missing_tags(group, cluster.name)})
-        for group in cluster.groups
-    )
+    tagged_groups = []
+    for group in cluster.groups:
+        tags = {**group.tags, **missing_tags(group, cluster.name)}
+        tagged_groups.append(replace(group, tags=tags))
+    groups = tuple(tagged_groups)
     read_groups: Any = _ReadOnly(autoscaling, "is_refreshing", groups=lambda _: groups)
     read_kubernetes: Any = _ReadOnly(
         kubernetes,
@@ -272,11 +321,19 @@ def _ports(
 
 
 def _tagged_instance(cluster: Cluster, machine: InstanceId) -> Instance | None:
-    return next((instance for instance in cluster.instances if instance.id == machine), None)
+    """Return the instance with the tags that Regrow would give it, or None if it was not found."""
+    for instance in cluster.instances:
+        if instance.id == machine:
+            return instance
+    return None
 
 
 class _ReadOnly:
-    """Allows some methods of a client and refuses all others, so that nothing can be changed."""
+    """Allows some methods of a client and refuses all others, so that nothing can be changed.
+
+    `reads` has the names of the allowed methods, separated by spaces. `replacements` are functions
+    that answer in place of the client. Every other name raises RetryableError.
+    """
 
     def __init__(self, client: Any, reads: str, **replacements: Any) -> None:
         self._client = client
@@ -298,6 +355,7 @@ class _NoRecords:
         return StoredState(None, None, (), frozenset())
 
     def __getattr__(self, name: str) -> Any:
+        """Return a method that finds nothing if `name` is a known read. Refuse all other names."""
         if name in ("admission", "invitation"):
             return lambda *_: Absent()
         if name in ("flag_set_at", "stored_snapshot"):

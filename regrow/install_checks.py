@@ -31,34 +31,52 @@ _OTHER_HEALERS = ("aws-node-termination-handler", "karpenter", "descheduler")
 
 @dataclass(frozen=True)
 class Check:
-    """A result that `install` shows before it changes anything. A `fail` ends the installation."""
+    """A result that `install` shows before it changes anything. A `fail` ends the installation.
 
-    result: str  # ok, note or fail
+    `result` is ok, note or fail. `text` says what was found. `fix` says what the user can do, and
+    may have several lines.
+    """
+
+    result: str
     text: str
     fix: str = ""
 
 
 def checks(cluster: ExistingCluster, api: Any, account: Account) -> Iterator[Check]:
-    """Check what can be checked before anything is changed."""
+    """Check what can be checked before anything is changed.
+
+    All checks run even if an earlier check fails, so that the user sees all problems at once.
+    """
     yield _version(cluster.kubernetes)
     yield from _groups(cluster)
-    yield from _other_hooks(cluster, account.client("autoscaling"))
+    autoscaling = account.client("autoscaling")
+    yield from _other_hooks(cluster, autoscaling)
     yield _rights(api)
-    yield _aws_rights(account.client("sts"), account.client("iam"))
-    yield from _python(account.session, sys.version_info[:2])
+    sts = account.client("sts")
+    iam = account.client("iam")
+    yield _aws_rights(sts, iam)
+    python_version = sys.version_info[:2]
+    yield from _python(account.session, python_version)
     yield from _access(cluster.api.eks)
-    yield from _outgoing_network(cluster.network, cluster.api.url, account.client("ec2"))
+    ec2 = account.client("ec2")
+    yield from _outgoing_network(cluster.network, cluster.api.url, ec2)
     yield from _other_healers(api)
 
 
 def _version(version: str) -> Check:
-    numbers = tuple(map(int, re.findall(r"\d+", version)[:2]))
+    """Check that the API server, with a version such as v1.31.2, is new enough."""
+    major_and_minor = re.findall(r"\d+", version)[:2]
+    numbers = tuple(map(int, major_and_minor))
     if numbers < _OLDEST_KUBERNETES:
         return Check("fail", f"Kubernetes {version}", "Regrow needs Kubernetes 1.30 or newer.")
     return Check("ok", f"Kubernetes {version}")
 
 
 def _groups(cluster: ExistingCluster) -> Iterator[Check]:
+    """Check that there is a group to manage. Note groups that are made by code or left out.
+
+    A group seems to be made by code if a key or a value of its tags names a tool such as Terraform.
+    """
     if not cluster.groups:
         yield Check(
             "fail",
@@ -66,8 +84,10 @@ def _groups(cluster: ExistingCluster) -> Iterator[Check]:
             "Regrow replaces machines through their groups.",
         )
     for group in cluster.groups:
-        tags = " ".join(f"{key}={value}" for key, value in group.tags.items()).lower()
-        if any(sign in tags for sign in _SIGNS_OF_CODE):
+        pairs = [f"{key}={value}" for key, value in group.tags.items()]
+        tags = " ".join(pairs).lower()
+        seems_made_by_code = any(sign in tags for sign in _SIGNS_OF_CODE)
+        if seems_made_by_code:
             yield Check(
                 "note",
                 f"{group.name} seems to be made by code. Put the tags below into that code, too.",
@@ -76,7 +96,10 @@ def _groups(cluster: ExistingCluster) -> Iterator[Check]:
 
 
 def _rights(api: Any) -> Check:
-    """Ask the API server whether the user may do what the installation does."""
+    """Ask the API server whether the user may do what the installation does.
+
+    It asks only about creating ClusterRoleBindings, and takes that answer for all objects.
+    """
     from kubernetes import client
 
     request = {
@@ -85,7 +108,8 @@ def _rights(api: Any) -> Check:
         "resource": "clusterrolebindings",
     }
     review = {"spec": {"resourceAttributes": request}}
-    answer = client.AuthorizationV1Api(api).create_self_subject_access_review(review)
+    authorization = client.AuthorizationV1Api(api)
+    answer = authorization.create_self_subject_access_review(review)
     if answer.status.allowed:
         return Check("ok", "you may create ClusterRoles and ServiceAccounts")
     return Check(
@@ -121,14 +145,16 @@ def _python(session: Any, version: tuple[int, int]) -> Iterator[Check]:
 
 
 def _other_hooks(cluster: ExistingCluster, autoscaling: Any) -> Iterator[Check]:
+    """Note each lifecycle hook that is not Regrow's, because machines keep waiting for it."""
     for group in cluster.groups:
         answer = autoscaling.describe_lifecycle_hooks(AutoScalingGroupName=group.name)
         for hook in answer["LifecycleHooks"]:
             name = hook["LifecycleHookName"]
             if not name.startswith(OWN_HOOK_PREFIX):
+                timeout_s = hook["HeartbeatTimeout"]
                 yield Check(
                     "note",
-                    f"{group.name} has the hook {name} ({hook['HeartbeatTimeout']} s). "
+                    f"{group.name} has the hook {name} ({timeout_s} s). "
                     "Regrow never completes it, so machines go on waiting for it.",
                 )
 
@@ -146,7 +172,7 @@ def _access(eks: EksCluster | None) -> Iterator[Check]:
             f"{command} --access-config authenticationMode=API_AND_CONFIG_MAP  (cannot be undone)",
         )
     elif eks:
-        yield Check("ok", f"EKS cluster {eks.name}: the functions come in with their own roles")
+        yield Check("ok", f"EKS cluster {eks.name}: the functions log in with their own roles")
 
 
 def _outgoing_network(network: Network | None, api_url: str, ec2: Any) -> Iterator[Check]:
@@ -165,11 +191,14 @@ def _outgoing_network(network: Network | None, api_url: str, ec2: Any) -> Iterat
         return
     subnet_ids = ", ".join(network.subnet_ids)
     security_group_ids = ", ".join(network.security_group_ids)
-    subnets = ec2.describe_subnets(SubnetIds=list(network.subnet_ids))["Subnets"]
+    answer = ec2.describe_subnets(SubnetIds=list(network.subnet_ids))
+    subnets = answer["Subnets"]
     try:
-        refuse_closed_subnets(network.subnet_ids, subnets[0]["VpcId"], ec2)
+        vpc = subnets[0]["VpcId"]
+        refuse_closed_subnets(network.subnet_ids, vpc, ec2)
     except DeploymentError as error:
-        fix = f"{str(error).removeprefix('network.subnets has ')}.\n{other_subnets}"
+        problem = str(error).removeprefix("network.subnets has ")
+        fix = f"{problem}.\n{other_subnets}"
         if not _is_private(api_url):
             fix += (
                 f"\nIf everybody may reach the API at {api_url}, the functions can also run "
@@ -182,14 +211,19 @@ def _outgoing_network(network: Network | None, api_url: str, ec2: Any) -> Iterat
 
 
 def _is_private(url: str) -> bool:
-    """Return whether the internet cannot reach this address. The host may also be a name."""
+    """Return whether the URL's host is an IP address that the internet cannot reach.
+
+    A host name is not resolved, and counts as public.
+    """
     try:
-        return not ip_address(urlsplit(url).hostname or "").is_global
+        host = urlsplit(url).hostname or ""
+        return not ip_address(host).is_global
     except ValueError:
         return False
 
 
 def _other_healers(api: Any) -> Iterator[Check]:
+    """Note other programs that drain Nodes, by the names of DaemonSets and Deployments."""
     from kubernetes import client
 
     apps = client.AppsV1Api(api)
@@ -199,6 +233,7 @@ def _other_healers(api: Any) -> Iterator[Check]:
     ]
     names = {workload.metadata.name for workload in running}
     for healer in _OTHER_HEALERS:
-        if any(healer in name for name in names):
+        is_running = any(healer in name for name in names)
+        if is_running:
             text = f"{healer} runs here too. Both may drain a Node, which does no harm."
             yield Check("note", text)

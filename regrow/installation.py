@@ -34,6 +34,7 @@ class Account:
     profile: str | None = None
 
     def client(self, service: str, *, attempts: int = 2) -> Any:
+        """Return a boto3 client with timeouts. `attempts` counts the first call too."""
         from botocore.config import Config
 
         config = Config(
@@ -49,7 +50,10 @@ class Account:
         return str(self.client("lambda").meta.region_name)
 
     def export(self) -> None:
-        """Let programs that this process starts use the same account and region."""
+        """Let programs that this process starts use the same account and region.
+
+        This changes the process's own environment. With a profile, access keys are removed from it.
+        """
         if self.profile:
             # These variables would win over the profile.
             for name in _OTHER_LOGINS:
@@ -68,7 +72,11 @@ class Account:
 
 @dataclass(frozen=True)
 class Installation:
-    """Regrow's functions for one cluster. Older versions have no function `read`."""
+    """Regrow's functions for one cluster.
+
+    `functions` has the short names of the functions that take requests: `drill` and `read`. Older
+    versions have no function `read`. Despite its name, `drill` takes every kind of request.
+    """
 
     account: Account
     cluster: str
@@ -77,15 +85,17 @@ class Installation:
     @cached_property
     def configuration(self) -> dict[str, Any]:
         """What Lambda says of one function. All functions have the same settings and network."""
-        function = f"regrow-{self.cluster}-{min(self.functions)}"
+        any_name = min(self.functions)
+        function = f"regrow-{self.cluster}-{any_name}"
         client = self.account.client("lambda")
         return dict(client.get_function_configuration(FunctionName=function))
 
     def read(self, request: dict[str, Any]) -> dict[str, Any]:
         """Send a request that only reads, if possible to the function that can change nothing.
 
-        That function cannot answer before a control plane has published its identity in the
-        cluster. If the user may not call the other one, only that first error matters.
+        `read` cannot answer before a control plane has published its identity in the cluster. Until
+        then, the request goes to `drill`. If the user may not call `drill`, the error of `read` is
+        raised.
         """
         if "read" not in self.functions:
             return self._invoke("drill", request)
@@ -111,18 +121,27 @@ class Installation:
             raise NotReadError(error.then("It may have been done all the same.")) from error
 
     def _invoke(self, name: str, request: dict[str, Any], *, attempts: int = 2) -> dict[str, Any]:
-        """Return the function's answer, or raise its error with its own message."""
+        """Return the answer of the function with this short name, or raise its error.
+
+        - ClickException: the function refused the request, or does not know it.
+        - UserMustActError: AWS refused the user's login.
+        - _NoIdentityError: the function cannot log in to the cluster yet.
+        - NotReadError: AWS did not answer, or the function failed in another way.
+        """
         function = f"regrow-{self.cluster}-{name}"
         with aws_errors():
-            response = self.account.client("lambda", attempts=attempts).invoke(
-                FunctionName=function, Payload=json.dumps(request).encode()
-            )
-            answer = _printable(json.loads(response["Payload"].read()))
+            client = self.account.client("lambda", attempts=attempts)
+            payload = json.dumps(request).encode()
+            response = client.invoke(FunctionName=function, Payload=payload)
+            body = response["Payload"].read()
+            answer = _printable(json.loads(body))
         if "FunctionError" not in response:
             return dict(answer)
         error = answer.get("errorType")
         message = answer.get("errorMessage") or "it gave no reason"
-        is_unknown = message.startswith(("'do' is ", f"{request['do']} knows "))
+        # The function begins its message like this for an unknown command or an unknown field.
+        unknown_prefixes = ("'do' is ", f"{request['do']} knows ")
+        is_unknown = message.startswith(unknown_prefixes)
         if error == "PermanentError" and is_unknown:
             raise click.ClickException(
                 f"Regrow in {self.cluster} is older than this command, and does not know this "
@@ -139,7 +158,8 @@ class Installation:
 def _printable(value: Any) -> Any:
     """Return an answer with escapes in place of control characters.
 
-    Older functions pass on what a Node says.
+    Older functions pass on a Node's texts unchanged, and control characters must not reach the
+    user's terminal.
     """
     if isinstance(value, str):
         return printable(value)
@@ -155,13 +175,20 @@ class _NoIdentityError(NotReadError):
 
 
 def installed_clusters(account: Account) -> dict[str, Installation]:
-    """Find the clusters that have Regrow in this account and region, by their functions' names."""
+    """Find the clusters that have Regrow in this account and region, by their functions' names.
+
+    The result maps each cluster's name to its installation. For example, a function
+    `regrow-prod-drill` shows that Regrow is installed for `prod`.
+    """
     with aws_errors():
-        pages = account.client("lambda").get_paginator("list_functions").paginate()
+        paginator = account.client("lambda").get_paginator("list_functions")
+        pages = paginator.paginate()
         functions = [function["FunctionName"] for page in pages for function in page["Functions"]]
     names_by_cluster: defaultdict[str, set[str]] = defaultdict(set)
-    for match in filter(None, map(_FUNCTION.fullmatch, functions)):
-        names_by_cluster[match["cluster"]].add(match["name"])
+    for function in functions:
+        if match := _FUNCTION.fullmatch(function):
+            cluster = match["cluster"]
+            names_by_cluster[cluster].add(match["name"])
     return {
         cluster: Installation(account, cluster, frozenset(names))
         for cluster, names in names_by_cluster.items()
@@ -172,6 +199,9 @@ def find_installation(account: Account, cluster: str | None) -> Installation | N
     """Return the named cluster's functions, or those of the only cluster in the account.
 
     A named cluster must exist. Otherwise, a misspelt name would show another cluster.
+
+    Without a name, the result is None if Regrow is not installed. Several installations then raise
+    UsageError.
     """
     installations = installed_clusters(account)
     names = ", ".join(sorted(installations))
@@ -184,7 +214,9 @@ def find_installation(account: Account, cluster: str | None) -> Installation | N
         raise click.UsageError(
             f"Regrow is installed for several clusters: {names}. Name one with --cluster."
         )
-    return installations[cluster] if cluster else next(iter(installations.values()), None)
+    if cluster:
+        return installations[cluster]
+    return next(iter(installations.values()), None)
 
 
 def require_installation(account: Account, cluster: str | None) -> Installation:

@@ -45,7 +45,7 @@ _ASK_EVERY_S = 5.0
     help="Where the functions run. Default: where the machines are. `none`: outside of a VPC.",
 )
 @click.option("--security-group-ids", help="Belongs to --subnet-ids.")
-@click.option("--alarm-email", help="Who gets alerts by mail. Default: nobody.")
+@click.option("--alarm-email", help="The email address that gets alerts. Default: none.")
 @click.option(
     "--write",
     "folder",
@@ -101,7 +101,9 @@ def _renew(cluster: ExistingCluster, api: Any, account: Account) -> None:
     """Write new tokens, including those of `mint` and `approve` if Regrow admits machines."""
     from functions.clients.own_tokens import ACCOUNTS, JOIN_ACCOUNTS
 
-    accounts = (*ACCOUNTS, *JOIN_ACCOUNTS) if _admits_machines(cluster) else ACCOUNTS
+    accounts: tuple[str, ...] = ACCOUNTS
+    if _admits_machines(cluster):
+        accounts += JOIN_ACCOUNTS
     store_tokens(cluster.name, api, account, accounts, now=datetime.now(UTC))
     click.echo(f"The functions for {cluster.name} have new tokens.")
 
@@ -120,7 +122,11 @@ def _network(
     subnet_ids: str | None,
     security_group_ids: str | None,
 ) -> Network:
-    """Return the network that the user names, or else the functions' own or the machines'."""
+    """Return where the functions will run. An empty network means outside of a VPC.
+
+    The user's options come first. Without them, installed functions stay where they are. New
+    functions get the network of the cluster's machines.
+    """
     from infra.deployment.chalice_project import Network
     from regrow.existing import network_of
     from regrow.install_checks import OUTSIDE_VPC
@@ -137,6 +143,7 @@ def _network(
 
 
 def _split(text: str | None) -> tuple[str, ...]:
+    """Return the ids in an option such as "subnet-1, subnet-2". A missing option has none."""
     parts = [part.strip() for part in (text or "").split(",")]
     return tuple(filter(None, parts))
 
@@ -148,23 +155,31 @@ def _check(cluster: ExistingCluster, api: Any, account: Account) -> None:
     click.echo(f"Checking {cluster.name}\n", err=True)
     results = list(checks(cluster, api, account))
     for check in results:
-        fix = "".join(f"\n        {line}" for line in check.fix.splitlines())
+        fix_lines = check.fix.splitlines()
+        fix = "".join(f"\n        {line}" for line in fix_lines)
         click.echo(f"  {check.result:<4}  {check.text}{fix}", err=True)
-    if any(check.result == "fail" for check in results):
+    has_failed = any(check.result == "fail" for check in results)
+    if has_failed:
         raise UserMustActError("Nothing was changed. Run the command again after the fix.")
 
 
 def _write(
     cluster: ExistingCluster, account: Account, folder: Path, alarm_email: str | None
 ) -> None:
+    """Write the files of `--write`, and say where their instructions are."""
     from regrow.written import write_files
 
     with deployment_errors():
         write_files(cluster, account, folder, alarm_email or "")
-    click.echo(f"Nothing was installed. {folder / 'README.md'} says how to use the files.")
+    instructions = folder / "README.md"
+    click.echo(f"Nothing was installed. {instructions} says how to use the files.")
 
 
 def _plan(cluster: ExistingCluster, mode: str) -> str:
+    """Return the plan that `install` shows before it asks.
+
+    `mode` is that of the installed functions. It is observe for a new installation.
+    """
     from regrow.group_tags import tags_as_text, tags_of
 
     tags = tags_as_text(tags_of(cluster.name))
@@ -191,6 +206,11 @@ def _plan(cluster: ExistingCluster, mode: str) -> str:
 def _install(
     cluster: ExistingCluster, api: Any, account: Account, mode: str, listeners: Any
 ) -> None:
+    """Install or update everything, and check that the functions can read the cluster.
+
+    The rights and the tokens come first, then the functions, then the tags on the groups. `mode`
+    and `listeners` are passed to `deploy_functions`.
+    """
     from infra.deploy import Progress
     from regrow.cluster_objects import apply, objects_to_heal, objects_to_join, objects_to_observe
     from regrow.eks import let_functions_in
@@ -198,10 +218,12 @@ def _install(
 
     progress = Progress()
     eks = cluster.api.eks
-    apply(api, objects_to_observe(on_eks=bool(eks)))
-    if mode != "observe":
+    on_eks = bool(eks)
+    heals = mode != "observe"
+    apply(api, objects_to_observe(on_eks=on_eks))
+    if heals:
         # A new version may need new rights.
-        apply(api, objects_to_heal(on_eks=bool(eks)))
+        apply(api, objects_to_heal(on_eks=on_eks))
     if _admits_machines(cluster):
         apply(api, objects_to_join())
     progress.say("rights in the cluster")
@@ -210,25 +232,29 @@ def _install(
         progress.say("identities of the functions: valid for 30 days, they renew themselves")
     deploy_functions(cluster, account, mode, listeners, progress)
     if eks:
-        let_functions_in(cluster.name, eks.name, account.session, heals=mode != "observe")
+        let_functions_in(cluster.name, eks.name, account.session, heals=heals)
         progress.say("access entries of the functions' roles")
     ec2 = account.client("ec2")
     autoscaling = account.client("autoscaling")
     for group in cluster.groups:
-        set_tags(group, missing_tags(group, cluster.name), ec2, autoscaling)
+        tags = missing_tags(group, cluster.name)
+        set_tags(group, tags, ec2, autoscaling)
     progress.say("tags")
     # Run the first sweep now. It records which Node belongs to which machine, before a machine can
     # die.
-    sweep = (PROJECT / "events" / "sweep.json").read_bytes()
-    account.client("lambda").invoke(FunctionName=f"regrow-{cluster.name}-sweep", Payload=sweep)
-    machines = _await_machines(installed_clusters(account)[cluster.name], cluster)
+    sweep_event = (PROJECT / "events" / "sweep.json").read_bytes()
+    sweep_function = f"regrow-{cluster.name}-sweep"
+    account.client("lambda").invoke(FunctionName=sweep_function, Payload=sweep_event)
+    installation = installed_clusters(account)[cluster.name]
+    machines = _await_machines(installation, cluster)
     progress.say(f"the function answers: {machines} machines seen")
-    does = "observes" if mode == "observe" else "is up to date in"
+    does = "is up to date in" if heals else "observes"
+    first_group = cluster.groups[0].name
     click.echo(
         f"\nRegrow {does} {cluster.name}.\n"
         "  regrow status        what it sees now\n"
         "  regrow history       what it would have done\n"
-        f"  regrow heal {cluster.groups[0].name}    let it act on one group\n"
+        f"  regrow heal {first_group}    let it act on one group\n"
         "  regrow uninstall     remove everything"
     )
 
@@ -236,7 +262,8 @@ def _install(
 def _await_machines(installation: Installation, cluster: ExistingCluster) -> int:
     """Return how many machines the functions see. Raise an error if they cannot read the cluster.
 
-    Only this shows whether they reach the API server.
+    Only this shows whether they reach the API server. A failed read is repeated for a minute,
+    because new rights need some time to take effect.
     """
     deadline = time.monotonic() + _ANSWERS_WITHIN_S
     while True:
@@ -260,7 +287,8 @@ def _unreachable(problem: str, cluster: ExistingCluster) -> str:
     caller = "the internet"
     if cluster.network and cluster.network.subnet_ids:
         caller = ", ".join(cluster.network.security_group_ids)
-        place = f"in {', '.join(cluster.network.subnet_ids)} with {caller}"
+        subnets = ", ".join(cluster.network.subnet_ids)
+        place = f"in {subnets} with {caller}"
     return (
         f"Regrow is installed, but its functions cannot read {cluster.name}: {problem}\n"
         f"They run {place}, and use the API at {cluster.api.url}. The security group of the API "

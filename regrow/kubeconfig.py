@@ -16,14 +16,17 @@ _TIMEOUT_S = (5.0, 15.0)
 
 @dataclass(frozen=True)
 class Context:
-    """A context of the kubeconfig."""
+    """A context of the kubeconfig. `cluster` is the name that its cluster has in that file."""
 
     name: str
     cluster: str
 
 
 def find_context(name: str | None) -> Context:
-    """Return the named context, or the current one."""
+    """Return the named context, or the current context.
+
+    Raises UserMustActError if the kubeconfig is missing, cannot be read, or lacks the context.
+    """
     from kubernetes.config import ConfigException
     from kubernetes.config.kube_config import KubeConfigMerger
     from yaml import YAMLError
@@ -47,7 +50,8 @@ def find_context(name: str | None) -> Context:
         )
     if chosen not in contexts:
         raise UserMustActError(f"The kubeconfig has no context {chosen!r}. It has: {names}.")
-    return Context(chosen, contexts[chosen]["context"]["cluster"])
+    cluster = contexts[chosen]["context"]["cluster"]
+    return Context(chosen, cluster)
 
 
 def connect(context: Context) -> KubernetesClient:
@@ -77,4 +81,6 @@ def _file() -> str:
 
     The library reads KUBECONFIG only when it is imported, so this function reads the present value.
     """
-    return os.environ.get("KUBECONFIG") or str(Path("~/.kube/config").expanduser())
+    if path := os.environ.get("KUBECONFIG"):
+        return path
+    return str(Path("~/.kube/config").expanduser())

@@ -1,4 +1,10 @@
-"""The fields that a group's launch template needs before Regrow can decide who joins."""
+"""The fields that a group's launch template needs before Regrow can decide who joins.
+
+The template needs user data that runs Regrow's boot program, metadata options that keep pods out,
+and Regrow's instance profile. Its image must have the right version of Kubernetes.
+
+This module only reads templates. It returns the commands with which the user changes them.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +37,10 @@ _DELETED = (
 
 @dataclass(frozen=True)
 class LaunchTemplate:
-    """The version of a template that a group uses."""
+    """The version of a template that a group uses.
+
+    `data` is the version's `LaunchTemplateData`, as EC2 returns it.
+    """
 
     id: str
     version: int
@@ -39,13 +48,18 @@ class LaunchTemplate:
 
     @property
     def user_data(self) -> str:
-        return b64decode(self.data.get("UserData", "")).decode(errors="replace")
+        """The decoded user data. It is empty if the template has none."""
+        encoded = self.data.get("UserData", "")
+        return b64decode(encoded).decode(errors="replace")
 
     @property
     def profile(self) -> str:
         """The name of the machines' instance profile. It is empty if they have none."""
         profile = self.data.get("IamInstanceProfile", {})
-        return str(profile.get("Name") or profile.get("Arn", "").rpartition("/")[2])
+        if name := profile.get("Name"):
+            return str(name)
+        arn = profile.get("Arn", "")
+        return str(arn.rpartition("/")[2])
 
     @property
     def boots_with_regrow(self) -> bool:
@@ -66,7 +80,8 @@ def templates_of(group: str, autoscaling: Any, ec2: Any) -> tuple[LaunchTemplate
     """
     answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[group])
     described = answer["AutoScalingGroups"][0]
-    mixed = described.get("MixedInstancesPolicy", {}).get("LaunchTemplate", {})
+    mixed_policy = described.get("MixedInstancesPolicy", {})
+    mixed = mixed_policy.get("LaunchTemplate", {})
     usual = described.get("LaunchTemplate") or mixed.get("LaunchTemplateSpecification")
     if usual is None:
         return ()
@@ -76,7 +91,8 @@ def templates_of(group: str, autoscaling: Any, ec2: Any) -> tuple[LaunchTemplate
         if own := override.get("LaunchTemplateSpecification"):
             template = _read_template(own, ec2)
         if template and (image := override.get("ImageId")):
-            template = replace(template, data={**template.data, "ImageId": image})
+            data = {**template.data, "ImageId": image}
+            template = replace(template, data=data)
         if template not in templates:
             templates.append(template)
     return tuple(filter(None, templates))
@@ -87,9 +103,10 @@ def _read_template(specification: Mapping[str, str], ec2: Any) -> LaunchTemplate
     # A group names its template by id or by name.
     key = "LaunchTemplateId" if "LaunchTemplateId" in specification else "LaunchTemplateName"
     try:
+        version = specification.get("Version", "$Default")
         answer = ec2.describe_launch_template_versions(
             **{key: specification[key]},
-            Versions=[specification.get("Version", "$Default")],
+            Versions=[version],
             # The image may be the name of an SSM parameter.
             ResolveAlias=True,
         )
@@ -101,6 +118,7 @@ def _read_template(specification: Mapping[str, str], ec2: Any) -> LaunchTemplate
 
 
 def _template(version: Mapping[str, Any]) -> LaunchTemplate:
+    """Convert one item of EC2's `LaunchTemplateVersions`."""
     return LaunchTemplate(
         id=version["LaunchTemplateId"],
         version=version["VersionNumber"],
@@ -109,18 +127,22 @@ def _template(version: Mapping[str, Any]) -> LaunchTemplate:
 
 
 def way_back(group: str, template: LaunchTemplate, cluster: str, ec2: Any) -> str:
-    """Return how the group gets a template again with which machines join by themselves."""
-    pages = ec2.get_paginator("describe_launch_template_versions").paginate(
-        LaunchTemplateId=template.id
-    )
+    """Return advice on how the group's machines can join by themselves again.
+
+    The advice names the newest earlier version of the template that does not need Regrow. If there
+    is none, it asks for a new template.
+    """
+    paginator = ec2.get_paginator("describe_launch_template_versions")
+    pages = paginator.paginate(LaunchTemplateId=template.id)
     versions = [_template(version) for page in pages for version in page["LaunchTemplateVersions"]]
-    former = [
-        version.version
-        for version in versions
-        if version.version < template.version and not version.needs_regrow(cluster)
-    ]
-    if former:
-        return f"Let {group} use version {max(former)} of its launch template {template.id} again."
+    without_regrow = []
+    for version in versions:
+        is_earlier = version.version < template.version
+        if is_earlier and not version.needs_regrow(cluster):
+            without_regrow.append(version.version)
+    if without_regrow:
+        newest = max(without_regrow)
+        return f"Let {group} use version {newest} of its launch template {template.id} again."
     return (
         f"Give {group} a launch template with your own user data, and without the instance profile "
         f"{profile_of(cluster)}."
@@ -133,11 +155,15 @@ def profile_of(cluster: str) -> str:
 
 
 def wanted_data(cluster: str, group: str, endpoint: str) -> dict[str, Any]:
-    """Return the fields of the template with which machines join by Regrow's tokens."""
+    """Return the fields of the template with which machines join by Regrow's tokens.
+
+    `endpoint` is the HOST:PORT of the API server. The result has the form of `LaunchTemplateData`.
+    """
     options = f"--cluster {cluster} --role worker --endpoint {endpoint} --group {group}"
     script = f"#!/bin/sh\nexec systemd-run --no-block --collect python3 {BOOT} {options}\n"
+    user_data = b64encode(script.encode()).decode()
     return {
-        "UserData": b64encode(script.encode()).decode(),
+        "UserData": user_data,
         "MetadataOptions": _METADATA,
         "IamInstanceProfile": {"Name": profile_of(cluster)},
     }
@@ -151,20 +177,25 @@ def missing_fields(template: LaunchTemplate, cluster: str) -> Iterator[str]:
     if not template.boots_with_regrow:
         yield f"user data that runs {BOOT}"
     options = template.data.get("MetadataOptions", {})
-    if any(options.get(name) != value for name, value in _METADATA.items()):
+    keeps_pods_out = all(options.get(name) == value for name, value in _METADATA.items())
+    if not keeps_pods_out:
         yield "metadata options that keep pods out (HttpTokens, HttpPutResponseHopLimit)"
-    if template.profile != profile_of(cluster):
-        yield f"the instance profile {profile_of(cluster)}"
+    wanted_profile = profile_of(cluster)
+    if template.profile != wanted_profile:
+        yield f"the instance profile {wanted_profile}"
 
 
 def image_problem(template: LaunchTemplate, kubernetes: str, ec2: Any) -> str | None:
-    """Return why Regrow would let in no machine with this image, None if it would.
+    """Return why Regrow would refuse machines with this image, or None if the image is fine.
 
-    kubeadm and the kubelet must have the minor version of the API server.
+    kubeadm and the kubelet must have the minor version of the API server. `kubernetes` is the API
+    server's version, such as v1.31.2. The image states its own version in a tag.
     """
     image = template.data.get("ImageId", "")
     tags = Ec2Client(ec2).image_tags(image)
-    version = "" if isinstance(tags, Absent) else tags.get(VERSION_TAG, "")
+    version = ""
+    if not isinstance(tags, Absent):
+        version = tags.get(VERSION_TAG, "")
     minor = _MINOR.match(kubernetes)
     if not _VERSION.fullmatch(version):
         return (
@@ -177,7 +208,11 @@ def image_problem(template: LaunchTemplate, kubernetes: str, ec2: Any) -> str | 
 
 
 def warning_about_profile(template: LaunchTemplate, data: Mapping[str, Any]) -> str:
-    """Return a warning if the new version would replace the machines' instance profile."""
+    """Return a warning if the new version would replace the machines' instance profile.
+
+    `data` comes from `wanted_data`. The result is empty if the machines have no profile, or already
+    have Regrow's profile.
+    """
     wanted = data["IamInstanceProfile"]["Name"]
     if template.profile in ("", wanted):
         return ""

@@ -29,22 +29,30 @@ def local(arguments: tuple[str, ...]) -> None:
 
 
 def run_lab(arguments: Sequence[str]) -> NoReturn:
-    """Replace this process by the local cluster's program."""
+    """Replace this process by `python -m lab`, the local cluster's program.
+
+    Raises ClickException if a package of the extra `local` is missing, or if the user is not root.
+    The help needs no root.
+    """
     missing = [name for name in _PACKAGES if importlib.util.find_spec(name) is None]
     if missing:
+        packages = " and ".join(missing)
         raise click.ClickException(
-            f"A local cluster also needs {' and '.join(missing)}: "
+            f"A local cluster also needs {packages}: "
             "pipx inject regrow 'regrow[local]', or pip install 'regrow[local]'."
         )
     wants_help = not {"-h", "--help"}.isdisjoint(arguments)
-    if os.geteuid() != 0 and not wants_help:
+    is_root = os.geteuid() == 0
+    if not is_root and not wants_help:
         # `sudo regrow` would not find a command that only the user has installed.
-        as_root = shlex.join([sys.executable, "-m", "regrow", *sys.argv[1:]])
+        own_arguments = sys.argv[1:]
+        as_root = shlex.join([sys.executable, "-m", "regrow", *own_arguments])
         raise click.ClickException(f"The local cluster needs root. Run: sudo {as_root}")
     paths = [str(PROJECT)]
     if own_path := os.environ.get("PYTHONPATH"):
         paths.append(own_path)
-    environment = {**os.environ, "PYTHONPATH": os.pathsep.join(paths)}
+    python_path = os.pathsep.join(paths)
+    environment = {**os.environ, "PYTHONPATH": python_path}
     # With -P, Python imports nothing from the current directory, which may be another checkout.
     command = [sys.executable, "-P", "-m", "lab", *arguments]
     os.execve(sys.executable, command, environment)  # noqa: S606

@@ -21,7 +21,12 @@ _WEEK_MINUTES = 10_080
 
 @dataclass(frozen=True)
 class Target:
-    """Which cluster a command is about, and how its answer is shown."""
+    """Which cluster a command is about, and how its answer is shown.
+
+    - `cluster` is None if the user names none. The account's only installation is then used.
+    - `output` is table or json.
+    - `context` is a context of the kubeconfig, or None for the current context.
+    """
 
     account: Account
     cluster: str | None
@@ -33,8 +38,14 @@ class Target:
         return require_installation(self.account, self.cluster)
 
     def installation_or_none(self) -> Installation | None:
-        """Return Regrow's functions, or None if the user names a context of the kubeconfig."""
-        return None if self.context else find_installation(self.account, self.cluster)
+        """Return Regrow's functions, or None if the cluster must be read without them.
+
+        That is the case if the user names a context of the kubeconfig, or if the account has no
+        installation.
+        """
+        if self.context:
+            return None
+        return find_installation(self.account, self.cluster)
 
 
 def _run_in_local_cluster(_: click.Context, __: click.Parameter, wanted: bool) -> None:
@@ -52,7 +63,7 @@ _local = click.option(
     callback=_run_in_local_cluster,
     help="Use the local cluster, which `regrow local up` starts.",
 )
-# boto3 reads only AWS_DEFAULT_REGION. So that one wins, for scripts that set it beside the other.
+# boto3 reads only AWS_DEFAULT_REGION. So it wins over AWS_REGION if a script sets both.
 _region = click.option(
     "--region", envvar=["AWS_DEFAULT_REGION", "AWS_REGION"], help="The AWS region."
 )
@@ -77,7 +88,10 @@ def in_an_account(command: Callable[..., None]) -> Callable[..., None]:
 
 
 def of_a_cluster(command: Callable[..., None]) -> Callable[..., None]:
-    """Add the options, and hand them to the command as one `Target`."""
+    """Add the options that choose a cluster, and hand them to the command as one `Target`.
+
+    A command that also has `with_context` gets that option in the same `Target`.
+    """
 
     @functools.wraps(command)
     def with_target(
@@ -90,7 +104,9 @@ def of_a_cluster(command: Callable[..., None]) -> Callable[..., None]:
     ) -> None:
         account_options = {"region": region, "profile": profile}
         _refuse_empty({"cluster": cluster, "context": context, **account_options, **others})
-        command(Target(Account(region, profile), cluster, output, context), **others)
+        account = Account(region, profile)
+        target = Target(account, cluster, output, context)
+        command(target, **others)
 
     options = (
         _local,
@@ -114,9 +130,16 @@ with_context = click.option(
 
 
 def minutes_of(duration: str) -> int:
-    """Read 90, 30m, 2h or 1d."""
+    """Return the minutes of a duration such as 90, 30m, 2h or 1d.
+
+    A number without a unit means minutes. Raises BadParameter for any other form, and outside the
+    range from one minute to one week.
+    """
     match = re.fullmatch(r"(\d+)([mhd]?)", duration)
-    minutes = int(match[1]) * _MINUTES_PER_UNIT[match[2]] if match else 0
+    minutes = 0
+    if match:
+        number, unit = match.groups()
+        minutes = int(number) * _MINUTES_PER_UNIT[unit]
     if not 1 <= minutes <= _WEEK_MINUTES:
         raise click.BadParameter(f"{duration!r} is no time from 1m to 7d, such as 30m, 2h or 1d.")
     return minutes

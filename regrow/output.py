@@ -25,7 +25,11 @@ _console = partial(Console, highlight=False, markup=False, emoji=False)
 
 
 def show(answer: object, text: RenderableType, output: str) -> None:
-    """Print the answer as JSON, or the text that was made from it."""
+    """Print the answer as JSON, or the text that was made from it.
+
+    On a terminal, the text fits the window. In a pipe, each row stays in one line and has no spaces
+    at its end.
+    """
     if output == "json":
         print(json.dumps(answer, indent=2, default=str))
         return
@@ -35,20 +39,23 @@ def show(answer: object, text: RenderableType, output: str) -> None:
     console = _console(width=_WIDTH_OF_A_PIPE)
     with console.capture() as captured:
         console.print(text)
-    print("\n".join(line.rstrip() for line in captured.get().splitlines()))
+    lines = captured.get().splitlines()
+    print("\n".join(line.rstrip() for line in lines))
 
 
 def table(*columns: str) -> Table:
     """Return an empty table with these columns."""
     empty = Table(box=None, pad_edge=False, header_style="bold")
     for column in columns:
-        empty.add_column(column, overflow="fold", no_wrap=column in _TO_COPY)
+        stays_whole = column in _TO_COPY
+        empty.add_column(column, overflow="fold", no_wrap=stays_whole)
     return empty
 
 
 def state_of(verdict: str) -> Text:
     """Return a machine's state in words and in its colour."""
-    return Text(VERDICTS[verdict], style=_COLOURS.get(verdict, ""))
+    colour = _COLOURS.get(verdict, "")
+    return Text(VERDICTS[verdict], style=colour)
 
 
 def waits(*, installed: bool) -> str:

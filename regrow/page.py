@@ -35,7 +35,9 @@ class Event:
 class Page:
     """The content of the page. All times are seconds since `began_at`.
 
-    `checks` are statements, each with its result and the evidence. `alerts` are subjects and texts.
+    - `began_at` is a text, and is shown as it is.
+    - Each of the `checks` is a statement, whether it holds, and the evidence.
+    - Each of the `alerts` is a subject and a text.
     """
 
     title: str
@@ -48,20 +50,21 @@ class Page:
 
 
 def render(page: Page) -> str:
-    """Return the page as HTML."""
-    parts = [
-        f"<h1>{escape(page.title)}</h1>",
-        f'<p class="summary">{escape(page.summary)}</p>',
-        *_timeline(page),
-        *_section("What was checked", _checks(page.checks)),
-        *_section("What happened", _events(page.events)),
-        *_section("Alerts", _alerts(page.alerts)),
-    ]
-    head = f"<title>{escape(page.title)}</title>\n<style>{_STYLE}</style>"
-    return _DOCUMENT.format(head=head, body="\n".join(parts))
+    """Return the page as HTML. A section without content is left out."""
+    title = escape(page.title)
+    summary = escape(page.summary)
+    parts = [f"<h1>{title}</h1>", f'<p class="summary">{summary}</p>']
+    parts += _timeline(page)
+    parts += _section("What was checked", _checks(page.checks))
+    parts += _section("What happened", _events(page.events))
+    parts += _section("Alerts", _alerts(page.alerts))
+    head = f"<title>{title}</title>\n<style>{_STYLE}</style>"
+    body = "\n".join(parts)
+    return _DOCUMENT.format(head=head, body=body)
 
 
 def _section(title: str, content: Iterable[str]) -> Iterator[str]:
+    """Yield the heading and the content, or nothing if there is no content."""
     lines = list(content)
     if lines:
         yield f"<h2>{title}</h2>"
@@ -69,7 +72,10 @@ def _section(title: str, content: Iterable[str]) -> Iterator[str]:
 
 
 def _timeline(page: Page) -> Iterator[str]:
-    """Each phase as a bar. All bars have the same scale."""
+    """Yield each phase as a bar, and a time axis below the bars.
+
+    All bars have the same scale. The axis ends with the last phase or event.
+    """
     if not page.phases:
         return
     phase_ends = [phase.end_s for phase in page.phases if phase.end_s is not None]
@@ -79,10 +85,16 @@ def _timeline(page: Page) -> Iterator[str]:
     yield '<div class="timeline">'
     for phase in page.phases:
         yield _bar(phase, last_s)
-    yield f'<div class="axis">{"".join(_ticks(last_s))}</div></div>'
+    ticks = "".join(_ticks(last_s))
+    yield f'<div class="axis">{ticks}</div></div>'
 
 
 def _bar(phase: Phase, last_s: float) -> str:
+    """Return the name of a phase and its bar, on an axis that ends at `last_s`.
+
+    The drawing is 1000 units wide. A bar has at least 4 units, so that a short phase stays visible.
+    A phase that has not ended reaches to the end of the axis.
+    """
     end_s = last_s if phase.end_s is None else phase.end_s
     length_s = end_s - phase.start_s
     length = _seconds(length_s)
@@ -92,39 +104,56 @@ def _bar(phase: Phase, last_s: float) -> str:
         style = "bar open"
     x = 1000 * phase.start_s / last_s
     width = max(1000 * length_s / last_s, 4)
+    name = escape(phase.name)
+    start = _seconds(phase.start_s)
+    end = _seconds(end_s)
     return (
-        f'<div class="name">{escape(phase.name)} <span>{length}</span></div>'
+        f'<div class="name">{name} <span>{length}</span></div>'
         '<svg viewBox="0 0 1000 10" preserveAspectRatio="none" role="img" '
-        f'aria-label="from {_seconds(phase.start_s)} to {_seconds(end_s)}">'
+        f'aria-label="from {start} to {end}">'
         '<rect class="track" width="1000" height="10"/>'
         f'<rect class="{style}" x="{x:.1f}" width="{width:.1f}" height="10"/></svg>'
     )
 
 
 def _ticks(last_s: float) -> Iterator[str]:
-    step = next((step for step in _TICKS_S if last_s / step <= _MOST_TICKS), _TICKS_S[-1])
-    for number in range(int(last_s // step) + 1):
-        at_s = number * step
-        yield f'<span style="left:{100 * at_s / last_s:.1f}%">{_seconds(at_s)}</span>'
+    """Yield the labels of the time axis.
+
+    Their distance is the shortest in `_TICKS_S` that divides the axis into at most `_MOST_TICKS`
+    parts.
+    """
+    wide_enough = (step for step in _TICKS_S if last_s / step <= _MOST_TICKS)
+    step_s = next(wide_enough, _TICKS_S[-1])
+    count = int(last_s // step_s) + 1
+    for number in range(count):
+        at_s = number * step_s
+        percent = 100 * at_s / last_s
+        label = _seconds(at_s)
+        yield f'<span style="left:{percent:.1f}%">{label}</span>'
 
 
 def _checks(checks: Iterable[tuple[str, bool, str]]) -> Iterator[str]:
+    """Yield a paragraph for each check: yes or no, the statement, and the evidence."""
     for statement, holds, evidence in checks:
         mark = '<b class="yes">yes</b>' if holds else '<b class="no">no</b>'
-        yield f'<p class="check">{mark} {escape(statement)} <span>{escape(evidence)}</span></p>'
+        content = f"{escape(statement)} <span>{escape(evidence)}</span>"
+        yield f'<p class="check">{mark} {content}</p>'
 
 
 def _events(events: Iterable[Event]) -> Iterator[str]:
-    rows = [
-        f"<tr><td>{_seconds(event.at_s)}</td><td>{escape(event.source)}</td>"
-        f"<td>{escape(event.text)}</td></tr>"
-        for event in events
-    ]
+    """Yield one table with a row for each event, or nothing if there are no events."""
+    rows = []
+    for event in events:
+        at = _seconds(event.at_s)
+        source = escape(event.source)
+        text = escape(event.text)
+        rows.append(f"<tr><td>{at}</td><td>{source}</td><td>{text}</td></tr>")
     if rows:
         yield f"<table>{''.join(rows)}</table>"
 
 
 def _alerts(alerts: Iterable[tuple[str, str]]) -> Iterator[str]:
+    """Yield each alert as an open block that the reader can fold."""
     for subject, text in alerts:
         content = f"<summary>{escape(subject)}</summary><pre>{escape(text)}</pre>"
         yield f"<details open>{content}</details>"
@@ -136,7 +165,9 @@ def _seconds(seconds: float) -> str:
         return f"{seconds:.1f} s"
     if seconds < 120:
         return f"{seconds:.0f} s"
-    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.1f} h"
+    if seconds < 7200:
+        return f"{seconds / 60:.0f} min"
+    return f"{seconds / 3600:.1f} h"
 
 
 _DOCUMENT = """<!doctype html>

@@ -1,4 +1,10 @@
-"""Commands that only read. Libraries that take long to import are imported where they are used."""
+"""Commands that only read.
+
+`status`, `machines` and `explain` also work without an installation. They then read the cluster
+with the user's own rights; see `regrow.inspection`. `history` and `etcd` need the functions.
+
+Libraries that take long to import are imported where they are used.
+"""
 
 from __future__ import annotations
 
@@ -46,20 +52,24 @@ def status(target: Target, *, wait: bool, watch: bool) -> None:
         except UserMustActError:
             raise
         except NotReadError as error:
-            if not (wait or watch):
+            repeats = wait or watch
+            if not repeats:
                 raise
             click.echo(error.then("Trying again."), err=True)
             time.sleep(_READ_EVERY_S)
             continue
-        last = not watch and (not wait or status_text.is_settled(overview))
         if watch:
+            is_last_read = False
             click.clear()
-        if watch or last:
+        else:
+            is_last_read = not wait or status_text.is_settled(overview)
+        if watch or is_last_read:
             text = status_text.status(overview, region=region, installed=installed)
             show(overview, text, target.output)
         else:
-            click.echo(status_text.summary(overview), err=True)
-        if last:
+            summary = status_text.summary(overview)
+            click.echo(summary, err=True)
+        if is_last_read:
             sys.exit(status_text.exit_code(overview))
         time.sleep(_READ_EVERY_S)
 
@@ -74,7 +84,9 @@ def machines(target: Target, group: str | None) -> None:
     from regrow.output import NOT_INSTALLED, show
 
     overview, _, installed = _read(target)
-    members = [machine for machine in overview["machines"] if group in (None, machine["group"])]
+    members = overview["machines"]
+    if group is not None:
+        members = [machine for machine in members if machine["group"] == group]
     if group and not members:
         raise click.ClickException(f"No machine is in a group {group!r}.")
     rows = status_text.machines(members, overview["open_cases"], installed=installed)
@@ -119,37 +131,50 @@ def history(
 
     if since and (wait or html):
         raise click.UsageError("--wait and --html show the whole case. Leave out --since.")
-    start = datetime.now(UTC) - timedelta(minutes=minutes_of(since)) if since else None
+    start = None
+    if since:
+        period = timedelta(minutes=minutes_of(since))
+        start = datetime.now(UTC) - period
     installation = target.installation()
     if machine is None:
         if wait or html:
             raise click.UsageError("--wait and --html need a machine.")
-        report = _since(start, installation.read({"do": "report"}))
-        show(report, machine_text.open_cases(report), target.output)
+        whole_report = installation.read({"do": "report"})
+        report = _since(start, whole_report)
+        overview_text = machine_text.open_cases(report)
+        show(report, overview_text, target.output)
         return
     if wait:
         report = follow(installation, machine)
     else:
-        report = _since(start, installation.read({"do": "report", "machine": machine}))
+        whole_report = installation.read({"do": "report", "machine": machine})
+        report = _since(start, whole_report)
     subject = f"{machine} in the last {since}" if since else machine
     # `follow` has already shown each step as text.
     if not wait or target.output == "json":
-        show(report, machine_text.history(subject, report["history"]), target.output)
+        text = machine_text.history(subject, report["history"])
+        show(report, text, target.output)
     write_page(report, html)
 
 
 def _since(start: datetime | None, report: dict[str, Any]) -> dict[str, Any]:
-    """Return the report without what ended before `start`. Problems that still last stay in it."""
+    """Return the report without what ended before `start`. Problems that still last stay in it.
+
+    If `start` is None, the report stays whole. Open cases and joins always stay.
+    """
     if start is None:
         return report
 
     def is_recent(end: str | None) -> bool:
+        """Return whether an entry ended at `start` or later. None means that it still lasts."""
         return end is None or datetime.fromisoformat(end) >= start
 
     recent = dict(report)
-    for part, end in (("history", "at"), ("ended", "ended_at"), ("observed", "until")):
+    # Each list of the report has its own field for the time at which an entry ended.
+    end_fields = {"history": "at", "ended": "ended_at", "observed": "until"}
+    for part, end_field in end_fields.items():
         if part in report:
-            recent[part] = [entry for entry in report[part] if is_recent(entry[end])]
+            recent[part] = [entry for entry in report[part] if is_recent(entry[end_field])]
     return recent
 
 
@@ -172,27 +197,34 @@ def etcd(target: Target) -> None:
     if "members" not in etcd_state:
         raise NotReadError(f"etcd was not read: {etcd_state['reason']}")
     show(control_plane, etcd_text.members(control_plane), target.output)
-    alarms = any(member["alarms"] for member in etcd_state["members"])
-    may_fail = etcd_text.voters_that_may_fail(etcd_state) > 0
-    sys.exit(0 if may_fail and not alarms else IN_TROUBLE)
+    has_alarms = any(member["alarms"] for member in etcd_state["members"])
+    has_spare_voter = etcd_text.voters_that_may_fail(etcd_state) > 0
+    is_healthy = has_spare_voter and not has_alarms
+    sys.exit(0 if is_healthy else IN_TROUBLE)
 
 
 @click.command()
 @click.argument("name", required=False)
 def runbook(name: str | None) -> None:
     """Show a run-book, or list them."""
-    files = sorted((PROJECT / "docs" / "runbooks").glob("*.md"))
+    folder = PROJECT / "docs" / "runbooks"
+    files = sorted(folder.glob("*.md"))
     runbooks = {file.stem: file for file in files}
     if name is None:
         click.echo("\n".join(runbooks))
     elif name in runbooks:
         click.echo_via_pager(runbooks[name].read_text())
     else:
-        raise click.ClickException(f"No run-book {name!r}. There are: {', '.join(runbooks)}.")
+        names = ", ".join(runbooks)
+        raise click.ClickException(f"No run-book {name!r}. There are: {names}.")
 
 
 def _read(target: Target) -> tuple[dict[str, Any], str, bool]:
-    """Return the overview, the region, and whether Regrow is installed there."""
+    """Return the overview, the region, and whether Regrow is installed there.
+
+    The overview is the answer to `explain` without a machine. It has the same form with and without
+    an installation.
+    """
     with aws_errors():
         region = target.account.region_name
     installation = target.installation_or_none()
@@ -202,6 +234,11 @@ def _read(target: Target) -> tuple[dict[str, Any], str, bool]:
 
 
 def _inspect(target: Target, machine: str | None = None) -> dict[str, Any]:
+    """Explain the cluster or one machine with the user's own rights, without an installation.
+
+    The functions' code wraps errors of AWS in its own errors. They are unwrapped here, so that
+    `aws_errors` can say what the user must do.
+    """
     from botocore.exceptions import BotoCoreError, ClientError
 
     from functions.errors import ConfigurationError, RetryableError

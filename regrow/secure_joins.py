@@ -1,5 +1,9 @@
 """Let Regrow decide who joins an existing cluster, one group at a time.
 
+1. `secure-joins GROUP` prepares the cluster, and says what the group's launch template lacks.
+2. The user changes the template and runs the command again. Regrow then decides for this group.
+3. After the last group, `secure-joins --finish` ends joins with kubeadm's own tokens.
+
 New machines can join at every moment. Machines of the other groups keep joining by their own
 script. A machine with the new user data waits until Regrow decides for its group.
 """
@@ -77,7 +81,12 @@ def secure_joins(
 def _secure(
     group: Group, cluster: ExistingCluster, api: Any, account: Account, confirmation: Confirmation
 ) -> None:
-    """Let Regrow decide who joins this group, or tell the user what must be changed first."""
+    """Let Regrow decide who joins this group, or tell the user what must be changed first.
+
+    The accounts and the role are made before the launch templates are checked, because a new
+    template needs the role. The group's tag changes last, when new machines can join with Regrow's
+    tokens. Regrow never changes a template itself.
+    """
     from functions.clients.ec2 import Ec2Client
     from functions.domain.policy import Mode
     from functions.domain.resources import JOINS_TAG, MODE_TAG
@@ -85,12 +94,14 @@ def _secure(
     from regrow.launch_templates import templates_of
     from regrow.stopping import as_user
 
-    if group.tags.get(MODE_TAG) != Mode.HEAL.value:
+    is_healed = group.tags.get(MODE_TAG) == Mode.HEAL.value
+    if not is_healed:
         raise UserMustActError(f"Regrow only observes {group.name}. Run: regrow heal {group.name}")
     if not group.joins_by_itself:
-        click.echo(f"Regrow decides already who joins {group.name}.")
+        click.echo(f"Regrow already decides who joins {group.name}.")
         return
-    numbers = tuple(map(int, re.findall(r"\d+", cluster.kubernetes)[:2]))
+    major_and_minor = re.findall(r"\d+", cluster.kubernetes)[:2]
+    numbers = tuple(map(int, major_and_minor))
     if numbers < _OLDEST_KUBERNETES:
         raise UserMustActError(
             f"Kubernetes is {cluster.kubernetes}. Regrow can only let machines in from 1.31 on."
@@ -101,16 +112,21 @@ def _secure(
     if not templates:
         raise UserMustActError(f"{group.name} has no launch template. Give it one first.")
     _prepare(cluster, api, account, confirmation)
-    if problems := list(problems_of_launches(group, cluster, templates, ec2)):
-        raise UserMustActError("\n\n".join([*problems, "Then run this command again."]))
+    problems = list(problems_of_launches(group, cluster, templates, ec2))
+    if problems:
+        paragraphs = [*problems, "Then run this command again."]
+        raise UserMustActError("\n\n".join(paragraphs))
     group = set_tags(group, {JOINS_TAG: _BY_REGROW}, ec2, autoscaling)
+    reminder = _in_code(f"set the tag {JOINS_TAG}={_BY_REGROW}")
     click.echo(
         f"Regrow decides from now on who joins {group.name}. Replace its old machines whenever it "
-        f"suits you.\n{_in_code(f'set the tag {JOINS_TAG}={_BY_REGROW}')}"
+        f"suits you.\n{reminder}"
         f"\nTo undo: regrow secure-joins {group.name} --undo"
     )
-    instances = Ec2Client(ec2).listed([member.id for member in group.members])
-    if waiting := without_node(group, instances, as_user(api).nodes()):
+    member_ids = [member.id for member in group.members]
+    instances = Ec2Client(ec2).listed(member_ids)
+    nodes = as_user(api).nodes()
+    if waiting := without_node(group, instances, nodes):
         commands = "".join(f"\n  regrow replace {machine}" for machine in waiting)
         click.echo(
             "\nThese machines have no Node yet. Regrow lets a machine in only in the first minutes "
@@ -130,13 +146,16 @@ def problems_of_launches(
         warning_about_profile,
     )
 
-    data = wanted_data(cluster.name, group.name, urlsplit(cluster.api.url).netloc)
+    endpoint = urlsplit(cluster.api.url).netloc
+    data = wanted_data(cluster.name, group.name, endpoint)
     for template in templates:
-        if missing := [f"  {field}\n" for field in missing_fields(template, cluster.name)]:
+        if missing := list(missing_fields(template, cluster.name)):
+            listed = "".join(f"  {field}\n" for field in missing)
+            warning = warning_about_profile(template, data)
+            command = command_to_change(template, data)
             yield (
-                f"The launch template {template.id} of {group.name} lacks:\n{''.join(missing)}"
-                f"{warning_about_profile(template, data)}"
-                f"This makes a new version with all of it:\n\n{command_to_change(template, data)}"
+                f"The launch template {template.id} of {group.name} lacks:\n{listed}{warning}"
+                f"This makes a new version with all of it:\n\n{command}"
                 "\n\nIts image must have Regrow's programs (docs/install.md). Until the group uses "
                 "the new version, its machines go on joining by themselves."
             )
@@ -151,14 +170,21 @@ def without_node(
     from regrow.stopping import machine_of
 
     instances = list(instances)
-    joined = {machine.id for node in nodes if (machine := machine_of(node, instances))}
-    return [member.id for member in group.members if member.in_service and member.id not in joined]
+    joined = set()
+    for node in nodes:
+        if machine := machine_of(node, instances):
+            joined.add(machine.id)
+    in_service = [member.id for member in group.members if member.in_service]
+    return [machine_id for machine_id in in_service if machine_id not in joined]
 
 
 def _prepare(
     cluster: ExistingCluster, api: Any, account: Account, confirmation: Confirmation
 ) -> None:
-    """Create the accounts, the tokens and the role that secure joins need. This can be repeated."""
+    """Ask, then create the accounts, the tokens and the role that secure joins need.
+
+    All groups of the cluster share them. This can be repeated.
+    """
     from functions.clients.own_tokens import JOIN_ACCOUNTS
     from infra.deploy import Progress, stack_name
     from infra.deployment.stack import ensure_stack
@@ -186,6 +212,10 @@ def _prepare(
 
 
 def _undo(group: Group, cluster: str, account: Account) -> None:
+    """Let the group's machines join by themselves again, and say what the user must still do.
+
+    Only the group's tag changes. The launch templates, the accounts and the role stay.
+    """
     from functions.domain.resources import JOINS_TAG
     from regrow.group_tags import set_tags
     from regrow.launch_templates import templates_of, way_back
@@ -196,8 +226,10 @@ def _undo(group: Group, cluster: str, account: Account) -> None:
     click.echo(f"{group.name} lets its machines join by themselves again.")
     for template in templates_of(group.name, autoscaling, ec2):
         if template.needs_regrow(cluster):
-            click.echo(way_back(group.name, template, cluster, ec2))
-    click.echo(f"{_in_code(f'set the tag {JOINS_TAG}={_BY_ITSELF}')}\n{_AFTER_FINISH}")
+            advice = way_back(group.name, template, cluster, ec2)
+            click.echo(advice)
+    reminder = _in_code(f"set the tag {JOINS_TAG}={_BY_ITSELF}")
+    click.echo(f"{reminder}\n{_AFTER_FINISH}")
 
 
 def _in_code(change: str) -> str:
@@ -208,7 +240,11 @@ def _in_code(change: str) -> str:
 def _finish(
     cluster: ExistingCluster, api: Any, account: Account, confirmation: Confirmation
 ) -> None:
-    """Delete the binding that approves every request, and all join tokens but Regrow's own."""
+    """Delete the binding that approves every request, and all join tokens but Regrow's own.
+
+    Machines cannot join by themselves afterwards. So this is refused until Regrow decides for every
+    group. The groups' tags about joins are deleted last.
+    """
     from kubernetes import client
 
     from functions.domain.resources import JOINS_TAG
@@ -218,37 +254,47 @@ def _finish(
         require_installed(group)
     unsecured = [group.name for group in cluster.groups if group.joins_by_itself]
     if unsecured:
+        names = ", ".join(unsecured)
         raise UserMustActError(
-            f"Machines of {', '.join(unsecured)} still join by themselves. "
+            f"Machines of {names} still join by themselves. "
             f"Run first: regrow secure-joins {unsecured[0]}"
         )
     core = client.CoreV1Api(api)
     rbac = client.RbacAuthorizationV1Api(api)
     tokens = _tokens_of_others(core)
-    bindings = [binding.metadata.name for binding in rbac.list_cluster_role_binding().items]
+    bindings = rbac.list_cluster_role_binding().items
+    binding_names = [binding.metadata.name for binding in bindings]
+    listed_tokens = ", ".join(tokens) or "there are none"
     confirmation.ask(
         f"This deletes the ClusterRoleBinding {_OLD_APPROVAL} and {len(tokens)} join tokens: "
-        f"{', '.join(tokens) or 'there are none'}.\n"
+        f"{listed_tokens}.\n"
         "From then on, only machines that Regrow lets in can join."
     )
-    if _OLD_APPROVAL in bindings:
+    if _OLD_APPROVAL in binding_names:
         rbac.delete_cluster_role_binding(_OLD_APPROVAL)
     for token in tokens:
         core.delete_namespaced_secret(f"bootstrap-token-{token}", "kube-system")
     for group in cluster.groups:
         delete_tag(group, JOINS_TAG, account.client("autoscaling"))
+    reminder = _in_code(f"remove the tag {JOINS_TAG}")
     click.echo(
-        f"Only Regrow lets machines in now. {_in_code(f'remove the tag {JOINS_TAG}')}\n"
+        f"Only Regrow lets machines in now. {reminder}\n"
         "To undo, run for each group: regrow secure-joins GROUP --undo"
     )
 
 
 def _tokens_of_others(core: Any) -> list[str]:
-    """Return the ids of all join tokens but Regrow's own."""
+    """Return the ids of all join tokens but Regrow's own.
+
+    Regrow's own tokens are recognised by a group in their `auth-extra-groups`.
+    """
     selector = "type=bootstrap.kubernetes.io/token"
     tokens = []
-    for secret in core.list_namespaced_secret("kube-system", field_selector=selector).items:
-        groups = b64decode(secret.data.get("auth-extra-groups") or "").decode()
+    secrets = core.list_namespaced_secret("kube-system", field_selector=selector).items
+    for secret in secrets:
+        encoded_groups = secret.data.get("auth-extra-groups") or ""
+        groups = b64decode(encoded_groups).decode()
         if _OWN_TOKENS not in groups:
-            tokens.append(secret.metadata.name.removeprefix("bootstrap-token-"))
+            token_id = secret.metadata.name.removeprefix("bootstrap-token-")
+            tokens.append(token_id)
     return tokens

@@ -1,4 +1,13 @@
-"""The texts of `regrow status` and `regrow machines`."""
+"""The texts of `regrow status` and `regrow machines`.
+
+An `overview` is the answer to `explain` without a machine; `functions.admin.report` makes it. The
+names of some fields need a translation:
+
+- `held` says why Regrow does nothing at all, or is None.
+- `planned` has the names of the steps that are due for a machine.
+- `then` says what Regrow waits for after these steps.
+- `refused` says why the steps must not run now.
+"""
 
 from __future__ import annotations
 
@@ -21,9 +30,11 @@ _SWEEP_OVERDUE = timedelta(minutes=5)
 
 
 def exit_code(overview: Answer) -> int:
-    """Return 0 for a healthy cluster. What was not read says nothing about the cluster.
+    """Return 0 for a healthy cluster, IN_TROUBLE, or NOT_READ if its state is not known.
 
-    Machines that join or leave are no trouble, because that happens at each change of a group.
+    Trouble with etcd, a group or the sweeps comes first. Single machines count only if the cluster
+    could be read. Machines that join or leave are no trouble, because that happens at each change
+    of a group.
     """
     if _other_trouble(overview):
         return IN_TROUBLE
@@ -36,13 +47,21 @@ def exit_code(overview: Answer) -> int:
 
 def is_settled(overview: Answer) -> bool:
     """Return whether the cluster is healthy, and no machine joins or leaves."""
-    return exit_code(overview) == 0 and not _machines_to_show(overview)
+    is_healthy = exit_code(overview) == 0
+    return is_healthy and not _machines_to_show(overview)
 
 
 def summary(overview: Answer) -> str:
-    """Return the state of the cluster in a few words."""
-    if not overview["held"] and (count := _count_in_trouble(overview)):
-        return "1 machine needs something" if count == 1 else f"{count} machines need something"
+    """Return the state of the cluster in a few words.
+
+    It names only the first that applies: machines in trouble, the worst problem of the cluster, or
+    machines that join or leave.
+    """
+    in_trouble = 0 if overview["held"] else _count_in_trouble(overview)
+    if in_trouble == 1:
+        return "1 machine needs something"
+    if in_trouble:
+        return f"{in_trouble} machines need something"
     if problems := _cluster_problems(overview):
         return problems[0]
     moving = len(_machines_to_show(overview))
@@ -53,18 +72,21 @@ def summary(overview: Answer) -> str:
 
 def _cluster_problems(overview: Answer) -> list[str]:
     """Return what concerns more than one machine, the worst first."""
-    held = [f"nothing is done: {overview['held']}"] if overview["held"] else []
-    return [*_other_trouble(overview), *held, *_unread(overview)]
+    problems = _other_trouble(overview)
+    if blocker := overview["held"]:
+        problems.append(f"nothing is done: {blocker}")
+    return problems + _unread(overview)
 
 
 def _other_trouble(overview: Answer) -> list[str]:
     """Return what is wrong with etcd, with whole groups and with Regrow itself.
 
-    Older functions say less.
+    Older functions report neither missing capacity nor the last sweep.
     """
     trouble = []
-    if overview["control_plane"] and not _unread(overview):
-        trouble += etcd_text.trouble(overview["control_plane"]["etcd"])
+    control_plane = overview["control_plane"]
+    if control_plane and not _unread(overview):
+        trouble += etcd_text.trouble(control_plane["etcd"])
     trouble += overview.get("missing_capacity", ())
     sweep_age = _sweep_age(overview)
     if sweep_age and sweep_age > _SWEEP_OVERDUE:
@@ -74,24 +96,37 @@ def _other_trouble(overview: Answer) -> list[str]:
 
 
 def _sweep_age(overview: Answer) -> timedelta | None:
-    """Return how long ago the last sweep was. Older functions do not record it."""
+    """Return how long before the overview the last sweep was, or None if none is recorded.
+
+    Older functions do not record sweeps.
+    """
     swept_at = overview.get("last_sweep")
     if not swept_at:
         return None
-    return datetime.fromisoformat(overview["at"]) - datetime.fromisoformat(swept_at)
+    read_at = datetime.fromisoformat(overview["at"])
+    return read_at - datetime.fromisoformat(swept_at)
 
 
 def _ago(age: timedelta) -> str:
+    """Return "45 s ago", or whole minutes from two minutes on."""
     seconds = max(0, round(age.total_seconds()))
-    return f"{seconds} s ago" if seconds < 120 else f"{seconds // 60} min ago"
+    if seconds < 120:
+        return f"{seconds} s ago"
+    return f"{seconds // 60} min ago"
 
 
 def _unread(overview: Answer) -> list[str]:
-    """Return why etcd was not read, or nothing."""
+    """Return a list with the reason why etcd was not read.
+
+    The list is empty if etcd was read, or if Regrow manages no control plane.
+    """
     control_plane = overview["control_plane"]
-    if control_plane and "members" not in control_plane["etcd"]:
-        return [f"etcd was not read: {control_plane['etcd']['reason']}"]
-    return []
+    if not control_plane:
+        return []
+    etcd = control_plane["etcd"]
+    if "members" in etcd:
+        return []
+    return [f"etcd was not read: {etcd['reason']}"]
 
 
 def status(overview: Answer, *, region: str, installed: bool) -> RenderableType:
@@ -100,30 +135,45 @@ def status(overview: Answer, *, region: str, installed: bool) -> RenderableType:
 
 
 def _status(overview: Answer, region: str, installed: bool) -> Iterator[RenderableType]:
+    """Yield the parts of `regrow status` from top to bottom. An empty text is a blank line.
+
+    The order is: heading, groups, problems of the cluster, single machines, pauses, and suspended
+    processes.
+    """
     sweep_age = _sweep_age(overview)
-    last_sweep = f" · last sweep {_ago(sweep_age)}" if sweep_age else ""
+    last_sweep = ""
+    if sweep_age:
+        last_sweep = f" · last sweep {_ago(sweep_age)}"
     heading = f"{overview['cluster']} · {region} · "
-    yield Text.assemble(heading, (summary(overview), "bold"), last_sweep)
+    bold_summary = (summary(overview), "bold")
+    yield Text.assemble(heading, bold_summary, last_sweep)
     if not installed:
         yield f"{NOT_INSTALLED} Nothing was changed."
-    # While not all can be read, nothing is known about single machines.
-    if not overview["held"]:
+    # If a part of the cluster cannot be read, nothing is known about single machines.
+    knows_machines = not overview["held"]
+    if knows_machines:
         yield ""
         yield _groups(overview)
     if problems := _cluster_problems(overview):
         yield ""
         yield from problems
-    if not overview["held"]:
+    if knows_machines:
         yield from _machines_and_nodes(overview, installed)
     if overview["pauses"]:
         yield ""
         yield from map(_pause, overview["pauses"])
     for group in overview["suspended"]:
         if group["processes"] != ONLY_REBALANCING:
-            yield f"suspended: {', '.join(group['processes'])} of {group['group']}"
+            processes = ", ".join(group["processes"])
+            yield f"suspended: {processes} of {group['group']}"
 
 
 def _machines_and_nodes(overview: Answer, installed: bool) -> Iterator[RenderableType]:
+    """Yield a paragraph for each machine or Node that needs attention.
+
+    Machines that are in trouble, join or leave come first. Control planes that Regrow does not
+    manage and Nodes without a machine follow, if they are not Ready.
+    """
     for machine in _machines_to_show(overview):
         yield ""
         yield _heading(machine)
@@ -139,8 +189,13 @@ def _machines_and_nodes(overview: Answer, installed: bool) -> Iterator[Renderabl
 
 
 def _groups(overview: Answer) -> Table:
+    """Return a table that counts the machines of each group by their state.
+
+    Control planes that Regrow does not manage get a last row. There, healthy means Ready.
+    """
     verdicts_by_group: defaultdict[str, Counter[str]] = defaultdict(Counter)
-    for machine in _present(overview["machines"], overview["open_cases"]):
+    present = _present(overview["machines"], overview["open_cases"])
+    for machine in present:
         group = machine["group"] or "no group"
         verdicts_by_group[group][machine["verdict"]] += 1
     groups = table("GROUP", "MACHINES", "HEALTHY", "OTHERS")
@@ -148,42 +203,66 @@ def _groups(overview: Answer) -> Table:
         total = verdicts.total()
         healthy = verdicts.pop("healthy", 0)
         others = [f"{count} {VERDICTS[verdict]}" for verdict, count in verdicts.items()]
-        groups.add_row(group, str(total), str(healthy), ", ".join(others))
+        others_text = ", ".join(others)
+        groups.add_row(group, str(total), str(healthy), others_text)
     if nodes := overview.get("control_plane_nodes"):
+        total = len(nodes)
         ready = sum(node["ready"] for node in nodes)
-        groups.add_row("control planes", str(len(nodes)), str(ready), "not managed")
+        groups.add_row("control planes", str(total), str(ready), "not managed")
     return groups
 
 
 def _heading(machine: Answer) -> Text:
+    """Return the line with a machine's id, state, Node and group."""
     node = machine["node"] or "no Node"
     group = machine["group"] or ""
     state = state_of(machine["verdict"])
-    return Text.assemble(f"{machine['machine']}  ", state, f"  {node}  {group}".rstrip())
+    place = f"  {node}  {group}".rstrip()
+    return Text.assemble(f"{machine['machine']}  ", state, place)
 
 
 def _details(machine: Answer, *, installed: bool) -> Iterator[str]:
+    """Yield the lines below a machine's heading: why, what comes next, and what blocks it.
+
+    A dead machine without a plan or a wait is cleaned up. It is still shown because its case is
+    open.
+    """
     yield machine["reason"]
     plan = plan_text(machine["planned"], installed=installed)
+    regrow_waits = waits(installed=installed)
     if plan:
-        yield f"Regrow will {plan}." if installed else f"Regrow would {plan}."
+        verb = "will" if installed else "would"
+        yield f"Regrow {verb} {plan}."
     elif machine["then"]:
-        yield f"{waits(installed=installed)}: {machine['then']}"
+        yield f"{regrow_waits}: {machine['then']}"
     elif machine["verdict"] == "dead":
-        yield f"It is cleaned up. {waits(installed=installed)} until its group is complete."
+        yield f"It is cleaned up. {regrow_waits} until its group is complete."
     if machine["refused"]:
         yield f"But not now: {machine['refused']}"
 
 
 def _pause(pause: Answer) -> str:
-    until = f"{pause['until'][:19]}Z" if pause["until"] else "it is corrected"
+    """Return the line about one pause.
+
+    A pause without an end lasts until its setting is corrected. The source is named only if it is
+    not Regrow's table, which `regrow pause` writes.
+    """
+    until = "it is corrected"
+    if pause["until"]:
+        to_the_second = pause["until"][:19]
+        until = f"{to_the_second}Z"
     source = pause.get("source", "table")
     by = "" if source == "table" else f" by its {source}"
-    return f"paused{by}: {pause['of']} until {until} ({pause['reason']})"
+    subject = pause["of"]
+    return f"paused{by}: {subject} until {until} ({pause['reason']})"
 
 
 def machines(reports: Iterable[Answer], open_cases: Iterable[Answer], *, installed: bool) -> Table:
-    """Return every machine in one row."""
+    """Return every machine in one row.
+
+    `reports` are items of an overview's `machines`. A machine that is cleaned up is shown only
+    while its case is open.
+    """
     next_step = "REGROW WILL" if installed else "REGROW WOULD"
     rows = table("MACHINE", "GROUP", "STATE", "WHY", next_step)
     for machine in _present(reports, open_cases):
@@ -195,20 +274,31 @@ def machines(reports: Iterable[Answer], open_cases: Iterable[Answer], *, install
 
 
 def _next_step(machine: Answer, *, installed: bool) -> str:
+    """Return the refusal, or else the plan, or else what Regrow waits for. It may be empty."""
     if machine["refused"]:
         return f"wait: {machine['refused']}"
-    return plan_text(machine["planned"], installed=installed) or machine["then"] or ""
+    plan = plan_text(machine["planned"], installed=installed)
+    return plan or machine["then"] or ""
 
 
 def _count_in_trouble(overview: Answer) -> int:
-    nodes = [*overview.get("nodes_without_machine", ()), *_control_planes_not_ready(overview)]
-    return sum(map(_is_in_trouble, _machines_to_show(overview))) + len(nodes)
+    """Count the machines in trouble, and the Nodes that are not Ready and left to the operator."""
+    nodes_without_machine = overview.get("nodes_without_machine", ())
+    control_planes = _control_planes_not_ready(overview)
+    in_trouble = [machine for machine in _machines_to_show(overview) if _is_in_trouble(machine)]
+    return len(in_trouble) + len(nodes_without_machine) + len(control_planes)
 
 
 def _is_in_trouble(machine: Answer) -> bool:
-    """Return whether the machine is not well, or cannot join or leave as it should."""
+    """Return whether the machine is not well, or cannot join or leave as it should.
+
+    It must be one of `_machines_to_show`. A healthy machine would count as trouble here.
+    """
     is_moving = machine["verdict"] in ("arriving", "leaving")
-    return not is_moving or bool(machine["refused"]) or "GiveUpLaunch" in machine["planned"]
+    if not is_moving:
+        return True
+    is_blocked = bool(machine["refused"])
+    return is_blocked or "GiveUpLaunch" in machine["planned"]
 
 
 def _control_planes_not_ready(overview: Answer) -> list[str]:
@@ -224,10 +314,14 @@ def _machines_to_show(overview: Answer) -> list[Answer]:
 
 
 def _present(machines: Iterable[Answer], open_cases: Iterable[Answer]) -> list[Answer]:
-    """Leave out ended machines whose case is closed."""
-    waiting = {case["instance"] for case in open_cases}
-    return [
-        machine
-        for machine in machines
-        if machine["machine"] in waiting or not is_cleaned_up(machine)
-    ]
+    """Leave out the machines that are cleaned up and have no open case.
+
+    An overview still has them, because EC2 lists a terminated instance for some time.
+    """
+    with_open_case = {case["instance"] for case in open_cases}
+    present = []
+    for machine in machines:
+        has_open_case = machine["machine"] in with_open_case
+        if has_open_case or not is_cleaned_up(machine):
+            present.append(machine)
+    return present

@@ -1,4 +1,8 @@
-"""Let Regrow stop acting in a group, and undo what it has changed only for a time."""
+"""Let Regrow stop acting in a group, and undo its temporary changes.
+
+`regrow observe` and `regrow uninstall` use this. The changes are undone with the user's own rights,
+because the functions no longer act in the group.
+"""
 
 from __future__ import annotations
 
@@ -40,14 +44,16 @@ _ASK_EVERY_S = 5.0
 
 def healed_groups(installation: Installation, groups: Iterable[Group]) -> set[str]:
     """Return the names of the groups in which Regrow acts."""
-    mode = Mode(deployed_settings(installation).get(MODE, Mode.HEAL.value))
+    settings = deployed_settings(installation)
+    mode = Mode(settings.get(MODE, Mode.HEAL.value))
     return {group.name for group in groups if mode.acts_on(group)}
 
 
 def await_cleanups(installation: Installation, groups: Collection[str]) -> None:
     """Wait until Regrow has cleaned up after all dead machines of these groups.
 
-    Until then, the taint on their Nodes lets Kubernetes move their volumes.
+    Until then, the taint on their Nodes lets Kubernetes move their volumes. Raises UserMustActError
+    after ten minutes, or if the functions do not answer.
     """
     deadline = time.monotonic() + _CLEANED_WITHIN_S
     shown = ""
@@ -65,6 +71,7 @@ def await_cleanups(installation: Installation, groups: Collection[str]) -> None:
 
 
 def _being_cleaned_up(installation: Installation, groups: Collection[str]) -> list[str]:
+    """Return the ids of the machines in these groups whose case is in the phase `cleaning`."""
     try:
         cases = installation.read({"do": "report"})["open_cases"]
     except NotReadError as error:
@@ -82,7 +89,8 @@ def _being_cleaned_up(installation: Installation, groups: Collection[str]) -> li
 def recorded_nodes(installation: Installation, group: str) -> set[str]:
     """Return the Nodes that Regrow knows as the group's. Its records also have dead machines.
 
-    Without an answer, the Nodes of the present machines must do.
+    The set is empty if the functions do not answer. The caller then finds only the Nodes of the
+    present machines.
     """
     with suppress(NotReadError):
         machines = installation.read({"do": "explain"})["machines"]
@@ -93,12 +101,19 @@ def recorded_nodes(installation: Installation, group: str) -> set[str]:
 def stop_healing(
     group: Group, api: Any, account: Account, recorded_nodes: Collection[str] = ()
 ) -> None:
-    """Stop healing first. Then undo what Regrow has changed only for a time."""
+    """Set the group's mode to observe. Then undo Regrow's temporary changes.
+
+    These are marks on Nodes, deregistrations from load balancers, and suspended launches. The hooks
+    are removed last. `recorded_nodes` names further Nodes of the group, whose machines may be gone.
+    """
     ec2 = account.client("ec2")
     autoscaling = account.client("autoscaling")
     group = set_tags(group, {MODE_TAG: "observe"}, ec2, autoscaling)
-    instances = Ec2Client(ec2).listed([member.id for member in group.members])
-    balancing = LoadBalancingClient(account.client("elbv2"), account.client("elb"))
+    member_ids = [member.id for member in group.members]
+    instances = Ec2Client(ec2).listed(member_ids)
+    elbv2 = account.client("elbv2")
+    elb = account.client("elb")
+    balancing = LoadBalancingClient(elbv2, elb)
     restore_machines(group, instances, recorded_nodes, as_user(api), balancing)
     if group.launch_suspended_until:
         AutoScalingClient(autoscaling).resume_launch(group.name)
@@ -124,7 +139,8 @@ def restore_machines(
     """
     for node in kubernetes.nodes():
         machine = machine_of(node, instances)
-        if not node.has_regrow_marks or not (machine or node.name in recorded_nodes):
+        is_of_group = machine is not None or node.name in recorded_nodes
+        if not node.has_regrow_marks or not is_of_group:
             continue
         if machine and _was_deregistered(machine, node, group):
             for load_balancer in group.load_balancers:
@@ -140,26 +156,34 @@ def restore_all_nodes(kubernetes: Kubernetes) -> None:
 
 
 def _remove_marks(node: Node, kubernetes: Kubernetes) -> None:
-    restore(RemoveMarks(node.name, node.uid, "Regrow no longer acts here"), kubernetes)
+    """Remove Regrow's marks from the Node, with the same step that the functions use."""
+    step = RemoveMarks(node.name, node.uid, "Regrow no longer acts here")
+    restore(step, kubernetes)
 
 
 def _was_deregistered(machine: Instance, node: Node, group: Group) -> bool:
-    """Return whether Regrow has taken a machine off its load balancers that stays in service."""
+    """Return whether Regrow has deregistered a machine that stays in service.
+
+    The sign is an annotation of a drain or a fence on its Node. The result is false while the
+    group's process for registering machines is suspended.
+    """
     member = group.member(machine.id)
-    stays = member is not None and member.in_service and machine.state is InstanceState.RUNNING
+    is_in_service = member is not None and member.in_service
+    stays = is_in_service and machine.state is InstanceState.RUNNING
     is_marked = not node.annotations.keys().isdisjoint({DRAINING_ANNOTATION, FENCED_ANNOTATION})
     return stays and is_marked and REGISTER_PROCESS not in group.suspended_processes
 
 
 def machine_of(node: Node, instances: Iterable[Instance]) -> Instance | None:
-    """Return the machine that the Node belongs to.
+    """Return the machine that the Node belongs to, or None if it is not among the instances.
 
-    The address comes first, because a new machine may have taken over the Node of a dead one.
+    The address comes first, because a new machine may have taken over the Node of a dead machine.
     """
     named = None
     for instance in instances:
         # A terminated instance has no address.
-        if not instance.node_addresses.isdisjoint(node.addresses):
+        shares_address = not instance.node_addresses.isdisjoint(node.addresses)
+        if shares_address:
             return instance
         if instance.id == node.instance:
             named = instance

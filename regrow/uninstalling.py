@@ -32,12 +32,15 @@ def uninstall(target: Target, *, now: bool, confirmation: Confirmation) -> None:
     from infra.deployment.stack import describe
     from regrow.stopping import await_cleanups, healed_groups
 
-    # If an earlier run was interrupted, the functions may be gone. The removal then goes on without
-    # them.
-    installed = None if target.cluster else find_installation(target.account, None)
+    # If an earlier run was interrupted, the functions may be gone. The removal then continues
+    # without them.
+    installed = None
+    if not target.cluster:
+        installed = find_installation(target.account, None)
     api, cluster = connect_cluster(target, installed=installed)
     formation = target.account.client("cloudformation")
-    if describe(formation, f"regrow-{cluster.name}-cluster"):
+    cluster_stack = describe(formation, f"regrow-{cluster.name}-cluster")
+    if cluster_stack:
         raise UserMustActError(
             f"Regrow made the cluster {cluster.name}. `regrow destroy FILE` removes it."
         )
@@ -63,12 +66,13 @@ def uninstall(target: Target, *, now: bool, confirmation: Confirmation) -> None:
         )
     confirmation.ask(plan)
     if present and not now:
-        await_cleanups(present, healed_groups(present, cluster.groups))
+        healed = healed_groups(present, cluster.groups)
+        await_cleanups(present, healed)
     with deployment_errors("Run the command again. It goes on where it stopped."):
         _uninstall(cluster, api, target.account)
     click.echo(
         f"Only the functions' logs of Regrow are left: /aws/lambda/regrow-{cluster.name}-*. "
-        "They end after 180 days."
+        "They expire after 180 days."
     )
 
 
@@ -82,17 +86,17 @@ def refuse_if_role_is_in_use(group: Group, cluster: ExistingCluster, account: Ac
 
     ec2 = account.client("ec2")
     profile = profile_of(cluster.name)
-    for template in templates_of(group.name, account.client("autoscaling"), ec2):
+    autoscaling = account.client("autoscaling")
+    for template in templates_of(group.name, autoscaling, ec2):
         if template.profile == profile:
+            advice = way_back(group.name, template, cluster.name, ec2)
             raise UserMustActError(
                 f"New machines of {group.name} get the instance profile {profile}, which this "
-                f"command deletes. {way_back(group.name, template, cluster.name, ec2)}"
+                f"command deletes. {advice}"
             )
-    machines = [
-        instance.id
-        for instance in cluster.instances
-        if group.member(instance.id) and instance.profile.endswith(f"/{profile}")
-    ]
+    members = [instance for instance in cluster.instances if group.member(instance.id)]
+    arn_ending = f"/{profile}"
+    machines = [instance.id for instance in members if instance.profile.endswith(arn_ending)]
     if machines:
         commands = "".join(f"\n  regrow replace {machine}" for machine in machines)
         raise UserMustActError(
@@ -102,10 +106,13 @@ def refuse_if_role_is_in_use(group: Group, cluster: ExistingCluster, account: Ac
 
 
 def _uninstall(cluster: ExistingCluster, api: Any, account: Account) -> None:
-    """Remove everything, and the hooks first.
+    """Remove everything that Regrow has added, in this order.
 
-    Without the functions, each hook would delay a scale-in until its timeout. The groups' tags come
-    last. If the command is interrupted, they still name the cluster.
+    1. Stop healing and remove the hooks. Without the functions, each hook would delay a scale-in
+       until its timeout.
+    2. Remove the functions, then the marks that they have left on Nodes.
+    3. Remove the tokens, the access entries, the workers' role and the rights in the cluster.
+    4. Remove the tags. If the command is interrupted earlier, they still name the cluster.
     """
     from infra.create import delete_parameters
     from infra.deploy import Progress, remove, stack_name
@@ -128,15 +135,18 @@ def _uninstall(cluster: ExistingCluster, api: Any, account: Account) -> None:
     eks = cluster.api.eks
     progress = Progress()
     account.export()
-    remove(name, session=account.session, build=folder_to_build_in(name), progress=progress)
+    build = folder_to_build_in(name)
+    remove(name, session=account.session, build=build, progress=progress)
     restore_all_nodes(as_user(api))
     delete_parameters(name, account.client("ssm"), progress.say)
     if eks:
         delete_access_entries(name, eks.name, account.client("eks"))
     formation = account.client("cloudformation")
     iam = account.client("iam")
-    remove_stack(formation, stack_name(name, "worker-role"), progress.say, iam=iam)
-    objects = [*objects_to_observe(on_eks=bool(eks)), *objects_to_heal(on_eks=bool(eks))]
+    role_stack = stack_name(name, "worker-role")
+    remove_stack(formation, role_stack, progress.say, iam=iam)
+    on_eks = bool(eks)
+    objects = [*objects_to_observe(on_eks=on_eks), *objects_to_heal(on_eks=on_eks)]
     if not eks:
         objects += objects_to_join()
     delete(api, reversed(objects))

@@ -33,7 +33,10 @@ _JOINING = frozenset({"Mint", "Revoke", "Approve"})
 
 
 def is_over(explained: Answer) -> bool:
-    """Return whether the machine needs no action, or has ended. Others may only wait for one."""
+    """Return whether the machine needs no action, or has ended.
+
+    With any other verdict, an empty plan may only mean that the next step is not due yet.
+    """
     return explained["verdict"] in FINE | {"dead"}
 
 
@@ -46,10 +49,13 @@ def is_cleaned_up(machine: Answer) -> bool:
 def plan_text(steps: Iterable[str], *, installed: bool = True) -> str:
     """Return the steps as one sentence without a subject, or nothing.
 
-    Without an installation, machines join by themselves.
+    For example, Cordon and Evict become "cordon the Node and evict its pods". Steps that only
+    change Regrow's own records are left out. Without an installation, the steps of a join are left
+    out too, because machines join by themselves.
     """
     shown = STEPS.keys() if installed else STEPS.keys() - _JOINING
     texts = [STEPS[step] for step in steps if step in shown]
     if len(texts) < 2:
         return "".join(texts)
-    return f"{', '.join(texts[:-1])} and {texts[-1]}"
+    *first_texts, last_text = texts
+    return f"{', '.join(first_texts)} and {last_text}"

@@ -34,12 +34,17 @@ _TEMPLATE = "regrow.json"
 def write_files(
     cluster: ExistingCluster, account: Account, folder: Path, alarm_email: str = ""
 ) -> None:
-    """Write a template, the functions' code, manifests and instructions. Replace older files."""
+    """Write a template, the functions' code, manifests and instructions. Replace older files.
+
+    This only reads the account. If the functions already exist, the template keeps their settings,
+    except for those about the API server.
+    """
     folder.mkdir(parents=True, exist_ok=True)
     caller = account.client("sts").get_caller_identity()["Arn"]
     _, partition, _, _, account_id, *_ = caller.split(":")
     topic = f"arn:{partition}:sns:{account.region_name}:{account_id}:regrow-{cluster.name}-alarms"
-    deployed = read_previous(cluster.name, None, account.client("lambda")).settings
+    functions = account.client("lambda")
+    deployed = read_previous(cluster.name, None, functions).settings
     template = whole_template(
         cluster.name,
         app=CHECKOUT / "app.py",
@@ -51,15 +56,18 @@ def write_files(
     )
     if cluster.api.eks:
         template["Resources"] |= access_entries(cluster.api.eks.name)
-    (folder / _TEMPLATE).write_text(json.dumps(template, indent=1, default=str) + "\n")
+    template_text = json.dumps(template, indent=1, default=str)
+    (folder / _TEMPLATE).write_text(template_text + "\n")
     _write_code(cluster.name, folder / CODE)
     on_eks = bool(cluster.api.eks)
     _write_manifest(folder / "observe.yaml", objects_to_observe(on_eks=on_eks))
     _write_manifest(folder / "heal.yaml", objects_to_heal(on_eks=on_eks))
-    (folder / "README.md").write_text(_instructions(cluster, alarm_email))
+    instructions = _instructions(cluster, alarm_email)
+    (folder / "README.md").write_text(instructions)
 
 
 def _write_code(cluster: str, target: Path) -> None:
+    """Build the functions' package in a temporary folder, and copy it to the file `target`."""
     with TemporaryDirectory() as build:
         project = Project(Path(build), cluster)
         write_project(CHECKOUT, project)
@@ -68,10 +76,15 @@ def _write_code(cluster: str, target: Path) -> None:
 
 
 def _write_manifest(file: Path, objects: Objects) -> None:
+    """Write the objects as one YAML file with a document for each object."""
     file.write_text(yaml.safe_dump_all(objects, sort_keys=False))
 
 
 def _instructions(cluster: ExistingCluster, alarm_email: str) -> str:
+    """Return the README that says how to observe, heal and remove with the written files.
+
+    On EKS, it has no step about tokens, because the functions need none there.
+    """
     name = cluster.name
     stack = stack_name(name)
     groups = ", ".join(f"`{group.name}`" for group in cluster.groups)
@@ -87,6 +100,8 @@ def _instructions(cluster: ExistingCluster, alarm_email: str) -> str:
     )
     if cluster.api.eks:
         tokens = ""
+    tags_for_observing = _tags(tags_of(name))
+    tags_for_healing = _tags(tags_to_heal(repair=False))
     return f"""# Regrow for {name}
 
 `regrow install --write` has written these files. They install the same as `regrow install`. For a
@@ -110,7 +125,7 @@ Did `regrow install` itself install Regrow before? Then first run
    `template_url`, with `capabilities = ["CAPABILITY_NAMED_IAM"]`.
 3. Put these tags on {groups} and on their machines. They must propagate at launch.
 
-{_tags(tags_of(name))}{tokens}
+{tags_for_observing}{tokens}
 ## Heal a group
 
 1. Apply `heal.yaml`.
@@ -119,7 +134,7 @@ Did `regrow install` itself install Regrow before? Then first run
    Its timeout is {HOOK_TIMEOUT_S} seconds and its default result is `CONTINUE`.
 4. Put these tags on the group. `{MODE_TAG}` must also be on its machines, and propagate at launch.
 
-{_tags(tags_to_heal(repair=False))}5. Put the tag `{CLUSTER_TAG}` = `{name}` on its target groups
+{tags_for_healing}5. Put the tag `{CLUSTER_TAG}` = `{name}` on its target groups
    and classic load balancers.
 
 ## Remove
@@ -131,4 +146,5 @@ Did `regrow install` itself install Regrow before? Then first run
 
 
 def _tags(tags: Mapping[str, str]) -> str:
+    """Return the tags as a Markdown list, indented to stand below a numbered step."""
     return "".join(f"   - `{key}` = `{value}`\n" for key, value in tags.items())
