@@ -2,6 +2,10 @@
 
 A text says what happened, what Regrow does, and what the reader must do. `AlertsClient` adds the
 command that shows more. A command always stands at the end of a line, so that it can be copied.
+
+These functions only build an `AlertMessage` and send nothing. Its key decides which alerts count as
+repeats. For example, `launch-failed#INSTANCE` is sent for each instance, but `snapshot-failed` only
+once for the cluster. `HOUR` or `DAY` is the time after which the same key is sent again.
 """
 
 from __future__ import annotations
@@ -51,14 +55,17 @@ def sentence(text: str) -> str:
 
     This is a full stop, but a new line after a command. A full stop would be copied with it.
     """
-    return f"{text}\n" if _COMMAND_AT_END.search(text) else f"{text.rstrip('.')}. "
+    if _COMMAND_AT_END.search(text):
+        return f"{text}\n"
+    return f"{text.rstrip('.')}. "
 
 
 def named(texts: Sequence[str]) -> str:
     """Return the first texts, one in each line, and the number of the others."""
     lines = list(texts[:_MAX_LISTED])
     if len(texts) > _MAX_LISTED:
-        lines.append(f"and {len(texts) - _MAX_LISTED} more")
+        omitted = len(texts) - _MAX_LISTED
+        lines.append(f"and {omitted} more")
     return "\n".join(lines)
 
 
@@ -66,12 +73,15 @@ def named(texts: Sequence[str]) -> str:
 
 
 def cleanup_started(instance: InstanceId, group: str, reason: str) -> AlertMessage:
+    """Return the alert that Regrow has begun to clean up after a dead machine."""
     text = (
         f"{instance} is dead ({reason}). Regrow moves its pods and volumes to other Nodes. If the "
         f"instance is terminated, Regrow also deletes its Node. {_NOTHING_TO_DO}"
     )
     about = AlertAttributes(AlertKind.STARTED, instance, group)
-    return AlertMessage(f"cleanup-started#{instance}", f"Cleaning up {instance}", text, DAY, about)
+    key = f"cleanup-started#{instance}"
+    subject = f"Cleaning up {instance}"
+    return AlertMessage(key, subject, text, DAY, about)
 
 
 def cleanup_finished(
@@ -83,6 +93,11 @@ def cleanup_finished(
     opened_at: datetime,
     closed_at: datetime,
 ) -> AlertMessage:
+    """Return the alert for a closed case, with its duration and its steps.
+
+    `steps` are the names of the steps, such as `DeleteNode`. The alert leaves out a step that is
+    not in `STEPS`.
+    """
     seconds = (closed_at - opened_at).total_seconds()
     lines = [f"- {STEPS[step]}" for step in steps if step in STEPS]
     steps_taken = "\n".join(["\nSteps taken:", *lines]) if lines else ""
@@ -92,10 +107,12 @@ def cleanup_finished(
     )
     key = f"cleanup-finished#{instance}#{opened_at.isoformat()}"
     about = AlertAttributes(AlertKind.SUCCEEDED, instance, group)
-    return AlertMessage(key, f"Clean-up of {instance} finished", text, DAY, about)
+    subject = f"Clean-up of {instance} finished"
+    return AlertMessage(key, subject, text, DAY, about)
 
 
 def certificate_in_use(instance: InstanceId, node_name: str) -> AlertMessage:
+    """Return the critical alert for a Node that was created again after its instance had ended."""
     subject = f"{instance} is terminated, but its certificate is in use"
     text = (
         f"Someone created the Node of {instance} again after the instance had ended. This needs "
@@ -104,10 +121,12 @@ def certificate_in_use(instance: InstanceId, node_name: str) -> AlertMessage:
         f"have enabled an audit log, search it for system:node:{node_name} to find the source "
         "address."
     )
-    return AlertMessage(f"certificate-in-use#{instance}", subject, text, DAY, CRITICAL)
+    key = f"certificate-in-use#{instance}"
+    return AlertMessage(key, subject, text, DAY, CRITICAL)
 
 
 def not_replaced(instance: InstanceId, reason: str) -> AlertMessage:
+    """Return the alert for a dead machine that had no group, so that nothing replaces it."""
     text = (
         f"{instance} is dead ({reason}). It was in no Auto Scaling group, so nothing replaces it. "
         "Regrow has removed it from the cluster, and its pods can run on other Nodes. If you need "
@@ -116,11 +135,17 @@ def not_replaced(instance: InstanceId, reason: str) -> AlertMessage:
     )
     about = AlertAttributes(AlertKind.WARNING, instance)
     subject = f"{instance} is gone and will not be replaced"
-    return AlertMessage(f"not-replaced#{instance}", subject, text, DAY, about)
+    key = f"not-replaced#{instance}"
+    return AlertMessage(key, subject, text, DAY, about)
 
 
 def volumes_attached(node: str, volumes: Sequence[str], deadline: timedelta) -> AlertMessage:
-    minutes = max(1, round(deadline.total_seconds() / 60))
+    """Return the alert for volumes that are still attached to a dead Node after `deadline`.
+
+    `volumes` are the names of the VolumeAttachments, because the alert uses them in a command.
+    """
+    exact_minutes = deadline.total_seconds() / 60
+    minutes = max(1, round(exact_minutes))
     text = (
         f"These volumes are still attached to the dead Node {node} after {minutes} min: "
         f"{', '.join(volumes)}. Regrow keeps the Node until they are detached, and checks every "
@@ -130,7 +155,8 @@ def volumes_attached(node: str, volumes: Sequence[str], deadline: timedelta) -> 
     )
     subject = f"Volumes of {node} are still attached"
     about = AlertAttributes(machine=node)
-    return AlertMessage(f"volumes-attached#{node}", subject, text, DAY, about)
+    key = f"volumes-attached#{node}"
+    return AlertMessage(key, subject, text, DAY, about)
 
 
 def action_postponed(
@@ -148,14 +174,16 @@ def action_postponed(
     causes an alert.
     """
     continues = sentence(f"It continues when {continues_when}") if continues_when else ""
+    plain_blocker = _STEP_NAME.sub("", blocker)
     text = (
         f"{instance} needs action: {sentence(reason)}Regrow has postponed it: "
-        f"{sentence(_STEP_NAME.sub('', blocker))}{continues}{_RETRIES}"
+        f"{sentence(plain_blocker)}{continues}{_RETRIES}"
     )
     about = AlertAttributes(AlertKind.REFUSED, instance, group)
     cause = shared_cause or instance
     subject = f"{instance} ({verdict}): action postponed"
-    return AlertMessage(f"action-postponed#{cause}", subject, text, HOUR, about)
+    key = f"action-postponed#{cause}"
+    return AlertMessage(key, subject, text, HOUR, about)
 
 
 def keeps_failing(
@@ -165,17 +193,21 @@ def keeps_failing(
     if reads:
         subject = f"Cannot read the state of {instance}"
     else:
-        subject = f"{instance}: Regrow cannot {STEPS.get(action, 'update its records')}"
+        step_in_words = STEPS.get(action, "update its records")
+        subject = f"{instance}: Regrow cannot {step_in_words}"
+    plain_error = _STEP_NAME.sub("", error)
     text = (
-        f"This has failed for 5 minutes: {sentence(_STEP_NAME.sub('', error))}{_RETRIES} Other "
+        f"This has failed for 5 minutes: {sentence(plain_error)}{_RETRIES} Other "
         "machines may wait for the same. Check the service or the permission that the error "
         "names.\nWhat you can do: regrow runbook stuck-case"
     )
     about = AlertAttributes(AlertKind.FAILED, instance, group)
-    return AlertMessage(f"keeps-failing#{action}", subject, text, HOUR, about)
+    key = f"keeps-failing#{action}"
+    return AlertMessage(key, subject, text, HOUR, about)
 
 
 def conflicting_data(instance: InstanceId, group: str, reason: str) -> AlertMessage:
+    """Return the alert for a machine whose tags, Node and record contradict each other."""
     text = (
         f"{sentence(reason)}Regrow does not touch this instance until the conflict is resolved. It "
         "only extends its lifecycle hooks. Compare the tags regrow:cluster and regrow:role of the "
@@ -183,32 +215,47 @@ def conflicting_data(instance: InstanceId, group: str, reason: str) -> AlertMess
     )
     about = AlertAttributes(AlertKind.WARNING, instance, group)
     subject = f"{instance}: conflicting data, automatic repair is off"
-    return AlertMessage(f"conflicting-data#{instance}", subject, text, DAY, about)
+    key = f"conflicting-data#{instance}"
+    return AlertMessage(key, subject, text, DAY, about)
 
 
 def stuck(group: str, state: str, machines: Sequence[str], reason: str) -> AlertMessage:
+    """Return one alert for all machines of a group that are stuck in the same state.
+
+    `state` completes the subject "Machines of GROUP …", for example with `are dead`.
+    """
+    plain_reason = _STEP_NAME.sub("", reason)
     text = (
-        f"{named(machines)}\nReason: {sentence(_STEP_NAME.sub('', reason))}Regrow checks them "
+        f"{named(machines)}\nReason: {sentence(plain_reason)}Regrow checks them "
         "every minute.\nWhat you can do: regrow runbook stuck-case"
     )
-    return AlertMessage(f"stuck#{group}#{state}", f"Machines of {group} {state}", text, DAY)
+    key = f"stuck#{group}#{state}"
+    subject = f"Machines of {group} {state}"
+    return AlertMessage(key, subject, text, DAY)
 
 
 # Alerts about drains
 
 
 def drain_started(instance: InstanceId, group: str, reason: str, within: timedelta) -> AlertMessage:
+    """Return the alert that a drain has begun. Regrow sends it only once in the time `within`."""
     text = (
         f"Regrow drains {instance}: {reason}. It evicts the pods within their disruption budgets. "
         f"{_NOTHING_TO_DO}"
     )
     about = AlertAttributes(AlertKind.STARTED, instance, group)
-    return AlertMessage(f"drain-started#{instance}", f"Draining {instance}", text, within, about)
+    key = f"drain-started#{instance}"
+    subject = f"Draining {instance}"
+    return AlertMessage(key, subject, text, within, about)
 
 
 def drain_cancelled(
     instance: InstanceId, group: str, reason: str, *, since: datetime, until: datetime
 ) -> AlertMessage:
+    """Return the alert for a machine that stays in service although its drain had begun.
+
+    `since` is when the drain began, and `until` is when Regrow cancelled it.
+    """
     seconds = (until - since).total_seconds()
     text = (
         f"{instance} stays in service: {reason}. Its Node accepts pods again, {seconds:.0f} s "
@@ -216,10 +263,15 @@ def drain_cancelled(
     )
     key = f"drain-cancelled#{instance}#{since.isoformat()}"
     about = AlertAttributes(AlertKind.SUCCEEDED, instance, group)
-    return AlertMessage(key, f"Drain of {instance} cancelled", text, DAY, about)
+    subject = f"Drain of {instance} cancelled"
+    return AlertMessage(key, subject, text, DAY, about)
 
 
 def drain_timed_out(instance: InstanceId, reason: str, *, in_lifecycle_hook: bool) -> AlertMessage:
+    """Return the alert for a drain that has reached its deadline with pods left.
+
+    If `in_lifecycle_hook` is false, the deadline is an interruption that AWS has announced.
+    """
     if in_lifecycle_hook:
         consequence = (
             "Regrow completes the lifecycle hook, so Auto Scaling terminates the instance and "
@@ -234,10 +286,12 @@ def drain_timed_out(instance: InstanceId, reason: str, *, in_lifecycle_hook: boo
     text = f"{sentence(reason)}{consequence}"
     about = AlertAttributes(AlertKind.FAILED, instance)
     subject = f"Drain of {instance} timed out"
-    return AlertMessage(f"drain-timed-out#{instance}", subject, text, DAY, about)
+    key = f"drain-timed-out#{instance}"
+    return AlertMessage(key, subject, text, DAY, about)
 
 
 def heartbeat_failed(group: str, error: str) -> AlertMessage:
+    """Return the alert that Regrow cannot send lifecycle heartbeats for a group."""
     text = (
         f"{sentence(error)}A machine that needs longer than the timeout of its hook is terminated "
         f"without a drain, or its launch fails. {_RETRIES} Give the function remediate the "
@@ -245,7 +299,8 @@ def heartbeat_failed(group: str, error: str) -> AlertMessage:
     )
     about = AlertAttributes(AlertKind.FAILED, group=group)
     subject = f"Cannot extend the lifecycle hooks of {group}"
-    return AlertMessage(f"heartbeat-failed#{group}", subject, text, DAY, about)
+    key = f"heartbeat-failed#{group}"
+    return AlertMessage(key, subject, text, DAY, about)
 
 
 def load_balancer_failed(
@@ -273,6 +328,11 @@ def load_balancer_failed(
 
 
 def repair_paused(cluster: str, scopes: Sequence[str], reason: str) -> AlertMessage:
+    """Return the alert for circuit breakers that have just opened.
+
+    `scopes` must have at least one scope, because the subject names the first. `reason` must end by
+    saying when repairs continue, because the text goes on with "Until then".
+    """
     text = (
         f"{reason}. Until then, Regrow restarts, reboots and replaces no machine there. If several "
         "are unhealthy, find out what they have in common, such as the zone, the network or the "
@@ -284,6 +344,7 @@ def repair_paused(cluster: str, scopes: Sequence[str], reason: str) -> AlertMess
 
 
 def restart_denied(error: str) -> AlertMessage:
+    """Return the alert that a wrong configuration keeps Regrow from restarting services."""
     text = (
         f"{sentence(error)}Regrow reboots or replaces unhealthy machines instead. Correct the "
         "permission or the SSM agent that the error names."
@@ -293,13 +354,16 @@ def restart_denied(error: str) -> AlertMessage:
 
 
 def replacing(instance: InstanceId, group: str, reason: str, tried: Sequence[str]) -> AlertMessage:
+    """Return the alert that Regrow replaces an unhealthy machine after the steps in `tried`."""
     tried_steps = ", ".join(tried) or "nothing"
     text = (
         f"{instance} is unhealthy: {reason}. Tried before: {tried_steps}. Regrow asks Auto Scaling "
         f"to terminate it and to launch a new one in {group}. {_NOTHING_TO_DO}"
     )
     about = AlertAttributes(AlertKind.WARNING, instance, group)
-    return AlertMessage(f"replacing#{instance}", f"Replacing {instance}", text, DAY, about)
+    key = f"replacing#{instance}"
+    subject = f"Replacing {instance}"
+    return AlertMessage(key, subject, text, DAY, about)
 
 
 def repair_exhausted(instance: InstanceId, reason: str) -> AlertMessage:
@@ -309,10 +373,15 @@ def repair_exhausted(instance: InstanceId, reason: str) -> AlertMessage:
     """
     about = AlertAttributes(AlertKind.FAILED, instance)
     subject = f"{instance} is unhealthy and needs manual repair"
-    return AlertMessage(f"repair-exhausted#{instance}", subject, reason, DAY, about)
+    key = f"repair-exhausted#{instance}"
+    return AlertMessage(key, subject, reason, DAY, about)
 
 
 def node_condition(condition: str, machines: Sequence[str], tag: str) -> AlertMessage:
+    """Return the alert for Nodes with a condition that Regrow only reports.
+
+    `tag` is the tag of a group in which the operator can list the condition to get it repaired.
+    """
     text = (
         f"{named(machines)}\nRegrow does not act on this condition. Check these Nodes. If Regrow "
         f"should repair such Nodes, add {condition} to the tag {tag} of their group."
@@ -325,6 +394,11 @@ def node_condition(condition: str, machines: Sequence[str], tag: str) -> AlertMe
 def volume_unreachable(
     instance: InstanceId, group: str, since: datetime | None, *, is_control_plane: bool
 ) -> AlertMessage:
+    """Return the alert for a failing status check of a machine's volumes.
+
+    `since` is None if the start of the failure is unknown. `group` is empty for a machine without a
+    group. The alert never advises to terminate a control plane.
+    """
     since_text = f" since {since:%FT%TZ}" if since else ""
     if is_control_plane:
         advice = KEEP_CONTROL_PLANE
@@ -338,36 +412,45 @@ def volume_unreachable(
     )
     about = AlertAttributes(machine=instance, group=group)
     subject = f"{instance} cannot reach one of its volumes"
-    return AlertMessage(f"volume-unreachable#{instance}", subject, text, DAY, about)
+    key = f"volume-unreachable#{instance}"
+    return AlertMessage(key, subject, text, DAY, about)
 
 
 def agents_silent(group: str, machines: Sequence[str]) -> AlertMessage:
+    """Return the alert for machines whose agent has stopped reporting.
+
+    Each text in `machines` becomes one line. `group` is empty for machines without a group.
+    """
     text = (
         f"{named(machines)}\nOn these machines, Regrow's agent does not restart hanging services. "
-        "What their Nodes say of disks, clocks and certificates is old. Start the agent again, or "
-        "replace the worker.\n"
+        "Their Node conditions for disks, clocks and certificates are out of date. Start the agent "
+        "again, or replace the worker.\n"
         "To see why it is silent, run there: journalctl -u regrow-watch"
     )
     about = AlertAttributes(group=group)
     machines_of = group or "machines without a group"
     subject = f"Regrow's agents of {machines_of} do not report"
-    return AlertMessage(f"agents-silent#{group}", subject, text, DAY, about)
+    key = f"agents-silent#{group}"
+    return AlertMessage(key, subject, text, DAY, about)
 
 
 # Alerts about joins
 
 
 def join_refused(instance: InstanceId, reason: str) -> AlertMessage:
+    """Return the alert for a machine that gets no join token until the operator acts."""
     text = (
         f"Regrow issued no join token: {sentence(reason)}It tries again until the join deadline. "
         "Then it abandons the launch. Correct what the reason names."
     )
     about = AlertAttributes(AlertKind.REFUSED, instance)
     subject = f"{instance} is not allowed to join"
-    return AlertMessage(f"join-refused#{instance}", subject, text, DAY, about)
+    key = f"join-refused#{instance}"
+    return AlertMessage(key, subject, text, DAY, about)
 
 
 def approve_failed(error: str) -> AlertMessage:
+    """Return the alert that the function `approve` fails, so that no machine can join."""
     text = (
         f"The function approve fails: {sentence(error)}No machine can join. {_RETRIES} It extends "
         "the join deadlines by the lost time. Read the log of the function approve."
@@ -379,6 +462,11 @@ def approve_failed(error: str) -> AlertMessage:
 def launch_failed(
     instance: InstanceId, group: str, reason: str, boot_log: str, *, abandoned: bool
 ) -> AlertMessage:
+    """Return the alert for a machine that did not join, with the end of its boot log.
+
+    `abandoned` means that Regrow's launch hook holds the instance, so Regrow can abandon the
+    launch. Otherwise the instance keeps running. `group` is empty for a machine without a group.
+    """
     if abandoned:
         consequence = f"Regrow abandons the launch, and {group} starts another instance. "
     elif group:
@@ -394,12 +482,17 @@ def launch_failed(
     )
     about = AlertAttributes(AlertKind.FAILED, instance, group)
     subject = f"{instance} did not join the cluster"
-    return AlertMessage(f"launch-failed#{instance}", subject, text, DAY, about)
+    key = f"launch-failed#{instance}"
+    return AlertMessage(key, subject, text, DAY, about)
 
 
 def launches_suspended(
     group: str, reason: str, until: datetime, duration: timedelta
 ) -> AlertMessage:
+    """Return the alert that Regrow has suspended the launches of a group.
+
+    `duration` is the length of the suspension. Regrow does not repeat the alert within this time.
+    """
     text = (
         f"{sentence(reason)}Regrow has suspended the group's process Launch until {until:%F %TZ}. "
         "No new machine starts until then. Correct the cause.\n"
@@ -408,13 +501,20 @@ def launches_suspended(
     )
     about = AlertAttributes(AlertKind.FAILED, group=group)
     subject = f"Launches of {group} suspended"
-    return AlertMessage(f"launches-suspended#{group}", subject, text, duration, about)
+    key = f"launches-suspended#{group}"
+    return AlertMessage(key, subject, text, duration, about)
 
 
 # Alerts about control planes and etcd
 
 
 def etcd_quorum_lost(cluster: str, answering: str, silent: str, snapshot: str) -> AlertMessage:
+    """Return the critical alert that too few voters of etcd answer.
+
+    - `answering`: a count such as `1 of 3 voters answer`.
+    - `silent`: the voters that do not answer, as one text.
+    - `snapshot`: a full sentence that says where to find a snapshot.
+    """
     text = (
         f"Only {answering}. These do not answer: {silent}. Kubernetes accepts no changes, and "
         "Regrow does nothing to control planes. Do not terminate any of them before you have read "
@@ -429,7 +529,11 @@ def etcd_unhealthy(
 ) -> AlertMessage:
     """Return the alert for members of etcd that need help.
 
-    `tolerance` says how many members may still fail. `full` means that etcd accepts no writes.
+    - `members`: the problem of each member, as one text.
+    - `key`: identifies the members and their alarms, so that a new problem causes a new alert.
+    - `tolerance`: says how many members may still fail.
+    - `urgent`: the alert is critical, and may be repeated after an hour instead of a day.
+    - `full`: etcd accepts no writes.
     """
     no_writes = " Kubernetes cannot save any change." if full else ""
     text = (
@@ -437,12 +541,14 @@ def etcd_unhealthy(
         "join until this is corrected.\nWhat you can do: regrow runbook etcd"
     )
     subject = f"etcd of {cluster} has unhealthy members"
+    alert_key = f"etcd-unhealthy#{key}"
     if urgent:
-        return AlertMessage(f"etcd-unhealthy#{key}", subject, text, HOUR, CRITICAL)
-    return AlertMessage(f"etcd-unhealthy#{key}", subject, text, DAY, WARNING)
+        return AlertMessage(alert_key, subject, text, HOUR, CRITICAL)
+    return AlertMessage(alert_key, subject, text, DAY, WARNING)
 
 
 def etcd_member_missing(instances: Sequence[InstanceId]) -> AlertMessage:
+    """Return the alert for one or more control planes in service that have no etcd member."""
     listed = ", ".join(instances)
     text = (
         f"{listed}: in service, but not a member of etcd. It still counts for its group, so no "
@@ -454,6 +560,7 @@ def etcd_member_missing(instances: Sequence[InstanceId]) -> AlertMessage:
 
 
 def api_server_unreachable(instances: Sequence[InstanceId]) -> AlertMessage:
+    """Return the alert for one or more control planes that fail the API's health check."""
     listed = ", ".join(instances)
     text = (
         f"{listed}: the Node is Ready, but the API's load balancer sends it no requests. The other "
@@ -467,6 +574,11 @@ def api_server_unreachable(instances: Sequence[InstanceId]) -> AlertMessage:
 
 
 def etcd_status_unknown(cluster: str, reason: str, *, unread: bool) -> AlertMessage:
+    """Return the alert that Regrow knows too little about etcd to change it.
+
+    `unread` means that etcd's status could not be read. Otherwise Regrow has the status, but cannot
+    match the members to instances.
+    """
     if unread:
         subject = f"Cannot read the etcd status of {cluster}"
     else:
@@ -479,13 +591,15 @@ def etcd_status_unknown(cluster: str, reason: str, *, unread: bool) -> AlertMess
 
 
 def etcd_change_blocked(change: str, reason: str) -> AlertMessage:
+    """Return the alert that a change of etcd's members has to wait. `change` names the change."""
     text = (
         f"{sentence(reason)}Regrow has changed nothing. {_RETRIES}\n"
         "If this alert comes again in an hour: regrow runbook etcd"
     )
     subject = f"etcd membership change blocked: {change}"[:99]
     about = AlertAttributes(AlertKind.REFUSED)
-    return AlertMessage(f"etcd-change-blocked#{change}", subject, text, HOUR, about)
+    key = f"etcd-change-blocked#{change}"
+    return AlertMessage(key, subject, text, HOUR, about)
 
 
 def snapshot_failed(error: str, reason: str, bucket: str) -> AlertMessage:
@@ -524,6 +638,7 @@ def sweep_stopped(cluster: str, reason: str, *, unread: bool) -> AlertMessage:
 
 
 def maintenance_events_unreadable(cluster: str, error: str) -> AlertMessage:
+    """Return the alert that Regrow cannot read which maintenance EC2 has scheduled."""
     text = (
         f"{sentence(error)}Until this works again, Regrow drains no machine ahead of EC2's "
         "maintenance. It tries again every minute. Check the permission ec2:DescribeInstanceStatus."
@@ -552,10 +667,9 @@ def tags_lost(
         )
     else:
         of_group = f"ResourceId={group},ResourceType=auto-scaling-group"
+        names = [name for name in (CLUSTER_TAG, ROLE_TAG, MODE_TAG) if name in tags]
         arguments = " ".join(
-            f"{of_group},Key={key},Value={tags[key]},PropagateAtLaunch=true"
-            for key in (CLUSTER_TAG, ROLE_TAG, MODE_TAG)
-            if key in tags
+            f"{of_group},Key={name},Value={tags[name]},PropagateAtLaunch=true" for name in names
         )
         commands = (
             f"To set them again, run: aws autoscaling create-or-update-tags --tags {arguments}"
@@ -565,18 +679,21 @@ def tags_lost(
                 f"\nIf the group has also lost the tag {API_TARGET_GROUP_TAG}, set it to the "
                 f"output ApiTargetGroupArn of the stack regrow-{cluster}-cluster."
             )
+    listed = ", ".join(machines[:_MAX_LISTED])
     text = (
         f"The Auto Scaling group {group} has lost the tag regrow:cluster={cluster}, so Regrow "
-        f"leaves its machines alone: {', '.join(machines[:_MAX_LISTED])}. If you removed the tag "
+        f"leaves its machines alone: {listed}. If you removed the tag "
         "on purpose, remove it from the instances too. If Terraform or CloudFormation manages the "
         f"group, add Regrow's tags there.\n{commands}"
     )
     about = AlertAttributes(group=group)
     subject = f"Regrow no longer manages {group}"
-    return AlertMessage(f"tags-lost#{group}", subject, text, DAY, about)
+    key = f"tags-lost#{group}"
+    return AlertMessage(key, subject, text, DAY, about)
 
 
 def node_leases_unreadable(cluster: str, error: str) -> AlertMessage:
+    """Return the alert that Regrow cannot read the Leases of the kubelets."""
     text = (
         f"{sentence(error)}Until this works again, Regrow finds no Node whose kubelet is silent, "
         "and repairs none.\n"
@@ -587,6 +704,11 @@ def node_leases_unreadable(cluster: str, error: str) -> AlertMessage:
 
 
 def invalid_pause(paused: str, source: str, error: str, *, holds: bool) -> AlertMessage:
+    """Return the alert for a pause tag or annotation with an invalid value.
+
+    `paused` is the group or the machine, and `source` names the tag or the annotation. `holds`
+    means that the invalid value still pauses. A tag does, but an annotation does not.
+    """
     if holds:
         consequence = f"Regrow leaves {paused} alone until you correct it."
     else:
@@ -596,4 +718,5 @@ def invalid_pause(paused: str, source: str, error: str, *, holds: bool) -> Alert
         "within 7 days and a reason, for example:\n2026-11-28T18:00:00Z disk check"
     )
     key = f"invalid-pause#{paused}#{source}"
-    return AlertMessage(key, f"Invalid pause setting on {paused}", text, DAY)
+    subject = f"Invalid pause setting on {paused}"
+    return AlertMessage(key, subject, text, DAY)

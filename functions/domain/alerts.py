@@ -42,6 +42,7 @@ class AlertAttributes:
 
     @property
     def severity(self) -> Severity:
+        """Return the urgency. It follows from the kind, unless the alert is marked as critical."""
         if self.critical:
             return Severity.CRITICAL
         if self.kind in (AlertKind.STARTED, AlertKind.SUCCEEDED):
@@ -69,6 +70,7 @@ class AlertMessage:
 
     @property
     def alert(self) -> str:
+        """Return the alert's name, such as `stuck` for the key `stuck#GROUP#STATE`."""
         return self.key.partition("#")[0]
 
 

@@ -69,7 +69,7 @@ _ENDED = frozenset({InstanceState.TERMINATED, InstanceState.STOPPED})
 
 
 class VerdictKind(Enum):
-    """What Regrow takes a machine for. The module's docstring has the rules."""
+    """The state in which Regrow finds a machine. The module's docstring has the rules."""
 
     DEAD = "dead"
     LEAVING = "leaving"
@@ -111,7 +111,7 @@ class Verdict:
 
     @property
     def comes_back(self) -> bool:
-        """Return whether it leaves only for maintenance and then runs again with its disk."""
+        """Return whether the machine leaves only for maintenance and returns with its disk."""
         if self.member and self.member.terminating:
             return False
         return self.notice is not None and self.notice.runs_on
@@ -122,6 +122,13 @@ def assess(facts: Facts, queue: Role = Role.WORKER, mode: Mode = Mode.HEAL) -> V
 
     `queue` is the role whose queue ordered the pass. Only the pass over all control planes decides
     about a control plane. `mode` tells whether Regrow only observes the machine's group.
+
+    The instance's state counts only after these checks, in this order:
+
+    1. Auto Scaling and EC2 have answered.
+    2. The machine belongs to the cluster.
+    3. Every source gives it the role of the queue, or no role. At least one source gives a role.
+    4. Its Node could be read, and does not seem to belong to another machine.
     """
     if isinstance(facts.fleet, Unknown):
         return _undecided(facts.fleet)
@@ -164,7 +171,11 @@ def assess(facts: Facts, queue: Role = Role.WORKER, mode: Mode = Mode.HEAL) -> V
 
 
 def _assess_absent(facts: Facts, group: Group | None, member: GroupInstance | None) -> Verdict:
-    """Return the verdict about a machine whose instance EC2 does not know."""
+    """Return the verdict about a machine whose instance EC2 does not know.
+
+    The machine is dead only if the proof is complete. Otherwise it is undecided. If a Node is the
+    only trace of the machine, the verdict also reports conflicting data.
+    """
     missing_proof = _missing_proof(facts, member)
     if missing_proof is None:
         reason = "EC2 no longer knows the instance"
@@ -172,12 +183,14 @@ def _assess_absent(facts: Facts, group: Group | None, member: GroupInstance | No
         return _require_remains(facts, dead)
     in_standby = member is not None and member.out_of_rotation and not member.waits_in_any_hook
     only_node = member is None and facts.record is None and isinstance(facts.node, Node)
+    is_standby_without_node = in_standby and isinstance(facts.node, Absent)
+    reason = f"EC2 does not know the instance, but {missing_proof}"
     return Verdict(
         VerdictKind.UNDECIDED,
-        f"EC2 does not know the instance, but {missing_proof}",
+        reason,
         group,
         member,
-        retry_may_help=not (in_standby and isinstance(facts.node, Absent)),
+        retry_may_help=not is_standby_without_node,
         has_conflicting_data=only_node,
     )
 
@@ -189,6 +202,7 @@ def _assess_ec2_state(
     member: GroupInstance | None,
     mode: Mode,
 ) -> Verdict:
+    """Return the verdict about a machine whose instance EC2 knows, by the instance's state."""
     match instance.state:
         case InstanceState.TERMINATED:
             dead = Verdict(VerdictKind.DEAD, "EC2: terminated", group, member, terminated=True)
@@ -210,7 +224,8 @@ def _assess_stopped(facts: Facts, group: Group | None, member: GroupInstance | N
         if not any(pod.blocks_drain for pod in facts.pods):
             reason = f"Auto Scaling: {member.lifecycle_state}"
             return Verdict(VerdictKind.STANDBY, reason, group, member)
-    return _require_remains(facts, Verdict(VerdictKind.DEAD, "EC2: stopped", group, member))
+    dead = Verdict(VerdictKind.DEAD, "EC2: stopped", group, member)
+    return _require_remains(facts, dead)
 
 
 def _assess_running(
@@ -220,7 +235,16 @@ def _assess_running(
     member: GroupInstance | None,
     mode: Mode,
 ) -> Verdict:
-    """Return the verdict about a machine whose instance is pending or running."""
+    """Return the verdict about a machine whose instance is pending or running.
+
+    The first of these rules that applies decides:
+
+    1. Auto Scaling reports an unknown lifecycle state, standby or a termination.
+    2. AWS has sent a notice. While the machine joins, only a Spot interruption counts, unless the
+       machine is already in service with a Node.
+    3. The machine is still joining.
+    4. The machine runs, is in service and has a health problem.
+    """
     notice = facts.notice
     if member:
         reason = f"Auto Scaling: {member.lifecycle_state}"
@@ -231,9 +255,8 @@ def _assess_running(
         if member.terminating:
             return Verdict(VerdictKind.LEAVING, reason, group, member, notice=notice)
         in_service = member.in_service
-        joining_reason = _joining_reason(
-            facts, instance, member, is_observed=not mode.acts_on(group)
-        )
+        is_observed = not mode.acts_on(group)
+        joining_reason = _joining_reason(facts, instance, member, is_observed=is_observed)
         may_run_pods = in_service and isinstance(facts.node, Node)
     else:
         in_service = facts.is_user_provisioned
@@ -248,10 +271,12 @@ def _assess_running(
         problem = find_problem(facts)
         if problem:
             return Verdict(VerdictKind.UNHEALTHY, str(problem), group, member, problem=problem)
-    return Verdict(VerdictKind.HEALTHY, f"EC2: {instance.state.value}", group, member)
+    reason = f"EC2: {instance.state.value}"
+    return Verdict(VerdictKind.HEALTHY, reason, group, member)
 
 
 def _unhandled(member: GroupInstance) -> str:
+    """Return why Regrow does not act on an instance in this lifecycle state."""
     state = member.lifecycle_state
     if "RootVolume" in state:
         return (
@@ -262,6 +287,7 @@ def _unhandled(member: GroupInstance) -> str:
 
 
 def _notice_reason(notice: Notice, facts: Facts) -> str:
+    """Return the notice as a text. If Regrow must not cordon for a recommendation, add why."""
     node = facts.node
     if (
         notice.cause is Cause.REBALANCE
@@ -289,8 +315,10 @@ def _joining_reason(
     join = facts.join_of(instance.launched_at)
     if join:
         return "it is in service, but has not finished joining" if join.is_open else None
-    is_new = facts.observed_at - instance.launched_at < NEW_INSTANCE_PERIOD
-    if (is_new or is_observed) and facts.record is None and isinstance(facts.node, Absent):
+    time_since_launch = facts.observed_at - instance.launched_at
+    is_new = time_since_launch < NEW_INSTANCE_PERIOD
+    is_unseen = facts.record is None and isinstance(facts.node, Absent)
+    if is_unseen and (is_new or is_observed):
         return f"it is {'new and ' if is_new else ''}in service, but has no Node"
     return None
 
@@ -301,7 +329,9 @@ def _invitation_reason(facts: Facts, instance: Instance) -> str | None:
         return None
     if join := facts.join_of(instance.launched_at):
         return "it was admitted by hand, and has not finished joining" if join.is_open else None
-    if not isinstance(facts.invitation, Invitation) or not isinstance(facts.node, Absent):
+    if not isinstance(facts.invitation, Invitation):
+        return None
+    if not isinstance(facts.node, Absent):
         return None
     valid_at = facts.observed_at - INVITATION_GRACE
     is_invited = facts.invitation.is_valid_for(instance.launched_at, valid_at)
@@ -322,11 +352,16 @@ def _require_remains(facts: Facts, verdict: Verdict) -> Verdict:
 def _undecided(
     fact: Unknown, group: Group | None = None, member: GroupInstance | None = None
 ) -> Verdict:
+    """Return the verdict for a fact that could not be read. A later pass may read it."""
     reason = f"unknown: {fact.reason}"
     return Verdict(VerdictKind.UNDECIDED, reason, group, member, retry_may_help=True)
 
 
 def _group_name(facts: Facts) -> str | None:
+    """Return the group's name from the instance's tag, or else from the table.
+
+    The result is None or STANDALONE if neither names a group.
+    """
     if isinstance(facts.instance, Instance) and facts.instance.group:
         return facts.instance.group
     if facts.is_user_provisioned and facts.record is None:
@@ -345,7 +380,8 @@ def _is_managed(facts: Facts, fleet: ManagedGroups) -> bool:
     is_in_table = isinstance(facts.stored, StoredState) and facts.stored.proves_membership
     instance = facts.instance
     if not isinstance(instance, Instance):
-        return is_in_table or (isinstance(facts.node, Node) and not facts.node.managed_by_eks)
+        has_own_node = isinstance(facts.node, Node) and not facts.node.managed_by_eks
+        return is_in_table or has_own_node
     if instance.cluster is None and instance.state is InstanceState.TERMINATED:
         # EC2 removes the tags of a terminated instance before it forgets the instance.
         return is_in_table
@@ -390,9 +426,11 @@ def find_conflict(facts: Facts) -> str | None:
     recorded = (record.node_name, record.node_uid) if record else None
     is_recorded = recorded == (node.name, node.uid)
     has_ended = not isinstance(instance, Instance) or instance.state in _ENDED
-    if is_recorded and has_ended and instance_id(node.name) is None:
+    is_named_after_instance = instance_id(node.name) is not None
+    if is_recorded and has_ended and not is_named_after_instance:
         return None
-    if node.provider_id and instance_of_provider_id(node.provider_id) != facts.instance_id:
+    provider_instance = instance_of_provider_id(node.provider_id)
+    if node.provider_id and provider_instance != facts.instance_id:
         return f"Node {node.name} has the providerID {node.provider_id}, which is not this instance"
     if node.instance and node.instance != facts.instance_id:
         return (
@@ -400,7 +438,10 @@ def find_conflict(facts: Facts) -> str | None:
             f"({node.provider_id})"
         )
     if node.instance:
-        if node.provider_id or not isinstance(instance, Instance) or _has_address(node, instance):
+        if node.provider_id:
+            return None
+        # Only its name ties the Node to the instance. So the addresses must confirm it.
+        if not isinstance(instance, Instance) or _has_address(node, instance):
             return None
         return (
             f"Node {node.name} has no providerID, and its addresses are not those of the instance"
@@ -414,14 +455,16 @@ def find_conflict(facts: Facts) -> str | None:
 
 
 def _has_address(node: Node, instance: Instance) -> bool:
+    """Return whether the Node has an address of the instance, or EC2 reports none to compare."""
     addresses = instance.node_addresses
     return not addresses or not addresses.isdisjoint(node.addresses)
 
 
 def _missing_proof(facts: Facts, member: GroupInstance | None) -> str | None:
-    """Return what is missing to prove that an instance is dead that EC2 does not know.
+    """Return why Regrow cannot yet be sure that an instance unknown to EC2 is dead.
 
-    Return None if the proof is complete.
+    Return None if the proof is complete. The reason continues the sentence "EC2 does not know the
+    instance, but …".
     """
     # At each of these times, EC2 still knew the instance.
     known_at = [join.issued_at for join in facts.join_records]
@@ -436,7 +479,8 @@ def _missing_proof(facts: Facts, member: GroupInstance | None) -> str | None:
         return "it knows no other machine of this cluster either: wrong region or account?"
     if not known_at:
         return "Regrow has no record of it"
-    if facts.observed_at - min(known_at) < MIN_RECORD_AGE:
+    record_age = facts.observed_at - min(known_at)
+    if record_age < MIN_RECORD_AGE:
         return f"Regrow's record of it is younger than {MIN_RECORD_AGE}"
     return None
 
@@ -456,6 +500,7 @@ def missing_readiness(group: Group, nodes_ready: Mapping[InstanceId, bool]) -> s
     if missing := missing_capacity(group):
         return missing
     for member in group.members:
-        if member.in_service and not nodes_ready.get(member.id, False):
+        is_ready = nodes_ready.get(member.id, False)
+        if member.in_service and not is_ready:
             return f"{member.id} of {group.name} is in service, but its Node is not Ready"
     return None

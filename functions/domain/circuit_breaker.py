@@ -61,7 +61,8 @@ class Limits:
 
     def max_unavailable(self, size: int) -> int:
         """Return how many machines of a group of this size may be unavailable at once."""
-        return max(self.group_floor, self.group_percent * size // 100)
+        by_percent = self.group_percent * size // 100
+        return max(self.group_floor, by_percent)
 
 
 @dataclass(frozen=True)
@@ -91,12 +92,14 @@ class CircuitBreaker:
 
     @property
     def closes_when(self) -> str:
+        """Return the end of a sentence such as "repairs continue when …"."""
         condition = "fewer machines are unavailable"
         if self.scope == LEASES_SCOPE:
             condition = "the API server says again which kubelets are alive"
         return f"{condition}, at {self.until:%H:%M:%SZ} at the earliest"
 
     def applies_to(self, group: str | None, zone: str, at: datetime) -> bool:
+        """Return whether the circuit breaker stops repairs in this group or zone at this time."""
         scopes = ("cluster", LEASES_SCOPE, f"zone {zone}", f"group {group}")
         return at < self.until and self.scope in scopes
 
@@ -115,6 +118,11 @@ def find_open_breakers(
 ) -> tuple[CircuitBreaker, ...]:
     """Return each circuit breaker that must open, the one with the widest scope first.
 
+    - The cluster's breaker opens if at least 2 machines and `cluster_percent` of all are unhealthy.
+    - A zone's breaker opens if at least 3 machines and `zone_percent` of the zone are unhealthy.
+    - A group's breaker opens if the group has an unhealthy machine, and more than `max_unavailable`
+      machines are unavailable.
+
     For the cluster and the zones, only machines in service count. A machine that has ended or is
     new is silent for another reason.
     """
@@ -125,7 +133,8 @@ def find_open_breakers(
         machine for machine in machines if machine.is_unhealthy or not machine.is_unavailable
     ]
     count = len(unhealthy)
-    if count > 1 and 100 * count >= limits.cluster_percent * len(serving):
+    reaches_cluster_limit = 100 * count >= limits.cluster_percent * len(serving)
+    if count > 1 and reaches_cluster_limit:
         reason = (
             f"{count} of {len(serving)} machines are unhealthy at once, so the cause is "
             "probably the API server or the network"
@@ -136,12 +145,14 @@ def find_open_breakers(
     unhealthy_by_zone = Counter(machine.zone for machine in unhealthy)
     for zone, count in sorted(unhealthy_by_zone.items()):
         size = zone_sizes[zone]
-        if count > _SMALL_ZONE and 100 * count >= limits.zone_percent * size:
+        reaches_zone_limit = 100 * count >= limits.zone_percent * size
+        if count > _SMALL_ZONE and reaches_zone_limit:
             reason = (
                 f"{count} of {size} machines in {zone} are unhealthy at once, so the cause is "
                 "probably the zone"
             )
-            breakers.append(CircuitBreaker(f"zone {zone}", reason, until))
+            scope = f"zone {zone}"
+            breakers.append(CircuitBreaker(scope, reason, until))
 
     group_sizes = Counter(machine.group for machine in machines)
     unavailable_by_group = Counter(machine.group for machine in machines if machine.is_unavailable)
@@ -154,5 +165,6 @@ def find_open_breakers(
                 f"{count} of {size} machines of {group} are unavailable, and Regrow repairs at "
                 f"most {limit} at once"
             )
-            breakers.append(CircuitBreaker(f"group {group}", reason, until))
+            scope = f"group {group}"
+            breakers.append(CircuitBreaker(scope, reason, until))
     return tuple(breakers)

@@ -20,12 +20,14 @@ class ControlPlaneState:
     """The state of etcd and of the API servers of one cluster.
 
     - `queried_instance`: the machine that answered about etcd.
+    - `member_links`: each etcd member with its machine; see `etcd.link_members`.
     - `joined`: machines in service that have a Node and have finished joining.
     - `standby`: machines with a Node that run in standby or without a group.
     - `joining`: machines whose join record is still open.
     - `registered_targets`: machines that the API's load balancer checks.
     - `healthy_targets`: machines that the API's load balancer sends requests to.
     - `snapshot_at`: the time of the last snapshot, None if there is none.
+    - `admission`: the permission to join that all control planes share, None if there is none.
     """
 
     at: datetime
@@ -43,10 +45,12 @@ class ControlPlaneState:
 
     @property
     def known_links(self) -> tuple[MemberLink, ...]:
+        """Return each member with its machine. The result is empty if the links are Unknown."""
         return () if isinstance(self.member_links, Unknown) else self.member_links
 
     @property
     def member_by_instance(self) -> Mapping[InstanceId, EtcdMember]:
+        """Return the etcd member of each machine. Members without a known machine are left out."""
         return {link.instance: link.member for link in self.known_links if link.instance}
 
     def join_peers(self, wanted: int) -> frozenset[InstanceId]:
@@ -71,22 +75,32 @@ class ControlPlaneState:
         Regrow removes learners first, because it removes no voter while a learner exists.
         """
         orphans = [link.member for link in self.known_links if link.is_orphan]
-        return tuple(sorted(orphans, key=lambda member: (member.voter, member.id)))
+        orphans.sort(key=lambda member: (member.voter, member.id))
+        return tuple(orphans)
 
     @property
     def unknown_reason(self) -> str | None:
-        """Return why Regrow must not change etcd's members, None if it knows all that it needs."""
+        """Return why Regrow must not change etcd's members, None if it knows all that it needs.
+
+        It needs etcd's members, their machines, the static pods and a control plane that answers.
+        """
         for fact in (self.etcd, self.member_links, self.static_pods):
             if isinstance(fact, Unknown):
                 return fact.reason
         return None if self.queried_instance else "no control plane could be asked about etcd"
 
     def unready_components(self, node_name: str) -> str | None:
-        """Return which static pods of this control plane are not Ready, None if all are."""
+        """Return which static pods of this control plane are not Ready, None if all are.
+
+        If the static pods could not be read, all components count as not Ready.
+        """
         pods = () if isinstance(self.static_pods, Unknown) else self.static_pods
-        ready = {pod.component for pod in pods if pod.ready and pod.node_name == node_name}
+        on_node = [pod for pod in pods if pod.node_name == node_name]
+        ready = {pod.component for pod in on_node if pod.ready}
         missing = [component for component in COMPONENTS if component not in ready]
-        return f"{', '.join(missing)} not Ready on its Node" if missing else None
+        if not missing:
+            return None
+        return f"{', '.join(missing)} not Ready on its Node"
 
     def unhealthy_members(self, running: Collection[InstanceId]) -> tuple[EtcdMember, ...]:
         """Return all members with an alarm, and members that do not answer although they should.
@@ -103,27 +117,33 @@ class ControlPlaneState:
         for instance, member in self.member_by_instance.items():
             if instance in self.joined and instance in running:
                 should_respond.add(member.id)
-        unhealthy = [
-            member
-            for member in self.etcd.members
-            if member.alarms or (member.id in should_respond and not member.responds)
-        ]
+        unhealthy = []
+        for member in self.etcd.members:
+            is_silent = member.id in should_respond and not member.responds
+            if member.alarms or is_silent:
+                unhealthy.append(member)
         return tuple(sorted(unhealthy, key=lambda member: member.id))
 
     def instances_without_member(self, serving: Collection[InstanceId]) -> tuple[InstanceId, ...]:
-        """Return machines that have joined the cluster but have no etcd member.
+        """Return the machines in `serving` that have joined the cluster but have no etcd member.
 
-        The result is empty if the machine of any member is unknown.
+        The result is empty if the machine of any member is unknown, because that member could
+        belong to one of these machines.
         """
         if isinstance(self.member_links, Unknown):
             return ()
         if not all(link.instance for link in self.member_links):
             return ()
         expected = self.joined & frozenset(serving)
-        return tuple(sorted(expected - self.member_by_instance.keys()))
+        without_member = expected - self.member_by_instance.keys()
+        return tuple(sorted(without_member))
 
     def unhealthy_targets(self, ready: Collection[InstanceId]) -> tuple[InstanceId, ...]:
-        """Return machines that have joined but get no requests from the API's load balancer."""
+        """Return machines that have joined but get no requests from the API's load balancer.
+
+        Only registered machines that are in `ready` count. The result is empty if the targets could
+        not be read.
+        """
         if isinstance(self.registered_targets, Unknown):
             return ()
         if isinstance(self.healthy_targets, Unknown):

@@ -70,14 +70,18 @@ def summarize_reasons(reasons: Iterable[tuple[Pod, str]]) -> str:
     for pod, reason in reasons:
         pods_by_reason.setdefault(reason, []).append(pod)
     grouped = list(pods_by_reason.items())
-    parts = [f"{_first_pods(pods)}: {reason}" for reason, pods in grouped[:_MAX_REASONS]]
-    omitted = sum(len(pods) for _, pods in grouped[_MAX_REASONS:])
+    shown = grouped[:_MAX_REASONS]
+    not_shown = grouped[_MAX_REASONS:]
+    parts = [f"{_first_pods(pods)}: {reason}" for reason, pods in shown]
+    omitted = sum(len(pods) for _, pods in not_shown)
     if omitted:
         parts.append(f"and {omitted} more")
     return "; ".join(parts)
 
 
 def _first_pods(pods: list[Pod]) -> str:
-    names = ", ".join(str(pod) for pod in pods[:_MAX_PODS])
+    """Return the names of the first pods, such as `web/a, web/b, web/c and 2 more`."""
+    shown = pods[:_MAX_PODS]
+    names = ", ".join(str(pod) for pod in shown)
     omitted = len(pods) - _MAX_PODS
     return f"{names} and {omitted} more" if omitted > 0 else names

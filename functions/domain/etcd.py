@@ -60,15 +60,18 @@ class EtcdMember:
 
     @property
     def voter(self) -> bool:
+        """Return whether the member counts for the quorum. A learner does not."""
         return not self.is_learner
 
     @property
     def healthy(self) -> bool:
+        """Return whether the member responds and has no alarm."""
         return self.responds and not self.alarms
 
     def __str__(self) -> str:
         name = self.name or "a member that has never started"
-        return f"{name} ({self.id}, {', '.join(self.peer_urls)})"
+        peer_urls = ", ".join(self.peer_urls)
+        return f"{name} ({self.id}, {peer_urls})"
 
 
 @dataclass(frozen=True)
@@ -88,10 +91,12 @@ class Etcd:
 
     @property
     def voters(self) -> tuple[EtcdMember, ...]:
+        """Return the members that count for the quorum, whether they respond or not."""
         return tuple(member for member in self.members if member.voter)
 
     @property
     def learners(self) -> tuple[EtcdMember, ...]:
+        """Return the members that have no vote yet."""
         return tuple(member for member in self.members if member.is_learner)
 
     @property
@@ -101,7 +106,9 @@ class Etcd:
         return leading[0] if len(leading) == 1 else None
 
     def member(self, id_: str) -> EtcdMember | None:
-        return next((member for member in self.members if member.id == id_), None)
+        """Return the member with this id, None if etcd does not list it."""
+        matching = (member for member in self.members if member.id == id_)
+        return next(matching, None)
 
 
 @dataclass(frozen=True)
@@ -156,9 +163,11 @@ class RunningSnapshot:
 class MemberLink:
     """An etcd member with its machine.
 
-    `instance` is None if the machine is unknown, and `node_name` if the machine has no Node.
-    `is_orphan` means that no machine can run the member. Regrow may then remove it, unless a
-    joining machine could own it.
+    - `instance`: None if the machine is unknown.
+    - `node_name`: None if the machine has no Node.
+    - `reason`: why the member belongs to this machine, or why it belongs to none.
+    - `is_orphan`: no machine can run the member. Regrow may then remove it, unless a joining
+      machine could own it.
     """
 
     member: EtcdMember
@@ -195,7 +204,8 @@ def link_members(
         tuple(pods), tuple(nodes), tuple(instances), tuple(records), tuple(joins)
     )
     try:
-        return matcher.link(sorted(etcd.members, key=lambda member: member.id))
+        members = sorted(etcd.members, key=lambda member: member.id)
+        return matcher.link(members)
     except _ContradictionError as contradiction:
         return Unknown(
             f"Regrow cannot tell which machine each etcd member belongs to: {contradiction}"
@@ -209,16 +219,23 @@ def may_be_unhealthy(
 
     The API server gives only hints. For example, if etcd accepts no writes, the status of all Nodes
     stays the same.
+
+    There are two hints: a control plane without a Ready etcd pod, and no recent status from any
+    Node. The first hint needs at least one known pod.
     """
     pods = () if isinstance(pods, Unknown) else tuple(pods)
     if pods:
         ready = {pod.node_name for pod in pods if pod.ready}
         control_planes = [node.name for node in nodes if node.control_plane]
-        if not_ready := sorted(name for name in control_planes if name not in ready):
+        not_ready = sorted(name for name in control_planes if name not in ready)
+        if not_ready:
             return f"etcd is not ready on {', '.join(not_ready)}"
     reports = [node.reported_at for node in nodes if node.reported_at]
-    if reports and at - max(reports) > _MAX_REPORT_AGE:
-        return f"no Node's state has been written since {max(reports):%FT%TZ}"
+    if not reports:
+        return None
+    last_report = max(reports)
+    if at - last_report > _MAX_REPORT_AGE:
+        return f"no Node's state has been written since {last_report:%FT%TZ}"
     return None
 
 
@@ -228,7 +245,14 @@ class _ContradictionError(Exception):
 
 @dataclass(frozen=True)
 class _MemberMatcher:
-    """Matches etcd members to machines by their names, addresses, pods and records."""
+    """Matches etcd members to machines by their names, addresses, pods and records.
+
+    Each member ends in one of three ways:
+
+    - It belongs to a machine, which may already be gone.
+    - Its machine is unknown but may exist, because the member answers or has an etcd pod.
+    - It is an orphan, because no machine can run it.
+    """
 
     pods: tuple[StaticPod, ...]
     nodes: tuple[Node, ...]
@@ -237,32 +261,44 @@ class _MemberMatcher:
     joins: tuple[JoinRecord, ...]
 
     def link(self, members: list[EtcdMember]) -> tuple[MemberLink, ...]:
+        """Return one link for each member, in the same order.
+
+        A member is matched by its name, or else by its address. Raise _ContradictionError if the
+        facts disagree, for example if two members have the same name, address or machine.
+        """
         if not self._existing:
             raise _ContradictionError(
                 "etcd answers, but EC2 knows no machine of this cluster that could run it"
             )
         peer_addresses = [host for member in members for host in _hosts(member.peer_urls)]
-        _require_unique((member.name for member in members if member.name), "members are named")
+        named_members = [member for member in members if member.name]
+        names = [member.name for member in named_members]
+        _require_unique(names, "members are named")
         _require_unique(peer_addresses, "members have the peer address")
-        named = {member.id: self._instance_by_name(member) for member in members if member.name}
-        owners = {instance for instance in named.values() if instance}
+        owner_by_id = {member.id: self._instance_by_name(member) for member in named_members}
+        owners = {instance for instance in owner_by_id.values() if instance}
         links = []
         for member in members:
-            if instance := named.get(member.id):
+            if instance := owner_by_id.get(member.id):
                 links.append(self._link_by_name(member, instance, owners))
             else:
                 links.append(self._link_by_address(member))
-        _require_unique((link.instance for link in links if link.instance), "members are tied to")
+        linked_instances = (link.instance for link in links if link.instance)
+        _require_unique(linked_instances, "members are tied to")
         return tuple(links)
 
     def _instance_by_name(self, member: EtcdMember) -> InstanceId | None:
-        """Return the machine with the member's name, None if no instance, record or Node has it."""
+        """Return the machine with the member's name, None if no instance, record or Node has it.
+
+        Raise _ContradictionError if these sources name different machines.
+        """
         found = {instance.id for instance in self.instances if instance.id == member.name}
         found |= {record.instance for record in self.records if record.node_name == member.name}
         found |= {join.instance for join in self.joins if join.node_name == member.name}
         node = self._node(member.name)
         if node and node.instance:
-            found |= {node.instance, instance_of_provider_id(node.provider_id) or node.instance}
+            by_provider_id = instance_of_provider_id(node.provider_id) or node.instance
+            found |= {node.instance, by_provider_id}
         if len(found) > 1:
             instances = " and ".join(sorted(found))
             raise _ContradictionError(f"{member} is said to belong to {instances}")
@@ -273,15 +309,21 @@ class _MemberMatcher:
     ) -> MemberLink:
         """Link the member to the machine with its name, unless the addresses contradict that.
 
-        Another machine may have the member's address only if this machine has ended.
+        Another machine may have the member's address only if this machine has ended. Even then, the
+        member must be silent, and the other machine must not run an etcd of its own. `owners` are
+        all machines that a member is named after.
         """
         node = self._node(member.name)
-        _check_address(member, instance, self._addresses.get(instance, frozenset()))
+        instance_addresses = self._addresses.get(instance, frozenset())
+        _check_address(member, instance, instance_addresses)
         if node:
-            _check_address(member, f"Node {member.name}", _ip_addresses(node.addresses))
-        run_etcd = owners | {self._instance_of(pod) for pod in self.pods}
-        for other in self._instances_at(_hosts(member.peer_urls)) - {instance}:
-            if instance in self._existing or member.responds or other in run_etcd:
+            node_addresses = _ip_addresses(node.addresses)
+            _check_address(member, f"Node {member.name}", node_addresses)
+        with_etcd_pod = {self._instance_of(pod) for pod in self.pods}
+        running_etcd = owners | with_etcd_pod
+        at_address = self._instances_at(_hosts(member.peer_urls))
+        for other in at_address - {instance}:
+            if instance in self._existing or member.responds or other in running_etcd:
                 raise _ContradictionError(
                     f"{member} is named after {instance}, and its address is {other}'s"
                 )
@@ -291,11 +333,14 @@ class _MemberMatcher:
         return MemberLink(member, instance, node_name, reason)
 
     def _check_pods(self, member: EtcdMember, instance: InstanceId) -> None:
-        """Compare the member's addresses with those of the etcd pods in the API server.
+        """Raise _ContradictionError if an etcd pod's address contradicts the member's machine.
 
-        On other Nodes, only pods of existing machines count, because those of dead ones are old.
+        The pod on the member's own Node must share an address with the member. A pod on another
+        Node must not. There, only pods of existing machines count, because those of dead machines
+        are old.
         """
-        member_hosts = _hosts((*member.client_urls, *member.peer_urls))
+        member_urls = (*member.client_urls, *member.peer_urls)
+        member_hosts = _hosts(member_urls)
         others = self._existing - {instance}
         for pod in self.pods:
             pod_hosts = _hosts((pod.client_url,))
@@ -313,7 +358,8 @@ class _MemberMatcher:
     def _link_by_address(self, member: EtcdMember) -> MemberLink:
         """Link a member without a known name to the machine at its address.
 
-        If no machine can run the member, the member is an orphan.
+        If no machine is found, the member may be an orphan. It is an orphan only if it does not
+        answer and no etcd pod is on a Node of its name.
         """
         if member.name:
             reason = f"no machine of the cluster is named {member.name}"
@@ -326,7 +372,8 @@ class _MemberMatcher:
         if member.responds:
             reason += ", but it answers, so some machine runs it"
             return MemberLink(member, None, None, reason)
-        if any(pod.node_name == member.name for pod in self.pods):
+        has_etcd_pod = any(pod.node_name == member.name for pod in self.pods)
+        if has_etcd_pod:
             reason += ", but Kubernetes has an etcd of that name"
             return MemberLink(member, None, None, reason)
         if at_address := self._instances_at(_hosts(member.peer_urls)):
@@ -335,7 +382,12 @@ class _MemberMatcher:
         return MemberLink(member, None, None, reason, is_orphan=True)
 
     def _instance_by_address(self, member: EtcdMember) -> InstanceId | None:
-        """Return the machine at the member's address, None if no machine there may have joined."""
+        """Return the machine at the member's address, None if no machine there may have joined.
+
+        EC2's current addresses decide first. Nodes and etcd pods can also name a machine for which
+        EC2 has no address now. Raise _ContradictionError if several machines fit, or if Kubernetes
+        and EC2 disagree.
+        """
         hosts = _hosts(member.peer_urls)
         at_address = self._instances_at(hosts)
         by_kubernetes = self._instances_by_kubernetes(hosts)
@@ -354,7 +406,9 @@ class _MemberMatcher:
         return min(candidates, default=None)
 
     def _node(self, name: str) -> Node | None:
-        return next((node for node in self.nodes if node.name == name), None)
+        """Return the Node with this name, None if there is none."""
+        matching = (node for node in self.nodes if node.name == name)
+        return next(matching, None)
 
     def _instance_of(self, pod: StaticPod) -> InstanceId | None:
         """Return the machine of the pod's Node, even if the Node is gone."""
@@ -367,15 +421,23 @@ class _MemberMatcher:
 
     def _instances_by_kubernetes(self, hosts: frozenset[str]) -> set[InstanceId]:
         """Return the machines whose Node or etcd pod has one of these addresses."""
-        found = {node.instance for node in self.nodes if hosts & _ip_addresses(node.addresses)}
-        found |= {self._instance_of(pod) for pod in self.pods if hosts & _hosts((pod.client_url,))}
+        found: set[InstanceId | None] = set()
+        for node in self.nodes:
+            if hosts & _ip_addresses(node.addresses):
+                found.add(node.instance)
+        for pod in self.pods:
+            pod_hosts = _hosts((pod.client_url,))
+            if hosts & pod_hosts:
+                found.add(self._instance_of(pod))
         return {instance for instance in found if instance}
 
     def _describe(self, instance: InstanceId) -> str:
+        """Return the instance id for a message, with a remark if the instance is gone."""
         return instance if instance in self._existing else f"{instance}, which is gone"
 
     @cached_property
     def _existing(self) -> frozenset[InstanceId]:
+        """Return the instances that EC2 knows and that are not terminated. Stopped ones count."""
         return frozenset(
             instance.id
             for instance in self.instances
@@ -384,28 +446,38 @@ class _MemberMatcher:
 
     @cached_property
     def _may_have_joined(self) -> frozenset[InstanceId]:
-        """Return the machines that may have joined etcd. Workers never do."""
+        """Return the machines that may have joined etcd: those with a Node, a token or a record.
+
+        Workers never join etcd, so they are left out.
+        """
         with_node = {node.instance for node in self.nodes if node.instance}
         with_token = {join.instance for join in self.joins}
         with_record = {record.instance for record in self.records}
         workers = {instance.id for instance in self.instances if instance.role is Role.WORKER}
-        return frozenset((with_node | with_token | with_record) - workers)
+        candidates = with_node | with_token | with_record
+        return frozenset(candidates - workers)
 
     @cached_property
     def _addresses(self) -> Mapping[InstanceId, frozenset[str]]:
         """Return the current addresses of each machine that has any."""
         found = {}
         for instance in self.instances:
-            addresses = _ip_addresses(
-                (instance.address or "", *instance.private_addresses, *instance.ipv6_addresses)
+            reported = (
+                instance.address or "",
+                *instance.private_addresses,
+                *instance.ipv6_addresses,
             )
+            addresses = _ip_addresses(reported)
             if addresses and instance.id in self._existing:
                 found[instance.id] = addresses
         return found
 
 
 def _check_address(member: EtcdMember, owner: str, addresses: frozenset[str]) -> None:
-    """Raise _ContradictionError if the member's address is not among those of its owner."""
+    """Raise _ContradictionError if the member's address is not among those of its owner.
+
+    The check passes if the member or the owner has no IP address to compare.
+    """
     hosts = _hosts(member.peer_urls)
     if hosts and addresses and not hosts & addresses:
         listed = ", ".join(sorted(addresses))
@@ -421,7 +493,8 @@ def _require_one_machine(member: EtcdMember, instances: set[InstanceId]) -> None
 
 def _require_unique(values: Iterable[str], text: str) -> None:
     """Raise _ContradictionError if a value occurs more than once. `text` completes its message."""
-    for value, count in sorted(Counter(values).items()):
+    counts = Counter(values)
+    for value, count in sorted(counts.items()):
         if count > 1:
             raise _ContradictionError(f"{count} {text} {value}")
 
@@ -432,6 +505,7 @@ def _hosts(urls: Iterable[str]) -> frozenset[str]:
 
 
 def _host(url: str) -> str:
+    """Return the host of a URL, or an empty text if the URL is invalid or has no host."""
     try:
         return urlsplit(url).hostname or ""
     except ValueError:

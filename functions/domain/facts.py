@@ -69,7 +69,10 @@ class Phase(Enum):
 
 @dataclass(frozen=True)
 class Case:
-    """The open case of one machine. It stays in the table until the group is complete again."""
+    """The open case of one machine. It stays in the table until the group is complete again.
+
+    A case is the record that Regrow cleans up after a dead machine. `phase` says how far that is.
+    """
 
     instance: InstanceId
     opened_at: datetime
@@ -84,9 +87,8 @@ def used_slots(cases: Iterable[Case]) -> frozenset[InstanceId]:
 
     Control planes use no slot, because they have their own queue and wait for each other.
     """
-    return frozenset(
-        case.instance for case in cases if case.phase is Phase.CLEANING and case.role is Role.WORKER
-    )
+    cleaning = [case for case in cases if case.phase is Phase.CLEANING]
+    return frozenset(case.instance for case in cleaning if case.role is Role.WORKER)
 
 
 @dataclass(frozen=True)
@@ -143,7 +145,14 @@ class FailedLaunch:
 
 @dataclass(frozen=True)
 class StoredState:
-    """What the table has about one machine. `joins` has the latest launch last."""
+    """What the table has about one machine.
+
+    - `case`, `record`, `repair_record`: None if the table has no such item for the machine.
+    - `joins`, `approvals`: at most one for each launch. `joins` has the latest launch last.
+    - `pauses`: the stored pauses. Use `Pause.applies_to` to see whether a pause counts.
+    - `admission`: until when the machine may join. It may be from an earlier launch, so use
+      `Facts.admission_of`.
+    """
 
     case: Case | None
     record: InstanceRecord | None
@@ -165,10 +174,12 @@ class StoredState:
 def is_right_region(groups: Iterable[Group], instances: Collection[object]) -> bool:
     """Return whether AWS knows the cluster here, so that an unknown instance has really ended.
 
-    If all groups are empty, EC2 may have forgotten every machine.
+    `instances` are instances of the cluster that EC2 knows, and one of them is proof enough. If all
+    groups are empty, EC2 may have forgotten every machine. Then it is enough that a group exists.
     """
     sizes = [len(group.members) for group in groups]
-    return bool(instances) or (bool(sizes) and not any(sizes))
+    all_groups_empty = bool(sizes) and not any(sizes)
+    return bool(instances) or all_groups_empty
 
 
 @dataclass(frozen=True)
@@ -196,12 +207,26 @@ class ManagedGroups:
         }
 
     def group(self, name: str | None) -> Group | None:
-        return next((group for group in self.groups if group.name == name), None)
+        """Return the managed group with this name, None if there is none."""
+        matching = (group for group in self.groups if group.name == name)
+        return next(matching, None)
 
 
 @dataclass(frozen=True)
 class Facts:
-    """Everything that one pass knows about one machine, with the time of the reading."""
+    """Everything that one pass knows about one machine, with the time of the reading.
+
+    - `observed_at`: the time of the reading. Decisions use it instead of a clock.
+    - `instance`: the answer of EC2.
+    - `fleet`: the answer of Auto Scaling, with all groups of the cluster.
+    - `stored`: the answer of Regrow's table.
+    - `node`, `pods`, `attachments`: the answers of the API server.
+    - `nodes_ready`: whether the Node of each machine of the group is Ready.
+    - `other_workers`: the other workers that can take this machine's pods.
+
+    Properties such as `record` and `case` return None or an empty tuple also after a failed read.
+    To tell that from a missing item, check whether `stored` is Unknown.
+    """
 
     cluster: str
     instance_id: InstanceId
@@ -240,6 +265,7 @@ class Facts:
 
     @property
     def stopped(self) -> bool:
+        """Return whether EC2 reports the instance as stopped. This is False after a failed read."""
         return isinstance(self.instance, Instance) and self.instance.state is InstanceState.STOPPED
 
     @property
@@ -249,6 +275,10 @@ class Facts:
 
     @property
     def terminated(self) -> bool:
+        """Return whether EC2 reports the instance as terminated.
+
+        This is False if EC2 has forgotten the instance. The verdict decides about that case.
+        """
         return (
             isinstance(self.instance, Instance) and self.instance.state is InstanceState.TERMINATED
         )
@@ -256,7 +286,9 @@ class Facts:
     @property
     def is_user_provisioned(self) -> bool:
         """Return whether the machine belongs to no group, so that nothing replaces it."""
-        if isinstance(self.fleet, Unknown) or self.fleet.find_member(self.instance_id):
+        if isinstance(self.fleet, Unknown):
+            return False
+        if self.fleet.find_member(self.instance_id):
             return False
         if isinstance(self.instance, Instance):
             if self.instance.is_user_provisioned_for(self.cluster):
@@ -270,7 +302,8 @@ class Facts:
     def recorded_group(self) -> str | None:
         """Return the group that the table has for the machine, or STANDALONE.
 
-        Return None if the table has none. A machine that was never healthy only has join records.
+        The machine's record counts first, then its latest join record, then its case. Return None
+        if the table has none of these. A machine that was never healthy only has join records.
         """
         records = (self.record, *reversed(self.join_records), self.case)
         return next((record.group for record in records if record), None)
@@ -297,14 +330,18 @@ class Facts:
         """Return whether the machine has had a Node since its launch."""
         if isinstance(self.node, Node):
             return True
-        started = (
-            self.instance.launched_at if isinstance(self.instance, Instance) else self.observed_at
-        )
-        return self.record is not None and self.record.first_seen > started
+        if self.record is None:
+            return False
+        if isinstance(self.instance, Instance):
+            return self.record.first_seen > self.instance.launched_at
+        return self.record.first_seen > self.observed_at
 
     @property
     def draining_since(self) -> datetime | None:
-        return self.node.draining_since(self.observed_at) if isinstance(self.node, Node) else None
+        """Return when the drain began, None if no Node is known or its annotation gives no time."""
+        if not isinstance(self.node, Node):
+            return None
+        return self.node.draining_since(self.observed_at)
 
     @property
     def case(self) -> Case | None:
@@ -313,37 +350,45 @@ class Facts:
 
     @property
     def join_records(self) -> tuple[JoinRecord, ...]:
+        """Return the join records, the latest launch last. A failed read gives no records."""
         return self.stored.joins if isinstance(self.stored, StoredState) else ()
 
     @property
     def record(self) -> InstanceRecord | None:
+        """Return the machine's record, None if there is none or the table could not be read."""
         return self.stored.record if isinstance(self.stored, StoredState) else None
 
     @property
     def repair_record(self) -> RepairRecord | None:
+        """Return the repair record, None if there is none or the table could not be read."""
         return self.stored.repair_record if isinstance(self.stored, StoredState) else None
 
     @property
     def failed_launches(self) -> tuple[FailedLaunch, ...]:
+        """Return the stored failed launches. The result is empty if the table could not be read."""
         return self.stored.failed_launches if isinstance(self.stored, StoredState) else ()
 
     def admission_of(self, launched_at: datetime) -> Admission | None:
+        """Return the admission for this launch of the machine, None if none is known."""
         admission = self.stored.admission if isinstance(self.stored, StoredState) else None
         if admission and admission.matches(self.instance_id, launched_at):
             return admission
         return None
 
     def join_of(self, launched_at: datetime) -> JoinRecord | None:
-        return next((join for join in self.join_records if join.launched_at == launched_at), None)
+        """Return the join record of this launch, None if none is known."""
+        matching = (join for join in self.join_records if join.launched_at == launched_at)
+        return next(matching, None)
 
     def approval_of(self, launched_at: datetime) -> Approval | None:
+        """Return the approval of this launch, None if none is known."""
         approvals = self.stored.approvals if isinstance(self.stored, StoredState) else ()
-        return next(
-            (approval for approval in approvals if approval.launched_at == launched_at), None
-        )
+        matching = (approval for approval in approvals if approval.launched_at == launched_at)
+        return next(matching, None)
 
     @property
     def known_pods(self) -> tuple[Pod, ...]:
+        """Return the pods on the Node. The result is also empty if they could not be read."""
         return () if isinstance(self.pods, Unknown) else self.pods
 
     @property

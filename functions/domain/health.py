@@ -47,8 +47,10 @@ _MAX_OTHER_CONDITIONS = 5
 class _KubeletFailure:
     """A failure of a kubelet.
 
-    `responds` means that the kubelet still reports. `runtime_failed` means that it blames the
-    container runtime.
+    - `since`: when the failure began, but never before the launch of the instance.
+    - `evidence`: the signs of the failure, as texts for the verdict's reason.
+    - `responds`: the kubelet still reports.
+    - `runtime_failed`: the kubelet blames the container runtime.
     """
 
     since: datetime
@@ -58,7 +60,11 @@ class _KubeletFailure:
 
 
 def find_problem(facts: Facts) -> HealthProblem | None:
-    """Return the problem of a running machine that has joined, None if no problem is known."""
+    """Return the problem of a running machine that has joined, None if no problem is known.
+
+    The symptom is IMPAIRED if the kubelet is silent and a status check other than `ebs` fails.
+    Every other problem has the symptom SILENT, even if the kubelet still responds.
+    """
     failure = _kubelet_failure(facts) or _configured_conditions(facts)
     if failure is None:
         return None
@@ -67,9 +73,10 @@ def find_problem(facts: Facts) -> HealthProblem | None:
         f"EC2: its {failed.check} status check has failed since {_time(failed.since)}"
         for failed in failed_checks
     )
+    reported = problem_conditions(facts.node)[:_MAX_OTHER_CONDITIONS]
     conditions = tuple(
         f"{condition.type} is {condition.status} since {_time(condition.since)}"
-        for condition in problem_conditions(facts.node)[:_MAX_OTHER_CONDITIONS]
+        for condition in reported
     )
     evidence = (*checks, *failure.evidence, *conditions)
     machine_checks = [failed for failed in failed_checks if failed.check != "ebs"]
@@ -77,7 +84,8 @@ def find_problem(facts: Facts) -> HealthProblem | None:
         return HealthProblem(Symptom.SILENT, failure.since, evidence, failure.runtime_failed)
     # The machine is impaired only while both signs are present, so the later start counts.
     failed_since = [failed.since for failed in machine_checks if failed.since]
-    since = max(min(failed_since, default=failure.since), failure.since)
+    checks_fail_since = min(failed_since, default=failure.since)
+    since = max(checks_fail_since, failure.since)
     return HealthProblem(Symptom.IMPAIRED, since, evidence)
 
 
@@ -93,9 +101,11 @@ def problem_conditions(node: object) -> tuple[Condition, ...]:
 
 
 def _reports_problem(condition: Condition) -> bool:
+    """Return whether this condition reports a problem; see `problem_conditions`."""
     if condition.type == _READY or condition.type in _SET_BY_ADMINISTRATOR:
         return False
-    return condition.status == ("False" if condition.type.endswith(_READY) else "True")
+    bad_status = "False" if condition.type.endswith(_READY) else "True"
+    return condition.status == bad_status
 
 
 def agent_silent_since(node: Node) -> datetime | None:
@@ -113,11 +123,15 @@ def agent_silent_since(node: Node) -> datetime | None:
     if not node.ready or not node.reported_at or not reports:
         return None
     last_report = max(reports)
-    return last_report if node.reported_at - last_report >= CONDITION_VALID_FOR else None
+    silent_for = node.reported_at - last_report
+    return last_report if silent_for >= CONDITION_VALID_FOR else None
 
 
 def kubelet_silent_for(facts: Facts) -> timedelta:
-    """Return for how long the kubelet of a running machine has been silent."""
+    """Return for how long the kubelet of a running machine has been silent.
+
+    The result is zero if the kubelet responds or its state is unknown.
+    """
     failure = _kubelet_failure(facts)
     if failure is None or failure.responds:
         return timedelta(0)
@@ -125,24 +139,37 @@ def kubelet_silent_for(facts: Facts) -> timedelta:
 
 
 def _kubelet_failure(facts: Facts) -> _KubeletFailure | None:
-    """Return the failure of the kubelet, None if it works or its state is unknown."""
+    """Return the failure of the kubelet, None if it works or its state is unknown.
+
+    A Node that is not Ready counts only after the failure has lasted for LEASE_TIMEOUT. A missing
+    Node counts at once.
+    """
     instance = facts.instance
-    if not isinstance(instance, Instance) or instance.state is not InstanceState.RUNNING:
+    if not isinstance(instance, Instance):
+        return None
+    if instance.state is not InstanceState.RUNNING:
         return None
     if isinstance(facts.node, Unknown) or isinstance(facts.lease_renewed_at, Unknown):
         return None
     if isinstance(facts.node, Absent):
         return _missing_node(facts, instance)
     failure = _unready_node(facts, facts.node, instance)
-    if failure is None or facts.observed_at - failure.since < LEASE_TIMEOUT:
+    if failure is None:
         return None
-    return failure
+    failed_for = facts.observed_at - failure.since
+    return None if failed_for < LEASE_TIMEOUT else failure
 
 
 def _unready_node(facts: Facts, node: Node, instance: Instance) -> _KubeletFailure | None:
-    """Return the failure of a kubelet whose Node is not Ready, None if the kubelet still works."""
+    """Return the failure of a kubelet whose Node is not Ready, None if the kubelet still works.
+
+    If Ready is False, the kubelet reports the failure itself. If Ready is Unknown, the kubelet
+    counts as silent only if its Lease is old or not valid.
+    """
     ready = node.readiness
-    if ready is None or ready.since is None or ready.status not in ("False", "Unknown"):
+    if ready is None or ready.since is None:
+        return None
+    if ready.status not in ("False", "Unknown"):
         return None
     since = max(ready.since, instance.launched_at)
     not_ready = f"its Node has not been Ready since {_time(ready.since)}"
@@ -154,17 +181,21 @@ def _unready_node(facts: Facts, node: Node, instance: Instance) -> _KubeletFailu
     renewed_at = _last_lease_renewal(facts)
     if renewed_at is None:
         return _KubeletFailure(since, (details, "it has no valid lease"))
-    if facts.observed_at - renewed_at < LEASE_TIMEOUT:
+    lease_age = facts.observed_at - renewed_at
+    if lease_age < LEASE_TIMEOUT:
         return None
     since = max(renewed_at, instance.launched_at, ready.since - LEASE_TIMEOUT)
     last_renewal = f"its kubelet last renewed its lease at {_time(renewed_at)}"
-    return _KubeletFailure(since, (last_renewal, f"{not_ready} ({ready.reason})"))
+    evidence = (last_renewal, f"{not_ready} ({ready.reason})")
+    return _KubeletFailure(since, evidence)
 
 
 def _configured_conditions(facts: Facts) -> _KubeletFailure | None:
     """Return a failure if the Node reports conditions that its group counts as unhealthy.
 
-    The kubelet itself still works.
+    The kubelet itself still works. A condition counts only if it was reported within
+    CONDITION_VALID_FOR, after the launch and after the last repair step. A report more than
+    LEASE_TIMEOUT in the future does not count.
     """
     if facts.membership is None or not isinstance(facts.instance, Instance):
         return None
@@ -182,14 +213,18 @@ def _configured_conditions(facts: Facts) -> _KubeletFailure | None:
     newest = facts.observed_at + LEASE_TIMEOUT
     found = {}
     for condition in problem_conditions(facts.node):
-        if condition.type not in configured or not condition.since or not condition.heartbeat_at:
+        if condition.type not in configured:
+            continue
+        if not condition.since or not condition.heartbeat_at:
             continue
         if oldest < condition.heartbeat_at <= newest:
             found[condition.type] = max(condition.since, launched_at)
     if not found:
         return None
-    evidence = tuple(f"its group counts {name} as unhealthy" for name in sorted(found))
-    return _KubeletFailure(min(found.values()), evidence, responds=True)
+    condition_types = sorted(found)
+    evidence = tuple(f"its group counts {name} as unhealthy" for name in condition_types)
+    since = min(found.values())
+    return _KubeletFailure(since, evidence, responds=True)
 
 
 def _last_lease_renewal(facts: Facts) -> datetime | None:
@@ -198,7 +233,8 @@ def _last_lease_renewal(facts: Facts) -> datetime | None:
     A time in the future does not count, because it comes from a wrong clock.
     """
     renewed_at = facts.lease_renewed_at
-    if not isinstance(renewed_at, datetime) or renewed_at > facts.observed_at + LEASE_TIMEOUT:
+    latest_plausible = facts.observed_at + LEASE_TIMEOUT
+    if not isinstance(renewed_at, datetime) or renewed_at > latest_plausible:
         return None
     return renewed_at
 
@@ -207,18 +243,21 @@ def _missing_node(facts: Facts, instance: Instance) -> _KubeletFailure | None:
     """Return the failure of a machine that has joined but has no Node any more.
 
     A kubelet creates its Node only when it starts. So if the operator deletes the Node, it does not
-    come back by itself.
+    come back by itself. The failure begins now, unless an open repair record has an earlier start.
     """
     if facts.record is None:
         return None
-    record = facts.repair_record
-    since = record.since if record and not record.healthy_since else facts.observed_at
-    return _KubeletFailure(max(since, instance.launched_at), ("it has joined, but has no Node",))
+    repair = facts.repair_record
+    since = repair.since if repair and not repair.healthy_since else facts.observed_at
+    evidence = ("it has joined, but has no Node",)
+    return _KubeletFailure(max(since, instance.launched_at), evidence)
 
 
 def _failed_status_checks(facts: Facts) -> tuple[FailedStatusCheck, ...]:
+    """Return EC2's failing status checks. The result is empty if they could not be read."""
     return () if isinstance(facts.failed_status_checks, Unknown) else facts.failed_status_checks
 
 
 def _time(moment: datetime | None) -> str:
+    """Return the time of day for a message, or "some time" if it is unknown."""
     return f"{moment:%H:%M:%SZ}" if moment else "some time"

@@ -26,7 +26,8 @@ MAINTENANCE_WINDOW = timedelta(hours=2)
 def effective_notice(facts: Facts, policy: Policy) -> Notice | None:
     """Return the notice that Regrow follows, None if there is none.
 
-    It is the most urgent valid notice, of the one just received and the one on the Node.
+    There may be a notice on the Node and a notice that was just received. The more urgent valid
+    notice counts.
     """
     node_notice = facts.node.notice if isinstance(facts.node, Node) else None
     effective = []
@@ -39,11 +40,16 @@ def effective_notice(facts: Facts, policy: Policy) -> Notice | None:
 
 
 def _urgency(notice: Notice) -> tuple[int, datetime]:
+    """Return the sort key of a notice: the most urgent cause first, then the earliest time."""
     return _CAUSES.index(notice.cause), notice.until
 
 
 def _confirm(notice: Notice, facts: Facts, policy: Policy, *, is_on_node: bool) -> Notice | None:
-    """Return the notice if it still counts. For maintenance, it gets EC2's current time."""
+    """Return the notice if it still counts, otherwise None.
+
+    A maintenance notice is replaced by a notice of the next event that EC2 lists now. `is_on_node`
+    means that an earlier pass has written the notice on the Node.
+    """
     match notice.cause:
         case Cause.SPOT:
             return notice if _is_for_this_launch(notice, facts.instance) else None
@@ -77,12 +83,13 @@ def _next_maintenance(
 
 
 def _first_event(scheduled: Iterable[ScheduledEvent]) -> ScheduledEvent | None:
-    """Return the first event that is not over."""
+    """Return the earliest event that is not over, None if there is no such event."""
     upcoming = (event for event in scheduled if not event.is_over)
     return min(upcoming, key=lambda event: event.not_before, default=None)
 
 
 def _notice_of(event: ScheduledEvent, received_at: datetime) -> Notice:
+    """Return a maintenance notice with the code and the start of this event."""
     return Notice(Cause.MAINTENANCE, event.code, received_at, event.not_before)
 
 
@@ -100,30 +107,41 @@ def workers_that_can_take_pods(
     If this machine has maintenance itself, workers with greater ids count in any case. So workers
     with the same maintenance are drained in the order of their ids. If EC2 stops this machine, that
     must leave at least half of all workers. Otherwise only workers without maintenance count.
+
+    `schedulable` says whether the Node of each instance accepts pods. A worker without an entry
+    does not count. `scheduled` has EC2's scheduled events of each instance.
     """
     own = _first_event(scheduled.get(machine, ()))
     until = own.not_before + MAINTENANCE_WINDOW if own else None
     workers = _workers_in_service(groups)
-    others = {worker for worker in workers - {machine} if schedulable.get(worker, False)}
-    staying = frozenset(
-        worker
-        for worker in others
-        if not any(_overlaps(event, until) for event in scheduled.get(worker, ()))
-    )
+    other_workers = workers - {machine}
+    candidates = {worker for worker in other_workers if schedulable.get(worker, False)}
+    in_maintenance = set()
+    for worker in candidates:
+        events = scheduled.get(worker, ())
+        if any(_overlaps(event, until) for event in events):
+            in_maintenance.add(worker)
+    staying = frozenset(candidates - in_maintenance)
     if own is None:
         return staying
-    available = staying | {worker for worker in others if worker > machine}
+    drained_later = {worker for worker in candidates if worker > machine}
+    available = staying | drained_later
     comes_back = _notice_of(own, own.not_before).runs_on
-    return available if comes_back or _are_half(available, workers) else staying
+    if comes_back or _are_half(available, workers):
+        return available
+    return staying
 
 
 def _are_half(others: Collection[InstanceId], workers: Collection[InstanceId]) -> bool:
+    """Return whether `others` are at least half as many as `workers`."""
     return 2 * len(others) >= len(workers)
 
 
 def _workers_in_service(groups: Iterable[Group]) -> set[InstanceId]:
-    workers = [group for group in groups if group.role is Role.WORKER]
-    return {member.id for group in workers for member in group.members if member.in_service}
+    """Return the instances that are in service in a group of workers."""
+    worker_groups = [group for group in groups if group.role is Role.WORKER]
+    members = [member for group in worker_groups for member in group.members]
+    return {member.id for member in members if member.in_service}
 
 
 def cordon_blocker(facts: Facts) -> str | None:
@@ -162,7 +180,8 @@ def _too_few_schedulable(facts: Facts, condition: str, *, needs_half: bool = Tru
     groups = () if isinstance(facts.fleet, Unknown) else facts.fleet.groups
     workers = _workers_in_service(groups)
     others = facts.other_workers
-    if others and (not needs_half or _are_half(others, workers)):
+    are_enough = not needs_half or _are_half(others, workers)
+    if others and are_enough:
         return None
     needed = "half" if needs_half else "one"
     return (
@@ -179,10 +198,14 @@ def is_last_schedulable(facts: Facts) -> bool:
     node = facts.node
     if not isinstance(node, Node) or not node.cordoned_by_regrow:
         return False
-    if node.notice is None or node.notice.cause is not Cause.REBALANCE:
+    notice = node.notice
+    if notice is None or notice.cause is not Cause.REBALANCE:
         return False
     return facts.other_workers == frozenset()
 
 
 def _overlaps(event: ScheduledEvent, until: datetime | None) -> bool:
-    return not event.is_over and (until is None or event.not_before <= until)
+    """Return whether an event that is not over may begin by `until`. None sets no limit."""
+    if event.is_over:
+        return False
+    return until is None or event.not_before <= until

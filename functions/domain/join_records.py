@@ -48,9 +48,15 @@ class JoinState(Enum):
 class JoinRecord:
     """One launch of an instance, with the Node name and the role that it may join with.
 
-    All times are in UTC. `launched_at` is EC2's LaunchTime. If an instance is stopped and started
-    again, this is a new launch. `busy_until` matters in the state MINTING. Until then, another call
-    of `mint` may still be working on the record.
+    - `launched_at`: EC2's LaunchTime. If an instance is stopped and started again, this is a new
+      launch.
+    - `group`: the name of the Auto Scaling group, or STANDALONE.
+    - `token_id`: the public part of the bootstrap token. The record never has the secret part.
+    - `busy_until`: in the state MINTING, another call of `mint` may work on the record until then.
+    - `secret_uid`: the uid of the token's Secret, None if it is not known.
+    - `end_reason`: why the token was revoked.
+
+    All times are in UTC.
     """
 
     instance: InstanceId
@@ -76,10 +82,12 @@ class JoinRecord:
 
     @property
     def launch(self) -> str:
+        """Return the table's key for this launch."""
         return launch_key(self.instance, self.launched_at)
 
     @property
     def is_open(self) -> bool:
+        """Return whether a token or a bundle of this launch may still exist."""
         return self.state is not JoinState.ENDED
 
     def token_is_valid(self, at: datetime) -> bool:
@@ -104,6 +112,7 @@ class Admission:
     updated_at: datetime
 
     def matches(self, instance: InstanceId, launched_at: datetime) -> bool:
+        """Return whether the admission is for this instance and was written since this launch."""
         return self.instance == instance and self.updated_at >= launched_at
 
     def extended(self, at: datetime) -> Admission:
@@ -112,7 +121,8 @@ class Admission:
         At most MAX_UNOBSERVED of the time since the last pass counts, and the rest extends the
         deadline. So the deadline comes at some time, even if only a few passes succeed.
         """
-        lost_time = max(at - self.updated_at - MAX_UNOBSERVED, timedelta(0))
+        since_last_pass = at - self.updated_at
+        lost_time = max(since_last_pass - MAX_UNOBSERVED, timedelta(0))
         return Admission(self.instance, self.deadline + lost_time, at)
 
 
@@ -168,6 +178,7 @@ class Approval:
 
     @property
     def launch(self) -> str:
+        """Return the table's key for this launch."""
         return launch_key(self.instance, self.launched_at)
 
 

@@ -36,7 +36,9 @@ def match_nodes(
 ) -> Mapping[InstanceId, Node]:
     """Return the Node of each machine that has one.
 
-    `renewals` says when each Node's Lease was last renewed.
+    `renewals` says when each Node's Lease was last renewed, by the name of the Node. If several
+    Nodes match one machine, the Node that is named after the instance wins. Otherwise the first
+    Node does.
     """
     oldest_first = sorted(records, key=lambda record: record.first_seen)
     recorded = {(record.node_name, record.node_uid): record.instance for record in oldest_first}
@@ -51,13 +53,16 @@ def match_nodes(
         renewals = {}
     matched: dict[InstanceId, Node] = {}
     for node in nodes:
+        renewed_at = renewals.get(node.name, Absent())
         machine = (
             instance_id(node.name)
-            or _instance_at_address(node, by_address, renewals.get(node.name, Absent()))
+            or _instance_at_address(node, by_address, renewed_at)
             or recorded.get((node.name, node.uid))
             or node.instance
         )
-        if machine and (machine not in matched or node.name == machine):
+        if not machine:
+            continue
+        if machine not in matched or node.name == machine:
             matched[machine] = node
     return matched
 
@@ -68,11 +73,14 @@ def writes(instance: Instance, node: Node, renewed_at: datetime | Absent | Unkno
     They must share an address. The Node must have been created after the launch, or its Lease must
     have been renewed after it.
     """
-    if instance_id(node.name) or instance.node_addresses.isdisjoint(node.addresses):
+    if instance_id(node.name):
+        return False
+    if instance.node_addresses.isdisjoint(node.addresses):
         return False
     if node.provider_id and not instance_of_provider_id(node.provider_id):
         return False
-    written_at = [at for at in (node.created_at, renewed_at) if isinstance(at, datetime)]
+    times = (node.created_at, renewed_at)
+    written_at = [at for at in times if isinstance(at, datetime)]
     return any(at >= instance.launched_at for at in written_at)
 
 
@@ -94,7 +102,8 @@ def _instance_at_address(
 ) -> InstanceId | None:
     """Return the instance that has the Node's address and writes the Node, None if unclear.
 
-    If two instances have the address, a terminated one does not count.
+    If two instances have the address, a terminated one does not count. `by_address` has only the
+    instances that no Node is named after.
     """
     found = {
         instance.id: instance

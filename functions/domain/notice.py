@@ -61,9 +61,11 @@ class Notice:
         """
         match self.cause:
             case Cause.SPOT:
-                return -(SPOT_NOTICE + _SKEW) <= at - self.until < SPOT_OVERDUE_AFTER
+                longest_lead = SPOT_NOTICE + _SKEW
+                return -longest_lead <= at - self.until < SPOT_OVERDUE_AFTER
             case Cause.REBALANCE:
-                return -(REBALANCE_VALID_FOR + _SKEW) <= at - self.until < timedelta(0)
+                longest_lead = REBALANCE_VALID_FOR + _SKEW
+                return -longest_lead <= at - self.until < timedelta(0)
             case Cause.MAINTENANCE:
                 return True
 
@@ -78,6 +80,7 @@ class Notice:
         return None if self.cause is Cause.REBALANCE else self.until
 
     def to_json(self) -> str:
+        """Return the notice as a text for the Node's annotation and for a reconcile request."""
         return json.dumps(
             {
                 "cause": self.cause.value,
@@ -101,7 +104,9 @@ class Notice:
             until = parse_timestamp(raw["until"])
             if received_at is None or until is None:
                 return None
-            return cls(Cause(raw["cause"]), str(raw["what"])[:64], received_at, until)
+            cause = Cause(raw["cause"])
+            action = str(raw["what"])[:64]
+            return cls(cause, action, received_at, until)
         except (ValueError, KeyError, TypeError, RecursionError):
             return None
 
@@ -118,8 +123,10 @@ class Notice:
 
 @dataclass(frozen=True)
 class ScheduledEvent:
-    """Maintenance that EC2 has scheduled for an instance (EC2 API reference,
-    InstanceStatusEvent)."""
+    """Maintenance that EC2 has scheduled for an instance.
+
+    Source: EC2 API reference, InstanceStatusEvent.
+    """
 
     code: str
     not_before: datetime

@@ -42,7 +42,13 @@ _MUST_BE = (
 
 @dataclass(frozen=True)
 class PauseSetting:
-    """A tag or an annotation for a pause. `error` says what is wrong with its value."""
+    """A tag or an annotation for a pause.
+
+    - `subject`: the name of the group, or the instance id.
+    - `source`: names the tag or the annotation, such as `tag regrow:pause-until`.
+    - `pause`: None if the value has no effect. An invalid tag has both a pause and an error.
+    - `error`: what is wrong with the value, None if it is valid.
+    """
 
     subject: str
     source: str
@@ -51,11 +57,16 @@ class PauseSetting:
 
 
 def pauses_of(facts: Facts) -> tuple[Pause, ...]:
-    """Return all pauses in the facts: from the table, from tags, and from the Node's annotation."""
+    """Return all pauses in the facts: from the table, from tags, and from the Node's annotation.
+
+    The result may have pauses that have ended or are about other groups. So the caller must check
+    each with `Pause.applies_to`.
+    """
     stored = facts.stored.pauses if isinstance(facts.stored, StoredState) else ()
     groups = facts.fleet.groups if isinstance(facts.fleet, ManagedGroups) else ()
     instances = (facts.instance,) if isinstance(facts.instance, Instance) else ()
-    pauses = [*stored, *pauses_from_tags(groups, instances, facts.observed_at)]
+    from_tags = pauses_from_tags(groups, instances, facts.observed_at)
+    pauses = [*stored, *from_tags]
     if pause := _annotation_pause(facts):
         pauses.append(pause)
     return tuple(pauses)
@@ -64,6 +75,7 @@ def pauses_of(facts: Facts) -> tuple[Pause, ...]:
 def pauses_from_tags(
     groups: Iterable[Group], instances: Iterable[Instance], at: datetime
 ) -> tuple[Pause, ...]:
+    """Return the pauses that tags of these groups and instances set, including ended pauses."""
     settings = _tag_settings(groups, instances, at)
     return tuple(setting.pause for setting in settings if setting.pause)
 
@@ -74,7 +86,9 @@ def is_paused_by_annotation(facts: Facts) -> bool:
     The caller then stores when the annotation first stopped an action.
     """
     pause = _annotation_pause(facts)
-    return pause is not None and pause.applies_to((facts.instance_id,), facts.observed_at)
+    if pause is None:
+        return False
+    return pause.applies_to((facts.instance_id,), facts.observed_at)
 
 
 def annotation_pause_key(machine: InstanceId) -> str:
@@ -91,19 +105,22 @@ def invalid_pauses(
     """Return the tags and annotations with invalid values, tags first."""
     tags = _tag_settings(groups, instances, at)
     annotations = [_annotation_setting(machine, node, at) for machine, node in nodes.items()]
-    return tuple(setting for setting in (*tags, *annotations) if setting and setting.error)
+    settings = (*tags, *annotations)
+    return tuple(setting for setting in settings if setting and setting.error)
 
 
 def _tag_settings(
     groups: Iterable[Group], instances: Iterable[Instance], at: datetime
 ) -> Iterator[PauseSetting]:
+    """Yield a setting for each group and each instance with the pause tag, groups first."""
     tagged = [(group.name, group.tags) for group in groups]
     tagged += [(instance.id, instance.tags) for instance in instances]
     for subject, tags in tagged:
         text = tags.get(PAUSE_TAG)
         if text is None:
             continue
-        setting = _parse(subject, text, f"tag {PAUSE_TAG}", at)
+        source = f"tag {PAUSE_TAG}"
+        setting = _parse(subject, text, source, at)
         if setting.error:
             # An invalid tag pauses until the operator corrects it.
             pause = Pause(subject, UNTIL_CORRECTED, setting.error, setting.source)
@@ -124,7 +141,8 @@ def _annotation_pause(facts: Facts) -> Pause | None:
     pause = setting.pause
     since = facts.annotation_pause_since
     if isinstance(since, datetime):
-        pause = replace(pause, until=min(pause.until, since + LONGEST_PAUSE))
+        latest_end = since + LONGEST_PAUSE
+        pause = replace(pause, until=min(pause.until, latest_end))
     return pause
 
 
@@ -138,6 +156,7 @@ def _may_be_paused(facts: Facts) -> bool:
 
 
 def _annotation_setting(machine: InstanceId, node: Node, at: datetime) -> PauseSetting | None:
+    """Return the setting in the Node's pause annotation, None if there is no such annotation."""
     text = node.annotations.get(PAUSE_ANNOTATION)
     if text is None:
         return None
@@ -145,6 +164,11 @@ def _annotation_setting(machine: InstanceId, node: Node, at: datetime) -> PauseS
 
 
 def _parse(subject: str, text: str, source: str, at: datetime) -> PauseSetting:
+    """Read a value such as `2026-11-28T18:00:00Z disk check`.
+
+    An invalid value gives a setting with an error and no pause. A time in the past is valid. The
+    reason may be missing.
+    """
     time_text, _, reason = text.strip().partition(" ")
     try:
         time = datetime.fromisoformat(time_text)
@@ -157,10 +181,12 @@ def _parse(subject: str, text: str, source: str, at: datetime) -> PauseSetting:
     if until > at + LONGEST_PAUSE:
         return _invalid(subject, text, source, "is more than 7 days ahead")
     reason = _printable(reason) or "no reason is given"
-    return PauseSetting(subject, source, Pause(subject, until, reason, source))
+    pause = Pause(subject, until, reason, source)
+    return PauseSetting(subject, source, pause)
 
 
 def _invalid(subject: str, text: str, source: str, problem: str) -> PauseSetting:
+    """Return a setting without a pause. Its error quotes the value and shows the right form."""
     error = f"'{_printable(text)}' {problem}; {_MUST_BE}"
     return PauseSetting(subject, source, None, error)
 
@@ -168,5 +194,6 @@ def _invalid(subject: str, text: str, source: str, problem: str) -> PauseSetting
 def _printable(text: str) -> str:
     """Return the beginning of a text, with escapes if it has characters that cannot be printed."""
     if not text.isprintable():
-        text = ascii(text[:_LONGEST_REASON])[1:-1]
+        quoted = ascii(text[:_LONGEST_REASON])
+        text = quoted[1:-1]
     return text[:_LONGEST_REASON]

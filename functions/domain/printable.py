@@ -1,4 +1,4 @@
-"""Make texts of others safe for a terminal."""
+"""Make texts from untrusted sources safe for a terminal."""
 
 from __future__ import annotations
 
@@ -10,4 +10,5 @@ def printable(text: str) -> str:
     """
     if text.isprintable():
         return text
-    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in text)
+    characters = (char if char.isprintable() else ascii(char)[1:-1] for char in text)
+    return "".join(characters)

@@ -25,6 +25,9 @@ def removal_blocker(etcd: Etcd, victim: EtcdMember, *, dead: bool) -> str | None
 
     A dead voter does not count. A healthy one still votes for its own removal, but it does not
     count among the remaining voters.
+
+    For example, a dead voter of three may be removed only if both others are healthy. A removal
+    also needs a leader, and every member must have finished joining.
     """
     if etcd.member(victim.id) is None:
         return f"etcd does not list {victim}"
@@ -38,15 +41,18 @@ def removal_blocker(etcd: Etcd, victim: EtcdMember, *, dead: bool) -> str | None
     quorum = quorum_size(voters)
     remaining_quorum = quorum_size(voters - 1)
     healthy_others = _healthy_others(etcd, victim)
-    healthy = healthy_others + 1 if victim.healthy and not dead else healthy_others
+    victim_votes = victim.healthy and not dead
+    healthy = healthy_others + 1 if victim_votes else healthy_others
     if healthy < quorum:
         return f"{healthy} of {voters} voters are healthy, and it takes {quorum} to remove {victim}"
     if healthy_others < remaining_quorum:
+        remaining = voters - 1
         return (
-            f"removing {victim} would leave {healthy_others} healthy voters of {voters - 1}, fewer "
+            f"removing {victim} would leave {healthy_others} healthy voters of {remaining}, fewer "
             f"than the {remaining_quorum} that are their quorum"
         )
-    return leader_blocker(etcd, besides=victim if dead else None)
+    dead_member = victim if dead else None
+    return leader_blocker(etcd, besides=dead_member)
 
 
 def downtime_blocker(etcd: Etcd, member: EtcdMember) -> str | None:
@@ -85,7 +91,8 @@ def learner_removal_blocker(etcd: Etcd, learner: EtcdMember) -> str | None:
 def admission_blocker(etcd: Etcd, *, wanted: int) -> str | None:
     """Return why no machine may join etcd now, None if one may.
 
-    `wanted` is the number of voters after the join.
+    `wanted` is the number of voters after the join, so etcd must have exactly one voter less now.
+    All members must answer and must have finished joining. etcd must have a leader and no alarm.
     """
     silent = [str(member) for member in etcd.members if not member.responds]
     if silent:
@@ -108,7 +115,8 @@ def is_lost(etcd: Etcd) -> bool:
     if etcd.linearizable:
         return False
     responding = [voter for voter in etcd.voters if voter.responds]
-    return len(responding) < quorum_size(len(etcd.voters))
+    quorum = quorum_size(len(etcd.voters))
+    return len(responding) < quorum
 
 
 def leader_blocker(etcd: Etcd, *, besides: EtcdMember | None = None) -> str | None:
@@ -118,15 +126,21 @@ def leader_blocker(etcd: Etcd, *, besides: EtcdMember | None = None) -> str | No
     does not count as a leader.
     """
     if not etcd.linearizable:
-        return f"no quorum confirms what {etcd.queried_instance} remembers of etcd's membership"
+        return f"no quorum confirms the list of etcd members that {etcd.queried_instance} has"
     leader = etcd.leader
-    if leader is None or not leader.responds or (besides and leader.id == besides.id):
-        return "no member that answers leads etcd; it may be electing a leader"
+    no_leader = "no member that answers leads etcd; it may be electing a leader"
+    if leader is None or not leader.responds:
+        return no_leader
+    if besides and leader.id == besides.id:
+        return no_leader
     return None
 
 
 def best_new_leader(etcd: Etcd, leaving: EtcdMember) -> EtcdMember | None:
-    """Return the voter that should lead after this one: a healthy one with the longest log."""
+    """Return the voter that should lead after `leaving`: a healthy voter with the longest log.
+
+    Return None if no other voter is healthy and has started.
+    """
     others = [voter for voter in etcd.voters if voter.id != leaving.id]
     candidates = [voter for voter in others if voter.healthy and voter.name]
     return max(candidates, key=lambda voter: (voter.raft_index, voter.id), default=None)
@@ -147,7 +161,9 @@ def query_order(
 
 
 def _healthy_others(etcd: Etcd, member: EtcdMember) -> int:
-    return sum(voter.healthy for voter in etcd.voters if voter.id != member.id)
+    """Return how many voters besides this member are healthy."""
+    others = [voter for voter in etcd.voters if voter.id != member.id]
+    return sum(voter.healthy for voter in others)
 
 
 def _pending_member(etcd: Etcd) -> str | None:
@@ -158,12 +174,18 @@ def _pending_member(etcd: Etcd) -> str | None:
     if etcd.learners:
         learners = "; ".join(str(learner) for learner in etcd.learners)
         return f"a learner is present: {learners}"
-    if unnamed := [str(member) for member in etcd.members if not member.name]:
+    unnamed = [str(member) for member in etcd.members if not member.name]
+    if unnamed:
         return f"a member has never started: {'; '.join(unnamed)}"
     return None
 
 
 def _raised_alarms(etcd: Etcd) -> str | None:
-    alarms = [f"{alarm} of {member}" for member in etcd.members for alarm in member.alarms]
+    """Return a text with all alarms, including those of former members. None means no alarm."""
+    alarms: list[str] = []
+    for member in etcd.members:
+        alarms.extend(f"{alarm} of {member}" for alarm in member.alarms)
     alarms.extend(etcd.stray_alarms)
-    return f"etcd has raised an alarm: {'; '.join(alarms)}" if alarms else None
+    if not alarms:
+        return None
+    return f"etcd has raised an alarm: {'; '.join(alarms)}"

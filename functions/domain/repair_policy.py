@@ -103,6 +103,7 @@ class RepairRecord:
     healthy_since: datetime | None = None
 
     def with_attempt(self, action: RepairAction, at: datetime) -> RepairRecord:
+        """Return a copy with one more attempt and without a time of recovery."""
         attempts = (*self.attempts, RepairAttempt(action, at))
         return replace(self, attempts=attempts, healthy_since=None)
 
@@ -118,6 +119,10 @@ class RepairStep:
 @dataclass(frozen=True)
 class RepairPolicy:
     """How unhealthy machines are repaired, and how long a problem lasts before the first step.
+
+    - `impaired_after`, `silent_after`: the wait before the first step, for each `Symptom`.
+    - `impaired`, `silent`: the repair steps for each `Symptom`. Without steps, there is no repair.
+    - `errors`: why steps are missing, such as an invalid tag; see `repair_policy_of`.
 
     Karpenter decides after 120 s of a failing status check and a minute of polling. The fastest
     comparable tools wait for 180 s of a silent kubelet.
@@ -135,9 +140,11 @@ class RepairPolicy:
     errors: tuple[str, ...] = ()
 
     def delay(self, symptom: Symptom) -> timedelta:
+        """Return how long this symptom must last before the first repair step."""
         return self.impaired_after if symptom is Symptom.IMPAIRED else self.silent_after
 
     def steps(self, symptom: Symptom) -> tuple[RepairStep, ...]:
+        """Return the repair steps for this symptom, in the order in which Regrow tries them."""
         return self.impaired if symptom is Symptom.IMPAIRED else self.silent
 
 
@@ -152,19 +159,28 @@ class NextRepair:
 def next_repair(
     problem: HealthProblem, record: RepairRecord | None, policy: RepairPolicy
 ) -> NextRepair:
-    """Return the next repair step. Each step is tried once, in order.
+    """Return the next repair step and its earliest time. Each step is tried once, in order.
 
     Only the replacement is repeated, because its request may have been lost.
+
+    For example, with the default policy and a silent kubelet, the restart is due 180 s after the
+    problem began. The reboot is due 90 s after the restart, and the replacement 420 s after the
+    reboot.
     """
     since = max(problem.since, record.since) if record else problem.since
     next_at = since + policy.delay(problem.symptom)
     steps = policy.steps(problem.symptom)
     if not steps:
         return NextRepair(None, next_at)
-    timeouts = {step.action: step.timeout for step in policy.steps(Symptom.SILENT) + steps}
+    # An earlier attempt may have been made for the other symptom. So the steps for a silent kubelet
+    # give the timeouts that the current steps lack.
+    known_steps = policy.steps(Symptom.SILENT) + steps
+    timeouts = {step.action: step.timeout for step in known_steps}
+    attempts = record.attempts if record else ()
     last_tried = -1
-    for attempt in record.attempts if record else ():
-        next_at = max(next_at, attempt.at + timeouts.get(attempt.action, timedelta(0)))
+    for attempt in attempts:
+        timeout = timeouts.get(attempt.action, timedelta(0))
+        next_at = max(next_at, attempt.at + timeout)
         last_tried = max(last_tried, _ORDER.index(attempt.action))
     for step in steps:
         if _ORDER.index(step.action) > last_tried:
@@ -177,7 +193,8 @@ def next_repair(
 def parse_repair_steps(text: str) -> tuple[RepairStep, ...] | None:
     """Read steps such as `restart=90 reboot=420 replace`, each once and in this order, or `none`.
 
-    The number is the wait in seconds, 300 by default. Return None if the text is not valid.
+    The number is the wait in seconds, 300 by default. `none` gives an empty tuple. Return None if
+    the text is empty or not valid.
     """
     if text.strip() == "none":
         return ()
@@ -186,12 +203,15 @@ def parse_repair_steps(text: str) -> tuple[RepairStep, ...] | None:
         match = _REPAIR_STEP.fullmatch(word)
         if match is None:
             return None
-        timeout = timedelta(seconds=int(match["timeout"] or 300))
+        timeout_s = int(match["timeout"] or 300)
+        timeout = timedelta(seconds=timeout_s)
         if not _MIN_DELAY <= timeout <= _MAX_DELAY:
             return None
-        steps.append(RepairStep(RepairAction(match["action"]), timeout))
+        action = RepairAction(match["action"])
+        steps.append(RepairStep(action, timeout))
     order = [_ORDER.index(step.action) for step in steps]
-    return tuple(steps) if steps and order == sorted(set(order)) else None
+    is_in_order_once_each = order == sorted(set(order))
+    return tuple(steps) if steps and is_in_order_once_each else None
 
 
 def repair_policy_of(group: Group | None, default: RepairPolicy) -> RepairPolicy:
@@ -224,10 +244,12 @@ class _Tags:
     errors: list[str]
 
     def delay(self, key: str, default: timedelta) -> timedelta:
+        """Return the seconds in this tag, or the default if the tag is missing or invalid."""
         text = self.tags.get(key)
         if text is None:
             return default
-        delay = timedelta(seconds=int(text)) if _SECONDS.fullmatch(text) else timedelta(0)
+        seconds = int(text) if _SECONDS.fullmatch(text) else 0
+        delay = timedelta(seconds=seconds)
         if _MIN_DELAY <= delay <= _MAX_DELAY:
             return delay
         self.errors.append(
@@ -236,6 +258,7 @@ class _Tags:
         return default
 
     def steps(self, key: str, default: tuple[RepairStep, ...]) -> tuple[RepairStep, ...]:
+        """Return the steps in this tag, or the default without it. An invalid tag gives none."""
         text = self.tags.get(key)
         steps = default if text is None else parse_repair_steps(text)
         if steps is None:

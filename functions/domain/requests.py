@@ -52,6 +52,7 @@ class ReconcileRequest:
         return self.instance
 
     def to_json(self) -> str:
+        """Return the body of the queue message. `from_json` reads it."""
         return json.dumps(
             {
                 "machine": self.instance,
@@ -64,7 +65,7 @@ class ReconcileRequest:
 
     @classmethod
     def from_json(cls, body: str) -> ReconcileRequest:
-        """Raise PermanentError if the body is not a valid request, with the reason."""
+        """Read the body of a queue message. Raise PermanentError if it is not a valid request."""
         try:
             content = json.loads(body)
         except (ValueError, RecursionError) as error:

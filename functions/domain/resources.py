@@ -148,14 +148,17 @@ class Instance:
 
     @property
     def cluster(self) -> str | None:
+        """Return the cluster in the instance's tag, None without this tag."""
         return self.tags.get(CLUSTER_TAG)
 
     @property
     def group(self) -> str | None:
+        """Return the Auto Scaling group in the instance's tag, None without this tag."""
         return self.tags.get(GROUP_TAG)
 
     @property
     def role(self) -> Role | None:
+        """Return the role in the instance's tag, None if it is missing or unknown."""
         return role_of(self.tags)
 
     @property
@@ -164,7 +167,8 @@ class Instance:
 
         In some clusters, Nodes report only IPv6 addresses.
         """
-        return frozenset(address for address in (self.address, *self.ipv6_addresses) if address)
+        addresses = (self.address, *self.ipv6_addresses)
+        return frozenset(address for address in addresses if address)
 
     def is_user_provisioned_for(self, cluster: str) -> bool:
         """Return whether its tags name this cluster and a role, but no group."""
@@ -241,6 +245,7 @@ class GroupInstance:
 
     @property
     def waits_in_any_hook(self) -> bool:
+        """Return whether a launch hook or a terminate hook holds the instance."""
         return any(self.waits_in_hook(transition) for transition in Transition)
 
     @property
@@ -320,11 +325,14 @@ class Group:
     def missing_count(self) -> int:
         """Return how many more instances the group needs.
 
-        Instances that are starting or terminating still count as present.
+        Instances that are starting or terminating still count as present. The missing capacity is
+        divided by the largest weight of the present instances, and rounded down.
         """
         weights = [member.weight for member in self.members if not member.out_of_rotation]
-        missing_capacity = max(0, self.desired - sum(weights))
-        return missing_capacity // max(weights, default=1)
+        present_capacity = sum(weights)
+        missing_capacity = max(0, self.desired - present_capacity)
+        largest_weight = max(weights, default=1)
+        return missing_capacity // largest_weight
 
     @property
     def load_balancers(self) -> tuple[str, ...]:
@@ -343,7 +351,9 @@ class Group:
         return self.api_target_group in self.target_groups
 
     def member(self, instance: InstanceId) -> GroupInstance | None:
-        return next((member for member in self.members if member.id == instance), None)
+        """Return the group's entry for this instance, None if the group does not list it."""
+        matching = (member for member in self.members if member.id == instance)
+        return next(matching, None)
 
 
 @dataclass(frozen=True)
@@ -388,7 +398,10 @@ class Condition:
 
 @dataclass(frozen=True)
 class Node:
-    """A Node as the API server returned it."""
+    """A Node as the API server returned it.
+
+    `provider_id` is empty if the Node has none. `addresses` has host names as well as IP addresses.
+    """
 
     name: str
     uid: str
@@ -407,9 +420,11 @@ class Node:
     def readiness(self) -> Condition | None:
         """Return the condition Ready.
 
-        The kubelet writes it. If the kubelet is silent, the controller manager does.
+        The kubelet writes it. If the kubelet is silent, the controller manager does. The result is
+        None if the Node has no such condition.
         """
-        return next((condition for condition in self.conditions if condition.type == "Ready"), None)
+        matching = (condition for condition in self.conditions if condition.type == "Ready")
+        return next(matching, None)
 
     @property
     def reported_at(self) -> datetime | None:
@@ -418,6 +433,7 @@ class Node:
 
     @property
     def control_plane(self) -> bool:
+        """Return whether the Node has the label of a control plane."""
         return CONTROL_PLANE_LABEL in self.labels
 
     @property
@@ -435,6 +451,7 @@ class Node:
 
     @property
     def out_of_service(self) -> bool:
+        """Return whether the Node has the out-of-service taint, whoever has set it."""
         return any(taint.key == OUT_OF_SERVICE_TAINT for taint in self.taints)
 
     @property
@@ -455,8 +472,10 @@ class Node:
 
         This is the start of the drain or Regrow's last cordon, whichever came later.
         """
-        times = [self._time(DRAINING_ANNOTATION, at), self._time(CORDONED_ANNOTATION, at)]
-        return max((time for time in times if time), default=None)
+        drain_began_at = self._time(DRAINING_ANNOTATION, at)
+        cordoned_at = self._time(CORDONED_ANNOTATION, at)
+        times = [time for time in (drain_began_at, cordoned_at) if time]
+        return max(times, default=None)
 
     @property
     def cordoned_by_regrow(self) -> bool:
@@ -477,7 +496,8 @@ class Node:
     def _time(self, annotation: str, at: datetime) -> datetime | None:
         """Return the time in an annotation, None if it is invalid or more than a minute ahead."""
         time = parse_timestamp(self.annotations.get(annotation))
-        return time if time and time <= at + timedelta(minutes=1) else None
+        latest_plausible = at + timedelta(minutes=1)
+        return time if time and time <= latest_plausible else None
 
     @property
     def notice(self) -> Notice | None:

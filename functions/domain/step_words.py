@@ -1,4 +1,4 @@
-"""The words in which people read the steps of a plan.
+"""The words that describe the steps of a plan to the operator.
 
 Programs read the names of the steps, so the names never change.
 """

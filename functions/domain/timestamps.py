@@ -18,4 +18,6 @@ def parse_timestamp(text: object) -> datetime | None:
         time = datetime.fromisoformat(text) if isinstance(text, str) else None
     except ValueError:
         return None
-    return time if time and time.tzinfo and time.year in _YEARS else None
+    if time is None or not time.tzinfo:
+        return None
+    return time if time.year in _YEARS else None
