@@ -106,7 +106,8 @@ _Decided = tuple[dict[str, Any], RequestDecision]
 class _Requester:
     """A certificate request and the machine that made it.
 
-    `record` is set if the request was made with a bootstrap token of Regrow.
+    `record` is the join record of the token if the request was made with a bootstrap token of
+    Regrow. It is None if a Node made the request.
     """
 
     request: CertificateRequest
@@ -116,7 +117,10 @@ class _Requester:
 
 
 def handle(request: object, ports: ApprovePorts, *, cluster: str, now: datetime) -> dict[str, Any]:
-    """Decide the pending requests and report the outcome of each.
+    """Decide the pending requests and report the outcome of each; see `_response`.
+
+    Only a call for all machines writes the metric of pending requests, because only it sees them
+    all.
 
     Raises PermanentError if the call is malformed. If a service fails or a setting is wrong, the
     answer says `held` with the reason.
@@ -128,7 +132,8 @@ def handle(request: object, ports: ApprovePorts, *, cluster: str, now: datetime)
         ports.journal.info("approving held", machine=only, reason=str(error))
         return _response([], held=str(error))
     for entry, decision in decided:
-        ports.journal.info(f"certificate request {_OUTCOMES[type(decision)]}", **entry)
+        outcome = _OUTCOMES[type(decision)]
+        ports.journal.info(f"certificate request {outcome}", **entry)
         if isinstance(decision, (DenyRequest, SecurityIncident)):
             ports.journal.count(DENIED_METRIC)
     if only is None:
@@ -138,6 +143,10 @@ def handle(request: object, ports: ApprovePorts, *, cluster: str, now: datetime)
 
 
 def _machine(request: object) -> InstanceId | None:
+    """Return the machine that the call is about, or None if it is about all machines.
+
+    Raises PermanentError if the call has other keys or an invalid instance id.
+    """
     if not isinstance(request, Mapping) or set(request) - {"machine"}:
         raise PermanentError(f"the request must be {{}} or {{'machine': 'i-0…'}}, not {request!r}")
     if "machine" not in request:
@@ -151,18 +160,24 @@ def _machine(request: object) -> InstanceId | None:
 
 
 def _response(decided: Iterable[_Decided], held: str | None = None) -> dict[str, Any]:
-    """Return the answer. `did` is the most serious outcome of all requests."""
+    """Return the answer of the call.
+
+    - `did`: the most serious outcome of all requests. Ignored requests do not count.
+    - `reason`: the reasons for the first requests, the most serious first.
+    - one key for each outcome, such as `approved`, with the list of its requests.
+
+    `held` is the error that stopped the whole call, if there was one.
+    """
     entries: dict[str, Any] = {outcome: [] for outcome in _OUTCOMES.values()}
     for entry, decision in decided:
-        entries[_OUTCOMES[type(decision)]].append(entry)
+        outcome = _OUTCOMES[type(decision)]
+        entries[outcome].append(entry)
     reported = [outcome for outcome in _REPORTED_OUTCOMES if entries[outcome]]
-    reasons = [
-        f"{entry['request']}: {entry['reason']}"
-        for outcome in reported
-        for entry in entries[outcome]
-    ]
-    if len(reasons) > _MAX_REASONS:
-        reasons[_MAX_REASONS:] = [f"and {len(reasons) - _MAX_REASONS} more"]
+    explained = [entry for outcome in reported for entry in entries[outcome]]
+    reasons = [f"{entry['request']}: {entry['reason']}" for entry in explained]
+    omitted = len(reasons) - _MAX_REASONS
+    if omitted > 0:
+        reasons[_MAX_REASONS:] = [f"and {omitted} more"]
     reason = held or "; ".join(reasons) or "nothing that we decide is pending"
     did = "held" if held else "nothing"
     if reported:
@@ -171,7 +186,10 @@ def _response(decided: Iterable[_Decided], held: str | None = None) -> dict[str,
 
 
 class ApprovalRun:
-    """One call of `approve`. It reads each fact once, when it first needs it."""
+    """One call of `approve`. It reads each fact once, when it first needs it.
+
+    `only` is the machine whose requests the call decides. None stands for all machines.
+    """
 
     def __init__(
         self, ports: ApprovePorts, cluster: str, only: InstanceId | None, now: datetime
@@ -185,7 +203,11 @@ class ApprovalRun:
         self._approvals: dict[InstanceId, dict[str, Approval]] = {}
 
     def decide_all(self) -> list[_Decided]:
-        """Check the issued certificates, then decide the pending requests in turns."""
+        """Check the issued certificates, then decide the pending requests in turns.
+
+        The order matters, because the check records each new client certificate. A machine that
+        Regrow has let in gets its serving certificate only after that.
+        """
         requests = self._ports.kubernetes.requests()
         issued = [request for request in requests if request.issued]
         pending = [request for request in requests if not request.issued]
@@ -212,24 +234,32 @@ class ApprovalRun:
         return decided
 
     def _joins_by_itself(self, machine: InstanceId) -> bool:
-        """Whether others decide about the certificates of the machine."""
+        """Whether the machine's group joins without Regrow, which then leaves its requests alone.
+
+        This is False if the groups could not be read.
+        """
         membership = self._membership_of(machine)
-        return isinstance(membership, tuple) and membership[0].joins_by_itself
+        if not isinstance(membership, tuple):
+            return False
+        group, _ = membership
+        return group.joins_by_itself
 
     def _includes(self, machine: InstanceId) -> bool:
         """Whether this call decides the requests of the machine."""
         return self._only in (None, machine)
 
     def _requester_of(self, request: CertificateRequest) -> _Requester | IgnoreRequest:
-        """Find the machine that made a request.
+        """Find the machine that made a request, or return why Regrow leaves the request alone.
 
         Only the user that the API server reports counts, because a client can write any name into
-        the request itself.
+        the request itself. A bootstrap user belongs to the latest join record with its token id.
+        Any other user must be a Node that asks for a serving certificate.
         """
         if request.signer not in (CLIENT_SIGNER, SERVING_SIGNER):
-            return IgnoreRequest("its signer is none of the kubelets'")
+            return IgnoreRequest("its signer is not a signer for kubelets")
         if user := _BOOTSTRAP_USER.fullmatch(request.username):
-            records = [record for record in self._joins if record.token_id == user["token"]]
+            token_id = user["token"]
+            records = [record for record in self._joins if record.token_id == token_id]
             if not records:
                 return IgnoreRequest("request by a bootstrap user without a record")
             latest = max(records, key=lambda record: record.issued_at)
@@ -240,7 +270,7 @@ class ApprovalRun:
                 "approve"
             )
         if not request.username.startswith(NODE_USER_PREFIX):
-            return IgnoreRequest("its user is no node")
+            return IgnoreRequest("its user is not a Node")
         node_name = request.username.removeprefix(NODE_USER_PREFIX)
         machine = self._machine_of(node_name)
         if machine is None:
@@ -258,12 +288,14 @@ class ApprovalRun:
         records = [record for record in self._records if record.node_name == node_name]
         if not records:
             return None
-        return max(records, key=lambda record: record.first_seen).instance
+        latest = max(records, key=lambda record: record.first_seen)
+        return latest.instance
 
     def _read_back(self, request: CertificateRequest) -> _Decided | None:
         """Compare an issued certificate with the approved request.
 
-        If something cannot be read now, the next call checks the certificate again.
+        Return an incident if they differ, otherwise None. If something cannot be read now, the next
+        call checks the certificate again.
         """
         try:
             requester = self._requester_of_issued(request)
@@ -283,8 +315,10 @@ class ApprovalRun:
         This includes a Node that has renewed its own client certificate. kube-controller-manager
         approves such a renewal.
         """
-        if request.signer == CLIENT_SIGNER and request.username.startswith(NODE_USER_PREFIX):
-            machine = instance_id(request.username.removeprefix(NODE_USER_PREFIX))
+        is_from_node = request.username.startswith(NODE_USER_PREFIX)
+        if request.signer == CLIENT_SIGNER and is_from_node:
+            node_name = request.username.removeprefix(NODE_USER_PREFIX)
+            machine = instance_id(node_name)
             return _Requester(request, machine, machine) if machine else None
         requester = self._requester_of(request)
         return requester if isinstance(requester, _Requester) else None
@@ -316,8 +350,7 @@ class ApprovalRun:
             problem = difference(certificate, parsed, node_name, serving=serving)
         if problem:
             reason = (
-                f"on {request.name} a certificate was issued that nobody may have approved: "
-                f"{problem}"
+                f"on {request.name} a certificate was issued that Regrow did not approve: {problem}"
             )
             evidence = replace(approval, denial_reason=reason)
             self._write(evidence)
@@ -327,21 +360,26 @@ class ApprovalRun:
         return None
 
     def _record_certificate(self, certificate: Certificate, approval: Approval) -> None:
+        """Add the hash and the validity of a client certificate to the approval, if it is new."""
         if certificate.sha256 in approval.certificates:
             return
-        self._write(
-            replace(
-                approval,
-                certificates=(*approval.certificates, certificate.sha256),
-                certified_at=certificate.not_before,
-                certified_until=certificate.not_after,
-            )
+        updated = replace(
+            approval,
+            certificates=(*approval.certificates, certificate.sha256),
+            certified_at=certificate.not_before,
+            certified_until=certificate.not_after,
         )
+        self._write(updated)
 
     def _approval_behind(
         self, requester: _Requester, parsed: ParsedRequest | InvalidRequest
     ) -> Approval | None:
-        """Return the approval that a certificate must match, or None if others approved it."""
+        """Return the approval that a certificate must match, or None if others approved it.
+
+        - A request with a token is found by its key.
+        - A request for a serving certificate is found by its uid.
+        - A renewal is found by the client certificate that the Node used for it.
+        """
         if record := requester.record:
             approval = self._approval_for(record)
             # An invalid request must never get a certificate. So check it, even if Regrow did not
@@ -361,7 +399,8 @@ class ApprovalRun:
     def _carry_out(self, requester: _Requester) -> RequestDecision:
         """Decide one request and carry out the decision.
 
-        A failure leaves only this request pending.
+        The table is written before Kubernetes gets the answer. A failure leaves only this request
+        pending, with the error as the reason.
         """
         request = requester.request
         try:
@@ -383,6 +422,10 @@ class ApprovalRun:
         return decision
 
     def _decide(self, requester: _Requester) -> RequestDecision:
+        """Decide one request without writing anything.
+
+        A Node gets only a serving certificate here, and a token gets only a client certificate.
+        """
         if requester.record is None:
             return self._decide_serving(requester)
         if requester.request.signer == SERVING_SIGNER:
@@ -397,7 +440,8 @@ class ApprovalRun:
         approval = self._approval_for(record)
         if problem := client_request_problem(request, record, approval, self._now):
             return problem
-        parsed = self._check_key(read_client_request(request.request, record.node_name))
+        unchecked = read_client_request(request.request, record.node_name)
+        parsed = self._check_key(unchecked)
         if isinstance(parsed, InvalidRequest):
             return deny_invalid(parsed, approval)
         launch_by_key = self._ports.table.launch_by_key(parsed.key_sha256)
@@ -433,7 +477,8 @@ class ApprovalRun:
         approval = self._approval_of(machine, instance.launched_at)
         if problem := serving_request_problem(request, approval):
             return problem
-        parsed = self._check_key(read_serving_request(request.request, node_name))
+        unchecked = read_serving_request(request.request, node_name)
+        parsed = self._check_key(unchecked)
         if isinstance(parsed, InvalidRequest):
             return DenyRequest(parsed.reason)
         eligibility = read_or_unknown(lambda: self._eligibility_of(machine, node_name, instance))
@@ -458,8 +503,12 @@ class ApprovalRun:
     ) -> ServingEligibility | Unknown | None:
         """Return the client certificates with which the machine may request a serving certificate.
 
-        Certificates of earlier launches count too, because a stopped instance keeps them. The
-        result is None if the machine was never admitted.
+        Certificates of earlier launches count too, because a stopped instance keeps them. The other
+        results are:
+
+        - no certificates, if the machine created the cluster or joined before Regrow
+        - Unknown, if its client request was approved but no certificate is recorded yet
+        - None, if the machine was never admitted
         """
         approvals = [self._approval_for(record) for record in self._joins_of(machine)]
         joined = [
@@ -494,7 +543,8 @@ class ApprovalRun:
         recorded = {(record.instance, record.node_name) for record in self._records}
         if (machine, node_name) not in recorded:
             return False
-        return matches_instance(self._ports.kubernetes.node(node_name), instance)
+        node = self._ports.kubernetes.node(node_name)
+        return matches_instance(node, instance)
 
     def _check_key(self, parsed: ParsedRequest | InvalidRequest) -> ParsedRequest | InvalidRequest:
         """Return the request, or an InvalidRequest if its key or its signature is wrong."""
@@ -504,7 +554,13 @@ class ApprovalRun:
         return InvalidRequest(problem) if problem else parsed
 
     def _write(self, approval: Approval) -> None:
-        written = self._approvals_of(approval.instance).get(approval.launch)
+        """Write the client keys and then the approval, unless the table already has this approval.
+
+        Raises ConflictError if a key belongs to another launch, or if another call has changed the
+        approval.
+        """
+        approvals = self._approvals_of(approval.instance)
+        written = approvals.get(approval.launch)
         if approval == written:
             return
         table = self._ports.table
@@ -516,6 +572,7 @@ class ApprovalRun:
         self._approvals[approval.instance][approval.launch] = approval
 
     def _approval_for(self, record: JoinRecord) -> Approval:
+        """Return the approval of the record's launch, or an empty Approval."""
         return self._approval_of(record.instance, record.launched_at)
 
     def _approval_of(self, machine: InstanceId, launched_at: datetime) -> Approval:
@@ -524,6 +581,7 @@ class ApprovalRun:
         return self._approvals_of(machine).get(empty.launch, empty)
 
     def _approvals_of(self, machine: InstanceId) -> dict[str, Approval]:
+        """Return the machine's approvals by launch key. `_write` keeps this cache current."""
         if machine not in self._approvals:
             approvals = self._ports.table.approvals_of(machine)
             self._approvals[machine] = {approval.launch: approval for approval in approvals}
@@ -531,6 +589,7 @@ class ApprovalRun:
 
     @cached_property
     def _records(self) -> tuple[InstanceRecord, ...]:
+        """The records of all machines that were ever healthy."""
         return self._ports.table.records()
 
     @cached_property
@@ -539,29 +598,39 @@ class ApprovalRun:
 
         Only these records say which machine owns a token.
         """
-        return self._joins_of(self._only) if self._only else self._ports.table.joins()
+        if self._only:
+            return self._joins_of(self._only)
+        return self._ports.table.joins()
 
     def _joins_of(self, machine: InstanceId) -> tuple[JoinRecord, ...]:
+        """Return the join records of all launches of the machine."""
         if machine not in self._joins_by_machine:
             self._joins_by_machine[machine] = self._ports.table.joins_of(machine)
         return self._joins_by_machine[machine]
 
     @cached_property
     def _groups(self) -> tuple[Group, ...] | Unknown:
+        """The groups of the cluster. A failed read is not repeated during this call."""
         return read_or_unknown(lambda: self._ports.autoscaling.groups(self._cluster))
 
     def _current_state(self, machine: InstanceId) -> CurrentState:
+        """Return the machine as EC2 and Auto Scaling show it. A failed read gives Unknown facts.
+
+        The state has no invitation. `_decide_client` adds it for a machine without a group.
+        """
         if machine not in self._current_states:
             instance = read_or_unknown(lambda: self._ports.ec2.instance(machine))
             user_provisioned = False
             if isinstance(instance, Instance):
                 user_provisioned = instance.is_user_provisioned_for(self._cluster)
+            membership = self._membership_of(machine)
             self._current_states[machine] = CurrentState(
-                instance, self._membership_of(machine), user_provisioned=user_provisioned
+                instance, membership, user_provisioned=user_provisioned
             )
         return self._current_states[machine]
 
     def _membership_of(self, machine: InstanceId) -> tuple[Group, GroupInstance] | Absent | Unknown:
+        """Return the machine's group and its entry there, or Absent if no group lists it."""
         if isinstance(self._groups, Unknown):
             return self._groups
         groups = ManagedGroups(self._groups, ec2_knows_others=False)
@@ -572,6 +641,8 @@ def _round_robin(requesters: Iterable[_Requester]) -> list[tuple[int, _Requester
     """Return the requests with their turns, so that no machine can delay the others.
 
     The oldest request of each machine comes first, then the second oldest of each, and so on.
+    Turns count from 0. If machine A made three requests and then B made one, the order is
+    (0, A), (0, B), (1, A), (2, A).
     """
 
     def age(requester: _Requester) -> tuple[datetime, str]:
@@ -580,14 +651,16 @@ def _round_robin(requesters: Iterable[_Requester]) -> list[tuple[int, _Requester
     next_turns: Counter[InstanceId] = Counter()
     turns = []
     for requester in sorted(requesters, key=age):
-        turns.append((next_turns[requester.machine], requester))
-        next_turns[requester.machine] += 1
+        machine = requester.machine
+        turns.append((next_turns[machine], requester))
+        next_turns[machine] += 1
     return sorted(turns, key=lambda turn: turn[0])
 
 
 def _decided(
     request: CertificateRequest, machine: InstanceId | None, decision: RequestDecision
 ) -> _Decided:
+    """Return the decision together with the request's entry for the log and the answer."""
     entry = {
         "request": request.name,
         "uid": request.uid,

@@ -27,14 +27,20 @@ If the certificate cannot be read, the result is a text with the reason.
 
 
 class Ec2(Protocol):
+    """The read of EC2 that shows the current launch and the addresses of a machine."""
+
     def instance(self, instance: InstanceId) -> Instance | Absent: ...
 
 
 class AutoScaling(Protocol):
+    """The read of Auto Scaling that shows which group lists a machine."""
+
     def groups(self, cluster: str) -> tuple[Group, ...]: ...
 
 
 class Table(Protocol):
+    """The items in Regrow's table. `approve` writes only approvals and client keys."""
+
     def joins(self) -> tuple[JoinRecord, ...]: ...
 
     def joins_of(self, instance: InstanceId) -> tuple[JoinRecord, ...]: ...
@@ -50,20 +56,23 @@ class Table(Protocol):
     def write_approval(
         self, approval: Approval, *, instead_of: Approval | None, keep_until: datetime
     ) -> None:
-        """Raises ConflictError if the item has changed since it was read."""
+        """Write the approval. `instead_of` is the approval that was read, None if there was none.
+
+        Raises ConflictError if the item has changed since it was read.
+        """
 
     def launch_by_key(self, key_sha256: str) -> str | None:
         """Return the launch that this client key belongs to, or None."""
 
     def write_key(self, key_sha256: str, launch: str, *, keep_until: datetime) -> None:
-        """Raises ConflictError if the key already belongs to another launch."""
+        """Bind a client key to a launch. Raises ConflictError if it belongs to another launch."""
 
 
 class Kubernetes(Protocol):
+    """The calls to the API server that read and decide certificate signing requests."""
+
     def requests(self) -> tuple[CertificateRequest, ...]:
-        """Return the certificate signing requests that are pending, and those with an issued
-        certificate.
-        """
+        """Return the certificate signing requests that are pending or have a certificate."""
 
     def version(self) -> str:
         """Return the version of the API server."""
@@ -80,6 +89,8 @@ class Kubernetes(Protocol):
 
 
 class Journal(Protocol):
+    """The log and the metrics of the function."""
+
     def info(self, what: str, **fields: object) -> None: ...
 
     def count(self, what: str) -> None: ...

@@ -1,5 +1,6 @@
-"""The bootstrap token of one machine (Kubernetes reference, "Authenticating with Bootstrap
-Tokens").
+"""The bootstrap token of one machine.
+
+Source: Kubernetes reference, "Authenticating with Bootstrap Tokens".
 """
 
 from __future__ import annotations
@@ -23,7 +24,10 @@ Choose = Callable[[str], str]
 
 @dataclass(frozen=True)
 class BootstrapToken:
-    """Authenticates the first request of one machine. It cannot sign `cluster-info`."""
+    """Authenticates the first request of one machine. It cannot sign `cluster-info`.
+
+    `group` is the Kubernetes group of the token's user, not an Auto Scaling group.
+    """
 
     id: str
     secret: str = field(repr=False)
@@ -33,7 +37,7 @@ class BootstrapToken:
 
     @property
     def whole(self) -> str:
-        """The token as a kubelet presents it. It belongs only into the machine's bundle."""
+        """The token as a kubelet presents it. Write it only into the machine's bundle."""
         return f"{self.id}.{self.secret}"
 
 
@@ -41,9 +45,11 @@ def generate_token(
     machine: InstanceId, role: Role, choose: Choose, *, now: datetime
 ) -> BootstrapToken:
     """Return a new random token. Its expiry has whole seconds, as in its Secret."""
+    token_id = "".join(choose(_ALPHABET) for _ in range(6))
+    secret = "".join(choose(_ALPHABET) for _ in range(16))
     return BootstrapToken(
-        id="".join(choose(_ALPHABET) for _ in range(6)),
-        secret="".join(choose(_ALPHABET) for _ in range(16)),
+        id=token_id,
+        secret=secret,
         machine=machine,
         group=TOKEN_GROUPS[role],
         expires_at=now.replace(microsecond=0) + TOKEN_LIFE,

@@ -30,6 +30,7 @@ class JoinBundle:
     token: BootstrapToken
 
     def to_json(self) -> str:
+        """Return the text that the machine reads. It contains the secret token, so never log it."""
         return json.dumps(
             {
                 "cluster": self.cluster,

@@ -146,7 +146,8 @@ def client_request_problem(
 ) -> DenyRequest | KeepPending | None:
     """Return what is wrong with the request for a first client certificate, or None.
 
-    This needs no facts about the machine, so it comes before they are read.
+    This checks the token, the user and the usages. It needs no facts about the machine, so it comes
+    before they are read.
     """
     if approval.denial_reason:
         return DenyRequest(
@@ -155,10 +156,12 @@ def client_request_problem(
     if record.state is JoinState.MINTING:
         return KeepPending("its token is not complete yet")
     if record.state is not JoinState.ISSUED:
-        return DenyRequest(f"its token is revoked: {record.end_reason or 'its joining has ended'}")
+        end_reason = record.end_reason or "its joining has ended"
+        return DenyRequest(f"its token is revoked: {end_reason}")
     if now >= record.token_expires_at:
         return DenyRequest(f"its token has expired at {record.token_expires_at:%H:%M:%SZ}")
-    if not record.issued_at - CLOCK_SKEW <= request.created_at <= record.token_expires_at:
+    earliest = record.issued_at - CLOCK_SKEW
+    if not earliest <= request.created_at <= record.token_expires_at:
         return DenyRequest(
             f"it was created at {request.created_at:%Y-%m-%d %H:%M:%SZ}, when its token was not "
             "valid"
@@ -167,14 +170,12 @@ def client_request_problem(
     if token_group is None or not _has_groups(
         request, BOOTSTRAPPERS_GROUP, token_group, AUTHENTICATED_GROUP
     ):
-        return DenyRequest(
-            f"its user is in the groups {', '.join(request.groups)}, which Regrow's tokens do not "
-            "have"
-        )
+        groups = ", ".join(request.groups)
+        return DenyRequest(f"its user is in the groups {groups}, which Regrow's tokens do not have")
     if request.extra:
+        fields = ", ".join(request.extra)
         return DenyRequest(
-            "its user has extra fields, which Regrow's tokens do not have: "
-            f"{', '.join(request.extra)}"
+            f"its user has extra fields, which Regrow's tokens do not have: {fields}"
         )
     return _usage_problem(request, _CLIENT_USAGES)
 
@@ -186,13 +187,11 @@ def serving_request_problem(request: CertificateRequest, approval: Approval) -> 
             f"this launch of the machine may no longer join: {approval.denial_reason}"
         )
     if not _has_groups(request, NODES_GROUP, AUTHENTICATED_GROUP):
-        return DenyRequest(
-            f"its user is in the groups {', '.join(request.groups)}, which no node has"
-        )
+        groups = ", ".join(request.groups)
+        return DenyRequest(f"its user is in the groups {groups}, which no node has")
     if other_fields := set(request.extra) - {CREDENTIAL_ID}:
-        return DenyRequest(
-            f"its user has extra fields, which no node has: {', '.join(sorted(other_fields))}"
-        )
+        fields = ", ".join(sorted(other_fields))
+        return DenyRequest(f"its user has extra fields, which no node has: {fields}")
     return _usage_problem(request, _SERVING_USAGES)
 
 
@@ -212,24 +211,27 @@ def decide_client(
     launch that already used its key, or None.
     """
     key = parsed.key_sha256
+    has_node = isinstance(node, Node)
     problem = (
         _instance_problem(current.instance, record, approval)
         or _membership_problem(current, record, approval, now)
         or _node_problem(node, record)
-        or _key_problem(key, approval, launch_by_key, has_node=isinstance(node, Node))
+        or _key_problem(key, approval, launch_by_key, has_node=has_node)
     )
     if problem:
         return problem
     where = f"in group {record.group}" if record.group else "in no group, admitted by hand"
     reason = f"{record.instance} {where}, launched at {_time(record.launched_at)}"
-    if (approval.client_uid, approval.client_key_sha256) == (request.uid, key):
+    is_already_approved = (approval.client_uid, approval.client_key_sha256) == (request.uid, key)
+    if is_already_approved:
         return ApproveRequest(reason, approval)
+    earlier_keys = tuple(earlier for earlier in approval.client_keys if earlier != key)
     new_approval = replace(
         approval,
         client_uid=request.uid,
         client_key_sha256=key,
         client_approved_at=now,
-        earlier_client_keys=tuple(earlier for earlier in approval.client_keys if earlier != key),
+        earlier_client_keys=earlier_keys,
     )
     return ApproveRequest(reason, new_approval)
 
@@ -271,13 +273,14 @@ def decide_serving(
         return KeepPending(
             "Regrow did not let this machine in, and has no record that it was there before"
         )
-    problem = _credential_problem(request, eligibility, version, now) or _names_problem(
-        parsed, instance, node_name
-    )
+    problem = _credential_problem(request, eligibility, version, now)
+    if problem is None:
+        problem = _names_problem(parsed, instance, node_name)
     if problem:
         return problem
     reason = f"{machine} {where}, launched at {_time(instance.launched_at)}"
-    if (approval.serving_uid, approval.serving_key_sha256) == (request.uid, parsed.key_sha256):
+    last_approved = (approval.serving_uid, approval.serving_key_sha256)
+    if last_approved == (request.uid, parsed.key_sha256):
         return ApproveRequest(reason, approval)
     new_approval = replace(
         approval,
@@ -294,9 +297,12 @@ def credential_of(request: CertificateRequest) -> str | None:
     The result is None if the API server does not report it.
     """
     credentials = request.extra.get(CREDENTIAL_ID, ())
-    if len(credentials) != 1 or not credentials[0].startswith(_CERTIFICATE_PREFIX):
+    if len(credentials) != 1:
         return None
-    return credentials[0].removeprefix(_CERTIFICATE_PREFIX)
+    (credential,) = credentials
+    if not credential.startswith(_CERTIFICATE_PREFIX):
+        return None
+    return credential.removeprefix(_CERTIFICATE_PREFIX)
 
 
 def matches_instance(node: Node | Absent, instance: Instance) -> bool:
@@ -305,7 +311,9 @@ def matches_instance(node: Node | Absent, instance: Instance) -> bool:
     The Node's providerID must name the instance. EC2 must confirm all addresses that the Node
     reports.
     """
-    if isinstance(node, Absent) or instance_of_provider_id(node.provider_id) != instance.id:
+    if isinstance(node, Absent):
+        return False
+    if instance_of_provider_id(node.provider_id) != instance.id:
         return False
     ec2_addresses = (
         instance.address,
@@ -328,7 +336,12 @@ def _credential_problem(
     version: str | Unknown | None,
     now: datetime,
 ) -> DenyRequest | KeepPending | None:
-    """Check that the requester used a client certificate that was issued to this machine."""
+    """Check that the requester used a client certificate that was issued to this machine.
+
+    Return None if it did, or if there is nothing to compare. An unknown certificate is denied only
+    while it is too early for a renewal. Later it may be a renewal that Regrow has not read back
+    yet, so the request stays pending.
+    """
     if not eligibility.certificates:
         # Regrow did not admit this machine, so it knows no certificate to compare with.
         return None
@@ -339,13 +352,17 @@ def _credential_problem(
         if CREDENTIAL_ID not in request.extra:
             return _version_problem(version)
         credentials = ", ".join(request.extra[CREDENTIAL_ID])
-        return KeepPending(f"it came with {credentials[:80]!r}, which is no one certificate")
+        shown = credentials[:80]
+        return KeepPending(f"it came with {shown!r}, which does not name exactly one certificate")
     since = eligibility.since
     until = eligibility.until
-    if since and until and now < since + _RENEWS_AFTER * (until - since):
-        return DenyRequest(
-            f"it came with the certificate {credential[:12]}, which was not issued to the machine"
-        )
+    if since and until:
+        earliest_renewal = since + _RENEWS_AFTER * (until - since)
+        if now < earliest_renewal:
+            return DenyRequest(
+                f"it came with the certificate {credential[:12]}, which was not issued to the "
+                "machine"
+            )
     return KeepPending(
         f"it came with the certificate {credential[:12]}, and Regrow has not seen the renewal "
         "of its own"
@@ -353,14 +370,20 @@ def _credential_problem(
 
 
 def _version_problem(version: str | Unknown | None) -> KeepPending | None:
-    """Return None if the API server is too old to report the client certificate."""
+    """Decide about a request for which the API server names no client certificate.
+
+    Return None if the API server is too old to report the certificate. Otherwise the request stays
+    pending.
+    """
     if version is None:
         return KeepPending("the API server was not asked for its version")
     if isinstance(version, Unknown):
         return KeepPending(version.reason)
     match = _VERSION.match(version)
-    if match and (int(match["major"]), int(match["minor"])) < _REPORTS_CREDENTIAL:
-        return None
+    if match:
+        release = (int(match["major"]), int(match["minor"]))
+        if release < _REPORTS_CREDENTIAL:
+            return None
     return KeepPending(f"the API server ({version}) does not say which certificate was used")
 
 
@@ -377,14 +400,23 @@ def deny_invalid(request: InvalidRequest, approval: Approval) -> DenyRequest:
 
 
 def _has_groups(request: CertificateRequest, *groups: str) -> bool:
-    return sorted(request.groups) == sorted(groups) and not request.user_uid
+    """Whether the requester is in exactly these groups, in any order, and has no uid."""
+    has_same_groups = sorted(request.groups) == sorted(groups)
+    return has_same_groups and not request.user_uid
 
 
 def _usage_problem(request: CertificateRequest, usages: frozenset[str]) -> DenyRequest | None:
+    """Return a denial if the request asks for other usages or too long a validity, or None.
+
+    The request must have each of `usages` exactly once. It may also have "key encipherment".
+    """
     requested = set(request.usages)
-    if requested - {_RSA_USAGE} != usages or len(requested) != len(request.usages):
+    has_other_usages = requested - {_RSA_USAGE} != usages
+    has_duplicates = len(requested) != len(request.usages)
+    if has_other_usages or has_duplicates:
         return DenyRequest(f"it is for {', '.join(request.usages)}")
-    if request.expiration_s is not None and request.expiration_s > LONGEST_LIFE.total_seconds():
+    longest_s = LONGEST_LIFE.total_seconds()
+    if request.expiration_s is not None and request.expiration_s > longest_s:
         return DenyRequest(f"it asks to be valid for {request.expiration_s} s")
     return None
 
@@ -395,7 +427,8 @@ def _instance_problem(
     """Return what is wrong with the instance, or None.
 
     It must be pending or running. Its launch, group, image, zone, profile and network must be as
-    recorded.
+    recorded. A value that EC2 does not report keeps the request pending. A value that the record
+    does not have is not compared.
     """
     if isinstance(instance, Unknown):
         return KeepPending(instance.reason)
@@ -416,14 +449,15 @@ def _instance_problem(
             "group",
             approval,
         )
-    for what, current, recorded in (
+    comparisons = (
         ("group", instance.group, record.group),
         ("image", instance.image, record.image),
         ("zone", instance.zone, record.zone),
         ("instance profile", instance.profile, record.profile),
         ("VPC", instance.vpc, record.vpc),
         ("subnet", instance.subnet, record.subnet),
-    ):
+    )
+    for what, current, recorded in comparisons:
         if recorded and not current:
             return KeepPending(f"EC2 does not say the {what} of the machine")
         if recorded and current != recorded:
@@ -468,7 +502,10 @@ def _membership_problem(
 def _invitation_problem(
     current: CurrentState, record: JoinRecord, now: datetime
 ) -> DenyRequest | KeepPending | None:
-    """Read the operator's permission again, because the record of `mint` alone is no proof."""
+    """Return why a machine without a group may not join, or None.
+
+    This checks the operator's permission again, because the record of `mint` alone is no proof.
+    """
     invitation = current.invitation
     if isinstance(invitation, Unknown):
         return KeepPending(invitation.reason)
@@ -484,6 +521,11 @@ def _invitation_problem(
 def _key_problem(
     key: str, approval: Approval, launch_by_key: str | None, *, has_node: bool
 ) -> DenyRequest | None:
+    """Return a denial if this launch may not use the key, or None.
+
+    `key` is the SHA-256 of the public key, and belongs to only one launch. A launch may change its
+    key only while it has no Node. A new key beyond MOST_KEYS ends the launch.
+    """
     if launch_by_key not in (None, approval.launch):
         return DenyRequest("another machine has already joined with its key")
     if key in approval.client_keys:
@@ -499,6 +541,11 @@ def _key_problem(
 def _node_problem(
     node: Node | Absent | Unknown, record: JoinRecord
 ) -> DenyRequest | KeepPending | None:
+    """Return why an existing Node stands against a first client certificate, or None.
+
+    A Node with the machine's name may exist if it is not Ready. Its providerID must then be empty
+    or name this instance.
+    """
     if isinstance(node, Unknown):
         return KeepPending(node.reason)
     if isinstance(node, Absent):
@@ -526,10 +573,10 @@ def _names_problem(
     if unconfirmed and unconfirmed <= expected_private_names(instance):
         return KeepPending("EC2 does not say the private DNS name of the machine yet")
     if unconfirmed:
-        return DenyRequest(
-            f"EC2 does not say that {format_names(min(unconfirmed))} belongs to the machine"
-        )
-    if not main_names_of(instance, node_name) & requested:
+        name = format_names(min(unconfirmed))
+        return DenyRequest(f"EC2 does not say that {name} belongs to the machine")
+    main_names = main_names_of(instance, node_name)
+    if not main_names & requested:
         return DenyRequest("it asks for neither the machine's name nor its primary address")
     return None
 

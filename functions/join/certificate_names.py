@@ -28,6 +28,7 @@ _OTHER_NAMES = re.compile(
 
 
 def names_of(instance: Instance, node_name: str) -> frozenset[GeneralName]:
+    """Return all names and addresses that the machine's serving certificate may contain."""
     names = (node_name, instance.private_dns_name, instance.public_dns_name)
     addresses = (
         instance.address,
@@ -43,7 +44,8 @@ def main_names_of(instance: Instance, node_name: str) -> frozenset[GeneralName]:
 
     IPv6 addresses count too, because a machine may have no IPv4 address.
     """
-    return _general_names((node_name,), (instance.address, *instance.ipv6_addresses[:1]))
+    main_addresses = (instance.address, *instance.ipv6_addresses[:1])
+    return _general_names((node_name,), main_addresses)
 
 
 def belongs_to_node(node_name: str) -> bool:
@@ -61,18 +63,26 @@ def expected_private_names(instance: Instance) -> frozenset[GeneralName]:
         return frozenset()
     hosts: list[str] = [instance.id]
     if instance.address:
-        hosts.append("ip-" + instance.address.replace(".", "-"))
+        dashed_address = instance.address.replace(".", "-")
+        hosts.append("ip-" + dashed_address)
     match = _REGION.match(instance.zone)
     region = match[0] if match else instance.zone
     domains = ("ec2.internal", f"{region}.compute.internal")
-    return _general_names([f"{host}.{domain}" for host in hosts for domain in domains], ())
+    names = [f"{host}.{domain}" for host in hosts for domain in domains]
+    return _general_names(names, ())
 
 
 def format_names(name: GeneralName) -> str:
+    """Return one name or address for a message.
+
+    An IP address has its usual form. Anything else is shortened, quoted and escaped, because the
+    requester chose its bytes.
+    """
     tag, content = name
     if tag == IP_ADDRESS and len(content) in (4, 16):
         return str(ip_address(content))
-    return repr(content[:_LONGEST_SHOWN])[1:]
+    literal = repr(content[:_LONGEST_SHOWN])
+    return literal.removeprefix("b")
 
 
 def _general_names(

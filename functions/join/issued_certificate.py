@@ -19,7 +19,9 @@ _SERVER_AUTH = "1.3.6.1.5.5.7.3.1"
 class Certificate:
     """The content of a certificate.
 
-    `subject` and `key` are DER.
+    - `subject`, `key`: both in DER.
+    - `names`: the subject alternative names.
+    - `authority`: the certificate is that of a certificate authority.
     """
 
     sha256: str
@@ -44,7 +46,8 @@ def difference(
         return "it has other names than were asked for"
     if certificate.authority:
         return "it is an authority's"
-    if certificate.uses != {_SERVER_AUTH if serving else _CLIENT_AUTH}:
+    expected_use = _SERVER_AUTH if serving else _CLIENT_AUTH
+    if certificate.uses != {expected_use}:
         uses = ", ".join(sorted(certificate.uses)) or "any use"
         return f"it is for {uses}"
     return None

@@ -74,19 +74,24 @@ def handle(
 ) -> dict[str, Any]:
     """Run one call and return its outcome.
 
+    The answer has the keys `did`, `machine` and `reason`; see `MintResult`. The reason never
+    contains the secret of a token.
+
     Raises PermanentError if the request is malformed. If a service fails or a setting is wrong, the
     outcome is `held`.
     """
     machine = _machine(request)
     try:
         facts = read_join_facts(machine, ports, settings, now=now)
-        result = _TokenIssuer(machine, ports, settings, now, choose).carry_out(facts)
+        issuer = _TokenIssuer(machine, ports, settings, now, choose)
+        result = issuer.carry_out(facts)
     except (RetryableError, ConfigurationError) as error:
         result = MintResult("held", str(error))
     return {"did": result.did, "machine": machine, "reason": redacted(result.reason)}
 
 
 def _machine(request: object) -> InstanceId:
+    """Return the machine that the request names. Raises PermanentError for any other request."""
     if not isinstance(request, Mapping) or set(request) != {"machine"}:
         raise PermanentError('the request must be {"machine": "i-…"} and nothing else')
     machine = instance_id(request["machine"])
@@ -100,7 +105,7 @@ def _machine(request: object) -> InstanceId:
 def read_join_facts(
     machine: InstanceId, ports: MintPorts, settings: Settings, *, now: datetime
 ) -> JoinFacts:
-    """Read the facts.
+    """Read the facts about a machine in parallel. A failed read gives an Unknown fact.
 
     The cluster is only asked if the machine is joining, as far as AWS and the table know.
     """
@@ -118,16 +123,22 @@ def read_join_facts(
             approvals=approvals.result(),
             admission=admission.result(),
         )
-        facts = replace(facts, invitation=_invitation(facts, ports, settings.cluster))
+        invitation = _invitation(facts, ports, settings.cluster)
+        facts = replace(facts, invitation=invitation)
         arriving = decide_without_cluster(facts, now, settings.policy)
         if not isinstance(arriving, JoiningInstance):
             return facts
-        return replace(facts, cluster_facts=_read_cluster_facts(arriving, ports, pool))
+        cluster_facts = _read_cluster_facts(arriving, ports, pool)
+        return replace(facts, cluster_facts=cluster_facts)
 
 
 def _read_cluster_facts(
     arriving: JoiningInstance, ports: MintPorts, pool: Executor
 ) -> ClusterFacts:
+    """Read the facts that only a joining machine needs, in parallel.
+
+    The shared admission and the join records of all machines are only read for a control plane.
+    """
     instance = arriving.instance
     kubernetes = ports.kubernetes
     node = pool.submit(read_or_unknown, lambda: kubernetes.node(instance.id))
@@ -140,11 +151,12 @@ def _read_cluster_facts(
     if arriving.role is Role.CONTROL_PLANE:
         admission = pool.submit(read_or_unknown, ports.table.admission)
         all_joins = pool.submit(read_or_unknown, ports.table.joins)
+    token_groups = (TOKEN_GROUPS[arriving.role], KUBEADM_GROUP)
     auto_approved = {
         group: pool.submit(
             read_or_unknown, lambda group=group: kubernetes.auto_approves_certificates(group)
         )
-        for group in (TOKEN_GROUPS[arriving.role], KUBEADM_GROUP)
+        for group in token_groups
     }
     return ClusterFacts(
         node=node.result(),
@@ -198,6 +210,7 @@ class _TokenIssuer:
     choose: Choose
 
     def carry_out(self, facts: JoinFacts) -> MintResult:
+        """Decide about the machine, do what the decision says, and return the outcome."""
         decision = decide(facts, self.now, self.settings.policy)
         match decision:
             case IssueToken():
@@ -218,7 +231,8 @@ class _TokenIssuer:
     def _mint(self, decision: IssueToken) -> MintResult:
         """Create the token and its bundle, then complete the join record.
 
-        If an earlier call has crashed, complete its work or delete it first.
+        If an earlier call has crashed, complete its work or delete it first. If that deletes a
+        bundle, the outcome is `held`, because SSM needs PARAMETER_REST before the next bundle.
         """
         record = decision.arriving.record
         if record and self._only_record_is_incomplete(record):
@@ -238,7 +252,8 @@ class _TokenIssuer:
             except ConflictError:
                 # Another token already has this id.
                 continue
-            self.ports.bundles.put(JoinBundle(self.settings.cluster, decision.api_server, token))
+            bundle = JoinBundle(self.settings.cluster, decision.api_server, token)
+            self.ports.bundles.put(bundle)
             issued = replace(record, state=JoinState.ISSUED, secret_uid=uid)
             self._write(issued, instead_of=record)
             return MintResult("minted", decision.reason)
@@ -253,10 +268,14 @@ class _TokenIssuer:
         The machine may already be joining with that token, so the token must stay. The bundle is
         created last and deleted first. So if the bundle exists, its token exists too.
         """
-        unfinished = record.state is JoinState.MINTING and record.token_is_valid(self.now)
-        return unfinished and self.ports.bundles.exists(self.machine, record.token_id)
+        if record.state is not JoinState.MINTING:
+            return False
+        if not record.token_is_valid(self.now):
+            return False
+        return self.ports.bundles.exists(self.machine, record.token_id)
 
     def _revoke(self, decision: RevokeToken) -> MintResult:
+        """Delete the bundle and the token, and only then mark the join record as ended."""
         cleared, _ = self._clear(decision.record)
         ended = replace(cleared, state=JoinState.ENDED, end_reason=decision.reason)
         self._write(ended, instead_of=cleared, gone=decision.gone)
@@ -268,7 +287,8 @@ class _TokenIssuer:
         Return the new record, and whether a bundle existed. The bundle is deleted first, so that it
         cannot be read even if the cluster does not answer.
         """
-        claimed = replace(record, state=JoinState.MINTING, busy_until=self.now + PARAMETER_REST)
+        busy_until = self.now + PARAMETER_REST
+        claimed = replace(record, state=JoinState.MINTING, busy_until=busy_until)
         self._write(claimed, instead_of=record)
         had_bundle = self.ports.bundles.delete(self.machine)
         self.ports.kubernetes.delete_token(record.token_id, record.secret_uid)
@@ -303,5 +323,10 @@ class _TokenIssuer:
     def _write(
         self, record: JoinRecord, *, instead_of: JoinRecord | None, gone: bool = False
     ) -> None:
+        """Write a join record in place of the record that was read.
+
+        If the machine is `gone`, the table keeps the record only for RECORD_KEPT. Raises
+        ConflictError if another call has written the record since.
+        """
         keep_until = self.now + RECORD_KEPT if gone else None
         self.ports.table.write_join(record, instead_of=instead_of, keep_until=keep_until)

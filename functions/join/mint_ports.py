@@ -20,17 +20,23 @@ from functions.join.bundle import ApiServer, JoinBundle
 
 
 class Ec2(Protocol):
+    """The reads of EC2 that show a machine's launch and the Kubernetes version of its image."""
+
     def instance(self, instance: InstanceId) -> Instance | Absent: ...
 
     def image_tags(self, image: str) -> dict[str, str] | Absent: ...
 
 
 class AutoScaling(Protocol):
+    """The read of Auto Scaling that proves a machine's group and role."""
+
     def groups(self, cluster: str) -> tuple[Group, ...]:
         """Return the groups that have the cluster's tag."""
 
 
 class Kubernetes(Protocol):
+    """The calls to the API server that check the cluster, and create and delete tokens."""
+
     def node(self, name: str) -> Node | Absent: ...
 
     def version(self) -> str: ...
@@ -55,6 +61,8 @@ class Kubernetes(Protocol):
 
 
 class Bundles(Protocol):
+    """The store from which each machine fetches its own bundle."""
+
     def put(self, bundle: JoinBundle) -> None:
         """Store the bundle for its machine alone. Raises ConflictError if there is one already."""
 
@@ -66,6 +74,8 @@ class Bundles(Protocol):
 
 
 class Table(Protocol):
+    """The items in Regrow's table. `mint` writes only join records."""
+
     def joins(self) -> tuple[JoinRecord, ...]:
         """Return the join records of all machines."""
 

@@ -71,6 +71,7 @@ class ParsedRequest:
 
     @property
     def key_sha256(self) -> str:
+        """Return the SHA-256 of the public key in hex, as an `Approval` stores it."""
         return sha256(self.key).hexdigest()
 
 
@@ -86,6 +87,8 @@ class InvalidRequest:
 
 
 class _InvalidRequestError(ValueError):
+    """Ends the reading of a request. `_read` catches it and returns its `request`."""
+
     def __init__(self, reason: str, *, is_evidence: bool = False) -> None:
         super().__init__(reason)
         self.request = InvalidRequest(reason, is_evidence)
@@ -112,6 +115,18 @@ def subject_of(node_name: str) -> bytes:
 
 
 def _read(request: str, node_name: str, *, serving: bool) -> ParsedRequest | InvalidRequest:
+    """Read `spec.request`, which is PEM in base64. An invalid request raises no error.
+
+    The DER inside must have exactly these elements:
+
+        SEQUENCE
+            SEQUENCE (info): version, subject, public key, attributes
+            SEQUENCE: signature algorithm
+            BIT STRING: signature
+
+    This checks the form and the subject, but not the key or the signature. The caller must check
+    both.
+    """
     try:
         der = _der_of(request)
         signed_request = _only(der, _SEQUENCE)
@@ -125,7 +140,8 @@ def _read(request: str, node_name: str, *, serving: bool) -> ParsedRequest | Inv
         if not serving and attributes:
             raise _InvalidRequestError("it has attributes; a client request has none")
         names = _names(attributes) if serving else ()
-        return ParsedRequest(der, _tlv(_SEQUENCE, key), names)
+        key_der = _tlv(_SEQUENCE, key)
+        return ParsedRequest(der, key_der, names)
     except _InvalidRequestError as error:
         return error.request
 
@@ -134,6 +150,7 @@ def _der_of(request: str) -> bytes:
     """Return the content of the PEM block (DER).
 
     There must be exactly one block, written as Go writes it. Then all parsers read the same block.
+    To check this, the content is encoded again and compared with the original.
     """
     try:
         pem = base64.b64decode(request, validate=True)
@@ -141,7 +158,8 @@ def _der_of(request: str) -> bytes:
         raise _InvalidRequestError("it is not base64") from error
     if len(pem) > LONGEST:
         raise _InvalidRequestError(f"it has {len(pem)} bytes, more than {LONGEST}")
-    text = pem.removeprefix(_BEGIN).removesuffix(_END).replace(b"\n", b"")
+    body = pem.removeprefix(_BEGIN).removesuffix(_END)
+    text = body.replace(b"\n", b"")
     try:
         der = binascii.a2b_base64(text, strict_mode=True)
     except ValueError:
@@ -156,8 +174,10 @@ def _der_of(request: str) -> bytes:
 
 
 def _pem_of(der: bytes) -> bytes:
+    """Return the only accepted PEM form of a request, which has lines of 64 characters."""
     text = base64.b64encode(der)
-    lines = [text[start : start + 64] + b"\n" for start in range(0, len(text), 64)]
+    starts = range(0, len(text), 64)
+    lines = [text[start : start + 64] + b"\n" for start in starts]
     return _BEGIN + b"".join(lines) + _END
 
 
@@ -165,33 +185,46 @@ def _has_extra_pem_block(pem: bytes) -> bool:
     """Whether there are several PEM blocks and parsers may disagree about their limits."""
     if pem.count(b"-----BEGIN ") < 2:
         return False
-    return len(_BOUNDARY.findall(pem)) != 2 * len(_CLEAN_BLOCK.findall(pem))
+    boundaries = _BOUNDARY.findall(pem)
+    clean_blocks = _CLEAN_BLOCK.findall(pem)
+    return len(boundaries) != 2 * len(clean_blocks)
 
 
 def _check_subject(subject: bytes, node_name: str) -> None:
-    """Check that the subject is O and then CN, each a separate PrintableString, as Go writes it."""
+    """Check that the subject is O and then CN, each a separate PrintableString, as Go writes it.
+
+    Any other subject raises _InvalidRequestError. The error counts as evidence if the subject names
+    another Node or another group, or has a second O or CN.
+    """
     if _tlv(_SEQUENCE, subject) == subject_of(node_name):
         return
     user = _node_user(node_name)
     organizations = _subject_values(subject, _ORGANIZATION)
     common_names = _subject_values(subject, _COMMON_NAME)
-    others = [name for name in common_names if _NODE_USER.fullmatch(name) and name != user]
-    others += [group for group in organizations if group.lower() != NODES_GROUP.encode()]
+    node_users = [name for name in common_names if _NODE_USER.fullmatch(name)]
+    other_users = [name for name in node_users if name != user]
+    nodes_group = NODES_GROUP.encode()
+    other_groups = [group for group in organizations if group.lower() != nodes_group]
+    others = other_users + other_groups
     if others:
-        raise _InvalidRequestError(
-            f"its subject names {others[0][:_LONGEST_SHOWN]!r}, not {user!r}", is_evidence=True
-        )
+        shown = others[0][:_LONGEST_SHOWN]
+        raise _InvalidRequestError(f"its subject names {shown!r}, not {user!r}", is_evidence=True)
     if len(organizations) > 1 or len(common_names) > 1:
         raise _InvalidRequestError("its subject has a second O or CN", is_evidence=True)
     raise _InvalidRequestError(f"its subject is not exactly O={NODES_GROUP}, CN={user.decode()}")
 
 
 def _node_user(node_name: str) -> bytes:
+    """Return the user name of a Node's kubelet, `system:node:NAME`."""
     return f"{NODE_USER_PREFIX}{node_name}".encode()
 
 
 def _subject_values(subject: bytes, kind: bytes) -> list[bytes]:
-    """Return all values of one kind of attribute, in any string type and any nesting."""
+    """Return all values of one kind of attribute, in any string type and any nesting.
+
+    `kind` is an object identifier, such as _COMMON_NAME. This lenient reading never accepts a
+    request. It only finds out whether a wrong subject counts as evidence.
+    """
     values = []
     for _, names in _walk(subject):
         for _, name in _walk(names):
@@ -215,10 +248,12 @@ def _names(attributes: bytes) -> tuple[GeneralName, ...]:
     kind, content = _parts(extension, _OID, _OCTET_STRING)
     if kind != _SUBJECT_ALT_NAME:
         raise _InvalidRequestError("its extension is not subjectAltName")
-    names = tuple(_walk(_only(content, _SEQUENCE)))
+    encoded_names = _only(content, _SEQUENCE)
+    names = tuple(_walk(encoded_names))
     if not names:
         raise _InvalidRequestError("it asks for no name and no address")
-    if other_tags := {tag for tag, _ in names} - {DNS_NAME, IP_ADDRESS}:
+    tags = {tag for tag, _ in names}
+    if other_tags := tags - {DNS_NAME, IP_ADDRESS}:
         raise _InvalidRequestError(
             f"it asks for names that are neither DNS names nor addresses: {min(other_tags):#x}"
         )
@@ -230,35 +265,50 @@ def _names(attributes: bytes) -> tuple[GeneralName, ...]:
 def _rdn(kind: bytes, text: bytes) -> bytes:
     """Encode a part of a subject, which X.509 calls a relative distinguished name."""
     name = _tlv(_OID, kind) + _tlv(_PRINTABLE_STRING, text)
-    return _tlv(_SET, _tlv(_SEQUENCE, name))
+    attribute = _tlv(_SEQUENCE, name)
+    return _tlv(_SET, attribute)
 
 
 def _tlv(tag: int, content: bytes) -> bytes:
-    """Encode an element: its tag, its length and its content."""
+    """Encode an element: its tag, its length and its content.
+
+    A length below 128 takes one byte. A greater length begins with a byte that has its highest bit
+    set and counts the bytes of the length.
+    """
     size = len(content)
     if size < 0x80:
         return bytes((tag, size)) + content
-    length = size.to_bytes((size.bit_length() + 7) // 8, "big")
-    return bytes((tag, 0x80 | len(length))) + length + content
+    length_size = (size.bit_length() + 7) // 8
+    length = size.to_bytes(length_size, "big")
+    header = bytes((tag, 0x80 | len(length))) + length
+    return header + content
 
 
 def _walk(encoded: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the tag and the content of each element.
+    """Yield the tag and the content of each element, without descending into the contents.
 
-    DER allows only the shortest definite form of a length (X.690, 10.1).
+    DER allows only the shortest definite form of a length (X.690, 10.1). Any other form raises
+    _InvalidRequestError, and so does an incomplete element or a tag of several bytes.
     """
     while encoded:
-        if len(encoded) < 2 or encoded[0] & 0x1F == 0x1F:
+        if len(encoded) < 2:
+            raise _InvalidRequestError("it is not DER")
+        has_long_tag = encoded[0] & 0x1F == 0x1F
+        if has_long_tag:
             raise _InvalidRequestError("it is not DER")
         tag = encoded[0]
         size = encoded[1]
         start = 2
-        if size >= 0x80:
+        has_long_length = size >= 0x80
+        if has_long_length:
             start += size & 0x7F
-            size = int.from_bytes(encoded[2:start], "big")
+            length = encoded[2:start]
+            size = int.from_bytes(length, "big")
         end = start + size
         content = encoded[start:end]
-        if len(content) != size or _tlv(tag, content) != encoded[:end]:
+        is_complete = len(content) == size
+        # Encoding the element again gives the same bytes only if its length has the shortest form.
+        if not is_complete or _tlv(tag, content) != encoded[:end]:
             raise _InvalidRequestError("it is not DER")
         yield tag, content
         encoded = encoded[end:]
@@ -267,10 +317,9 @@ def _walk(encoded: bytes) -> Iterator[tuple[int, bytes]]:
 def _parts(encoded: bytes, *tags: int) -> list[bytes]:
     """Return the contents of the elements, which must have exactly these tags."""
     elements = list(_walk(encoded))
-    if tuple(tag for tag, _ in elements) != tags:
-        raise _InvalidRequestError(
-            "it is not built as a certificate request, with nothing more and nothing less"
-        )
+    found_tags = tuple(tag for tag, _ in elements)
+    if found_tags != tags:
+        raise _InvalidRequestError("it does not have exactly the elements of a certificate request")
     return [content for _, content in elements]
 
 

@@ -48,9 +48,12 @@ _API_VERSION = re.compile(r"v(\d{1,3}\.\d{1,3})\.\d{1,3}(?:[-+].*)?")
 class ClusterFacts:
     """What the API server reports about itself and one machine, and the tags of its image.
 
-    `approved_unseen` has the groups whose certificate requests the cluster approves without a
-    check. `signing` has the tokens that sign kube-public/cluster-info. `admission` and `all_joins`
-    are only read for control planes.
+    - `node`: the Node that has the instance id as its name.
+    - `version`: the version of the API server.
+    - `signing`: the ids of the tokens that sign kube-public/cluster-info.
+    - `approved_unseen`: the groups whose certificate requests the cluster approves without a check.
+    - `admission`: the control plane that may join now. It is None for a worker.
+    - `all_joins`: the join records of all machines. It is None for a worker.
     """
 
     node: Node | Absent | Unknown
@@ -60,14 +63,15 @@ class ClusterFacts:
     api_server: ApiServer | Unknown
     image_tags: dict[str, str] | Absent | Unknown
     admission: Admission | Absent | Unknown | None = None
-    all_joins: tuple[JoinRecord, ...] | Unknown | None = None  # of every machine
+    all_joins: tuple[JoinRecord, ...] | Unknown | None = None
 
 
 @dataclass(frozen=True)
 class JoinFacts:
     """The facts of one call of `mint`.
 
-    `cluster_facts` are only read if the other facts do not decide alone.
+    `joins` and `approvals` are those of all launches of this machine. `joins` has the latest launch
+    last. `cluster_facts` are only read if the other facts do not decide alone.
     """
 
     id: InstanceId
@@ -83,7 +87,10 @@ class JoinFacts:
 
     @property
     def membership(self) -> tuple[Group, GroupInstance] | Unknown | None:
-        """The group that lists the machine, and the machine's entry there."""
+        """The group that lists the machine, and the machine's entry there.
+
+        This is None if no group lists the machine, and Unknown if the groups could not be read.
+        """
         if isinstance(self.groups, Unknown):
             return self.groups
         for group in self.groups:
@@ -92,6 +99,7 @@ class JoinFacts:
         return None
 
     def manages(self, group: str | None) -> bool:
+        """Whether a group of the cluster has this name. This is False if the groups are Unknown."""
         groups = self.groups if isinstance(self.groups, tuple) else ()
         return group in {managed.name for managed in groups}
 
@@ -180,7 +188,11 @@ TokenDecision = IssueToken | KeepToken | RevokeToken | NoAction | RetryLater | R
 
 
 def decide(facts: JoinFacts, now: datetime, policy: Policy) -> TokenDecision:
-    """Decide about a machine's credentials. The module's docstring has the rules."""
+    """Decide about a machine's credentials. The module's docstring has the rules.
+
+    The facts of AWS and the table decide first. If they show a joining machine, the caller must
+    have read `facts.cluster_facts`. Without them, the result is RetryLater.
+    """
     decision = decide_without_cluster(facts, now, policy)
     if not isinstance(decision, JoiningInstance):
         return decision
@@ -200,8 +212,9 @@ def decide_without_cluster(
 ) -> TokenDecision | JoiningInstance:
     """Decide with the facts of AWS and the table, or return a JoiningInstance.
 
-    A JoiningInstance means that the cluster's facts are needed too. All reasons to revoke a token
-    but a successful join are found here. So a token is revoked even if the cluster does not answer.
+    A JoiningInstance means that the cluster's facts are needed too. This function finds every
+    reason to revoke a token, except a successful join. So a token is revoked even if the cluster
+    does not answer.
     """
     if isinstance(facts.joins, Unknown):
         return RetryLater(f"unknown: {facts.joins.reason}")
@@ -214,7 +227,8 @@ def decide_without_cluster(
             )
         if reason := _revocation_reason(record, facts, now, policy):
             return RevokeToken(reason, record, facts.is_terminated)
-    for fact in (facts.instance, facts.membership, facts.approvals, facts.admission):
+    needed = (facts.instance, facts.membership, facts.approvals, facts.admission)
+    for fact in needed:
         if isinstance(fact, Unknown):
             return RetryLater(f"unknown: {fact.reason}")
     return _decide_launch(facts, now, policy)
@@ -223,7 +237,11 @@ def decide_without_cluster(
 def _revocation_reason(
     record: JoinRecord, facts: JoinFacts, now: datetime, policy: Policy
 ) -> str | None:
-    """Return why the launch of this record has ended, or None if nothing proves that."""
+    """Return why the launch of this record has ended, or None if nothing proves that.
+
+    The launch ends when its time is over or `approve` has proof against it. It also ends when the
+    instance stops, starts again or leaves its group. An Unknown fact is never a reason.
+    """
     if reason := _expiry_reason(record, facts, now, policy):
         return reason
     if denial := _denial_reason(facts.approvals, record.launched_at):
@@ -240,7 +258,8 @@ def _revocation_reason(
             return f"no group of the cluster lists it any more; it was in {record.group}"
         case (group, member):
             if group.name != record.group:
-                return f"it is now in {group.name}, not in {record.group or 'no group'}"
+                recorded_group = record.group or "no group"
+                return f"it is now in {group.name}, not in {recorded_group}"
             if not _is_joining_group(member):
                 return f"Auto Scaling: {member.lifecycle_state}"
     return None
@@ -249,7 +268,10 @@ def _revocation_reason(
 def _expiry_reason(
     record: JoinRecord, facts: JoinFacts, now: datetime, policy: Policy
 ) -> str | None:
-    """Return why the launch of this record has no more time to join, or None."""
+    """Return why the launch of this record has no more time to join, or None.
+
+    A machine without a group has time for as long as the operator's permission lasts.
+    """
     if record.group == STANDALONE:
         return _invitation_problem(facts.invitation, record.launched_at, now)
     # A control plane may wait for its turn long after its launch. So its time begins with its
@@ -264,14 +286,17 @@ def _deadline_passed(
 ) -> str | None:
     """Return the reason if the time to join is over, or None if it is not or is unknown.
 
-    The passes that give up the launch use the same deadline.
+    `deadline` counts only if this launch has no admission. Otherwise the admission's deadline
+    counts. The passes that give up the launch use the same deadline.
     """
     admission = facts.admission
     if isinstance(admission, Unknown):
         return None
     if isinstance(admission, Admission) and admission.matches(facts.id, launched_at):
         deadline = admission.extended(now).deadline
-    return f"its time to join ended at {deadline:%H:%M:%S}Z" if now >= deadline else None
+    if now >= deadline:
+        return f"its time to join ended at {deadline:%H:%M:%S}Z"
+    return None
 
 
 def _invitation_problem(
@@ -306,14 +331,20 @@ def _has_left(record: JoinRecord, facts: JoinFacts) -> bool:
         case Instance() as instance:
             if instance.state not in RUNNING_STATES:
                 return True
-            return instance.group != record.group and not facts.manages(instance.group)
+            if instance.group == record.group:
+                return False
+            return not facts.manages(instance.group)
     return False
 
 
 def _decide_launch(
     facts: JoinFacts, now: datetime, policy: Policy
 ) -> TokenDecision | JoiningInstance:
-    """Decide about the launch that EC2 shows. No open record has to be revoked first."""
+    """Decide about the launch that EC2 shows.
+
+    The caller has checked that no open record must be revoked, and that the needed facts are known.
+    Each launch joins only once. After its join record has ended, it gets no new token.
+    """
     instance = facts.instance
     membership = facts.membership
     if isinstance(instance, Absent) and membership:
@@ -339,7 +370,8 @@ def _decide_launch(
         record = None
     if record and not record.is_open:
         return NoAction(f"this launch already had a token, which has ended: {record.end_reason}")
-    if any(now < join.busy_until for join in joins if not join.is_open):
+    ended_joins = [join for join in joins if not join.is_open]
+    if any(now < join.busy_until for join in ended_joins):
         return RetryLater(
             "the bundle of its earlier launch was just deleted, so the new one must wait"
         )
@@ -355,7 +387,11 @@ def _decide_launch(
 def _blocker_without_group(
     facts: JoinFacts, instance: Instance, record: JoinRecord | None, now: datetime, *, is_late: bool
 ) -> TokenDecision | None:
-    """Return the decision about a machine that no group lists, or None if it may join."""
+    """Return the decision about a machine that no group lists, or None if it may join.
+
+    `is_late` means that its time to join is over. Until then, Regrow waits for a managed group in
+    the machine's tag to list it.
+    """
     if record and record.is_open and record.group != STANDALONE:
         return RetryLater(
             f"no group of the cluster lists it now, but its tag names {instance.group}"
@@ -375,7 +411,7 @@ def _blocker_without_group(
 def _decide_membership(
     instance: Instance, group: Group, record: JoinRecord | None
 ) -> TokenDecision | JoiningInstance:
-    """Check the group of a machine.
+    """Return a JoiningInstance if the group has a role and agrees with the tag and the record.
 
     The role is that of the group, because more people can change an instance's tags than a group's.
     """
@@ -414,7 +450,8 @@ def _decide_with_cluster(
     if isinstance(node, Unknown):
         return RetryLater(f"unknown: {node.reason}")
     if isinstance(node, Node):
-        if instance_of_provider_id(node.provider_id) != arriving.instance.id:
+        claimed_instance = instance_of_provider_id(node.provider_id)
+        if claimed_instance != arriving.instance.id:
             claim = f"says it is {node.provider_id}" if node.provider_id else "has no providerID"
             return RefuseToken(
                 f"there is already a Node {node.name} that {claim}; find out what it is, then run: "
@@ -432,15 +469,19 @@ def _decide_with_cluster(
 def _security_checks(
     arriving: JoiningInstance, cluster: ClusterFacts, now: datetime, *, is_migration: bool
 ) -> TokenDecision:
-    """Check the image and the cluster. The result names everything that must be corrected.
+    """Check the instance, its image and the cluster, and issue a token if all checks pass.
+
+    A refusal names everything that must be corrected. It takes priority over an Unknown fact, so
+    that the operator learns of the problem at once.
 
     During a migration, workers may still join with kubeadm's own token. So the cluster may approve
     the requests of that token, and the token may sign `cluster-info`.
     """
+    allowed_group = KUBEADM_GROUP if is_migration else None
     checks = (
         _metadata_problem(arriving.instance),
         _version_skew(arriving.instance, cluster),
-        _auto_approval_problem(cluster, allowed=KUBEADM_GROUP if is_migration else None),
+        _auto_approval_problem(cluster, allowed=allowed_group),
         None if is_migration else _signing_tokens(cluster),
     )
     problems = [check for check in checks if isinstance(check, str)]
@@ -457,7 +498,8 @@ def _security_checks(
     cause = "it has been launched"
     if arriving.record:
         cause = "its earlier token was not delivered, or has run out"
-    return IssueToken(f"{permission}: {cause}", arriving, cluster.api_server)
+    reason = f"{permission}: {cause}"
+    return IssueToken(reason, arriving, cluster.api_server)
 
 
 def _admission_blocker(
@@ -516,7 +558,9 @@ def _metadata_problem(instance: Instance) -> str | None:
 
 
 def _version_skew(instance: Instance, cluster: ClusterFacts) -> str | Unknown | None:
-    """Check that the image has the minor version of the API server.
+    """Return why the image does not have the minor version of the API server, or None.
+
+    The result is Unknown if the image's tags or the API server's version could not be read.
 
     kubeadm must have the version that made the cluster, and a kubelet must not be newer than its
     API server (Kubernetes, version skew policy; kubeadm's for joining).
@@ -544,15 +588,22 @@ def _version_skew(instance: Instance, cluster: ClusterFacts) -> str | Unknown | 
     api_match = _API_VERSION.fullmatch(cluster.version)
     if api_match is None:
         return Unknown(f"the API server says {cluster.version!r} for its version")
-    if image_match[1] != api_match[1]:
+    image_minor = image_match[1]
+    api_minor = api_match[1]
+    if image_minor != api_minor:
         return (
             f"its image {instance.image} has Kubernetes {image_version}, the API server "
-            f"{cluster.version}; the group needs an image of v{api_match[1]}"
+            f"{cluster.version}; the group needs an image of v{api_minor}"
         )
     return None
 
 
 def _auto_approval_problem(cluster: ClusterFacts, *, allowed: str | None) -> str | Unknown | None:
+    """Return a reason to refuse if the cluster approves requests of tokens without a check.
+
+    `allowed` is a token group for which this is accepted. Return None if there is no other such
+    group, and Unknown if the cluster did not answer.
+    """
     if isinstance(cluster.approved_unseen, Unknown):
         return cluster.approved_unseen
     groups = [group for group in cluster.approved_unseen if group != allowed]
@@ -567,6 +618,7 @@ def _auto_approval_problem(cluster: ClusterFacts, *, allowed: str | None) -> str
 
 
 def _signing_tokens(cluster: ClusterFacts) -> str | Unknown | None:
+    """Return a reason to refuse if tokens sign `cluster-info`, or None if no token does."""
     if isinstance(cluster.signing, Unknown):
         return cluster.signing
     if cluster.signing:
@@ -587,6 +639,7 @@ def _is_joining_group(member: GroupInstance) -> bool:
 
 
 def _denial_reason(approvals: tuple[Approval, ...] | Unknown, launched_at: datetime) -> str | None:
+    """Return the proof of `approve` against this launch, or None if none is known."""
     if isinstance(approvals, Unknown):
         return None
     for approval in approvals:
@@ -598,15 +651,17 @@ def _denial_reason(approvals: tuple[Approval, ...] | Unknown, launched_at: datet
 def _has_new_certificate(facts: JoinFacts, instance: Instance, now: datetime) -> bool:
     """Whether `approve` has just approved a client certificate for this launch."""
     approvals = facts.approvals if isinstance(facts.approvals, tuple) else ()
-    return any(
-        approval.launched_at == instance.launched_at
-        and approval.client_approved_at is not None
-        and now < approval.client_approved_at + _REGISTERS_WITHIN
-        for approval in approvals
-    )
+    for approval in approvals:
+        if approval.launched_at != instance.launched_at:
+            continue
+        approved_at = approval.client_approved_at
+        if approved_at is not None and now < approved_at + _REGISTERS_WITHIN:
+            return True
+    return False
 
 
 def _no_action(facts: JoinFacts, reason: str) -> NoAction:
+    """Return NoAction. If the instance is gone for good, let its join records expire too."""
     if facts.is_terminated and isinstance(facts.joins, tuple):
         return NoAction(reason, forget=facts.joins)
     return NoAction(reason)
