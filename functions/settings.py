@@ -58,18 +58,25 @@ class AlertLevel(Enum):
 
 
 class _Switch(Enum):
+    """The values of a variable that turns something on or off."""
+
     YES = "yes"
     NO = "no"
 
 
 @dataclass(frozen=True)
 class Settings:
-    """The settings of one deployment.
+    """The settings of one deployment. `_from_reader` shows the variable behind each field.
 
+    - `pass_queue_url`: the FIFO queue of reconcile requests that are due now.
+    - `inbox_queue_url`: the queue that receives events of AWS and delayed reconcile requests.
+    - `topic_arn`: the topic for alerts.
+    - `kubeconfig_path`: the path of the SSM parameters with the functions' kubeconfigs.
     - `max_in_flight`: how many dead machines Regrow cleans up at the same time.
     - `detach_deadline`: after this time, the operator gets an alert about attached volumes.
     - `launch_suspension`: how long a group launches nothing after three failed launches.
-    - `snapshot_every`: also how old the last snapshot may be when an etcd member is removed.
+    - `snapshot_every`: the time between two snapshots of etcd. It is also how old the last snapshot
+      may be when an etcd member is removed.
     - `custom_limits`: the limits of machines that the operator has changed. Only CloudWatch alarms
       use the changed values, because Nodes report by the default ones.
     - `api_server`, `api_ca`: set if Regrow did not create the cluster. The functions then renew
@@ -109,11 +116,15 @@ class Settings:
 
     @property
     def pass_dead_queue_url(self) -> str:
-        return self._sibling_queue(self.pass_queue_url, f"regrow-{self.cluster}-pass-dead.fifo")
+        """Return the URL of the dead-letter queue for passes."""
+        name = f"regrow-{self.cluster}-pass-dead.fifo"
+        return self._sibling_queue(self.pass_queue_url, name)
 
     @property
     def inbox_dead_queue_url(self) -> str:
-        return self._sibling_queue(self.inbox_queue_url, f"regrow-{self.cluster}-inbox-dead")
+        """Return the URL of the dead-letter queue of the inbox."""
+        name = f"regrow-{self.cluster}-inbox-dead"
+        return self._sibling_queue(self.inbox_queue_url, name)
 
     @staticmethod
     def _sibling_queue(queue_url: str, name: str) -> str:
@@ -126,10 +137,12 @@ class Settings:
 
     @property
     def mint_function(self) -> str:
+        """Return the name of the Lambda function that issues join tokens."""
         return f"regrow-{self.cluster}-mint"
 
     @property
     def approve_function(self) -> str:
+        """Return the name of the Lambda function that decides certificate requests."""
         return f"regrow-{self.cluster}-approve"
 
     @classmethod
@@ -153,7 +166,11 @@ class Settings:
         reader = _Reader(chosen)
         settings = cls._from_reader(reader)
         # Each error begins with the name of its variable.
-        errors = [error for error in reader.errors if error.partition(" ")[0] in chosen]
+        errors = []
+        for error in reader.errors:
+            variable, _, _ = error.partition(" ")
+            if variable in chosen:
+                errors.append(error)
         return settings, tuple(errors)
 
     @classmethod
@@ -165,6 +182,11 @@ class Settings:
 
     @classmethod
     def _from_reader(cls, reader: _Reader) -> Settings:
+        """Read every variable. The result is only valid if `reader.errors` stays empty.
+
+        The three numbers after the name of a variable are its default, its lowest and its highest
+        value.
+        """
         return cls(
             cluster=reader.required(
                 "REGROW_CLUSTER", "the cluster's name, as in the tag regrow:cluster"
@@ -210,29 +232,34 @@ class Settings:
 
 
 def _repair_policy(reader: _Reader) -> RepairPolicy:
+    """Read the default repair policy. Tags of a group can replace each of its values."""
     default = RepairPolicy()
+    impaired_after_s = int(default.impaired_after.total_seconds())
+    silent_after_s = int(default.silent_after.total_seconds())
     return RepairPolicy(
-        impaired_after=reader.seconds(
-            "REGROW_IMPAIRED_AFTER_S", int(default.impaired_after.total_seconds()), 5, 86_400
-        ),
-        silent_after=reader.seconds(
-            "REGROW_SILENT_AFTER_S", int(default.silent_after.total_seconds()), 5, 86_400
-        ),
+        impaired_after=reader.seconds("REGROW_IMPAIRED_AFTER_S", impaired_after_s, 5, 86_400),
+        silent_after=reader.seconds("REGROW_SILENT_AFTER_S", silent_after_s, 5, 86_400),
         impaired=reader.repair_steps("REGROW_LADDER_IMPAIRED", default.impaired),
         silent=reader.repair_steps("REGROW_LADDER_SILENT", default.silent),
     )
 
 
 def _drain_policy(reader: _Reader) -> DrainPolicy:
+    """Read the settings of a drain.
+
+    The grace period and the wait for a stuck pod must both be shorter than the drain's deadline.
+    """
     deadline = reader.seconds("REGROW_DRAIN_DEADLINE_S", 3600, 10, MAX_HOOK_S)
     grace_s = reader.optional_number("REGROW_DRAIN_GRACE_S", 1, MAX_HOOK_S)
     stuck_s = reader.optional_number("REGROW_DRAIN_STUCK_S", 1, MAX_HOOK_S)
     limit = f"less than REGROW_DRAIN_DEADLINE_S, which is {deadline.total_seconds():.0f}"
-    for name, seconds in (("REGROW_DRAIN_GRACE_S", grace_s), ("REGROW_DRAIN_STUCK_S", stuck_s)):
+    waits = (("REGROW_DRAIN_GRACE_S", grace_s), ("REGROW_DRAIN_STUCK_S", stuck_s))
+    for name, seconds in waits:
         if seconds is not None and timedelta(seconds=seconds) >= deadline:
             reader.errors.append(
                 f"{name} is '{seconds}'; it must be {limit}: by then the drain is over"
             )
+    stuck_pod_timeout = None if stuck_s is None else timedelta(seconds=stuck_s)
     return DrainPolicy(
         deadline=deadline,
         on_deadline=reader.choice("REGROW_DRAIN_OVERDUE", OnDeadline.RELEASE),
@@ -242,13 +269,18 @@ def _drain_policy(reader: _Reader) -> DrainPolicy:
         grace_s=grace_s,
         selector=reader.labels("REGROW_DRAIN_SELECTOR"),
         by_priority=reader.choice("REGROW_DRAIN_BY_PRIORITY", _Switch.NO) is _Switch.YES,
-        stuck_pod_timeout=None if stuck_s is None else timedelta(seconds=stuck_s),
+        stuck_pod_timeout=stuck_pod_timeout,
     )
 
 
 @dataclass(frozen=True)
 class _Reader:
-    """Reads environment variables. It collects the errors, so that all are reported at once."""
+    """Reads environment variables. It collects the errors, so that all are reported at once.
+
+    No method raises an error for a wrong value. It adds a text to `errors` and returns a value of
+    the right type. Each text must begin with the name of its variable, because
+    `Settings.of_choices` relies on that. An empty variable counts as not set.
+    """
 
     environment: Mapping[str, str]
     errors: list[str] = field(default_factory=list)
@@ -256,33 +288,39 @@ class _Reader:
     optional: list[str] = field(default_factory=list)
 
     def required(self, name: str, example: str) -> str:
+        """Return a variable that must be set. `example` completes the error "it must be …"."""
         value = self._text(name)
         if not value:
             self.errors.append(f"{name} is not set; it must be {example}")
         return value
 
     def with_prefix(self, name: str, example: str, *prefixes: str) -> str:
+        """Return a required variable that must begin with one of the prefixes."""
         value = self.required(name, example)
         if value and not value.startswith(prefixes):
             self.errors.append(f"{name} is {value!r}; it must be {example}")
         return value
 
     def url(self, name: str, example: str) -> str:
+        """Return a required URL, which may use HTTPS or HTTP."""
         return self.with_prefix(name, example, "https://", "http://")
 
     def optional_url(self, name: str) -> str:
+        """Return a URL that must use HTTPS, or an empty text if the variable is not set."""
         text = self._optional(name)
         if text and not text.startswith("https://"):
             self.errors.append(f"{name} is {text!r}; it must begin with https://")
         return text
 
     def eks_name(self, name: str) -> str:
+        """Return the name of an EKS cluster, or an empty text if the variable is not set."""
         text = self._optional(name)
         if text and not _EKS_NAME.fullmatch(text):
             self.errors.append(f"{name} is {text!r}; it must be the name of an EKS cluster")
         return text
 
     def base64(self, name: str) -> str:
+        """Check that an optional variable is base64, and return it without decoding it."""
         text = self._optional(name)
         try:
             b64decode(text, validate=True)
@@ -291,34 +329,41 @@ class _Reader:
         return text
 
     def number(self, name: str, default: int, lowest: int, highest: int) -> int:
+        """Return a whole number within both limits, or the default if it is not set or wrong."""
         number = self.optional_number(name, lowest, highest)
         return default if number is None else number
 
     def optional_number(self, name: str, lowest: int, highest: int) -> int | None:
-        """Return the number, None if the variable is not set or wrong."""
+        """Return a whole number within both limits, None if the variable is not set or wrong."""
         text = self._optional(name)
         if not text:
             return None
-        if not re.fullmatch("[0-9]{1,9}", text) or not lowest <= int(text) <= highest:
-            self.errors.append(
-                f"{name} is {text!r}; it must be a whole number from {lowest} to {highest}"
-            )
-            return None
-        return int(text)
+        is_number = re.fullmatch("[0-9]{1,9}", text) is not None
+        if is_number and lowest <= int(text) <= highest:
+            return int(text)
+        self.errors.append(
+            f"{name} is {text!r}; it must be a whole number from {lowest} to {highest}"
+        )
+        return None
 
     def seconds(self, name: str, default: int, lowest: int, highest: int) -> timedelta:
+        """Return a duration. The variable, the default and both limits are in seconds."""
         return timedelta(seconds=self.number(name, default, lowest, highest))
 
     def choice(self, name: str, default: Choice) -> Choice:
+        """Return the member of the default's enum that the variable names, or else the default."""
+        enum = type(default)
         text = self._optional(name) or str(default.value)
         try:
-            return type(default)(text)
+            return enum(text)
         except ValueError:
-            *choices, last = (str(choice.value) for choice in type(default))
-            self.errors.append(f"{name} is {text!r}; it must be {', '.join(choices)} or {last}")
+            *others, last = (str(choice.value) for choice in enum)
+            allowed = f"{', '.join(others)} or {last}"
+            self.errors.append(f"{name} is {text!r}; it must be {allowed}")
             return default
 
     def repair_steps(self, name: str, default: tuple[RepairStep, ...]) -> tuple[RepairStep, ...]:
+        """Return steps such as `restart=90 replace`. A missing or wrong value gives the default."""
         text = self._optional(name)
         steps = parse_repair_steps(text) if text else default
         if steps is None:
@@ -327,10 +372,15 @@ class _Reader:
         return steps
 
     def labels(self, name: str) -> tuple[tuple[str, str], ...]:
+        """Return the keys and values in a list such as `app=web,example.com/tier=front`.
+
+        The result is empty if the variable is not set, has an invalid label or repeats a key.
+        """
         text = self._optional(name)
         if not text:
             return ()
-        matches = [LABEL_PAIR.fullmatch(label.strip()) for label in text.split(",")]
+        pairs = text.split(",")
+        matches = [LABEL_PAIR.fullmatch(label.strip()) for label in pairs]
         labels = {match["key"]: match["value"] for match in matches if match}
         if len(labels) < len(matches):
             self.errors.append(
@@ -342,11 +392,14 @@ class _Reader:
 
     def words(self, name: str) -> frozenset[str]:
         """Return the words of a variable. Only the deployment itself writes such variables."""
-        return frozenset(re.findall(r"\w+", self._text(name)))
+        words = re.findall(r"\w+", self._text(name))
+        return frozenset(words)
 
     def _optional(self, name: str) -> str:
+        """Return the text of a variable that may be missing, and note its name in `optional`."""
         self.optional.append(name)
         return self._text(name)
 
     def _text(self, name: str) -> str:
+        """Return the value without surrounding white space, or an empty text if it is not set."""
         return self.environment.get(name, "").strip()

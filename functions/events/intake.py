@@ -36,10 +36,13 @@ def enqueue_passes(bodies: Sequence[str], queues: Queues, journal: Journal) -> N
 def _merge_requests(requests: Sequence[QueuedRequest]) -> list[QueuedRequest]:
     """Merge the requests for the same machine, because one pass sees everything that has happened.
 
-    Requests with different announcements of AWS stay separate. But a Spot interruption replaces a
-    rebalance recommendation.
+    Requests with notices of different causes stay separate. But a Spot interruption replaces a
+    rebalance recommendation. Of several notices with the same cause, the latest stays. The result
+    has the most urgent requests first.
     """
     causes: defaultdict[InstanceId, set[Cause | None]] = defaultdict(set)
+    # Each list in `merged` becomes one request. An unnecessary request joins the machine's first
+    # list, which is its most urgent one.
     first_of_machine: dict[InstanceId, list[QueuedRequest]] = {}
     merged: list[list[QueuedRequest]] = []
     for queued in sorted(requests, key=_priority):
@@ -59,7 +62,9 @@ def _is_covered(cause: Cause | None, earlier: Collection[Cause | None]) -> bool:
     """Return whether the machine's more urgent requests make one with this cause unnecessary."""
     if cause is None:
         return bool(earlier)
-    return cause in earlier or (cause is Cause.REBALANCE and Cause.SPOT in earlier)
+    if cause in earlier:
+        return True
+    return cause is Cause.REBALANCE and Cause.SPOT in earlier
 
 
 def _merge(group: Sequence[QueuedRequest]) -> QueuedRequest:
@@ -73,10 +78,14 @@ def _merge(group: Sequence[QueuedRequest]) -> QueuedRequest:
     ids = sorted({queued.deduplication_id for queued in group})
     if len(ids) == 1:
         return group[0]
-    ticks = [queued.request.due_s for queued in group if queued.request.due_s is not None]
-    due_s = max(ticks) if len(ticks) == len(group) else None
-    digest = sha256(" ".join(ids).encode()).hexdigest()
-    return QueuedRequest(replace(group[0].request, due_s=due_s), f"all-{digest}")
+    due_times = [queued.request.due_s for queued in group]
+    ticks = [due_s for due_s in due_times if due_s is not None]
+    all_have_due_time = len(ticks) == len(group)
+    due_s = max(ticks) if all_have_due_time else None
+    request = replace(group[0].request, due_s=due_s)
+    joined_ids = " ".join(ids)
+    digest = sha256(joined_ids.encode()).hexdigest()
+    return QueuedRequest(request, f"all-{digest}")
 
 
 def _priority(queued: QueuedRequest) -> tuple[int, float]:
@@ -87,10 +96,16 @@ def _priority(queued: QueuedRequest) -> tuple[int, float]:
     notice = queued.request.notice
     if notice is None:
         return _URGENCY.index(None), 0
-    return _URGENCY.index(notice.cause), -notice.received_at.timestamp()
+    latest_first = -notice.received_at.timestamp()
+    return _URGENCY.index(notice.cause), latest_first
 
 
 def _read(body: str, journal: Journal) -> Iterator[QueuedRequest]:
+    """Yield the requests that one message of the inbox causes.
+
+    A delayed request is passed on as it is. An event gives one request for each of its machines.
+    Each event is logged and counted, also if it is ignored.
+    """
     if delayed := _parse_delayed_request(body):
         yield delayed
         return

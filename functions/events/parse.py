@@ -106,10 +106,12 @@ Outcome = tuple[EventRequest, ...] | IgnoredEvent
 def read_event(event: object) -> Outcome:
     """Return a reconcile request for each machine that an EventBridge event is about.
 
-    Invalid events raise no error. They are returned as ignored events.
+    The event's `source` and `detail-type` choose the function that reads its `detail`. Invalid
+    events raise no error. They are returned as ignored events.
     """
     if not isinstance(event, Mapping):
-        return IgnoredEvent(f"not an event but {type(event).__name__}")
+        type_name = type(event).__name__
+        return IgnoredEvent(f"not an event but {type_name}")
     kind = event.get("detail-type")
     detail = event.get("detail")
     event_id = _id(event.get("id"))
@@ -133,13 +135,17 @@ def read_event(event: object) -> Outcome:
         case "aws.cloudwatch", str() if kind == ALARM:
             return _alarm(event_id, detail)
         case source, _:
-            return IgnoredEvent(f"nothing follows from {_printable(kind)} of {_printable(source)}")
+            shown_kind = _printable(kind)
+            shown_source = _printable(source)
+            return IgnoredEvent(f"nothing follows from {shown_kind} of {shown_source}")
 
 
 def read_message(body: str) -> Outcome:
     """Read the body of a message in the inbox, and return the same as `read_event`.
 
-    EventBridge rules, Auto Scaling and SNS topics send such messages.
+    EventBridge rules, Auto Scaling and SNS topics send such messages. An SNS notification contains
+    the real message as a text, which the next round of the loop reads. At most MAX_NESTING
+    notifications are unwrapped.
     """
     for _ in range(MAX_NESTING + 1):
         try:
@@ -176,26 +182,35 @@ def _lifecycle_action(event_id: str | None, transition: Transition, detail: Deta
     """Request a pass for the instance that waits in a lifecycle hook.
 
     The token of the lifecycle action is the id, because it is the same for every delivery path.
+    `event_id` only replaces a missing or invalid token. It is None if the message is not an
+    EventBridge event.
     """
     machine = instance_id(detail.get("EC2InstanceId"))
     action_id = _id(detail.get("LifecycleActionToken")) or event_id
     if machine is None or action_id is None:
-        ids = f"{_field(detail, 'EC2InstanceId')}, {_field(detail, 'LifecycleActionToken')}"
-        return IgnoredEvent(f"a lifecycle action with no instance id or no token: {ids}")
+        shown_id = _field(detail, "EC2InstanceId")
+        shown_token = _field(detail, "LifecycleActionToken")
+        return IgnoredEvent(
+            f"a lifecycle action with no instance id or no token: {shown_id}, {shown_token}"
+        )
     if detail.get("LifecycleTransition") != transition.value:
         other = _field(detail, "LifecycleTransition")
         return IgnoredEvent(f"a lifecycle action of transition {other}")
     origin = _field(detail, "Origin")
     destination = _field(detail, "Destination")
-    verb = WARM_POOL.get((transition, origin, destination), ACTIVITY_VERBS[transition])
-    reason = f"{_field(detail, 'AutoScalingGroupName')} {verb}"
+    move = (transition, origin, destination)
+    verb = WARM_POOL.get(move, ACTIVITY_VERBS[transition])
+    group = _field(detail, "AutoScalingGroupName")
+    reason = f"{group} {verb}"
     return _request(machine, reason, action_id)
 
 
 def _activity(event_id: str | None, kind: str, detail: Detail) -> Outcome:
     """Request a pass for the instance that Auto Scaling launched or terminated.
 
-    If a failed launch has no instance, only log and count it, with Auto Scaling's own message.
+    `kind` is a key of ACTIVITIES. The id of the activity identifies the request, or else
+    `event_id`. If a failed launch has no instance, only log and count it, with Auto Scaling's own
+    message.
     """
     group = _field(detail, "AutoScalingGroupName")
     if kind == LAUNCH_UNSUCCESSFUL and not detail.get("EC2InstanceId"):
@@ -204,24 +219,33 @@ def _activity(event_id: str | None, kind: str, detail: Detail) -> Outcome:
     machine = instance_id(detail.get("EC2InstanceId"))
     activity_id = _id(detail.get("ActivityId")) or event_id
     if machine is None or activity_id is None:
-        ids = f"{_field(detail, 'EC2InstanceId')}, {_field(detail, 'ActivityId')}"
+        shown_id = _field(detail, "EC2InstanceId")
+        shown_activity = _field(detail, "ActivityId")
+        ids = f"{shown_id}, {shown_activity}"
         return IgnoredEvent(f"{_printable(kind)} with no instance id or no activity: {ids}")
     reason = f"{group} {ACTIVITIES[kind]}"
     return _request(machine, reason, activity_id)
 
 
 def _state_change(event_id: str, detail: Detail) -> Outcome:
+    """Request a pass for an instance that has reached one of the RELEVANT_STATES."""
     machine = instance_id(detail.get("instance-id"))
     if machine is None:
         value = _field(detail, "instance-id")
         return IgnoredEvent(f"a state change with no instance id: {value}")
     state = detail.get("state")
     if state not in RELEVANT_STATES:
-        return IgnoredEvent(f"state {_printable(state)} of {machine} calls for nothing")
+        shown_state = _printable(state)
+        return IgnoredEvent(f"state {shown_state} of {machine} calls for nothing")
     return _request(machine, f"EC2 says {state}", event_id)
 
 
 def _interruption(event_id: str, time: object, detail: Detail) -> Outcome:
+    """Request a pass for an instance that AWS will interrupt.
+
+    The notice expects the interruption SPOT_NOTICE after the event's `time`. An event with an
+    unknown action is ignored.
+    """
     action = detail.get("instance-action")
     if action not in SPOT_ACTIONS:
         return IgnoredEvent(f"an interruption with the action {_printable(action)}")
@@ -230,6 +254,10 @@ def _interruption(event_id: str, time: object, detail: Detail) -> Outcome:
 
 
 def _announced(event_id: str, notice: Notice | None, detail: Detail) -> Outcome:
+    """Request a pass for the instance that a notice is about.
+
+    `notice` is None if the event has no valid time. The machine then gets a pass without a notice.
+    """
     machine = instance_id(detail.get("instance-id"))
     if machine is None:
         value = _field(detail, "instance-id")
@@ -241,20 +269,26 @@ def _announced(event_id: str, notice: Notice | None, detail: Detail) -> Outcome:
 
 
 def _health(event_id: str, time: object, detail: Detail) -> Outcome:
-    """Request a pass for every machine on this page. Each page is an event of its own.
+    """Request a pass for every machine in an AWS Health event about a scheduled change of EC2.
 
-    The notice has no duration, because the pass gets the dates of the maintenance from EC2.
+    A long list of machines has several pages, and each page is an event of its own. The notice has
+    no duration, because the pass gets the dates of the maintenance from EC2.
     """
     code = _field(detail, "eventTypeCode")
-    if (detail.get("service"), detail.get("eventTypeCategory")) != ("EC2", "scheduledChange"):
+    service = detail.get("service")
+    category = detail.get("eventTypeCategory")
+    if service != "EC2" or category != "scheduledChange":
         return IgnoredEvent(f"AWS Health: {code} changes no machine's schedule")
     entities = _objects(detail.get("affectedEntities"))
-    names = [entity.get("entityValue") for entity in entities]
-    # Each value is an instance id, or an ARN that ends with one.
-    machines = _machines(name.rpartition("/")[2] for name in names if isinstance(name, str))
+    values = [entity.get("entityValue") for entity in entities]
+    names = [value for value in values if isinstance(value, str)]
+    # Each name is an instance id, or an ARN that ends with one.
+    last_parts = (name.rpartition("/")[2] for name in names)
+    machines = _machines(last_parts)
     if not machines:
         return IgnoredEvent(f"AWS Health: {code} names no machine")
-    reason = f"AWS Health: {code} is {_field(detail, 'statusCode')}"
+    status = _field(detail, "statusCode")
+    reason = f"AWS Health: {code} is {status}"
     notice = _notice(Cause.MAINTENANCE, code, time, timedelta(0))
     return _request_for_each(machines, reason, event_id, notice)
 
@@ -262,38 +296,52 @@ def _health(event_id: str, time: object, detail: Detail) -> Outcome:
 def _alarm(event_id: str, detail: Detail) -> Outcome:
     """Request a pass for every machine whose metric is in the alarm.
 
+    Only the state ALARM counts. The instance ids are at this path of the detail:
+    `configuration.metrics[].metricStat.metric.dimensions.InstanceId`.
+
     A composite alarm has no metrics. The alarms that it consists of send their own events.
     """
     name = _field(detail, "alarmName")
     state = _object(detail.get("state")).get("value")
     if state != "ALARM":
-        return IgnoredEvent(f"the alarm {name} in state {_printable(state)} calls for nothing")
-    queries = _objects(_object(detail.get("configuration")).get("metrics"))
+        shown_state = _printable(state)
+        return IgnoredEvent(f"the alarm {name} in state {shown_state} calls for nothing")
+    configuration = _object(detail.get("configuration"))
+    queries = _objects(configuration.get("metrics"))
     # Metric math expressions have no `metricStat`, so this leaves them out.
     stats = _objects([query.get("metricStat") for query in queries])
     metrics = _objects([stat.get("metric") for stat in stats])
     dimensions = _objects([metric.get("dimensions") for metric in metrics])
-    machines = _machines(values.get("InstanceId") for values in dimensions)
+    instance_ids = (values.get("InstanceId") for values in dimensions)
+    machines = _machines(instance_ids)
     if not machines:
         return IgnoredEvent(f"the alarm {name} is about no machine")
     metric_names = sorted({_field(metric, "name") for metric in metrics})
-    reason = f"the alarm {name} rings: {', '.join(metric_names[:3])}"
+    shown_metrics = ", ".join(metric_names[:3])
+    reason = f"the alarm {name} rings: {shown_metrics}"
     return _request_for_each(machines, reason, event_id)
 
 
 def _request(
     machine: InstanceId, reason: str, event_id: str, notice: Notice | None = None
 ) -> tuple[EventRequest, ...]:
-    return (EventRequest(ReconcileRequest(machine, reason, notice=notice), event_id),)
+    """Return the outcome of an event that is about one machine."""
+    request = ReconcileRequest(machine, reason, notice=notice)
+    return (EventRequest(request, event_id),)
 
 
 def _request_for_each(
     machines: Iterable[InstanceId], reason: str, event_id: str, notice: Notice | None = None
 ) -> tuple[EventRequest, ...]:
-    return tuple(
-        EventRequest(ReconcileRequest(machine, reason, notice=notice), f"{event_id}-{machine}")
-        for machine in machines
-    )
+    """Return one request for each machine of an event.
+
+    Each id ends with the machine, so that SQS does not drop the other requests as duplicates.
+    """
+    requests = []
+    for machine in machines:
+        request = ReconcileRequest(machine, reason, notice=notice)
+        requests.append(EventRequest(request, f"{event_id}-{machine}"))
+    return tuple(requests)
 
 
 def _object(value: object) -> Detail:
@@ -302,7 +350,7 @@ def _object(value: object) -> Detail:
 
 
 def _objects(values: object) -> list[Detail]:
-    """Return the elements that are objects. Return none if the value is not a list."""
+    """Return the elements that are objects. The result is empty if the value is not a list."""
     if not isinstance(values, list):
         return []
     return [value for value in values if isinstance(value, Mapping)]
@@ -311,29 +359,40 @@ def _objects(values: object) -> list[Detail]:
 def _machines(values: Iterable[object]) -> tuple[InstanceId, ...]:
     """Return the valid instance ids in their order, without duplicates."""
     machines = [instance_id(value) for value in values]
-    return tuple(dict.fromkeys(machine for machine in machines if machine))
+    valid = (machine for machine in machines if machine)
+    return tuple(dict.fromkeys(valid))
 
 
 def _notice(cause: Cause, action: str, time: object, duration: timedelta) -> Notice | None:
-    """Return the announcement, or None if the event has no valid time with a time zone."""
+    """Return the notice of an event, or None if the event has no valid time with a time zone.
+
+    `time` is the event's own field, which becomes `received_at`. `until` is `duration` later.
+    """
     received_at = parse_timestamp(time)
     if received_at is None:
         return None
     received_at = received_at.astimezone(UTC)
-    return Notice(cause, action[:64], received_at, received_at + duration)
+    until = received_at + duration
+    return Notice(cause, action[:64], received_at, until)
 
 
 def _id(value: object) -> str | None:
-    return value if isinstance(value, str) and _ID.fullmatch(value) else None
+    """Return the value if it can be part of an SQS deduplication id, otherwise None."""
+    if isinstance(value, str) and _ID.fullmatch(value):
+        return value
+    return None
 
 
 def _field(detail: Detail, name: str) -> str:
-    """Return a field for the log and the queue."""
+    """Return a field of the detail for the log and the queue. A missing field gives "None"."""
     return _printable(detail.get(name))
 
 
 def _printable(value: object) -> str:
-    """Return a value from the event in a short, printable form for the log and the queue."""
+    """Return a value from the event in a short, printable form for the log and the queue.
+
+    A text is cut after 100 characters. For any other value except None, only its type is named.
+    """
     if value is None:
         return "None"
     if not isinstance(value, str):

@@ -11,13 +11,19 @@ _LONGEST_TEXT = 30_000
 
 
 def slack_messages(event: Mapping[str, Any]) -> Iterator[dict[str, str]]:
-    """Yield the payload for Slack's incoming webhook, one for each notification."""
+    """Yield the payload for Slack's incoming webhook, one for each notification.
+
+    `event` is the event with which SNS calls the function. Each payload has the subject between
+    asterisks, then the message. Of a CloudWatch alarm, only the description and the reason are
+    shown.
+    """
     for record in event["Records"]:
         notification = record["Sns"]
         message = notification["Message"]
         subject = _escape(notification.get("Subject") or "Regrow")
         text = _escape(_alarm_text(message) or message)
-        yield {"text": f"*{subject}*\n{text}"[:_LONGEST_TEXT]}
+        slack_text = f"*{subject}*\n{text}"
+        yield {"text": slack_text[:_LONGEST_TEXT]}
 
 
 def _alarm_text(message: str) -> str:
@@ -28,8 +34,9 @@ def _alarm_text(message: str) -> str:
         return ""
     if not isinstance(alarm, dict) or "AlarmName" not in alarm:
         return ""
-    parts = (alarm.get("AlarmDescription"), alarm.get("NewStateReason"))
-    return "\n".join(part for part in parts if part)
+    description = alarm.get("AlarmDescription")
+    reason = alarm.get("NewStateReason")
+    return "\n".join(part for part in (description, reason) if part)
 
 
 def _escape(text: str) -> str:
