@@ -21,7 +21,8 @@ def wrong_addresses(
 ) -> Iterator[str]:
     """Yield a message for each wrong address among the parameters of infra/cluster.
 
-    Without the addresses of the VPC and its first subnet, check only what does not need them.
+    `vpc_cidr` and `first_subnet` are CIDR blocks. Without them, check only what does not need them.
+    An address that is missing or empty is not checked.
     """
     pods = cluster.get("PodCidr")
     if pods and (wrong := _wrong_with_pods(pods, vpc_cidr)):
@@ -44,21 +45,25 @@ def _wrong_with_api(address: str, first_subnet: str | None) -> str | None:
     if first_subnet is None:
         return None
     subnet = IPv4Network(first_subnet)
-    if subnet[4] <= api <= subnet[-2]:
+    lowest = subnet[4]
+    highest = subnet[-2]
+    if lowest <= api <= highest:
         return None
-    return f"from {subnet[4]} to {subnet[-2]}, in the first subnet"
+    return f"from {lowest} to {highest}, in the first subnet"
 
 
 def _wrong_with_pods(pod_cidr: str, vpc_cidr: str | None) -> str | None:
     """Return what `pod_cidr` must be, or None if it is valid.
 
-    Pods may reach all ports of the machines.
+    The network must be private, because its addresses may reach all ports of the machines. It must
+    overlap neither the network of Services nor the VPC.
     """
     try:
         pods = IPv4Network(pod_cidr)
     except ValueError:
         return "a network such as 10.244.0.0/16"
-    if not any(pods.subnet_of(private) for private in PRIVATE):
+    is_private = any(pods.subnet_of(private) for private in PRIVATE)
+    if not is_private:
         return (
             "a private network such as 10.244.0.0/16, because its addresses may reach the machines"
         )

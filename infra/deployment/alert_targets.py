@@ -30,7 +30,7 @@ class AlertTargets:
 
     @property
     def slack_webhook(self) -> str:
-        """The URL of the incoming webhook, or nothing."""
+        """The URL of Slack's incoming webhook. It is empty unless `slack` is an https URL."""
         return self.slack if self.slack.startswith("https://") else ""
 
     def refuse_incoming_webhook(self) -> None:
@@ -44,24 +44,31 @@ class AlertTargets:
             )
 
     def replaced(self, previous: AlertTargets) -> list[str]:
-        """Return the previous receivers that these replace.
+        """Return a description of each previous receiver that these receivers change or remove.
 
         Only the host of a webhook is named, because the rest of its URL may be a secret. The stack
-        does not know an incoming webhook of Slack, so `set_slack_webhook` reports that one.
+        does not know an incoming webhook of Slack, so `set_slack_webhook` reports its removal.
         """
+        webhook_host = urlsplit(previous.webhook).hostname
         names = {
             "email": previous.email,
             "slack": f"Slack channel {previous.slack}",
-            "webhook": f"the webhook at {urlsplit(previous.webhook).hostname}",
+            "webhook": f"the webhook at {webhook_host}",
         }
-        return [
-            name
-            for field, name in names.items()
-            if getattr(previous, field) not in ("", getattr(self, field))
-        ]
+        replaced = []
+        for field_name, description in names.items():
+            before = getattr(previous, field_name)
+            after = getattr(self, field_name)
+            if before not in ("", after):
+                replaced.append(description)
+        return replaced
 
     def parameters(self) -> dict[str, str]:
-        """Return all parameters of the template, because a missing one would keep its old value."""
+        """Return the template's parameters for receivers. Raise DeploymentError for a wrong value.
+
+        Empty values are included, because a missing parameter would keep its old value. The URL of
+        Slack's incoming webhook is left out: `set_slack_webhook` stores it.
+        """
         if "://" in self.slack and not self.slack_webhook:
             raise DeploymentError("slack is an address that does not begin with https://")
         channel_of_workspace = "" if self.slack_webhook else self.slack
@@ -81,19 +88,23 @@ class AlertTargets:
             "WebhookUrl": self.webhook,
         }
         for name, value in values.items():
-            if wrong := wrong_with(value, parameters(REMEDIATOR)[name]):
+            declared = parameters(REMEDIATOR)[name]
+            if wrong := wrong_with(value, declared):
                 field = "webhook" if name == "WebhookUrl" else "slack"
-                raise DeploymentError(f"{field} is {getattr(self, field)!r}; it must be {wrong}")
+                given = getattr(self, field)
+                raise DeploymentError(f"{field} is {given!r}; it must be {wrong}")
         return values
 
 
 def unconfirmed_reason(topic_arn: str, sns: Any, *, slack: bool) -> str:
-    """Return who does not get alarms yet and what to do, or an empty text.
+    """Return which receivers get no alerts yet and what to do, or an empty text.
 
-    A Slack channel counts as soon as it is configured, because AWS may subscribe it a moment later.
+    `slack` says whether a Slack channel is configured. The channel then counts as a receiver,
+    because AWS may subscribe it a moment later. If SNS cannot be read, the text has the error.
     """
     try:
-        pages = list(sns.get_paginator("list_subscriptions_by_topic").paginate(TopicArn=topic_arn))
+        paginator = sns.get_paginator("list_subscriptions_by_topic")
+        pages = list(paginator.paginate(TopicArn=topic_arn))
     except (ClientError, BotoCoreError) as problem:
         return f"the receivers of alerts could not be read: {problem}"
     subscriptions = [subscription for page in pages for subscription in page["Subscriptions"]]
@@ -101,9 +112,15 @@ def unconfirmed_reason(topic_arn: str, sns: Any, *, slack: bool) -> str:
 
 
 def unconfirmed(subscriptions: Sequence[Mapping[str, str]], topic_arn: str, *, slack: bool) -> str:
-    """Do the same as `unconfirmed_reason`, with subscriptions as SNS lists them."""
+    """Do the same as `unconfirmed_reason`, with subscriptions as SNS lists them.
+
+    The text is empty if alerts have a receiver and no subscription is pending. Otherwise it ends
+    with an `aws sns subscribe` command. That command repeats the first pending subscription, or
+    shows an example address.
+    """
     arns = [subscription["SubscriptionArn"] for subscription in subscriptions]
-    has_receiver = slack or any(arn.startswith("arn:") for arn in arns)
+    has_confirmed = any(arn.startswith("arn:") for arn in arns)
+    has_receiver = slack or has_confirmed
     pending = [
         subscription
         for subscription in subscriptions
@@ -111,14 +128,16 @@ def unconfirmed(subscriptions: Sequence[Mapping[str, str]], topic_arn: str, *, s
     ]
     if has_receiver and not pending:
         return ""
-    first = pending[0] if pending else {"Protocol": "email", "Endpoint": "YOU@example.org"}
+    example = {"Protocol": "email", "Endpoint": "YOU@example.org"}
+    first = pending[0] if pending else example
     subscribe = (
         f"aws sns subscribe --topic-arn {topic_arn} --protocol {first['Protocol']} "
         f"--notification-endpoint '{first['Endpoint']}'"
     )
     if not pending:
         return f"alerts have no receiver. To subscribe: {subscribe}"
-    endpoints = ", ".join(sorted(subscription["Endpoint"] for subscription in pending))
+    pending_endpoints = sorted(subscription["Endpoint"] for subscription in pending)
+    endpoints = ", ".join(pending_endpoints)
     verb = "waits" if len(pending) == 1 else "wait"
     state = f"{len(pending)} {verb} for confirmation ({endpoints})"
     if not has_receiver:

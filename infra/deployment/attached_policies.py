@@ -17,7 +17,8 @@ POLICY = "AWS::IAM::ManagedPolicy"
 def detach_policies(stack: str, cloudformation: Any, iam: Any) -> None:
     """Detach all managed policies from the stack's roles.
 
-    Detach the stack's own policies from all roles, users and groups.
+    Also detach the stack's own policies from all roles, users and groups. `stack` is a name or an
+    id. It is no error if a role or a policy is already gone.
     """
     resources = cloudformation.describe_stack_resources(StackName=stack)["StackResources"]
     for resource in resources:
@@ -34,13 +35,18 @@ def detach_policies(stack: str, cloudformation: Any, iam: Any) -> None:
 
 
 def _policies_of(role: str, iam: Any) -> list[str]:
-    pages = iam.get_paginator("list_attached_role_policies").paginate(RoleName=role)
+    """Return the ARNs of the managed policies that are attached to the role with this name."""
+    paginator = iam.get_paginator("list_attached_role_policies")
+    pages = paginator.paginate(RoleName=role)
     return [policy["PolicyArn"] for page in pages for policy in page["AttachedPolicies"]]
 
 
 def _detach_everywhere(policy: str, iam: Any) -> None:
-    pages = iam.get_paginator("list_entities_for_policy").paginate(PolicyArn=policy)
-    for page in list(pages):
+    """Detach the policy with this ARN from every role, user and group that has it."""
+    paginator = iam.get_paginator("list_entities_for_policy")
+    # Read all pages first, because detaching changes the list.
+    pages = list(paginator.paginate(PolicyArn=policy))
+    for page in pages:
         for role in page["PolicyRoles"]:
             iam.detach_role_policy(RoleName=role["RoleName"], PolicyArn=policy)
         for user in page["PolicyUsers"]:

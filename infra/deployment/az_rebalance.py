@@ -18,7 +18,10 @@ PROCESS = "AZRebalance"
 def keep_control_planes_in_place(
     cluster: str, autoscaling: Any, say: Callable[[str], None]
 ) -> None:
-    """Suspend AZRebalance for all control-plane groups of the cluster that still have it."""
+    """Suspend AZRebalance for all control-plane groups of the cluster that still have it.
+
+    The groups are found by their tags for cluster and role, not by their names.
+    """
     of_control_planes = [
         {"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster]},
         {"Name": f"tag:{ROLE_TAG}", "Values": [Role.CONTROL_PLANE.value]},
@@ -26,7 +29,8 @@ def keep_control_planes_in_place(
     paginator = autoscaling.get_paginator("describe_auto_scaling_groups")
     for page in paginator.paginate(Filters=of_control_planes):
         for group in page["AutoScalingGroups"]:
-            suspended = {process["ProcessName"] for process in group.get("SuspendedProcesses", [])}
+            processes = group.get("SuspendedProcesses", [])
+            suspended = {process["ProcessName"] for process in processes}
             if PROCESS in suspended:
                 continue
             name = group["AutoScalingGroupName"]

@@ -34,6 +34,7 @@ class Function:
 
     @property
     def role_output(self) -> str:
+        """The output of the remediator's stack with this function's role, such as MintRoleArn."""
         return f"{self.name.capitalize()}RoleArn"
 
 
@@ -59,6 +60,7 @@ ENVIRONMENT = {
     "REGROW_KUBECONFIG_PATH": "KubeconfigPath",
     "REGROW_SNAPSHOT_BUCKET": "SnapshotBucket",
 }
+"""The functions' variables, each with the output of the remediator's stack that has its value."""
 
 
 @dataclass(frozen=True)
@@ -80,33 +82,49 @@ class Network:
 
 @dataclass(frozen=True)
 class Project:
-    """A staged chalice project. `stage` is the cluster's name."""
+    """A staged chalice project. `stage` is the cluster's name.
+
+    After `write_project` and `configure`, its `directory` has:
+
+    - `app.py` and `requirements.txt`
+    - `vendor/functions`, the code of the functions
+    - `.chalice/config.json`, the configuration
+    """
 
     directory: Path
     stage: str
 
     @property
     def state_file(self) -> Path:
-        """Return chalice's record of its last deployment."""
-        return self.directory / ".chalice" / "deployed" / f"{self.stage}.json"
+        """The file with chalice's record of its last deployment. It may not exist yet."""
+        records = self.directory / ".chalice" / "deployed"
+        return records / f"{self.stage}.json"
 
     @property
     def configuration_file(self) -> Path:
         return self.directory / ".chalice" / "config.json"
 
     def configured(self) -> dict[str, Any]:
-        """Return the configuration of the functions, as chalice reads it."""
-        stage: dict[str, Any] = json.loads(self.configuration_file.read_text())["stages"][
-            self.stage
-        ]
+        """Return the configuration of this stage, from the file that `configure` has written.
+
+        `environment_variables` has the variables that all functions share. `lambda_functions` has
+        the role, timeout, memory and network of each function, by its short name.
+        """
+        content = json.loads(self.configuration_file.read_text())
+        stage: dict[str, Any] = content["stages"][self.stage]
         return stage
 
     def function_name(self, function: str) -> str:
+        """Return the name in Lambda for a short name: `sweep` becomes `regrow-CLUSTER-sweep`."""
         return f"{APP_NAME}-{self.stage}-{function}"
 
 
 def write_project(source: Path, project: Project) -> None:
-    """Copy the app, its requirements and its package. Keep chalice's own records in the folder."""
+    """Copy the app, its requirements and its package. Keep chalice's own records in the folder.
+
+    The old copy of the package is deleted first, so that no removed module is deployed again.
+    Raises DeploymentError if `source` is not a checkout of Regrow.
+    """
     for needed in ("app.py", "requirements.txt", "functions"):
         if not (source / needed).exists():
             raise DeploymentError(
@@ -139,19 +157,28 @@ def configure(
 def configuration(
     stage: str, outputs: Mapping[str, str], network: Network, settings: Mapping[str, str]
 ) -> dict[str, Any]:
-    needed = {*ENVIRONMENT.values(), *(function.role_output for function in FUNCTIONS)}
+    """Return the content of chalice's config.json, with this one stage.
+
+    `outputs` are those of the remediator's stack, which has the roles, queues and table. `settings`
+    become environment variables of all functions. Raises DeploymentError if a needed output is
+    missing.
+    """
+    role_outputs = [function.role_output for function in FUNCTIONS]
+    needed = {*ENVIRONMENT.values(), *role_outputs}
     missing = sorted(needed - set(outputs))
     if missing:
+        names = ", ".join(missing)
         raise DeploymentError(
-            f"the remediator stack has no output {', '.join(missing)}; deploy it from this checkout"
+            f"the remediator stack has no output {names}; deploy it from this checkout"
         )
+    variables = {**environment(stage, outputs), **settings}
     return {
         "version": "2.0",
         "app_name": APP_NAME,
         "stages": {
             stage: {
                 "autogen_policy": False,
-                "environment_variables": {**environment(stage, outputs), **settings},
+                "environment_variables": variables,
                 "lambda_functions": {
                     function.name: _function_configuration(function, outputs, network)
                     for function in FUNCTIONS
@@ -162,6 +189,7 @@ def configuration(
 
 
 def environment(stage: str, outputs: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that tell the functions their cluster and their resources in AWS."""
     variables = {variable: outputs[output] for variable, output in ENVIRONMENT.items()}
     return {CLUSTER_VARIABLE: stage, **variables}
 
@@ -169,6 +197,7 @@ def environment(stage: str, outputs: Mapping[str, str]) -> dict[str, str]:
 def _function_configuration(
     function: Function, outputs: Mapping[str, str], network: Network
 ) -> dict[str, Any]:
+    """Return one function's entry in config.json. Its role comes from the stack, not chalice."""
     configured: dict[str, Any] = {
         "manage_iam_role": False,
         "iam_role_arn": outputs[function.role_output],

@@ -43,9 +43,18 @@ def deploy(project: Project, session: Any, say: Say) -> None:
 
 
 def configure_functions(project: Project, session: Any, say: Say) -> None:
-    """Set what chalice cannot configure."""
+    """Set what chalice cannot configure. Every step can be repeated.
+
+    - Each function may call itself through queues.
+    - Lambda does not repeat a failed sweep.
+    - A rule calls the rarely used functions once a day.
+    - The logs expire, unless AWS refuses this call.
+    """
     functions = session.client("lambda")
-    arns = {arn.rpartition("-")[2]: arn for arn in existing_functions(project, session)}
+    arns = {}
+    for arn in existing_functions(project, session):
+        short_name = arn.rpartition("-")[2]
+        arns[short_name] = arn
     # `verify` reports functions that are missing here.
     for arn in arns.values():
         allow_recursive_invocation(arn, functions, say)
@@ -58,7 +67,8 @@ def configure_functions(project: Project, session: Any, say: Say) -> None:
     with suppress(ClientError):
         logs = session.client("logs")
         for function in FUNCTIONS:
-            expire_logs(f"/aws/lambda/{project.function_name(function.name)}", logs)
+            function_name = project.function_name(function.name)
+            expire_logs(f"/aws/lambda/{function_name}", logs)
 
 
 def allow_recursive_invocation(function: str, functions: Any, say: Say) -> None:
@@ -79,14 +89,20 @@ def allow_recursive_invocation(function: str, functions: Any, say: Say) -> None:
 def means_no_loop_detection(refusal: ClientError) -> bool:
     """Return whether the region has no loop detection, so that there is nothing to configure."""
     error = refusal.response["Error"]
-    return error["Code"] in NO_LOOP_DETECTION or UNKNOWN_CALL in error["Message"]
+    if error["Code"] in NO_LOOP_DETECTION:
+        return True
+    return UNKNOWN_CALL in error["Message"]
 
 
 def expire_logs(group: str, logs: Any) -> None:
-    """Let the functions' logs expire, unless the operator has set a retention."""
+    """Let a function's logs expire, unless the operator has set a retention.
+
+    `group` is the name of the log group. It is created if it does not exist yet.
+    """
     with suppress(logs.exceptions.ResourceAlreadyExistsException):
         logs.create_log_group(logGroupName=group)
-    for log_group in logs.describe_log_groups(logGroupNamePrefix=group)["logGroups"]:
+    candidates = logs.describe_log_groups(logGroupNamePrefix=group)["logGroups"]
+    for log_group in candidates:
         if log_group["logGroupName"] == group and "retentionInDays" not in log_group:
             logs.put_retention_policy(logGroupName=group, retentionInDays=LOGS_KEPT_DAYS)
 
@@ -106,9 +122,15 @@ def remove(project: Project, session: Any, say: Say) -> None:
 
 
 def deployed_state(project: Project) -> list[dict[str, Any]]:
+    """Return the resources that chalice has recorded for this stage, or an empty list.
+
+    Each has a `resource_type`, such as `lambda_function`, `sqs_event` or `cloudwatch_event`. The
+    record is a local file, so the account may differ from it.
+    """
     if not project.state_file.exists():
         return []
-    resources: list[dict[str, Any]] = json.loads(project.state_file.read_text())["resources"]
+    record = json.loads(project.state_file.read_text())
+    resources: list[dict[str, Any]] = record["resources"]
     return resources
 
 
@@ -129,7 +151,8 @@ def repair_deployed_state(project: Project, session: Any, say: Say) -> None:
         if resource["resource_type"] == "sqs_event"
     }
     for mapping in mappings(project, session):
-        if mapping["UUID"] in recorded and not _is_leaving(mapping):
+        is_recorded = mapping["UUID"] in recorded
+        if is_recorded and not _is_leaving(mapping):
             continue
         queue = mapping["EventSourceArn"]
         say(f"deleting the mapping of {queue}, which chalice will create again")
@@ -138,7 +161,10 @@ def repair_deployed_state(project: Project, session: Any, say: Say) -> None:
 
 
 def delete_mapping(mapping: Mapping[str, Any], functions: Any) -> None:
-    """Delete the mapping, as soon as Lambda has finished an earlier change of it."""
+    """Delete the mapping, as soon as Lambda has finished an earlier change of it.
+
+    The mapping may still exist when this returns. `wait_until_deleted` waits for its end.
+    """
     if not _is_leaving(mapping):
         uuid = mapping["UUID"]
         patiently(
@@ -147,11 +173,15 @@ def delete_mapping(mapping: Mapping[str, Any], functions: Any) -> None:
 
 
 def _is_leaving(mapping: Mapping[str, Any]) -> bool:
+    """Return whether Lambda is already deleting this queue mapping."""
     return mapping.get("State") == "Deleting"
 
 
 def wait_until_deleted(mapping: str, functions: Any) -> None:
-    """Wait until the mapping is gone, because AWS refuses a second one for the same queue."""
+    """Wait until the mapping is gone, because AWS refuses a second mapping for the same queue.
+
+    `mapping` is its UUID. Raises DeploymentError if it still exists after GONE_WITHIN_S.
+    """
     deadline = time.monotonic() + GONE_WITHIN_S
     while time.monotonic() < deadline:
         try:
@@ -172,20 +202,21 @@ def existing_functions(project: Project, session: Any) -> list[str]:
     for function in FUNCTIONS:
         name = project.function_name(function.name)
         try:
-            arns.append(functions.get_function_configuration(FunctionName=name)["FunctionArn"])
+            configuration = functions.get_function_configuration(FunctionName=name)
         except functions.exceptions.ResourceNotFoundException:
             continue
+        arns.append(configuration["FunctionArn"])
     return arns
 
 
 def mappings(project: Project, session: Any) -> list[dict[str, Any]]:
-    pages = session.client("lambda").get_paginator("list_event_source_mappings")
-    return [
-        mapping
-        for arn in existing_functions(project, session)
-        for page in pages.paginate(FunctionName=arn)
-        for mapping in page["EventSourceMappings"]
-    ]
+    """Return the event source mappings of this stage's functions, as the account has them."""
+    paginator = session.client("lambda").get_paginator("list_event_source_mappings")
+    found: list[dict[str, Any]] = []
+    for arn in existing_functions(project, session):
+        for page in paginator.paginate(FunctionName=arn):
+            found += page["EventSourceMappings"]
+    return found
 
 
 def remove_by_name(project: Project, session: Any, say: Say) -> None:
@@ -198,7 +229,8 @@ def remove_by_name(project: Project, session: Any, say: Say) -> None:
         say(f"deleting {arn}")
         delete_function(arn, functions)
     for function in FUNCTIONS:
-        _delete_rule(f"{project.function_name(function.name)}-event", events)
+        function_name = project.function_name(function.name)
+        _delete_rule(f"{function_name}-event", events)
     _delete_rule(rule_name(project), events)
 
 
@@ -216,14 +248,16 @@ def _delete_rule(name: str, events: Any) -> None:
             return
         raise
     if targets:
-        events.remove_targets(Rule=name, Ids=[target["Id"] for target in targets])
+        target_ids = [target["Id"] for target in targets]
+        events.remove_targets(Rule=name, Ids=target_ids)
     events.delete_rule(Name=name)
 
 
 def _chalice(project: Project, *arguments: str, say: Say) -> None:
-    """Run chalice and report its progress.
+    """Run chalice in the project's folder, and report the lines that name a step.
 
-    If it fails, raise DeploymentError with its last lines.
+    chalice runs as a separate process, which takes its AWS login from the environment variables. If
+    it fails, raise DeploymentError with its last lines.
     """
     environment = {
         **os.environ,
@@ -242,11 +276,12 @@ def _chalice(project: Project, *arguments: str, say: Say) -> None:
         stderr=subprocess.STDOUT,
         text=True,
     ) as process:
-        for line in filter(None, map(str.strip, process.stdout or ())):
+        stripped_lines = map(str.strip, process.stdout or ())
+        for line in filter(None, stripped_lines):
             output.append(line)
             if line.startswith(("Creating", "Updating", "Reusing", "Subscribing", "Deleting")):
                 say(f"chalice: {line}")
     if process.returncode:
-        raise DeploymentError(
-            f"chalice {arguments[0]} ended with {process.returncode}: {' '.join(output[-6:])}"
-        )
+        command = arguments[0]
+        last_lines = " ".join(output[-6:])
+        raise DeploymentError(f"chalice {command} ended with {process.returncode}: {last_lines}")

@@ -27,6 +27,7 @@ from infra.deployment.zones import choose_zones, zones_of
 
 Say = Callable[[str], None]
 ALIVE = ["pending", "running", "stopping", "stopped"]
+"""In these states, an instance still counts as a machine of its cluster."""
 OLDEST_CONTROL_PLANE = (1, 34)
 """Kubernetes 1.33 comes with etcdctl 3.5, which cannot report what Regrow has to know."""
 
@@ -35,8 +36,11 @@ OLDEST_CONTROL_PLANE = (1, 34)
 class Checked:
     """The results of the checks, as parameters of the stacks.
 
-    If no subnets are given, `vpc` is empty and a network is made in these `zones`. `new` means that
-    the cluster does not exist yet.
+    - `new`: whether the cluster does not exist yet
+    - `cluster`: the given parameters of the cluster's stack, with the image's `RootDevice`
+    - `workers`: the same for each group of workers, by the group's name in the file
+    - `vpc`: `VpcId` and `VpcCidr` of the given subnets; empty if no subnets are given
+    - `zones`: the zones of the network that Regrow makes; empty if subnets are given
     """
 
     new: bool
@@ -54,26 +58,39 @@ class Problems:
 
     @contextmanager
     def collected(self) -> Iterator[None]:
+        """Catch a DeploymentError of the block, and keep its message for `refuse`.
+
+        The rest of the block is skipped, and the code after it runs. A repeated message is kept
+        once. All other errors pass through.
+        """
         try:
             yield
         except DeploymentError as problem:
-            if str(problem) not in self._found:
-                self._found.append(str(problem))
+            message = str(problem)
+            if message not in self._found:
+                self._found.append(message)
 
     def refuse(self) -> None:
         """Raise one DeploymentError with all problems, if there are any."""
         if len(self._found) > 1:
-            raise DeploymentError("".join(f"\n  {problem}" for problem in self._found))
+            lines = [f"\n  {problem}" for problem in self._found]
+            raise DeploymentError("".join(lines))
         if self._found:
             raise DeploymentError(self._found[0])
 
 
 def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
-    """Run all checks that are possible before anything is created."""
+    """Run all checks that are possible before anything is created.
+
+    The checks cover changes to an existing cluster, the name of a new cluster, each group's image
+    and the network. Raises one DeploymentError with the first problem of each check. `say` reports
+    checks that are skipped because the caller has no right to make them.
+    """
     formation = session.client("cloudformation")
     ec2 = session.client("ec2")
     problems = Problems()
-    new = standing(f"regrow-{description.name}-cluster", formation) is None
+    cluster_stack = standing(f"regrow-{description.name}-cluster", formation)
+    new = cluster_stack is None
     with problems.collected():
         refuse_what_no_update_can_do(description, session)
     if new:
@@ -84,7 +101,8 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
         cluster = image_of(template_files.CLUSTER, description.cluster, ec2, say, controls=new)
     workers: dict[str, Mapping[str, str]] = {}
     for group, given in description.workers.items():
-        parameters = {"GroupName": group, "ImageId": description.cluster["ImageId"], **given}
+        default_image = description.cluster["ImageId"]
+        parameters = {"GroupName": group, "ImageId": default_image, **given}
         with problems.collected():
             workers[group] = image_of(template_files.WORKERS, parameters, ec2, say)
     vpc: Mapping[str, str] = {}
@@ -99,10 +117,20 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
 
 
 def check_subnets(description: ClusterSpec, ec2: Any, say: Say) -> dict[str, str]:
-    """Check subnets that the user gives, and return the parameters that follow from them."""
+    """Check subnets that the user gives, and return the parameters `VpcId` and `VpcCidr`.
+
+    Raises DeploymentError in these cases:
+
+    - `vpc_of` refuses the subnets.
+    - The addresses of the pods or of the API do not fit the VPC.
+    - The functions could not reach AWS from the subnets.
+    """
     vpc = vpc_of(description.subnets, ec2)
-    (first,) = ec2.describe_subnets(SubnetIds=[description.subnets[0]])["Subnets"]
-    if wrong := list(wrong_addresses(description.cluster, vpc["VpcCidr"], first["CidrBlock"])):
+    answer = ec2.describe_subnets(SubnetIds=[description.subnets[0]])
+    (first_subnet,) = answer["Subnets"]
+    vpc_cidr = vpc["VpcCidr"]
+    subnet_cidr = first_subnet["CidrBlock"]
+    if wrong := list(wrong_addresses(description.cluster, vpc_cidr, subnet_cidr)):
         raise DeploymentError("; ".join(wrong))
     with if_allowed(say):
         refuse_closed_subnets(description.subnets, vpc["VpcId"], ec2)
@@ -115,36 +143,41 @@ def if_allowed(say: Say) -> Iterator[None]:
     try:
         yield
     except ClientError as refusal:
-        if refusal.response["Error"]["Code"] != "UnauthorizedOperation":
+        code = refusal.response["Error"]["Code"]
+        if code != "UnauthorizedOperation":
             raise
         say(f"not checked: {refusal}")
 
 
 def refuse_living_machines(cluster: str, ec2: Any) -> None:
-    """Refuse to create a cluster whose name already has machines."""
+    """Refuse to create a cluster whose name already has machines.
+
+    Every instance with the cluster's tag counts, even a stopped instance. The DeploymentError names
+    up to three of them.
+    """
     of_cluster = [
         {"Name": "tag:regrow:cluster", "Values": [cluster]},
         {"Name": "instance-state-name", "Values": ALIVE},
     ]
     pages = ec2.get_paginator("describe_instances").paginate(Filters=of_cluster)
-    instances = [
-        instance["InstanceId"]
-        for page in pages
-        for reservation in page["Reservations"]
-        for instance in reservation["Instances"]
-    ]
+    reservations = [reservation for page in pages for reservation in page["Reservations"]]
+    instances: list[str] = []
+    for reservation in reservations:
+        instances += [instance["InstanceId"] for instance in reservation["Instances"]]
     if instances:
+        examples = ", ".join(sorted(instances)[:3])
         raise DeploymentError(
-            f"a cluster {cluster} is there already, with {', '.join(sorted(instances)[:3])}. "
+            f"a cluster {cluster} is there already, with {examples}. "
             "`regrow deploy` updates its functions. A new cluster needs another name"
         )
 
 
 def refuse_what_no_update_can_do(description: ClusterSpec, session: Any) -> None:
-    """Refuse changes that no stack update can make.
+    """Raise DeploymentError for changes that no stack update can make.
 
-    The network of running machines cannot shrink or get other addresses. The API keeps its address.
-    An update ends no control plane.
+    - The network of running machines cannot shrink or get other addresses.
+    - The API keeps its address.
+    - An update terminates no control plane, so the count must reach the group's desired capacity.
 
     AWS would try all of this. It would delete the route out of a zone in use, or wait for machines
     that are protected from scale-in.
@@ -154,17 +187,21 @@ def refuse_what_no_update_can_do(description: ClusterSpec, session: Any) -> None
     if network and not description.subnets:
         _refuse_smaller_network(parameters_of(network), description.network)
     wanted = defaults(template_files.CLUSTER) | description.cluster
-    current = parameters_of(standing(f"regrow-{description.name}-cluster", formation) or {})
-    if current.get("ApiAddress", wanted["ApiAddress"]) != wanted["ApiAddress"]:
+    cluster_stack = standing(f"regrow-{description.name}-cluster", formation)
+    current = parameters_of(cluster_stack or {})
+    wanted_address = wanted["ApiAddress"]
+    current_address = current.get("ApiAddress", wanted_address)
+    if current_address != wanted_address:
         raise DeploymentError(
-            f"api_address is {current['ApiAddress'] or 'not given'!r} in the existing cluster. It "
+            f"api_address is {current_address or 'not given'!r} in the existing cluster. It "
             "cannot change, because all machines use it"
         )
     count = int(wanted["ControlPlaneCount"])
     name = f"regrow-{description.name}-control-plane"
     autoscaling = session.client("autoscaling")
     answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])
-    desired = sum(int(group["DesiredCapacity"]) for group in answer["AutoScalingGroups"])
+    groups = answer["AutoScalingGroups"]
+    desired = sum(int(group["DesiredCapacity"]) for group in groups)
     if desired > count:
         raise DeploymentError(
             f"control_planes.count is {count}, and there are {desired}. An update never removes "
@@ -173,26 +210,43 @@ def refuse_what_no_update_can_do(description: ClusterSpec, session: Any) -> None
 
 
 def _refuse_smaller_network(current: Mapping[str, str], given: Mapping[str, str]) -> None:
-    cidr = given.get("Cidr", defaults(template_files.NETWORK)["Cidr"])
-    has_fewer_zones = int(given.get("Zones", current["Zones"])) < int(current["Zones"])
-    if has_fewer_zones or cidr != current["Cidr"]:
+    """Raise DeploymentError if the file asks for fewer zones or for another CIDR block.
+
+    `current` are the parameters of the existing stack, and `given` are those of the file. If the
+    file gives no zones, the current number stays. If it gives no block, the template's default
+    applies, which may differ from the current block.
+    """
+    current_cidr = current["Cidr"]
+    current_zones = current["Zones"]
+    default_cidr = defaults(template_files.NETWORK)["Cidr"]
+    wanted_cidr = given.get("Cidr", default_cidr)
+    wanted_zones = given.get("Zones", current_zones)
+    has_fewer_zones = int(wanted_zones) < int(current_zones)
+    if has_fewer_zones or wanted_cidr != current_cidr:
         raise DeploymentError(
-            f"network is {current['Cidr']} in {current['Zones']} zones, and machines use it. You "
+            f"network is {current_cidr} in {current_zones} zones, and machines use it. You "
             "can only add zones"
         )
 
 
 def standing(stack_name: str, formation: Any) -> dict[str, Any] | None:
-    """Return the stack, or None. A stack that a failed creation has left counts as none."""
+    """Return the stack, or None. A stack that a failed creation has left counts as missing."""
     stack = describe(formation, stack_name)
-    return stack if stack and stack["StackStatus"] not in EMPTY_SHELL else None
+    if not stack or stack["StackStatus"] in EMPTY_SHELL:
+        return None
+    return stack
 
 
 def defaults(template: Path) -> dict[str, str]:
-    """Return the defaults of the parameters that the file does not give."""
+    """Return the default of each parameter of the template, as text.
+
+    Parameters without a default are left out. `defaults(template) | given` has the values that a
+    stack gets.
+    """
+    declarations = template_files.parameters(template)
     return {
         name: str(declared["Default"])
-        for name, declared in template_files.parameters(template).items()
+        for name, declared in declarations.items()
         if "Default" in declared
     }
 
@@ -205,11 +259,17 @@ def image_of(
     *,
     controls: bool = False,
 ) -> dict[str, str]:
-    """Return the given parameters, and the name of the image's root disk.
+    """Check a group's image. Return the given parameters, and the root disk as `RootDevice`.
 
-    The root disk gets the size that is wanted. Raises DeploymentError if EC2 cannot launch the
-    image, or if `mint` would refuse its machines. `controls` means that the image is for new
-    control planes.
+    The template needs that name to give the root disk the wanted size. `controls` means that the
+    image is for new control planes.
+
+    Raises DeploymentError if EC2 cannot launch the image, or if `mint` would refuse its machines:
+
+    - The image does not exist, or has no tag with its version of Kubernetes.
+    - `controls` is set, and that version is older than OLDEST_CONTROL_PLANE.
+    - An instance type cannot run the image, or the account may not launch that type.
+    - The image's disk is larger than the wanted disk.
     """
     image_id = given["ImageId"]
     image = _image(image_id, ec2)
@@ -226,6 +286,7 @@ def image_of(
         )
     parameters = defaults(template) | dict(given)
     types = {value for name, value in parameters.items() if name.endswith("InstanceType")}
+    # An instance type that the group does not use is an empty text.
     wanted_types = sorted(types - {""})
     with if_allowed(say):
         refuse_unfit_types(image, wanted_types, ec2)
@@ -244,16 +305,19 @@ def image_of(
 def _root_disk_gib(image: Mapping[str, Any]) -> int:
     """Return the size of the image's root disk, or 0 if the image does not say it."""
     for mapping in image.get("BlockDeviceMappings", ()):
-        if "Ebs" in mapping and mapping["DeviceName"] == image.get("RootDeviceName"):
+        root_device = image.get("RootDeviceName")
+        if "Ebs" in mapping and mapping["DeviceName"] == root_device:
             return int(mapping["Ebs"].get("VolumeSize", 0))
     return 0
 
 
 def _image(image_id: str, ec2: Any) -> Mapping[str, Any]:
+    """Return EC2's description of the image. Raise DeploymentError if the account cannot see it."""
     try:
         images = ec2.describe_images(ImageIds=[image_id])["Images"]
     except ClientError as refusal:
-        if not refusal.response["Error"]["Code"].startswith("InvalidAMIID"):
+        code = refusal.response["Error"]["Code"]
+        if not code.startswith("InvalidAMIID"):
             raise
         images = []
     if not images:
@@ -269,24 +333,29 @@ def _minor(version: str) -> tuple[int, ...]:
 
     An invalid version counts as new enough, because `mint` checks the version again.
     """
-    parts = version.lstrip("v").split(".")[:2]
-    if not all(part.isdigit() for part in parts):
+    numbers = version.lstrip("v").split(".")
+    major_and_minor = numbers[:2]
+    if not all(number.isdigit() for number in major_and_minor):
         return OLDEST_CONTROL_PLANE
-    return tuple(map(int, parts))
+    return tuple(map(int, major_and_minor))
 
 
 def vpc_of(subnets: Sequence[str], ec2: Any) -> dict[str, str]:
-    """Return the parameters of infra/cluster that follow from the subnets.
+    """Return the parameters of infra/cluster that follow from the subnets: `VpcId` and `VpcCidr`.
 
-    The subnets must be in one VPC and in several zones.
+    Raises DeploymentError unless all of this is true:
+
+    - The subnets are in one VPC and in at least two zones, with one subnet in each zone.
+    - They are all in the first CIDR block of the VPC.
+    - That block does not overlap kubeadm's network for Services.
     """
     described = ec2.describe_subnets(SubnetIds=list(subnets))["Subnets"]
     vpcs = {subnet["VpcId"] for subnet in described}
     zones = {subnet["AvailabilityZone"] for subnet in described}
     if len(vpcs) > 1:
+        vpc_ids = ", ".join(sorted(vpcs))
         raise DeploymentError(
-            f"network.subnets are in {len(vpcs)} VPCs ({', '.join(sorted(vpcs))}); use subnets of "
-            "one VPC"
+            f"network.subnets are in {len(vpcs)} VPCs ({vpc_ids}); use subnets of one VPC"
         )
     if len(zones) < 2:
         raise DeploymentError(
@@ -297,7 +366,8 @@ def vpc_of(subnets: Sequence[str], ec2: Any) -> dict[str, str]:
             "network.subnets has several subnets in one zone; the API's load balancer accepts one "
             "per zone"
         )
-    (vpc,) = ec2.describe_vpcs(VpcIds=list(vpcs))["Vpcs"]
+    answer = ec2.describe_vpcs(VpcIds=list(vpcs))
+    (vpc,) = answer["Vpcs"]
     block = IPv4Network(vpc["CidrBlock"])
     if block.overlaps(SERVICES):
         raise DeploymentError(
@@ -310,17 +380,22 @@ def vpc_of(subnets: Sequence[str], ec2: Any) -> dict[str, str]:
         if not IPv4Network(subnet["CidrBlock"]).subnet_of(block)
     ]
     if outside:
+        subnet_ids = ", ".join(outside)
         raise DeploymentError(
-            f"network.subnets has {', '.join(outside)} outside {block}, the first block of their "
-            "VPC"
+            f"network.subnets has {subnet_ids} outside {block}, the first block of their VPC"
         )
     return {"VpcId": vpc["VpcId"], "VpcCidr": vpc["CidrBlock"]}
 
 
 def _zones_of_network(description: ClusterSpec, formation: Any, ec2: Any) -> tuple[str, ...]:
-    """Return the zones of the network. An existing network keeps its zones and may get another."""
+    """Return the zones of the network. An existing network keeps its zones and may get another.
+
+    A new zone must offer the instance type of the control planes, and the first instance type of
+    each group of workers. Raises DeploymentError if too few zones do.
+    """
     stack = standing(f"regrow-{description.name}-network", formation)
-    subnets = outputs(stack or {}).get("SubnetIds", "")
+    stack_outputs = outputs(stack or {})
+    subnets = stack_outputs.get("SubnetIds", "")
     current = zones_of(subnets.split(","), ec2) if subnets else ()
     control_planes = defaults(template_files.CLUSTER) | description.cluster
     types = {control_planes["ControlPlaneInstanceType"]}
@@ -328,4 +403,5 @@ def _zones_of_network(description: ClusterSpec, formation: Any, ec2: Any) -> tup
         workers = defaults(template_files.WORKERS) | group
         types.add(workers["InstanceType"])
     wanted = description.network.get("Zones")
-    return choose_zones(current, sorted(types), int(wanted) if wanted else None, ec2)
+    zone_count = int(wanted) if wanted else None
+    return choose_zones(current, sorted(types), zone_count, ec2)

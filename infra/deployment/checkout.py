@@ -17,22 +17,33 @@ from infra.deployment.errors import DeploymentError
 
 
 def share_stage(project: Project, checkout: Path) -> None:
-    """Write the stage's configuration into the checkout, and share the checkout's records."""
+    """Write the stage's configuration into the checkout, and share the checkout's records.
+
+    The project must be configured already. The stages of other clusters stay as they are.
+    """
     configuration = _read(checkout)
-    configuration.setdefault("stages", {})[project.stage] = project.configured()
+    stage = project.configured()
+    stages = configuration.setdefault("stages", {})
+    stages[project.stage] = stage
     _write(checkout, configuration)
-    _share_records(project.state_file.parent, checkout / ".chalice" / "deployed")
+    shared_records = checkout / ".chalice" / "deployed"
+    _share_records(project.state_file.parent, shared_records)
 
 
 def forget_stage(stage: str, checkout: Path) -> None:
     """Remove the stage from the checkout's configuration, once its functions are deleted."""
     configuration = _read(checkout)
-    if configuration.get("stages", {}).pop(stage, None):
+    removed = configuration.get("stages", {}).pop(stage, None)
+    if removed:
         _write(checkout, configuration)
 
 
 def _share_records(own: Path, shared: Path) -> None:
-    """Replace the copy's folder by a link, and keep the records of earlier versions there."""
+    """Replace the copy's folder of records, `own`, by a link to the checkout's folder, `shared`.
+
+    Records that an earlier version left in `own` move to `shared`. If both folders have a file of
+    the same name, the file in `shared` stays.
+    """
     if own.is_symlink():
         return
     shared.mkdir(parents=True, exist_ok=True)
@@ -45,6 +56,7 @@ def _share_records(own: Path, shared: Path) -> None:
 
 
 def _read(checkout: Path) -> dict[str, Any]:
+    """Return the checkout's chalice configuration. Raise DeploymentError if it is not JSON."""
     file = _file(checkout)
     try:
         found: dict[str, Any] = json.loads(file.read_text())
@@ -54,7 +66,8 @@ def _read(checkout: Path) -> dict[str, Any]:
 
 
 def _write(checkout: Path, configuration: dict[str, Any]) -> None:
-    _file(checkout).write_text(json.dumps(configuration, indent=2) + "\n")
+    text = json.dumps(configuration, indent=2) + "\n"
+    _file(checkout).write_text(text)
 
 
 def _file(checkout: Path) -> Path:

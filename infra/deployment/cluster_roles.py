@@ -23,16 +23,21 @@ from infra.node.function_credentials import FUNCTION_GROUPS, TOKEN, way_of
 KUBERNETES = Path(__file__).resolve().parents[1] / "kubernetes"
 MANIFESTS = sorted(KUBERNETES.glob("*.yaml"))
 OF_TOKENS = sorted(KUBERNETES.glob("tokens/*.yaml"))
+"""These manifests are applied only if at least one function uses a token."""
 POLL_S = 1
 POLLS = 60
-_HAS_NOT_RUN = -1  # GetCommandInvocation, ResponseCode
+_HAS_NOT_RUN = -1
+"""The `ResponseCode` of GetCommandInvocation for a command that has not run."""
 
 
 def apply_roles(cluster: str, session: Any, say: Callable[[str], None]) -> str | None:
     """Apply the rights through a control plane.
 
-    Return why the operator must apply them by hand, or None. A new cluster needs nothing, because
-    its first control plane applies them. A cluster that `create` did not make has no such document.
+    Return why the operator must apply them by hand, or None. An error of AWS becomes such a reason,
+    and is not raised. None also means that nothing was sent, in two cases:
+
+    - The cluster is new, so its first control plane will apply the rights.
+    - The cluster has no SSM document for this, because `create` did not make it.
     """
     by_hand = "kubectl apply -f infra/kubernetes"
     document = f"regrow-{cluster}-rights"
@@ -45,49 +50,58 @@ def apply_roles(cluster: str, session: Any, say: Callable[[str], None]) -> str |
             return None
         revoked = groups_without_roles(cluster, ssm)
         if revoked:
+            group_names = ", ".join(sorted(revoked))
             say(
-                f"no rights for {', '.join(sorted(revoked))}: these functions use a token now, and "
+                f"no rights for {group_names}: these functions use a token now, and "
                 "their old certificates may have leaked"
             )
             by_hand = "do it by hand, as `regrow runbook credentials` says"
         with_name = [{"Key": "Name", "Values": [document]}]
-        if not ssm.list_documents(Filters=with_name)["DocumentIdentifiers"]:
+        documents = ssm.list_documents(Filters=with_name)["DocumentIdentifiers"]
+        if not documents:
             say(
-                f"rights in the cluster: there is no document {document}, so they are yours to "
-                f"apply: {by_hand}"
+                f"rights in the cluster: there is no document {document}, so you must apply "
+                f"them: {by_hand}"
             )
             return None
         instances = control_planes(cluster, session.client("autoscaling"))
+        # If no control plane is in service yet, use the instance that created the cluster.
         instances = instances or [creators[0]["Value"]]
-        failure = apply(ssm, document, instances, bundled(revoked), say)
+        manifests = bundled(revoked)
+        failure = apply(ssm, document, instances, manifests, say)
     except (ClientError, ValueError) as error:
         failure = str(error)
-    return f"{failure}; run this again, or {by_hand}" if failure else None
+    if not failure:
+        return None
+    return f"{failure}; run this again, or {by_hand}"
 
 
 def groups_without_roles(cluster: str, ssm: Any) -> set[str]:
-    """Return the groups of functions that use tokens now.
+    """Return the Kubernetes groups of the functions that use tokens now.
 
     Functions use tokens after a certificate has leaked. The leaked certificate must not get their
-    rights.
+    rights. The kubeconfig of each function, in Parameter Store, shows what the function uses.
     """
-    names = {
+    group_by_parameter = {
         f"/regrow/{cluster}/kubeconfig/{identity}": group
         for identity, group in FUNCTION_GROUPS.items()
     }
-    published = ssm.get_parameters(Names=list(names), WithDecryption=True)["Parameters"]
-    return {
-        names[parameter["Name"]]
-        for parameter in published
-        if way_of(json.loads(parameter["Value"])) == TOKEN
-    }
+    answer = ssm.get_parameters(Names=list(group_by_parameter), WithDecryption=True)
+    groups = set()
+    for parameter in answer["Parameters"]:
+        kubeconfig = json.loads(parameter["Value"])
+        if way_of(kubeconfig) == TOKEN:
+            groups.add(group_by_parameter[parameter["Name"]])
+    return groups
 
 
 def control_planes(cluster: str, autoscaling: Any) -> list[str]:
-    """Return the control planes in service."""
-    answer = autoscaling.describe_auto_scaling_groups(
-        AutoScalingGroupNames=[f"regrow-{cluster}-control-plane"]
-    )
+    """Return the instance ids of the control planes that are InService.
+
+    The list is empty if the group `regrow-CLUSTER-control-plane` does not exist.
+    """
+    name = f"regrow-{cluster}-control-plane"
+    answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])
     return [
         instance["InstanceId"]
         for group in answer["AutoScalingGroups"]
@@ -101,7 +115,8 @@ def apply(
 ) -> str | None:
     """Apply the manifests on one instance. Return None after success, else why it failed.
 
-    Another instance is used only if the command did not run, because all use the same API.
+    `manifests` is the text that `bundled` returns. The instances are tried in order. The next
+    instance is used only if the command did not run, because all use the same API.
     """
     failure = "there is no control plane"
     for instance in instances:
@@ -111,11 +126,15 @@ def apply(
             failure = f"{instance}: {error}"
             continue
         if invocation["Status"] == "Success":
-            say(f"rights in the cluster: {summary(invocation['StandardOutputContent'])}")
+            changes = summary(invocation["StandardOutputContent"])
+            say(f"rights in the cluster: {changes}")
             return None
-        errors = invocation["StandardErrorContent"].strip()[-1000:]
-        failure = f"{instance}: {invocation['StatusDetails']} {errors}".strip()
-        if invocation["ResponseCode"] != _HAS_NOT_RUN:
+        error_output = invocation["StandardErrorContent"].strip()
+        errors = error_output[-1000:]
+        status = invocation["StatusDetails"]
+        failure = f"{instance}: {status} {errors}".strip()
+        has_run = invocation["ResponseCode"] != _HAS_NOT_RUN
+        if has_run:
             break
     return failure
 
@@ -123,7 +142,8 @@ def apply(
 def run(ssm: Any, document: str, instance: str, manifests: str) -> dict[str, Any]:
     """Run the document on an instance and return the result within a minute.
 
-    Raises ClientError if the command cannot be sent.
+    The result is the answer of GetCommandInvocation. The caller must check its `Status`, because
+    the command may have failed or may still run. Raises ClientError if the command cannot be sent.
     """
     answer = ssm.send_command(
         DocumentName=document,
@@ -133,12 +153,13 @@ def run(ssm: Any, document: str, instance: str, manifests: str) -> dict[str, Any
         Parameters={"manifests": [manifests]},
         TimeoutSeconds=30,
     )
-    command = {"CommandId": answer["Command"]["CommandId"], "InstanceId": instance}
+    command_id = answer["Command"]["CommandId"]
+    command = {"CommandId": command_id, "InstanceId": instance}
     # If the command fails, the invocation has a better message than the waiter.
     with suppress(WaiterError):
-        ssm.get_waiter("command_executed").wait(
-            **command, WaiterConfig={"Delay": POLL_S, "MaxAttempts": POLLS}
-        )
+        waiter = ssm.get_waiter("command_executed")
+        polling = {"Delay": POLL_S, "MaxAttempts": POLLS}
+        waiter.wait(**command, WaiterConfig=polling)
     invocation: dict[str, Any] = ssm.get_command_invocation(**command)
     return invocation
 
@@ -152,17 +173,27 @@ def bundled(revoked: Set[str] = frozenset()) -> str:
     files = [*MANIFESTS, *OF_TOKENS] if revoked else MANIFESTS
     manifests: list[dict[str, Any]] = []
     for file in files:
-        manifests += filter(None, yaml.safe_load_all(file.read_text()))
+        documents = yaml.safe_load_all(file.read_text())
+        manifests += filter(None, documents)
     kept = [manifest for manifest in manifests if not _binds(manifest, revoked)]
-    text = json.dumps({"apiVersion": "v1", "kind": "List", "items": kept}, separators=(",", ":"))
-    return base64.b64encode(gzip.compress(text.encode(), mtime=0)).decode()
+    object_list = {"apiVersion": "v1", "kind": "List", "items": kept}
+    text = json.dumps(object_list, separators=(",", ":"))
+    compressed = gzip.compress(text.encode(), mtime=0)
+    return base64.b64encode(compressed).decode()
 
 
 def _binds(manifest: Mapping[str, Any], groups: Set[str]) -> bool:
-    return any(subject["name"] in groups for subject in manifest.get("subjects", ()))
+    """Return whether the object is a binding that has one of these groups as a subject."""
+    subjects = manifest.get("subjects", ())
+    return any(subject["name"] in groups for subject in subjects)
 
 
 def summary(output: str) -> str:
-    """Summarise kubectl's line for each object: `3 configured, 12 unchanged`."""
-    results = Counter(line.rpartition(" ")[2] for line in output.splitlines() if line)
-    return ", ".join(f"{count} {result}" for result, count in sorted(results.items()))
+    """Count kubectl's results, and return a text such as `3 configured, 12 unchanged`.
+
+    `output` has one line for each object. The last word of a line is its result.
+    """
+    lines = [line for line in output.splitlines() if line]
+    results = Counter(line.rpartition(" ")[2] for line in lines)
+    counts = [f"{count} {result}" for result, count in sorted(results.items())]
+    return ", ".join(counts)

@@ -30,6 +30,10 @@ HOOKS = {
     "launch_hook_timeout_s": "LaunchHookTimeoutSeconds",
     "terminate_hook_timeout_s": "TerminateHookTimeoutSeconds",
 }
+"""The fields that control planes and workers share.
+
+This table and the next four map each field of the file to its parameter in a template.
+"""
 CLUSTER_FIELDS = {
     "name": "ClusterName",
     "image": "ImageId",
@@ -61,6 +65,7 @@ WORKER_FIELDS = {
     **HOOKS,
 }
 _RESERVED = re.compile(r"([^/]*\.)?(kubernetes|k8s)\.io/.*")
+"""A label in these domains is accepted only if it also matches KUBELET_SETTABLE_LABELS."""
 KUBELET_SETTABLE_LABELS = re.compile(
     r"([^/]*\.)?(kubelet|node)\.kubernetes\.io/.*"
     r"|(beta\.)?kubernetes\.io/(arch|os|instance-type|hostname)"
@@ -78,8 +83,15 @@ SECTIONS = ("tell", "network", "control_planes", "workers", "settings", "limits"
 class ClusterSpec:
     """The parameters of each stack, except those that come from other stacks.
 
-    If `subnets` are given, no network is made. `workers` has the parameters of each group by its
-    name.
+    `cluster`, `workers` and `network` have only the values that the file gives, without defaults.
+    Their keys are the names in the templates, such as `ImageId`.
+
+    - `cluster`: the fields at the top of the file, and the table `control_planes`
+    - `workers`: the parameters of each group, by the group's name in the file
+    - `subnets`: the ids of existing subnets; if any are given, no network is made
+    - `settings`: environment variables of the functions, such as `REGROW_MODE`
+    - `listeners`: the receivers of alerts, from the table `tell`
+    - `limits`: all limits that get an alarm, with the changes of the file
     """
 
     name: str
@@ -98,7 +110,8 @@ def read_spec(file: Path) -> ClusterSpec:
     Raises DeploymentError that names every invalid field and what its value must be.
     """
     try:
-        return parse_spec(tomllib.loads(file.read_text()))
+        content = tomllib.loads(file.read_text())
+        return parse_spec(content)
     except OSError as error:
         raise DeploymentError(
             f"{file} cannot be read ({error.strerror}); see the example infra/cluster/example.toml"
@@ -110,11 +123,17 @@ def read_spec(file: Path) -> ClusterSpec:
 
 
 def parse_spec(content: Mapping[str, Any]) -> ClusterSpec:
-    """Check the content of a cluster's file, as `read_spec` does."""
+    """Check the content of a cluster's file, as `read_spec` does.
+
+    `content` is the parsed TOML. This makes no call to AWS, so images, instance types and existing
+    subnets are checked later, in `checking`. Receivers of alerts may be read from environment
+    variables.
+    """
     read = _Reader()
     top = {name: value for name, value in content.items() if name not in SECTIONS}
     cluster = read.section("", top, CLUSTER, CLUSTER_FIELDS)
-    read.wrong.extend(f"{name} is missing" for name in ("name", "image") if name not in content)
+    missing = [name for name in ("name", "image") if name not in content]
+    read.wrong.extend(f"{name} is missing" for name in missing)
     given_network = read.table("network", content.get("network", {}))
     subnets = read.subnets(given_network)
     new_network = {name: value for name, value in given_network.items() if name != "subnets"}
@@ -125,30 +144,46 @@ def parse_spec(content: Mapping[str, Any]) -> ClusterSpec:
         )
     control_planes = content.get("control_planes", {})
     cluster |= read.section("control_planes", control_planes, CLUSTER, CONTROL_PLANE_FIELDS)
+    workers = {name: read.workers(name, given) for name, given in groups.items()}
+    network = read.section("network", new_network, NETWORK, NETWORK_FIELDS)
+    given_settings = read.table("settings", content.get("settings", {}))
+    settings = read.settings(given_settings)
+    given_listeners = read.table("tell", content.get("tell", {}))
+    listeners = read.listeners(given_listeners)
+    limits = read.limits(content.get("limits", {}))
     description = ClusterSpec(
         name=cluster.get("ClusterName", ""),
         cluster=cluster,
-        workers={name: read.workers(name, given) for name, given in groups.items()},
+        workers=workers,
         subnets=subnets,
-        network=read.section("network", new_network, NETWORK, NETWORK_FIELDS),
-        settings=read.settings(read.table("settings", content.get("settings", {}))),
-        listeners=read.listeners(read.table("tell", content.get("tell", {}))),
-        limits=read.limits(content.get("limits", {})),
+        network=network,
+        settings=settings,
+        listeners=listeners,
+        limits=limits,
     )
     read.addresses(description)
     read.hooks(description)
     if read.wrong:
-        raise DeploymentError("".join(f"\n  {problem}" for problem in read.wrong).lstrip())
+        problems = "".join(f"\n  {problem}" for problem in read.wrong)
+        raise DeploymentError(problems.lstrip())
     return description
 
 
 @dataclass(frozen=True)
 class _Reader:
-    """Reads fields. It collects wrong values, each with what the value must be."""
+    """Reads fields. It collects wrong values, each with what the value must be.
+
+    A method adds its messages to `wrong` and goes on, so that the user sees all mistakes at once.
+    The results are usable only if `wrong` is empty at the end.
+
+    In all methods, `path` says where a value is in the file, such as `workers.spot`. It is only
+    used for messages.
+    """
 
     wrong: list[str] = field(default_factory=list)
 
     def table(self, path: str, given: object) -> dict[str, Any]:
+        """Return the value if it is a table. Otherwise report it, and return an empty table."""
         if isinstance(given, dict):
             return given
         self.wrong.append(f"{path} is {given!r}; it must be a table")
@@ -157,16 +192,21 @@ class _Reader:
     def section(
         self, path: str, given: object, template: Path, fields: Mapping[str, str]
     ) -> dict[str, str]:
-        """Return the template's parameters that belong to the fields of a table."""
+        """Return the template's parameters that belong to the fields of a table.
+
+        `fields` maps each valid field of the table to its parameter. For example, `count = 3` of
+        the control planes becomes `{"ControlPlaneCount": "3"}`. A field that is unknown or has an
+        invalid value is reported and left out.
+        """
         declared = parameters(template)
         values: dict[str, str] = {}
-        for name, value in _spread(self.table(path, given)).items():
+        table = self.table(path, given)
+        for name, value in _spread(table).items():
             field_path = f"{path}.{name}".removeprefix(".")
             text = _text(value)
             if name not in fields:
-                self.wrong.append(
-                    f"{field_path} is no field; the valid fields are {', '.join(fields)}"
-                )
+                valid = ", ".join(fields)
+                self.wrong.append(f"{field_path} is no field; the valid fields are {valid}")
             elif (changed := _changed_by_toml(value)) is not None:
                 self.wrong.append(
                     f"{field_path} has the number {changed}, which may differ from what you typed; "
@@ -179,8 +219,13 @@ class _Reader:
         return values
 
     def subnets(self, network: Mapping[str, Any]) -> tuple[str, ...]:
+        """Return the ids of the existing subnets that the table `network` names, if any.
+
+        All other fields of that table describe a new network, so they are wrong beside `subnets`.
+        """
         given = network.get("subnets", [])
-        if not isinstance(given, list) or not all(isinstance(subnet, str) for subnet in given):
+        is_valid = isinstance(given, list) and all(isinstance(subnet, str) for subnet in given)
+        if not is_valid:
             self.wrong.append(f"network.subnets is {given!r}; it must be a list of subnet ids")
             return ()
         if given and len(network) > 1:
@@ -192,23 +237,38 @@ class _Reader:
         return tuple(given)
 
     def workers(self, name: str, given: object) -> dict[str, str]:
-        """Return the parameters of one group, after checks that the template cannot make."""
+        """Return the parameters of one group, after checks that the template cannot make.
+
+        These checks cover the syntax of labels and taints, labels that a kubelet may not set, and
+        the group's sizes. The group's `name` is checked too, but is not among the parameters.
+        """
         path = f"workers.{name}"
-        if wrong := wrong_with(name, parameters(WORKERS)["GroupName"]):
+        declared = parameters(WORKERS)["GroupName"]
+        if wrong := wrong_with(name, declared):
             self.wrong.append(f"{path} is no name for a group; it must be {wrong}")
         group = self.section(path, given, WORKERS, WORKER_FIELDS)
         labels = group.get("NodeLabels", "").split(",")
         taints = group.get("NodeTaints", "").split(",")
         self.pairs(f"{path}.labels", labels)
-        self.pairs(f"{path}.taints", [taint.rpartition(":")[0] for taint in taints])
-        self.label_names(f"{path}.labels", [label.partition("=")[0] for label in labels])
+        # A taint is NAME=VALUE:EFFECT. Without its effect, it has the form of a label.
+        taint_pairs = [taint.rpartition(":")[0] for taint in taints]
+        self.pairs(f"{path}.taints", taint_pairs)
+        label_names = [label.partition("=")[0] for label in labels]
+        self.label_names(f"{path}.labels", label_names)
         self.group_size(path, group)
         return group
 
     def group_size(self, path: str, group: Mapping[str, str]) -> None:
+        """Check that a group's count lies between its minimum and its maximum.
+
+        A size that the file does not give comes from the template's default.
+        """
         declared = parameters(WORKERS)
-        sizes = ("Minimum", "DesiredCount", "Maximum")
-        least, wanted, most = (int(group.get(size, declared[size]["Default"])) for size in sizes)
+        sizes = []
+        for name in ("Minimum", "DesiredCount", "Maximum"):
+            default = declared[name]["Default"]
+            sizes.append(int(group.get(name, default)))
+        least, wanted, most = sizes
         if not least <= wanted <= most:
             self.wrong.append(
                 f"{path}.count is {wanted}; it must be from minimum ({least}) to maximum ({most})"
@@ -216,14 +276,18 @@ class _Reader:
 
     def label_names(self, path: str, names: Iterable[str]) -> None:
         """Check that a kubelet may set these labels on its own Node."""
-        self.wrong.extend(
-            f"{path} has {name}, which the kubelet refuses; use a domain of your own"
-            for name in names
-            if _RESERVED.fullmatch(name) and not KUBELET_SETTABLE_LABELS.fullmatch(name)
-        )
+        reserved = [name for name in names if _RESERVED.fullmatch(name)]
+        for name in reserved:
+            if not KUBELET_SETTABLE_LABELS.fullmatch(name):
+                self.wrong.append(
+                    f"{path} has {name}, which the kubelet refuses; use a domain of your own"
+                )
 
     def pairs(self, path: str, pairs: Iterable[str]) -> None:
-        """Check labels or taints. Both have names and values of the same form."""
+        """Check labels or taints. Both have names and values of the same form.
+
+        Each pair is a text such as `NAME=VALUE`. Empty texts are skipped.
+        """
         self.wrong.extend(
             f"{path} has {pair}, which Kubernetes refuses: a name and a value have at most 63 "
             "letters, digits, '-', '_' and '.', and begin and end with a letter or digit; a "
@@ -248,16 +312,22 @@ class _Reader:
         """
         vpc = first_subnet = None
         if not description.subnets:
-            vpc = description.network.get("Cidr", parameters(NETWORK)["Cidr"]["Default"])
+            default_cidr = parameters(NETWORK)["Cidr"]["Default"]
+            vpc = description.network.get("Cidr", default_cidr)
             # The template divides the network into four parts, and the first is the first subnet.
-            first_subnet = str(next(IPv4Network(vpc).subnets(prefixlen_diff=2)))
+            quarters = IPv4Network(vpc).subnets(prefixlen_diff=2)
+            first_subnet = str(next(quarters))
         self.wrong.extend(wrong_addresses(description.cluster, vpc, first_subnet))
 
     def listeners(self, given: Mapping[str, Any]) -> AlertTargets:
-        self.wrong.extend(
-            f"tell.{name} is no field; the valid fields are {', '.join(ALERT_FIELDS)}"
-            for name in given.keys() - ALERT_FIELDS
-        )
+        """Return the receivers of alerts that the table `tell` names.
+
+        Each value is one text. A value such as `$NAME` is read from that environment variable.
+        """
+        valid = ", ".join(ALERT_FIELDS)
+        unknown = given.keys() - ALERT_FIELDS
+        for name in unknown:
+            self.wrong.append(f"tell.{name} is no field; the valid fields are {valid}")
         values = {}
         for name in ALERT_FIELDS:
             value = given.get(name, "")
@@ -275,15 +345,20 @@ class _Reader:
         return listeners
 
     def _from_environment(self, name: str, value: str) -> str:
-        """Read `$NAME` from the environment, so that no secret has to be in the file."""
+        """Read `$NAME` from the environment, so that no secret has to be in the file.
+
+        Any other value is returned as it is. A variable that is missing or empty is reported.
+        """
         if not value.startswith("$"):
             return value
-        secret = os.environ.get(value[1:], "")
+        variable = value[1:]
+        secret = os.environ.get(variable, "")
         if not secret:
             self.wrong.append(f"tell.{name} is {value}, which is not set in the environment")
         return secret
 
     def limits(self, given: object) -> tuple[Limit, ...]:
+        """Return all limits with the changes of the table `limits`, or none if it is invalid."""
         try:
             return limits_with(given)
         except DeploymentError as error:
@@ -291,26 +366,38 @@ class _Reader:
             return ()
 
     def settings(self, given: Mapping[str, Any]) -> dict[str, str]:
+        """Return the table `settings` as environment variables, or none if it is invalid."""
         try:
-            return read_settings(f"{name}={_text(value)}" for name, value in given.items())
+            assignments = [f"{name}={_text(value)}" for name, value in given.items()]
+            return read_settings(assignments)
         except DeploymentError as error:
             self.wrong.append(f"settings: {error}")
             return {}
 
 
 def _hooks(group: str, given: Mapping[str, str], template: Path) -> list[Hook]:
-    """Return the lifecycle hooks of a group, named after their fields."""
+    """Return the launch hook and the terminate hook of a group, named after their fields.
+
+    `group` is the group's path in the file, and `given` are its parameters. A timeout that the file
+    does not give comes from the template's default.
+    """
     hooks = []
     for field_name, parameter in HOOKS.items():
         is_launch = field_name.startswith("launch")
         transition = Transition.LAUNCHING if is_launch else Transition.TERMINATING
-        timeout_s = given.get(parameter, parameters(template)[parameter]["Default"])
-        hooks.append(Hook(group, field_name, transition, timedelta(seconds=int(timeout_s))))
+        default_s = parameters(template)[parameter]["Default"]
+        timeout_s = given.get(parameter, default_s)
+        timeout = timedelta(seconds=int(timeout_s))
+        hooks.append(Hook(group, field_name, transition, timeout))
     return hooks
 
 
 def _spread(given: Mapping[str, Any]) -> dict[str, Any]:
-    """Turn each instance type into a field of its own, as the template has it."""
+    """Turn each instance type into a field of its own, as the template has it.
+
+    For example, `{"instance_types": ["m5.large"]}` becomes `{"instance_types[0]": "m5.large"}`. All
+    other fields stay. So does an `instance_types` that is not a list.
+    """
     types = given.get("instance_types", [])
     if not isinstance(types, list):
         return dict(given)
@@ -321,9 +408,15 @@ def _spread(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _text(value: object) -> str:
-    """Return the value in the form that CloudFormation accepts."""
+    """Return the value in the form that CloudFormation accepts.
+
+    - The table `{a = 1, b = 2}` becomes `a=1,b=2`.
+    - The list `["a", "b"]` becomes `a,b`.
+    - A boolean becomes `true` or `false`.
+    """
     if isinstance(value, dict):
-        return ",".join(f"{key}={_text(text)}" for key, text in value.items())
+        pairs = [f"{key}={_text(text)}" for key, text in value.items()]
+        return ",".join(pairs)
     if isinstance(value, list):
         return ",".join(map(_text, value))
     if isinstance(value, bool):
@@ -332,8 +425,14 @@ def _text(value: object) -> str:
 
 
 def _changed_by_toml(value: object) -> float | None:
-    """Return the first number with a fraction, because TOML reads 1.30 as 1.3."""
+    """Return the first number with a fraction, because TOML reads 1.30 as 1.3.
+
+    The value may be a number, a list or a table. Return None if it has no such number.
+    """
     if isinstance(value, dict):
         value = list(value.values())
     values = value if isinstance(value, list) else [value]
-    return next((number for number in values if isinstance(number, float)), None)
+    for number in values:
+        if isinstance(number, float):
+            return number
+    return None

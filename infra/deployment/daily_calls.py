@@ -24,11 +24,16 @@ HARMLESS = {
 
 
 def rule_name(project: Project) -> str:
+    """Return the name of the EventBridge rule that makes the daily calls."""
     return f"{APP_NAME}-{project.stage}-daily"
 
 
 def call_daily(project: Project, arns: dict[str, str], session: Any) -> None:
-    """Create or update the daily rule. `arns` are those of the functions by their names."""
+    """Create or update the daily rule, and allow it to invoke the functions.
+
+    `arns` has the ARN of each existing function by its short name, such as `mint`. A function of
+    HARMLESS that is missing there is skipped.
+    """
     called = {name: request for name, request in HARMLESS.items() if name in arns}
     if not called:
         return

@@ -2,4 +2,4 @@
 
 
 class DeploymentError(Exception):
-    """The account stays as the last finished step left it. The next deployment goes on there."""
+    """The account stays as the last finished step left it. The next deployment continues there."""

@@ -33,13 +33,23 @@ def allow_fewer(autoscaling: Any, name: str, *, most: int) -> None:
 def ensure_size(
     autoscaling: Any, name: str, *, least: int, wanted: int, say: Callable[[str], None]
 ) -> None:
-    """Give the group its described size, unless this size was applied before."""
+    """Give the group its described size, unless this size was applied before.
+
+    `least` becomes the group's minimum. `wanted` is the count in the file, which COUNT_TAG records.
+    The desired capacity is never below `least`. Apart from that, it depends on the tag:
+
+    - If the tag has this count, the group keeps its current capacity.
+    - If the tag has another count, the group gets `wanted`, even if it shrinks.
+    - If there is no tag, the group gets `wanted` or keeps a larger capacity.
+    """
     answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])
     (group,) = answer["AutoScalingGroups"]
     tags = {tag["Key"]: tag["Value"] for tag in group["Tags"]}
     applied = tags.get(COUNT_TAG)
     current = int(group["DesiredCapacity"])
-    desired = max(least, current if applied == str(wanted) else wanted)
+    is_applied = applied == str(wanted)
+    capacity = current if is_applied else wanted
+    desired = max(least, capacity)
     # A group without this tag is from an older version and may have grown since.
     if applied is None:
         desired = max(current, desired)
@@ -48,7 +58,7 @@ def ensure_size(
         autoscaling.update_auto_scaling_group(
             AutoScalingGroupName=name, MinSize=least, DesiredCapacity=desired
         )
-    if applied != str(wanted):
+    if not is_applied:
         tag = {
             "ResourceId": name,
             "ResourceType": "auto-scaling-group",

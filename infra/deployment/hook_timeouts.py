@@ -27,7 +27,11 @@ SLACK = timedelta(minutes=1)
 
 @dataclass(frozen=True)
 class Hook:
-    """A lifecycle hook of Regrow, as a group has it."""
+    """A lifecycle hook of Regrow, as a group has it or will have it.
+
+    `group` and `name` are only used in messages. They are the names in AWS, or the table and the
+    field in a cluster's file.
+    """
 
     group: str
     name: str
@@ -36,11 +40,16 @@ class Hook:
 
     @property
     def longest_wait(self) -> timedelta:
+        """The longest time for which this hook can hold an instance, with heartbeats."""
         return min(LONGEST, MOST_HEARTBEATS * self.heartbeat_timeout)
 
 
 def reject_long_deadlines(environment: Mapping[str, str], session: Any) -> None:
-    """Raise DeploymentError with all settings that are invalid or too long for a hook."""
+    """Raise DeploymentError with all settings that are invalid or too long for a hook.
+
+    `environment` has all variables that the functions will get. The hooks are read from the
+    account.
+    """
     try:
         settings = Settings.from_env(environment)
     except ConfigurationError as error:
@@ -51,7 +60,12 @@ def reject_long_deadlines(environment: Mapping[str, str], session: Any) -> None:
 
 
 def too_long(settings: Settings, hooks: Iterable[Hook]) -> list[str]:
-    """Return a message for each deadline of Regrow that does not fit into a hook."""
+    """Return a message for each deadline of Regrow that does not fit into a hook.
+
+    The join deadline must fit into each launch hook, and the drain deadline into each terminate
+    hook. Both need SLACK to spare. A hook whose heartbeat timeout is below SHORTEST gets a message
+    too.
+    """
     deadlines = {
         Transition.LAUNCHING: ("REGROW_JOIN_DEADLINE_S", settings.join_deadline),
         Transition.TERMINATING: ("REGROW_DRAIN_DEADLINE_S", settings.drain.deadline),
@@ -60,18 +74,20 @@ def too_long(settings: Settings, hooks: Iterable[Hook]) -> list[str]:
     for hook in hooks:
         timeout = f"{hook.heartbeat_timeout.total_seconds():.0f} s"
         if hook.heartbeat_timeout < SHORTEST:
+            shortest_s = SHORTEST.total_seconds()
             messages.append(
                 f"hook {hook.name} of {hook.group} has a timeout of {timeout}; "
-                f"make it {SHORTEST.total_seconds():.0f} s or more, or it runs out between two "
-                "sweeps"
+                f"make it {shortest_s:.0f} s or more, or it runs out between two sweeps"
             )
         name, deadline = deadlines[hook.transition]
         if deadline + SLACK > hook.longest_wait:
-            longest_deadline = hook.longest_wait - SLACK
+            deadline_s = deadline.total_seconds()
+            longest_wait_s = hook.longest_wait.total_seconds()
+            longest_deadline_s = (hook.longest_wait - SLACK).total_seconds()
             messages.append(
-                f"{name} is {deadline.total_seconds():.0f}, but hook {hook.name} of {hook.group} "
-                f"lives {hook.longest_wait.total_seconds():.0f} s ({MOST_HEARTBEATS} heartbeats of "
-                f"{timeout}, at most 48 h): set it to {longest_deadline.total_seconds():.0f} or "
+                f"{name} is {deadline_s:.0f}, but hook {hook.name} of {hook.group} "
+                f"lives {longest_wait_s:.0f} s ({MOST_HEARTBEATS} heartbeats of "
+                f"{timeout}, at most 48 h): set it to {longest_deadline_s:.0f} or "
                 "less, or give the hook a longer timeout"
             )
     return messages
@@ -80,7 +96,8 @@ def too_long(settings: Settings, hooks: Iterable[Hook]) -> list[str]:
 def hooks_of(cluster: str, autoscaling: Any) -> tuple[Hook, ...]:
     """Read Regrow's hooks of all groups that have the cluster's tag."""
     of_cluster = [{"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster]}]
-    pages = autoscaling.get_paginator("describe_auto_scaling_groups").paginate(Filters=of_cluster)
+    paginator = autoscaling.get_paginator("describe_auto_scaling_groups")
+    pages = paginator.paginate(Filters=of_cluster)
     groups = [
         group["AutoScalingGroupName"] for page in pages for group in page["AutoScalingGroups"]
     ]
@@ -96,6 +113,7 @@ def hooks_of(cluster: str, autoscaling: Any) -> tuple[Hook, ...]:
 
 
 def _hook(group: str, described: Mapping[str, Any]) -> Hook:
+    """Convert one entry of DescribeLifecycleHooks into a Hook."""
     return Hook(
         group,
         described["LifecycleHookName"],

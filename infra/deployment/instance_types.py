@@ -18,9 +18,8 @@ def refuse_unfit_types(image: Mapping[str, Any], instance_types: Sequence[str], 
     Auto Scaling would try to launch such machines again and again, while the group's stack waits.
     """
     try:
-        pages = ec2.get_paginator("describe_instance_types").paginate(
-            InstanceTypes=list(instance_types)
-        )
+        paginator = ec2.get_paginator("describe_instance_types")
+        pages = paginator.paginate(InstanceTypes=list(instance_types))
         described = [instance_type for page in pages for instance_type in page["InstanceTypes"]]
     except ClientError as refusal:
         error = refusal.response["Error"]
@@ -29,20 +28,21 @@ def refuse_unfit_types(image: Mapping[str, Any], instance_types: Sequence[str], 
         raise DeploymentError(f"instance_types: {error['Message']}") from refusal
     for instance_type in described:
         if not _can_run(instance_type, image):
-            architectures = instance_type["ProcessorInfo"]["SupportedArchitectures"]
+            supported = instance_type["ProcessorInfo"]["SupportedArchitectures"]
+            architectures = " and ".join(supported)
             raise DeploymentError(
                 f"image {image['ImageId']} is for {image['Architecture']}, but "
-                f"{instance_type['InstanceType']} runs {' and '.join(architectures)}: take another "
+                f"{instance_type['InstanceType']} runs {architectures}: use another "
                 "image or instance type"
             )
 
 
 def _can_run(instance_type: Mapping[str, Any], image: Mapping[str, Any]) -> bool:
-    """Return whether the type has the image's architecture, if the image names one."""
+    """Return whether the type has the image's architecture. An image that names none fits all."""
     architecture = image.get("Architecture")
-    return not architecture or (
-        architecture in instance_type["ProcessorInfo"]["SupportedArchitectures"]
-    )
+    if not architecture:
+        return True
+    return architecture in instance_type["ProcessorInfo"]["SupportedArchitectures"]
 
 
 def refuse_free_plan(image: Mapping[str, Any], instance_types: Sequence[str], ec2: Any) -> None:
@@ -63,18 +63,17 @@ def refuse_free_plan(image: Mapping[str, Any], instance_types: Sequence[str], ec
                 raise
             if _FREE_PLAN not in error["Message"]:
                 continue
+            alternatives = " or ".join(_free_types(image, ec2))
             raise DeploymentError(
                 f"this account is on AWS's Free plan, which has no {name}: take "
-                f"{' or '.join(_free_types(image, ec2))}, or upgrade the plan"
+                f"{alternatives}, or upgrade the plan"
             ) from answer
 
 
 def _free_types(image: Mapping[str, Any], ec2: Any) -> list[str]:
+    """Return the instance types that are eligible for the Free Tier and can run the image."""
     eligible = [{"Name": "free-tier-eligible", "Values": ["true"]}]
     pages = ec2.get_paginator("describe_instance_types").paginate(Filters=eligible)
-    return sorted(
-        instance_type["InstanceType"]
-        for page in pages
-        for instance_type in page["InstanceTypes"]
-        if _can_run(instance_type, image)
-    )
+    described = [instance_type for page in pages for instance_type in page["InstanceTypes"]]
+    suitable = [instance_type for instance_type in described if _can_run(instance_type, image)]
+    return sorted(instance_type["InstanceType"] for instance_type in suitable)

@@ -19,7 +19,8 @@ def resume_launches(autoscaling: Any, name: str, say: Callable[[str], None]) -> 
     """
     answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])
     for group in answer["AutoScalingGroups"]:
-        if SUSPENDED_UNTIL_TAG not in {tag["Key"] for tag in group["Tags"]}:
+        tag_keys = {tag["Key"] for tag in group["Tags"]}
+        if SUSPENDED_UNTIL_TAG not in tag_keys:
             continue
         try:
             AutoScalingClient(autoscaling).resume_launch(name)

@@ -22,6 +22,8 @@ def await_interfaces_gone(project: Project, session: Any, say: Callable[[str], N
     Functions with the same subnet and security groups share an interface, which is named after one
     of them (Lambda developer guide, "Hyperplane ENIs"). So an interface may stay for other
     functions, and this does not wait for it.
+
+    Raises DeploymentError if other interfaces are still there after WITHIN_S.
     """
     ec2 = session.client("ec2")
     deadline = time.monotonic() + WITHIN_S
@@ -31,11 +33,12 @@ def await_interfaces_gone(project: Project, session: Any, say: Callable[[str], N
     of_functions = [{"Name": "description", "Values": patterns}]
     while interfaces := ec2.describe_network_interfaces(Filters=of_functions)["NetworkInterfaces"]:
         networks = _networks_in_use(session.client("lambda"))
-        if all(_network_of(interface) in networks for interface in interfaces):
+        all_are_shared = all(_network_of(interface) in networks for interface in interfaces)
+        if all_are_shared:
             return
         if not has_reported:
             say(
-                "waiting until Lambda gives the functions' network interfaces back, which may "
+                "waiting until Lambda releases the functions' network interfaces, which may "
                 "take twenty minutes"
             )
             has_reported = True
@@ -50,14 +53,17 @@ def await_interfaces_gone(project: Project, session: Any, say: Callable[[str], N
 def _networks_in_use(functions: Any) -> set[tuple[str, frozenset[str]]]:
     """Return each subnet of a function in this account, with the function's security groups."""
     pages = functions.get_paginator("list_functions").paginate()
-    networks = [function.get("VpcConfig", {}) for page in pages for function in page["Functions"]]
-    return {
-        (subnet, frozenset(network.get("SecurityGroupIds", ())))
-        for network in networks
-        for subnet in network.get("SubnetIds", ())
-    }
+    described = [function for page in pages for function in page["Functions"]]
+    in_use = set()
+    for function in described:
+        network = function.get("VpcConfig", {})
+        security_groups = frozenset(network.get("SecurityGroupIds", ()))
+        for subnet in network.get("SubnetIds", ()):
+            in_use.add((subnet, security_groups))
+    return in_use
 
 
 def _network_of(interface: Mapping[str, Any]) -> tuple[str, frozenset[str]]:
+    """Return the interface's subnet and security groups, in the form of `_networks_in_use`."""
     groups = frozenset(group["GroupId"] for group in interface["Groups"])
     return interface["SubnetId"], groups

@@ -55,10 +55,18 @@ UNUSED_DEPENDENCIES = (
 """Parts of the requirements that nothing here imports. Together they have some megabytes."""
 RUNTIME = f"python{sys.version_info[0]}.{sys.version_info[1]}"
 EPOCH = (1980, 1, 1, 0, 0, 0)
+"""The date and time of every entry in the zip."""
 
 
 @dataclass(frozen=True)
 class Package:
+    """A built zip of the functions.
+
+    - `path`: the file in the project, where chalice looks for it
+    - `sha256`: the digest of that file, in hexadecimal
+    - `size`: the size of that file in bytes, which is the compressed size
+    """
+
     path: Path
     sha256: str
     size: int
@@ -69,7 +77,13 @@ class Package:
 
 
 def build_package(project: Project, cache: Path, say: Say) -> Package:
-    """Put the package where chalice looks for it. The cache only saves time."""
+    """Build the package, and put it where chalice looks for it.
+
+    `write_project` must have filled the project before. The folder `cache` only saves time: the
+    same code and requirements are built once. Older packages in the project are deleted.
+
+    Raises DeploymentError if the build fails, or if the zip is larger than SIZE_LIMIT_MB.
+    """
     requirements = project.directory / "requirements.txt"
     key = _tree_digest(project.directory, _requirements_key(requirements))
     stored = cache / "packages" / f"{key}.zip"
@@ -78,13 +92,15 @@ def build_package(project: Project, cache: Path, say: Say) -> Package:
     else:
         dependencies = fetch_requirements(requirements, cache, say)
         _in_one_step(stored, lambda path: _write_zip(path, project, dependencies))
-    target = Path(_packager().deployment_package_filename(str(project.directory), RUNTIME))
+    file_name = _packager().deployment_package_filename(str(project.directory), RUNTIME)
+    target = Path(file_name)
     if target.parent.exists():
         shutil.rmtree(target.parent)
     target.parent.mkdir(parents=True)
     shutil.copyfile(stored, target)
     content = target.read_bytes()
-    package = Package(target, hashlib.sha256(content).hexdigest(), len(content))
+    sha256 = hashlib.sha256(content).hexdigest()
+    package = Package(target, sha256, len(content))
     if package.size_mb > SIZE_LIMIT_MB:
         raise DeploymentError(
             f"the package has {package.size_mb:.1f} MB, more than {SIZE_LIMIT_MB:.0f}; see what "
@@ -94,30 +110,38 @@ def build_package(project: Project, cache: Path, say: Say) -> Package:
 
 
 def _packager() -> LambdaDeploymentPackager:
-    return LambdaDeploymentPackager(OSUtils(), DependencyBuilder(OSUtils()), UI())
+    """Return chalice's packager, which is only asked for the file name that chalice expects."""
+    builder = DependencyBuilder(OSUtils())
+    return LambdaDeploymentPackager(OSUtils(), builder, UI())
 
 
 def _requirements_key(requirements: Path) -> str:
+    """Return the cache key of the requirements. It also changes with Python and with chalice."""
     return _digest(LAYOUT, RUNTIME, chalice.__version__, requirements.read_text())
 
 
 def fetch_requirements(requirements: Path, cache: Path, say: Say) -> Path:
     """Return a folder with the requirements and their dependencies, compiled for Lambda's platform.
 
-    They are fetched and built only once.
+    They are fetched and built only once. Raises DeploymentError if PyPI does not deliver a package,
+    or has no build of it for Lambda.
     """
-    folder = cache / "packages" / f"requirements-{_requirements_key(requirements)}"
+    key = _requirements_key(requirements)
+    folder = cache / "packages" / f"requirements-{key}"
     if folder.exists():
         return folder
     say("package: fetching requirements (once for these requirements)")
 
     def build(path: Path) -> None:
+        """Install the requirements into the new folder `path`, trim them and compile them."""
         path.mkdir()
         abi = LambdaDeploymentPackager._RUNTIME_TO_ABI[RUNTIME]
         try:
-            DependencyBuilder(OSUtils()).build_site_packages(abi, str(requirements), str(path))
+            builder = DependencyBuilder(OSUtils())
+            builder.build_site_packages(abi, str(requirements), str(path))
         except MissingDependencyError as missing:
-            names = ", ".join(sorted(package.identifier for package in missing.missing))
+            identifiers = sorted(package.identifier for package in missing.missing)
+            names = ", ".join(identifiers)
             raise DeploymentError(
                 f"no build of {names} fits Lambda's {RUNTIME}; pin a version that has one"
             ) from missing
@@ -133,30 +157,45 @@ def fetch_requirements(requirements: Path, cache: Path, say: Say) -> Path:
 
 
 def _delete_unused(dependencies: Path) -> None:
+    """Delete the parts of the installed requirements that no function needs.
+
+    These are folders with a name in EXCLUDED at any depth, UNUSED_DEPENDENCIES and chalice.
+    """
     folders = [path for path in dependencies.rglob("*") if path.is_dir()]
     for folder in folders:
         if folder.name in EXCLUDED:
             shutil.rmtree(folder, ignore_errors=True)
     for pattern in UNUSED_DEPENDENCIES:
         for path in list(dependencies.glob(pattern)):
-            shutil.rmtree(path) if path.is_dir() else path.unlink()
+            if path.is_dir():
+                shutil.rmtree(path)
+            else:
+                path.unlink()
     # `_write_zip` adds the part of chalice that runs in Lambda.
     shutil.rmtree(dependencies / "chalice", ignore_errors=True)
 
 
 def _write_zip(path: Path, project: Project, dependencies: Path) -> None:
+    """Write the zip with the app, the runtime part of chalice and the compiled `dependencies`.
+
+    All entries have the same date and mode, and a fixed order. So the same files give the same
+    digest, and `verify` can tell that a function already runs this package.
+    """
     with tempfile.TemporaryDirectory() as temporary:
         app = Path(temporary)
-        (app / "chalice").mkdir()
-        shutil.copyfile(inspect.getfile(chalice), app / "chalice" / "__init__.py")
-        shutil.copyfile(inspect.getfile(chalice.app), app / "chalice" / "app.py")
+        chalice_folder = app / "chalice"
+        chalice_folder.mkdir()
+        shutil.copyfile(inspect.getfile(chalice), chalice_folder / "__init__.py")
+        shutil.copyfile(inspect.getfile(chalice.app), chalice_folder / "app.py")
         shutil.copyfile(project.directory / "app.py", app / "app.py")
         shutil.copytree(project.directory / "vendor", app, dirs_exist_ok=True)
         _compile(app)
         with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED, compresslevel=9) as package:
             for root in (app, dependencies):
                 for file in _files(root):
-                    entry = zipfile.ZipInfo(str(file.relative_to(root)), EPOCH)
+                    name_in_zip = str(file.relative_to(root))
+                    entry = zipfile.ZipInfo(name_in_zip, EPOCH)
+                    # The upper 16 bits are the Unix mode: a regular file with rw-r--r--.
                     entry.external_attr = 0o100644 << 16
                     entry.compress_type = zipfile.ZIP_DEFLATED
                     package.writestr(entry, file.read_bytes())
@@ -179,15 +218,15 @@ def _compile(folder: Path) -> None:
         check=False,
     )
     if done.returncode:
-        raise DeploymentError(
-            f"the package holds Python that does not compile: {done.stdout.strip()[-500:]}"
-        )
+        last_output = done.stdout.strip()[-500:]
+        raise DeploymentError(f"the package has Python code that does not compile: {last_output}")
 
 
 def _in_one_step(target: Path, build: Callable[[Path], None]) -> None:
     """Build in a temporary folder beside the target, then rename.
 
-    So neither an interrupted build nor two builds at once leave an incomplete target.
+    So neither an interrupted build nor two builds at once leave an incomplete target. `build` gets
+    a path that does not exist yet, and must create a file or a folder there.
     """
     target.parent.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=target.parent, prefix=".building-") as temporary:
@@ -202,19 +241,33 @@ def _in_one_step(target: Path, build: Callable[[Path], None]) -> None:
 
 
 def _files(folder: Path) -> Iterator[Path]:
-    return (path for path in sorted(folder.rglob("*")) if path.is_file())
+    """Return all files below the folder, at any depth, sorted by path."""
+    paths = sorted(folder.rglob("*"))
+    return (path for path in paths if path.is_file())
 
 
 def _tree_digest(directory: Path, key: str) -> str:
+    """Return the cache key of a project's package.
+
+    It covers the names and contents of app.py and of all files in vendor/. It also covers `key`,
+    the cache key of the requirements.
+    """
     parts: list[str | bytes] = [key]
-    for path in [directory / "app.py", *_files(directory / "vendor")]:
-        parts += [str(path.relative_to(directory)), path.read_bytes()]
+    sources = [directory / "app.py", *_files(directory / "vendor")]
+    for path in sources:
+        name = str(path.relative_to(directory))
+        parts += [name, path.read_bytes()]
     return _digest(*parts)
 
 
 def _digest(*parts: str | bytes) -> str:
+    """Return a digest of the parts, as 40 hexadecimal digits.
+
+    Each part is preceded by its length, so that ("ab", "c") and ("a", "bc") differ.
+    """
     digest = hashlib.sha256()
     for part in parts:
         content = part.encode() if isinstance(part, str) else part
-        digest.update(len(content).to_bytes(8, "big") + content)
+        length = len(content).to_bytes(8, "big")
+        digest.update(length + content)
     return digest.hexdigest()[:40]

@@ -20,16 +20,19 @@ def patiently(
     clock: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], None] = time.sleep,
 ) -> Answer:
-    """Return the answer as soon as AWS no longer refuses the call with this error code.
+    """Repeat `ask` while AWS refuses it with the error code `refused_as`, and return its answer.
 
-    Raise any other error at once. Raise the refusal itself if it lasts longer than `within_s`.
+    The pause doubles from 0.5 s up to 10 s. Raise any other error at once. Raise the refusal itself
+    if it lasts longer than `within_s`.
     """
-    deadline, pause_s = clock() + within_s, 0.5
+    deadline = clock() + within_s
+    pause_s = 0.5
     while True:
         try:
             return ask()
         except ClientError as refusal:
-            if refusal.response["Error"]["Code"] != refused_as or clock() >= deadline:
+            code = refusal.response["Error"]["Code"]
+            if code != refused_as or clock() >= deadline:
                 raise
         sleep(pause_s)
         pause_s = min(2 * pause_s, 10.0)

@@ -13,7 +13,11 @@ from infra.deployment.cluster_spec import ClusterSpec
 
 @dataclass(frozen=True)
 class PlannedStack:
-    """One stack of a cluster. `group` is the Auto Scaling group that the stack makes, if any."""
+    """One stack of a cluster.
+
+    - `part`: the end of the stack's name `regrow-CLUSTER-PART`, such as `workers-spot`
+    - `group`: the name of the Auto Scaling group that the stack makes; empty if it makes none
+    """
 
     part: str
     template: Path
@@ -23,14 +27,20 @@ class PlannedStack:
 
 def network_stack(description: ClusterSpec, checked: Checked) -> PlannedStack:
     """Return the network's stack, which is needed unless the user gives subnets."""
-    zones = {"Zones": str(len(checked.zones)), "ZoneNames": ",".join(checked.zones)}
-    return _planned(description, "network", template_files.NETWORK, description.network | zones)
+    zone_names = ",".join(checked.zones)
+    zones = {"Zones": str(len(checked.zones)), "ZoneNames": zone_names}
+    given = description.network | zones
+    return _planned(description, "network", template_files.NETWORK, given)
 
 
 def stacks_in(
     subnets: Sequence[str], vpc: Mapping[str, str], description: ClusterSpec, checked: Checked
 ) -> Iterator[PlannedStack]:
-    """Yield the stacks in the network, in the order in which they are created."""
+    """Yield the stacks in the network, in the order in which they are created.
+
+    These are the snapshots, the cluster with its control planes, and each group of workers. `vpc`
+    has the parameters `VpcId` and `VpcCidr`, as `vpc_of` returns them.
+    """
     subnet_ids = {"SubnetIds": ",".join(subnets)}
     yield _planned(description, "snapshots", template_files.SNAPSHOTS, {})
     cluster = {**checked.cluster, **subnet_ids, **vpc}
@@ -49,7 +59,8 @@ def _planned(
 ) -> PlannedStack:
     """Return the stack with a value for every parameter.
 
-    A parameter that the file no longer has would otherwise keep its old value.
+    A parameter that the file no longer has would otherwise keep its old value. `group` is the end
+    of the group's name, such as `control-plane`.
     """
     parameters = {**defaults(template), "ClusterName": description.name, **given}
     name = f"regrow-{description.name}-{group}" if group else ""

@@ -36,8 +36,12 @@ class PreviousDeployment:
 
 
 def comes_from_files(stack: Mapping[str, Any] | None) -> bool:
-    """Return whether the user deploys the stack from files of `regrow install --write`."""
-    return parameters_of(stack or {}).get("ExistingCluster") == "files"
+    """Return whether the user deploys the stack from files of `regrow install --write`.
+
+    `stack` is the description of the remediator's stack, or None if there is no such stack.
+    """
+    parameters = parameters_of(stack or {})
+    return parameters.get("ExistingCluster") == "files"
 
 
 def read_previous(
@@ -45,15 +49,20 @@ def read_previous(
 ) -> PreviousDeployment:
     """Read the choices of the last deployment.
 
-    `stack` is the description of the remediator's stack. `functions` is a Lambda client.
+    `stack` is the description of the remediator's stack. It has the receivers of alerts, which are
+    empty if `stack` is None. An incoming webhook of Slack is never among them.
+
+    `functions` is a Lambda client. The network and the settings are read from the function
+    `remediate`. They are empty if that function does not exist.
     """
     if stack is None or stack["StackStatus"] in EMPTY_SHELL:
         stack = {}
     parameters = parameters_of(stack)
     slack_ids = (parameters.get("SlackWorkspaceId"), parameters.get("SlackChannelId"))
+    slack_channel = "/".join(filter(None, slack_ids))
     listeners = AlertTargets(
         email=parameters.get("AlarmEmail", ""),
-        slack="/".join(filter(None, slack_ids)),
+        slack=slack_channel,
         webhook=parameters.get("WebhookUrl", ""),
     )
     name = f"{APP_NAME}-{cluster}-remediate"
@@ -64,13 +73,16 @@ def read_previous(
     vpc = function.get("VpcConfig", {})
     subnet_ids = tuple(vpc.get("SubnetIds", ()))
     security_group_ids = tuple(vpc.get("SecurityGroupIds", ()))
-    variables = function.get("Environment", {}).get("Variables", {})
+    environment = function.get("Environment", {})
+    variables = environment.get("Variables", {})
     settings = {name: value for name, value in variables.items() if name in SETTINGS}
     known = {CLUSTER_VARIABLE, LIMITS_VARIABLE, *ENVIRONMENT, *SETTINGS}
+    changed_limits = {name: variables[name] for name in variables if name == LIMITS_VARIABLE}
+    unknown = sorted(variables.keys() - known)
     return PreviousDeployment(
         listeners=listeners,
         network=Network(subnet_ids, security_group_ids),
         settings=settings,
-        changed_limits={name: variables[name] for name in variables if name == LIMITS_VARIABLE},
-        no_settings=tuple(sorted(variables.keys() - known)),
+        changed_limits=changed_limits,
+        no_settings=tuple(unknown),
     )

@@ -26,9 +26,14 @@ class Reports:
         self._reported: set[str] = set()
 
     def say_new(self, stack: Mapping[str, Any]) -> None:
-        """Report the failures since the last call. Report a missing right to read them once."""
+        """Report the failures since the last call. Report a missing right to read them once.
+
+        `stack` is the stack's entry of DescribeStacks. A ClientError is reported and not raised, so
+        that it does not stop the deployment.
+        """
         try:
-            failures = [*self._failed_resources(stack), *self._failed_launches(stack)]
+            failures = list(self._failed_resources(stack))
+            failures += self._failed_launches(stack)
         except ClientError as error:
             failures = [f"cannot read what stack {stack['StackName']} waits for: {error}"]
         for failure in failures:
@@ -37,13 +42,19 @@ class Reports:
                 self._say(failure)
 
     def _failed_resources(self, stack: Mapping[str, Any]) -> Iterator[str]:
+        """Yield each failed resource of the latest change with its reason, the oldest first."""
         answer = self._cloudformation.describe_stack_events(StackName=stack["StackId"])
-        for event in reversed(latest_change(answer["StackEvents"], IN_PROGRESS)):
-            if event["ResourceStatus"].endswith("_FAILED") and event.get("ResourceStatusReason"):
+        newest_first = latest_change(answer["StackEvents"], IN_PROGRESS)
+        for event in reversed(newest_first):
+            has_failed = event["ResourceStatus"].endswith("_FAILED")
+            if has_failed and event.get("ResourceStatusReason"):
                 yield describe_event(event)
 
     def _failed_launches(self, stack: Mapping[str, Any]) -> Iterator[str]:
-        """Yield the newest failed scaling activity of each group."""
+        """Yield the newest failed scaling activity of each group in the stack.
+
+        Activities from before the stack's latest change are ignored.
+        """
         began = stack.get("LastUpdatedTime") or stack["CreationTime"]
         resources = self._cloudformation.describe_stack_resources(StackName=stack["StackId"])
         for resource in resources["StackResources"]:
@@ -52,15 +63,18 @@ class Reports:
                 continue
             answer = self._autoscaling.describe_scaling_activities(AutoScalingGroupName=group)
             for activity in answer["Activities"]:
-                if activity["StatusCode"] == "Failed" and activity["StartTime"] >= began:
-                    yield f"{group} gets no machine: {activity['StatusMessage']}"
+                has_failed = activity["StatusCode"] == "Failed"
+                if has_failed and activity["StartTime"] >= began:
+                    reason = activity["StatusMessage"]
+                    yield f"{group} gets no machine: {reason}"
                     break
 
 
 def latest_change(events: list[dict[str, Any]], first: tuple[str, ...]) -> list[dict[str, Any]]:
     """Return the events since the stack's latest change began. AWS lists the newest event first.
 
-    `first` are the states with which a change of the stack begins.
+    `first` are the states with which a change of the stack begins. The result keeps the order, and
+    leaves out the event that began the change. If there is no such event, return all events.
     """
     for position, event in enumerate(events):
         is_of_stack = event["ResourceType"] == "AWS::CloudFormation::Stack"
@@ -71,6 +85,7 @@ def latest_change(events: list[dict[str, Any]], first: tuple[str, ...]) -> list[
 
 def describe_event(event: Mapping[str, Any]) -> str:
     """Return the resource of the event, and why it failed."""
-    return (
-        f"{event['LogicalResourceId']} ({event['ResourceType']}): {event['ResourceStatusReason']}"
-    )
+    name = event["LogicalResourceId"]
+    resource_type = event["ResourceType"]
+    reason = event["ResourceStatusReason"]
+    return f"{name} ({resource_type}): {reason}"

@@ -14,15 +14,17 @@ ENDS = {
 
 
 def ended_runtime(version: tuple[int, ...], today: date) -> str | None:
-    """Return what to use instead of an ended Python version, or None."""
-    living = [known for known, ends in ENDS.items() if today < ends]
-    if version in living or version > max(ENDS):
+    """Return a message that says what to use instead of an ended Python version, or None.
+
+    `version` is a pair such as (3, 12). A version that is newer than all in ENDS counts as
+    supported. An older version that ENDS does not list counts as ended.
+    """
+    supported = [known for known, ends in ENDS.items() if today < ends]
+    if version in supported or version > max(ENDS):
         return None
     python = ".".join(map(str, version))
-    if not living:
-        return f"Lambda no longer creates functions with python{python}: use a newer Python"
-    oldest = ".".join(map(str, min(living)))
-    return (
-        f"Lambda no longer creates functions with python{python}: run this with Python {oldest} or "
-        "newer"
-    )
+    problem = f"Lambda no longer creates functions with python{python}"
+    if not supported:
+        return f"{problem}: use a newer Python"
+    oldest = ".".join(map(str, min(supported)))
+    return f"{problem}: run this with Python {oldest} or newer"

@@ -20,19 +20,19 @@ OF_EXISTING_CLUSTERS = ("REGROW_MODE", API_SERVER, "REGROW_API_CA", "REGROW_EKS_
 def read_settings(given: Iterable[str]) -> dict[str, str]:
     """Read texts such as `NAME=VALUE`, and check the values as the functions do.
 
-    Raises DeploymentError for settings that the functions do not know.
+    Return the values by their names. Raises DeploymentError for a setting that is unknown, empty,
+    given twice or invalid.
     """
     settings: dict[str, str] = {}
     for text in given:
         name, _, value = text.partition("=")
         if name not in SETTINGS:
-            raise DeploymentError(
-                f"{name!r} is no setting; you can change these: {', '.join(SETTINGS)}"
-            )
+            valid = ", ".join(SETTINGS)
+            raise DeploymentError(f"{name!r} is no setting; you can change these: {valid}")
         if not value:
             raise DeploymentError(f"{name} has no value; write {name}=VALUE")
         if name in settings:
-            raise DeploymentError(f"{name} is set twice; say which one is meant")
+            raise DeploymentError(f"{name} is set twice; give only one value")
         settings[name] = value
     _, wrong = Settings.of_choices(settings)
     if wrong:

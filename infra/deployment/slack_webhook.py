@@ -17,7 +17,8 @@ def set_slack_webhook(
 ) -> None:
     """Store the URL where only the function can read it, and subscribe the function.
 
-    An empty URL ends both.
+    If the URL is empty, unsubscribe the function and delete the stored URL. In both cases, the
+    function `webhook` must be deployed already.
     """
     ssm = session.client("ssm")
     sns = session.client("sns")

@@ -23,6 +23,7 @@ from infra.deployment.reports import (
 Say = Callable[[str], None]
 STABLE = ("CREATE_COMPLETE", "UPDATE_COMPLETE", "UPDATE_ROLLBACK_COMPLETE", "IMPORT_COMPLETE")
 EMPTY_SHELL = ("ROLLBACK_COMPLETE", "REVIEW_IN_PROGRESS")
+"""A stack in these states was never complete. `ensure_stack` deletes it and starts over."""
 # In these states a stack is stuck. Correct the cause, then run this AWS command (CloudFormation
 # user guide, stack status codes).
 STUCK = {
@@ -51,30 +52,38 @@ def ensure_stack(
 ) -> dict[str, str]:
     """Create the stack, or update it if it differs, and return its outputs.
 
-    `autoscaling` shows why a group of the stack gets no machine. A stack without groups does not
-    need it.
+    `template` is the template's text. `autoscaling` shows why a group of the stack gets no machine.
+    A stack without groups does not need it.
+
+    The function waits for a change in progress, and then for its own change. A stack that a failed
+    creation has left is deleted and created again. If SQS still blocks the name of a deleted queue,
+    the function starts over after a minute.
+
+    Raises DeploymentError with the first failure if the change fails. It also does so if the stack
+    is STUCK, and then names the command that frees the stack.
     """
     stack = stable_stack(cloudformation, name, say)
     if stack is not None and stack["StackStatus"] in EMPTY_SHELL:
         if stack["StackStatus"] == "ROLLBACK_COMPLETE":
-            say(f"stack {name} could not be created: {first_failure(cloudformation, name)}")
+            reason = first_failure(cloudformation, name)
+            say(f"stack {name} could not be created: {reason}")
         say(f"deleting stack {name}, because its creation has failed")
         remove_stack(cloudformation, name, say)
         stack = None
     if stack is not None and stack["StackStatus"] in STUCK:
         status = stack["StackStatus"]
         reason = first_failure(cloudformation, name, of_rollback=True)
+        remedy = f"aws cloudformation {STUCK[status]} --stack-name {name}"
         raise DeploymentError(
-            f"stack {name} is {status}: {reason}. Correct that, then run: aws cloudformation "
-            f"{STUCK[status]} --stack-name {name}"
+            f"stack {name} is {status}: {reason}. Correct that, then run: {remedy}"
         )
+    entries = [
+        {"ParameterKey": key, "ParameterValue": value} for key, value in sorted(parameters.items())
+    ]
     arguments = {
         "StackName": name,
         "TemplateBody": template,
-        "Parameters": [
-            {"ParameterKey": key, "ParameterValue": value}
-            for key, value in sorted(parameters.items())
-        ],
+        "Parameters": entries,
         "Capabilities": NAMED_ROLES,
     }
     if stack is None:
@@ -94,7 +103,8 @@ def ensure_stack(
             return outputs(stack)
     reports = Reports(cloudformation, autoscaling, say)
     stack = wait_until_stable(cloudformation, name, reports)
-    if stack["StackStatus"] in ("CREATE_COMPLETE", "UPDATE_COMPLETE"):
+    status = stack["StackStatus"]
+    if status in ("CREATE_COMPLETE", "UPDATE_COMPLETE"):
         return outputs(stack)
     reports.say_new(stack)
     reason = first_failure(cloudformation, name)
@@ -106,13 +116,14 @@ def ensure_stack(
         return ensure_stack(
             cloudformation, name, template, parameters, say, autoscaling=autoscaling, sleep=sleep
         )
-    raise DeploymentError(f"stack {name} ended as {stack['StackStatus']}: {reason}")
+    raise DeploymentError(f"stack {name} ended as {status}: {reason}")
 
 
 def remove_stack(cloudformation: Any, name: str, say: Say, *, iam: Any = None) -> None:
     """Delete the stack and wait until it is gone. It is no error if it does not exist.
 
-    `iam` detaches policies that would prevent this. A stack without roles does not need it.
+    `iam` detaches policies that would prevent this. A stack without roles does not need it. Raises
+    DeploymentError with the first failure if the stack stays.
     """
     stack = describe(cloudformation, name)
     if stack is None:
@@ -121,7 +132,8 @@ def remove_stack(cloudformation: Any, name: str, say: Say, *, iam: Any = None) -
     # A deleted stack can only be found by its id.
     stack_id = stack["StackId"]
     # AWS refuses to delete a stack during an update.
-    if stack["StackStatus"].startswith("UPDATE_"):
+    is_updating = stack["StackStatus"].startswith("UPDATE_")
+    if is_updating:
         stable_stack(cloudformation, name, say)
     say(f"deleting stack {name}")
     if iam:
@@ -134,24 +146,35 @@ def remove_stack(cloudformation: Any, name: str, say: Say, *, iam: Any = None) -
 
 
 def describe(cloudformation: Any, name: str) -> dict[str, Any] | None:
+    """Return the stack's entry of DescribeStacks, or None if it does not exist or is deleted.
+
+    `name` may also be the stack's id. The stack may be in any other state, even that of a failed
+    creation.
+    """
     try:
         stacks = cloudformation.describe_stacks(StackName=name)["Stacks"]
     except ClientError as refusal:
         if "does not exist" in str(refusal):
             return None
         raise
-    return next((stack for stack in stacks if stack["StackStatus"] != "DELETE_COMPLETE"), None)
+    existing = (stack for stack in stacks if stack["StackStatus"] != "DELETE_COMPLETE")
+    return next(existing, None)
 
 
 def stable_stack(
     cloudformation: Any, name: str, say: Say, *, may_vanish: bool = False
 ) -> dict[str, Any] | None:
-    """Wait until no change is in progress. Return the stack, or None if there is none."""
+    """Wait until no change is in progress. Return the stack, or None if there is none.
+
+    If the stack is deleted during the wait, the result is None with `may_vanish`. Without it,
+    DeploymentError is raised. A stack in REVIEW_IN_PROGRESS is returned at once.
+    """
     stack = describe(cloudformation, name)
     if stack is None:
         return None
     status = stack["StackStatus"]
-    if not status.endswith("_IN_PROGRESS") or status in EMPTY_SHELL:
+    is_in_progress = status.endswith("_IN_PROGRESS")
+    if not is_in_progress or status in EMPTY_SHELL:
         return stack
     say(f"stack {name} is busy ({status}): waiting")
     return wait_until_stable(cloudformation, name, may_vanish=may_vanish) or None
@@ -160,10 +183,12 @@ def stable_stack(
 def wait_until_stable(
     cloudformation: Any, name: str, reports: Reports | None = None, *, may_vanish: bool = False
 ) -> dict[str, Any]:
-    """Return the stack once no change is in progress.
+    """Return the stack once no change is in progress, whether the change has succeeded or not.
 
     If `may_vanish` is set and the stack is gone, the result is empty. `reports` shows failures
-    while this function waits.
+    while this function waits, once the pause has grown to REPORTED_EVERY_S.
+
+    Raises DeploymentError after WAIT_S, or if the stack is gone without `may_vanish`.
     """
     deadline = time.monotonic() + WAIT_S
     pause_s = 0.2
@@ -172,12 +197,13 @@ def wait_until_stable(
         if stack is None:
             if may_vanish:
                 return {}
-            raise DeploymentError(f"stack {name} vanished while it was being made; deploy again")
-        if not stack["StackStatus"].endswith("_IN_PROGRESS"):
+            raise DeploymentError(f"stack {name} was deleted during its change; deploy again")
+        status = stack["StackStatus"]
+        if not status.endswith("_IN_PROGRESS"):
             return stack
         if time.monotonic() >= deadline:
             raise DeploymentError(
-                f"stack {name} is still {stack['StackStatus']} after {WAIT_S:.0f} s; see its events"
+                f"stack {name} is still {status} after {WAIT_S:.0f} s; see its events"
             )
         if reports and pause_s == REPORTED_EVERY_S:
             reports.say_new(stack)
@@ -188,14 +214,17 @@ def wait_until_stable(
 def matches(
     cloudformation: Any, stack: Mapping[str, Any], template: str, parameters: Mapping[str, str]
 ) -> bool:
-    """Whether an update would change nothing.
+    """Return whether an update would change nothing.
 
-    The stack must be stable and have the same template. Only the given parameters are compared.
+    The stack must be stable and have the same template. Only the given parameters are compared. A
+    stack whose last update was rolled back never matches.
     """
-    if stack["StackStatus"] not in STABLE or stack["StackStatus"] == "UPDATE_ROLLBACK_COMPLETE":
+    status = stack["StackStatus"]
+    if status not in STABLE or status == "UPDATE_ROLLBACK_COMPLETE":
         return False
     current = parameters_of(stack)
-    if any(current.get(key) != value for key, value in parameters.items()):
+    has_other_parameters = any(current.get(key) != value for key, value in parameters.items())
+    if has_other_parameters:
         return False
     answer = cloudformation.get_template(StackName=stack["StackName"], TemplateStage="Original")
     body = answer["TemplateBody"]
@@ -206,27 +235,28 @@ def matches(
 
 def parameters_of(stack: Mapping[str, Any]) -> dict[str, str]:
     """Return the parameters of the stack, including those with default values."""
-    return {entry["ParameterKey"]: entry["ParameterValue"] for entry in stack.get("Parameters", [])}
+    entries = stack.get("Parameters", [])
+    return {entry["ParameterKey"]: entry["ParameterValue"] for entry in entries}
 
 
 def outputs(stack: Mapping[str, Any]) -> dict[str, str]:
-    return {entry["OutputKey"]: entry["OutputValue"] for entry in stack.get("Outputs", [])}
+    """Return the outputs of the stack by their names. The result is empty if it has none yet."""
+    entries = stack.get("Outputs", [])
+    return {entry["OutputKey"]: entry["OutputValue"] for entry in entries}
 
 
 def first_failure(cloudformation: Any, name: str, *, of_rollback: bool = False) -> str:
-    """Return the first failure of the latest change, because it usually causes all later ones.
+    """Return the first failure of the latest change, because it usually causes all later failures.
 
-    With `of_rollback`, return what stopped the rollback. AWS lists the latest events first.
+    With `of_rollback`, return what stopped the rollback. If no resource has failed, return the
+    reason for which the rollback began. AWS lists the latest events first.
     """
-    first = IN_PROGRESS + ROLLING_BACK if of_rollback else IN_PROGRESS
+    starting_states = IN_PROGRESS + ROLLING_BACK if of_rollback else IN_PROGRESS
     events = cloudformation.describe_stack_events(StackName=name)["StackEvents"]
-    with_reason = [
-        event
-        for event in reversed(latest_change(events, first))
-        if event.get("ResourceStatusReason")
-    ]
+    oldest_first = reversed(latest_change(events, starting_states))
+    with_reason = [event for event in oldest_first if event.get("ResourceStatusReason")]
     for ending in ("_FAILED", "ROLLBACK_IN_PROGRESS"):
         for event in with_reason:
             if event["ResourceStatus"].endswith(ending):
                 return describe_event(event)
-    return "no event says why"
+    return "the stack's events give no reason"

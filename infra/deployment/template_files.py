@@ -23,6 +23,7 @@ class _Loader(yaml.SafeLoader):
 
 
 def _short_form(loader: yaml.SafeLoader, _tag: str, node: yaml.Node) -> object:
+    """Return the value behind a tag such as `!Sub`, as if the tag were not there."""
     if isinstance(node, yaml.ScalarNode):
         return loader.construct_scalar(node)
     if isinstance(node, yaml.SequenceNode):
@@ -39,7 +40,14 @@ class _LongForms(yaml.SafeLoader):
 
 
 def _long_form(loader: _LongForms, tag: str, node: yaml.Node) -> dict[str, Any]:
-    name = tag if tag in ("Ref", "Condition") else f"Fn::{tag}"
+    """Return the long form of a tagged value.
+
+    - `!Ref X` becomes `{"Ref": "X"}`, and `!Condition` keeps its name too.
+    - `!Sub X` becomes `{"Fn::Sub": "X"}`, and all other tags get that prefix too.
+    - `!GetAtt Queue.Arn` becomes `{"Fn::GetAtt": ["Queue", "Arn"]}`.
+    """
+    keeps_name = tag in ("Ref", "Condition")
+    name = tag if keeps_name else f"Fn::{tag}"
     value = _short_form(loader, tag, node)
     if tag == "GetAtt" and isinstance(value, str):
         value = value.split(".", 1)
@@ -50,20 +58,30 @@ _LongForms.add_multi_constructor("!", _long_form)
 
 
 def with_long_names(text: str) -> dict[str, Any]:
-    """Return a template that can be written as JSON."""
+    """Return a template's text as data that can be written as JSON and deployed.
+
+    Each call returns new data, which the caller may change.
+    """
     template: dict[str, Any] = yaml.load(text, _LongForms)  # noqa: S506 - a safe one
     return template
 
 
 def parse(text: str) -> dict[str, Any]:
-    """Return a template's text as data."""
+    """Return a template's text as data, for reading and comparing only.
+
+    The result cannot be deployed, because `!Ref X` has become `X`. Use `with_long_names` for that.
+    """
     template: dict[str, Any] = yaml.load(text, _Loader)  # noqa: S506 - a safe one
     return template
 
 
 @cache
 def read(template: Path) -> dict[str, Any]:
-    """Return the whole template. It is read once, so do not change it."""
+    """Return the whole template, as `parse` reads it.
+
+    The file is read once, and all callers share the result. So do not change it, or the results of
+    `resources` and `parameters`.
+    """
     return parse(template.read_text())
 
 
@@ -74,7 +92,10 @@ def resources(template: Path) -> dict[str, Any]:
 
 
 def parameters(template: Path) -> dict[str, dict[str, Any]]:
-    """Return the template's parameters, each as it is declared."""
+    """Return the template's parameters by their names, each as it is declared.
+
+    A declaration has `Type`, and may have `Default` and constraints. A default may be a number.
+    """
     by_name: dict[str, dict[str, Any]] = read(template)["Parameters"]
     return by_name
 
@@ -83,21 +104,29 @@ def wrong_with(value: str, declared: Mapping[str, Any]) -> str | None:
     """Return what a parameter's value must be, or None if the value is valid.
 
     CloudFormation would refuse an invalid value only in the middle of a deployment.
+
+    `declared` is the parameter's entry in `parameters`. The range of a number, the allowed values
+    and the pattern are checked. The result completes the sentence "it must be …", for example with
+    "a whole number from 1 to 5".
     """
-    if declared["Type"] == "Number" and not _is_in_range(value, declared):
+    is_number = declared["Type"] == "Number"
+    if is_number and not _is_in_range(value, declared):
         least = f" from {declared['MinValue']}" if "MinValue" in declared else ""
         most = f" to {declared['MaxValue']}" if "MaxValue" in declared else ""
         return f"a whole number{least}{most}"
-    allowed = [str(allowed_value) for allowed_value in declared.get("AllowedValues", ())]
+    allowed_values = declared.get("AllowedValues", ())
+    allowed = [str(allowed_value) for allowed_value in allowed_values]
     if allowed and value not in allowed:
         return f"one of {', '.join(allowed)}"
     pattern = declared.get("AllowedPattern", "")
     if not re.search(pattern, value):
-        return str(declared.get("ConstraintDescription", f"of the form {pattern}"))
+        fallback = f"of the form {pattern}"
+        return str(declared.get("ConstraintDescription", fallback))
     return None
 
 
 def _is_in_range(value: str, declared: Mapping[str, Any]) -> bool:
+    """Return whether the text is a whole number within the parameter's bounds, if it has any."""
     if not re.fullmatch(r"-?[0-9]+", value):
         return False
     least = declared.get("MinValue", float("-inf"))

@@ -21,9 +21,12 @@ WAIT_S = 120.0
 
 @dataclass(frozen=True)
 class Deployed:
-    """One function in the account. `wakes` says what invokes it.
+    """One function in the account.
 
-    `--output json` prints these names, so they must not change.
+    `wakes` says what invokes it: a queue, a schedule or a rule. It is `("by hand",)` if chalice has
+    recorded no such trigger.
+
+    `--output json` prints the names of these fields, so they must not change.
     """
 
     name: str
@@ -38,14 +41,17 @@ def verify(project: Project, package: Package, session: Any) -> list[Deployed]:
     """Check all functions, queue mappings and rules, and return the functions.
 
     Every function must be active, be configured as wanted and run exactly this package. Otherwise a
-    DeploymentError names what is wrong.
+    DeploymentError names what is wrong. chalice's record says which resources to check. If a
+    recorded resource is gone, the ClientError of AWS passes through.
     """
     functions = session.client("lambda")
     events = session.client("events")
     resources = deployed_state(project)
     wakes = _wakes(resources, functions, events)
     _event_rule(events, project.stage)
-    digest = base64.b64encode(bytes.fromhex(package.sha256)).decode()
+    # Lambda reports the digest in base64, not in hexadecimal.
+    raw_digest = bytes.fromhex(package.sha256)
+    digest = base64.b64encode(raw_digest).decode()
     deployed = []
     for function in FUNCTIONS:
         arn = _function_arn(resources, function.name)
@@ -56,9 +62,9 @@ def verify(project: Project, package: Package, session: Any) -> list[Deployed]:
         if recursive_loops(arn, functions) != LOOPS:
             different.append("recursive loops")
         if different:
-            raise DeploymentError(
-                f"{arn} is not as configured ({', '.join(different)}); deploy again"
-            )
+            aspects = ", ".join(different)
+            raise DeploymentError(f"{arn} is not as configured ({aspects}); deploy again")
+        triggers = wakes.get(arn, ["by hand"])
         deployed.append(
             Deployed(
                 name=configuration["FunctionName"],
@@ -66,7 +72,7 @@ def verify(project: Project, package: Package, session: Any) -> list[Deployed]:
                 runtime=configuration["Runtime"],
                 memory_mib=configuration["MemorySize"],
                 timeout_s=configuration["Timeout"],
-                wakes=tuple(sorted(wakes.get(arn, ["by hand"]))),
+                wakes=tuple(sorted(triggers)),
             )
         )
     return deployed
@@ -75,19 +81,28 @@ def verify(project: Project, package: Package, session: Any) -> list[Deployed]:
 def _wakes(
     resources: Sequence[Mapping[str, Any]], functions: Any, events: Any
 ) -> Mapping[str, list[str]]:
-    """Check queue mappings and rules, and return what invokes each function, by its ARN."""
+    """Check queue mappings and rules, and return what invokes each function, by its ARN.
+
+    `resources` are chalice's records. A function without a mapping or a rule has no entry.
+    """
     wakes = defaultdict(list)
     for resource in resources:
         if resource["resource_type"] == "sqs_event":
-            wakes[resource["lambda_arn"]].append(_mapping(functions, resource))
+            arn = resource["lambda_arn"]
+            wakes[arn].append(_mapping(functions, resource))
         if resource["resource_type"] == "cloudwatch_event":
-            arn = _function_arn(resources, resource["name"].removesuffix("-event"))
+            function = resource["name"].removesuffix("-event")
+            arn = _function_arn(resources, function)
             wakes[arn].append(_rule(events, resource, arn))
     return wakes
 
 
 def verified_or_none(project: Project, package: Package, session: Any) -> list[Deployed] | None:
-    """Return the result of `verify` if a deployment would change nothing, else None."""
+    """Return the result of `verify` if a deployment would change nothing, else None.
+
+    A call that AWS refuses also gives None. The caller then deploys, and a lasting error shows
+    there.
+    """
     try:
         return verify(project, package, session)
     except (DeploymentError, ClientError):
@@ -95,26 +110,39 @@ def verified_or_none(project: Project, package: Package, session: Any) -> list[D
 
 
 def _differences(deployed: Mapping[str, Any], stage: Mapping[str, Any], function: str) -> list[str]:
+    """Return where a function differs from its configuration, such as `["memory", "subnets"]`.
+
+    `deployed` is Lambda's description of the function. `stage` is the result of
+    `Project.configured`, and `function` is a short name in it. The order of subnets and of security
+    groups does not matter.
+    """
     wanted = stage["lambda_functions"][function]
     network = deployed.get("VpcConfig", {})
-    variables = deployed.get("Environment", {}).get("Variables", {})
+    environment = deployed.get("Environment", {})
+    variables = environment.get("Variables", {})
     subnets = sorted(network.get("SubnetIds", []))
     security_groups = sorted(network.get("SecurityGroupIds", []))
+    wanted_subnets = sorted(wanted.get("subnet_ids", []))
+    wanted_security_groups = sorted(wanted.get("security_group_ids", []))
     pairs = {
         "role": (deployed["Role"], wanted["iam_role_arn"]),
         "memory": (deployed["MemorySize"], wanted["lambda_memory_size"]),
         "timeout": (deployed["Timeout"], wanted["lambda_timeout"]),
         "environment": (variables, stage["environment_variables"]),
-        "subnets": (subnets, sorted(wanted.get("subnet_ids", []))),
-        "security groups": (security_groups, sorted(wanted.get("security_group_ids", []))),
+        "subnets": (subnets, wanted_subnets),
+        "security groups": (security_groups, wanted_security_groups),
     }
     return [name for name, (current, expected) in pairs.items() if current != expected]
 
 
 def recursive_loops(arn: str, functions: Any) -> str:
-    """Return whether the function may call itself. Without loop detection, it always may."""
+    """Return the function's setting `RecursiveLoop`, which is LOOPS if it may call itself.
+
+    In a region without loop detection, the result is always LOOPS.
+    """
     try:
-        return str(functions.get_function_recursion_config(FunctionName=arn)["RecursiveLoop"])
+        answer = functions.get_function_recursion_config(FunctionName=arn)
+        return str(answer["RecursiveLoop"])
     except ClientError as refusal:
         if means_no_loop_detection(refusal):
             return LOOPS
@@ -122,15 +150,20 @@ def recursive_loops(arn: str, functions: Any) -> str:
 
 
 def _function_arn(resources: Sequence[Mapping[str, Any]], name: str) -> str:
+    """Return the ARN that chalice has recorded for a short name, or raise DeploymentError."""
     for resource in resources:
-        if resource["resource_type"] == "lambda_function" and resource["name"] == name:
+        is_function = resource["resource_type"] == "lambda_function"
+        if is_function and resource["name"] == name:
             arn: str = resource["lambda_arn"]
             return arn
     raise DeploymentError(f"chalice deployed no function {name}; does app.py declare it?")
 
 
 def _active(functions: Any, arn: str) -> Mapping[str, Any]:
-    """Return the function's configuration as soon as the function is active."""
+    """Return the function's configuration as soon as the function is active and updated.
+
+    Raises DeploymentError if the function or its update has failed, or after WAIT_S.
+    """
     deadline = time.monotonic() + WAIT_S
     while True:
         found: Mapping[str, Any] = functions.get_function_configuration(FunctionName=arn)
@@ -139,22 +172,30 @@ def _active(functions: Any, arn: str) -> Mapping[str, Any]:
         # Lambda deactivates functions that were not called for weeks.
         if state in ("Active", "Inactive") and update == "Successful":
             return found
-        if "Failed" in (state, update) or time.monotonic() >= deadline:
+        has_failed = "Failed" in (state, update)
+        if has_failed or time.monotonic() >= deadline:
             reason = found.get("LastUpdateStatusReason") or found.get("StateReason")
-            raise DeploymentError(
-                f"{arn} is {state}, its update {update}: {reason or 'no reason given'}"
-            )
+            explanation = reason or "no reason given"
+            raise DeploymentError(f"{arn} is {state}, its update {update}: {explanation}")
         time.sleep(1.0)
 
 
 def _mapping(functions: Any, resource: Mapping[str, Any]) -> str:
+    """Check a queue mapping that chalice has recorded, and return `queue NAME`.
+
+    Raises DeploymentError if it connects another queue or function. The mapping must also be
+    enabled, or be in the middle of its creation, enabling or update.
+    """
     mapping = functions.get_event_source_mapping(UUID=resource["event_uuid"])
     queue = resource["queue_arn"]
     function = mapping["FunctionArn"]
-    if (function, mapping["EventSourceArn"]) != (resource["lambda_arn"], queue):
-        raise DeploymentError(f"the mapping of {queue} leads elsewhere: {function}")
-    if mapping.get("State") not in ("Enabled", "Creating", "Enabling", "Updating"):
-        raise DeploymentError(f"the mapping of {queue} is {mapping.get('State')}; enable it")
+    actual_ends = (function, mapping["EventSourceArn"])
+    recorded_ends = (resource["lambda_arn"], queue)
+    if actual_ends != recorded_ends:
+        raise DeploymentError(f"the mapping of {queue} has another queue or function: {function}")
+    state = mapping.get("State")
+    if state not in ("Enabled", "Creating", "Enabling", "Updating"):
+        raise DeploymentError(f"the mapping of {queue} is {state}; enable it")
     return f"queue {resource['queue']}"
 
 
@@ -167,18 +208,25 @@ def _event_rule(events: Any, cluster: str) -> None:
         raise DeploymentError(
             f"there is no rule {name}; deploy the remediator's stack again"
         ) from error
-    if rule["State"] != "ENABLED":
+    state = rule["State"]
+    if state != "ENABLED":
         raise DeploymentError(
-            f"rule {name} is {rule['State']}; enable it, or only the sweep notices anything"
+            f"rule {name} is {state}; enable it, because Regrow receives no events without it"
         )
 
 
 def _rule(events: Any, resource: Mapping[str, Any], function_arn: str) -> str:
+    """Check a rule that chalice has recorded, and return its schedule, or else `rule NAME`.
+
+    Raises DeploymentError unless the rule is enabled and has the function as a target.
+    """
     name = resource["rule_name"]
     rule = events.describe_rule(Name=name)
-    if rule["State"] != "ENABLED":
-        raise DeploymentError(f"rule {name} is {rule['State']}; enable it, or nothing is noticed")
+    state = rule["State"]
+    if state != "ENABLED":
+        raise DeploymentError(f"rule {name} is {state}; enable it, so that its function runs")
     targets = events.list_targets_by_rule(Rule=name)["Targets"]
-    if function_arn not in [target["Arn"] for target in targets]:
+    target_arns = [target["Arn"] for target in targets]
+    if function_arn not in target_arns:
         raise DeploymentError(f"rule {name} does not lead to {function_arn}")
     return rule.get("ScheduleExpression") or f"rule {name}"

@@ -23,14 +23,21 @@ def refuse_closed_subnets(subnets: Sequence[str], vpc: str, ec2: Any) -> None:
     Lambda gives functions in a VPC no public address, so they cannot use an internet gateway
     (Lambda developer guide, "Enable internet access for VPC-connected Lambda functions"). They can
     use VPC endpoints.
+
+    So a subnet needs a route out, or its VPC needs an endpoint for each service in
+    CALLED_BY_FUNCTIONS. A VPC of another account is accepted, because its endpoints are hidden.
     """
     closed = _without_way_out(subnets, vpc, ec2)
-    missing = CALLED_BY_FUNCTIONS - _endpoints(vpc, ec2) if closed else frozenset()
+    if not closed:
+        return
+    missing = CALLED_BY_FUNCTIONS - _endpoints(vpc, ec2)
     if missing and not _is_of_another_account(vpc, ec2):
+        subnet_ids = ", ".join(closed)
+        services = ", ".join(sorted(missing))
         raise DeploymentError(
-            f"network.subnets has {', '.join(closed)}, from where functions cannot reach AWS, "
+            f"network.subnets has {subnet_ids}, from where functions cannot reach AWS, "
             "because they have no public address. Use subnets with a NAT gateway, or give the VPC "
-            f"endpoints of {', '.join(sorted(missing))}"
+            f"endpoints of {services}"
         )
 
 
@@ -43,7 +50,8 @@ def _without_way_out(subnets: Sequence[str], vpc: str, ec2: Any) -> list[str]:
     pages = ec2.get_paginator("describe_route_tables").paginate(Filters=of_vpc)
     closed_by_subnet: dict[str, bool] = {}
     main_is_closed = False
-    for table in [table for page in pages for table in page["RouteTables"]]:
+    route_tables = [table for page in pages for table in page["RouteTables"]]
+    for table in route_tables:
         is_closed = _has_no_way_out(table)
         for association in table["Associations"]:
             if association.get("Main"):
@@ -56,12 +64,13 @@ def _without_way_out(subnets: Sequence[str], vpc: str, ec2: Any) -> list[str]:
 def _has_no_way_out(route_table: Mapping[str, Any]) -> bool:
     """Return whether functions cannot leave the VPC by these routes.
 
-    Without a default route, a route to another network is enough, because that network may have the
-    endpoints.
+    Blackhole routes are ignored. If there is a default route, it alone decides. Without a default
+    route, a route to another network is enough, because that network may have the endpoints.
     """
     routes = [route for route in route_table["Routes"] if route.get("State") != "blackhole"]
-    default = [route for route in routes if route.get("DestinationCidrBlock") == INTERNET]
-    return all(map(_is_useless, default or routes))
+    default_routes = [route for route in routes if route.get("DestinationCidrBlock") == INTERNET]
+    deciding_routes = default_routes or routes
+    return all(map(_is_useless, deciding_routes))
 
 
 def _is_useless(route: Mapping[str, Any]) -> bool:
@@ -85,10 +94,12 @@ def _is_of_another_account(vpc: str, ec2: Any) -> bool:
         {"Name": "vpc-id", "Values": [vpc]},
         {"Name": "group-name", "Values": ["default"]},
     ]
-    return not ec2.describe_security_groups(Filters=default_group)["SecurityGroups"]
+    answer = ec2.describe_security_groups(Filters=default_group)
+    return not answer["SecurityGroups"]
 
 
 def _endpoints(vpc: str, ec2: Any) -> set[str]:
+    """Return the services with an endpoint in the VPC, by the last part of their names: `sqs`."""
     of_vpc = [{"Name": "vpc-id", "Values": [vpc]}]
     pages = ec2.get_paginator("describe_vpc_endpoints").paginate(Filters=of_vpc)
     names = [endpoint["ServiceName"] for page in pages for endpoint in page["VpcEndpoints"]]

@@ -22,6 +22,7 @@ from infra.monitoring.template import template as monitoring
 
 CODE = "functions.zip"
 _QUEUES = {"intake": "InboxQueue", "remediate": "PassQueue"}
+"""The functions that read a queue, each with the queue's logical name in the template."""
 _ALLOWED_IN_VPC = "StandInTheVpc"
 
 Resources = dict[str, Any]
@@ -37,16 +38,25 @@ def whole_template(
     topic_arn: str,
     alarm_email: str = "",
 ) -> dict[str, Any]:
-    """Return the template. `app` is the path of app.py, which says what invokes each function."""
+    """Return the template: the remediator's stack, the functions, their triggers and the alarms.
+
+    `app` is the path of app.py, which says what invokes each function. That file is executed.
+    `topic_arn` is the topic that the alarms notify.
+
+    `cluster` and `alarm_email` become defaults of the template's parameters. The parameter `Mode`
+    replaces any REGROW_MODE in `settings`, and its default is `observe`.
+    """
     template = with_long_names(REMEDIATOR.read_text())
     parameters = template["Parameters"]
     parameters["ClusterName"]["Default"] = cluster
     parameters["Mode"]["Default"] = "observe"
     parameters["ExistingCluster"]["Default"] = "files"
     parameters["AlarmEmail"]["Default"] = alarm_email
+    # These values are not resolved yet, so the functions refer to the template's own resources.
     outputs = {name: output["Value"] for name, output in template["Outputs"].items()}
     settings = {**settings, "REGROW_MODE": {"Ref": "Mode"}}
-    stage = configuration(cluster, outputs, network, settings)["stages"][cluster]
+    chalice_configuration = configuration(cluster, outputs, network, settings)
+    stage = chalice_configuration["stages"][cluster]
     resources = template["Resources"]
     for function in FUNCTIONS:
         resources |= _function(function, cluster, stage)
@@ -58,7 +68,10 @@ def whole_template(
 
 
 def _function(function: Function, cluster: str, stage: Mapping[str, Any]) -> Resources:
-    """Return a function and its log."""
+    """Return the resources of a function and of its log group, by their logical names.
+
+    `stage` is chalice's configuration, so that the function is the same as after `infra.deploy`.
+    """
     configured = stage["lambda_functions"][function.name]
     name = f"{APP_NAME}-{cluster}-{function.name}"
     logical_name = _logical(function.name)
@@ -94,51 +107,69 @@ def _function(function: Function, cluster: str, stage: Mapping[str, Any]) -> Res
 
 def _event_sources(app: Path) -> Iterable[Any]:
     """Return the queues and schedules that invoke functions, as app.py declares them."""
-    return list(runpy.run_path(str(app))["app"].event_sources)
+    module_globals = runpy.run_path(str(app))
+    return list(module_globals["app"].event_sources)
 
 
 def _triggers(sources: Iterable[Any], cluster: str) -> Resources:
-    """Return the resources that invoke functions: queue mappings and schedules."""
+    """Return the resources that invoke functions: queue mappings and schedules.
+
+    `sources` are chalice's event sources, each named after its function. Any source that is not in
+    _QUEUES counts as a schedule.
+    """
     triggers: Resources = {}
     for source in sources:
-        triggers |= _queue(source) if source.name in _QUEUES else _schedule(source, cluster)
+        if source.name in _QUEUES:
+            triggers |= _queue(source)
+        else:
+            triggers |= _schedule(source, cluster)
     return triggers
 
 
 def _queue(source: Any) -> Resources:
+    """Return the mapping by which a queue invokes its function."""
     function = _logical(source.name)
+    queue = _QUEUES[source.name]
     mapping = {
-        "EventSourceArn": {"Fn::GetAtt": [_QUEUES[source.name], "Arn"]},
+        "EventSourceArn": {"Fn::GetAtt": [queue, "Arn"]},
         "FunctionName": {"Ref": function},
         "BatchSize": source.batch_size,
         "ScalingConfig": {"MaximumConcurrency": source.maximum_concurrency},
     }
-    return {f"{function}Queue": {"Type": "AWS::Lambda::EventSourceMapping", "Properties": mapping}}
+    resource = {"Type": "AWS::Lambda::EventSourceMapping", "Properties": mapping}
+    return {f"{function}Queue": resource}
 
 
 def _schedule(source: Any, cluster: str) -> Resources:
+    """Return the rule that invokes a function on its schedule, and a setting against retries."""
     function = _logical(source.name)
     rule = f"{APP_NAME}-{cluster}-{source.name}-event"
     schedule = source.schedule_expression.to_string()
     once = {"FunctionName": {"Ref": function}, "Qualifier": "$LATEST", **SWEEP_IS_NOT_REPEATED}
-    return {
-        **_rule(f"{function}Schedule", rule, schedule, {source.name: None}),
-        f"{function}Once": {"Type": "AWS::Lambda::EventInvokeConfig", "Properties": once},
-    }
+    rule_resources = _rule(f"{function}Schedule", rule, schedule, {source.name: None})
+    no_retries = {"Type": "AWS::Lambda::EventInvokeConfig", "Properties": once}
+    return {**rule_resources, f"{function}Once": no_retries}
 
 
 def _daily_calls(cluster: str) -> Resources:
-    return _rule("DailyCalls", f"{APP_NAME}-{cluster}-daily", "rate(1 day)", HARMLESS)
+    """Return the rule that calls rarely used functions once a day, as `call_daily` makes it."""
+    rule = f"{APP_NAME}-{cluster}-daily"
+    return _rule("DailyCalls", rule, "rate(1 day)", HARMLESS)
 
 
 def _rule(
     name: str, rule: str, schedule: str, requests: Mapping[str, Mapping[str, str] | None]
 ) -> Resources:
-    """Return a rule that sends a request to each of these functions, and its permissions."""
+    """Return a rule that sends a request to each of these functions, and its permissions.
+
+    `name` is the rule's logical name in the template, and `rule` is its name in AWS. `requests` has
+    the input for each function, by its short name. With None, the target gets no `Input`.
+    """
     targets = []
     permissions: Resources = {}
     for function, request in requests.items():
-        target = {"Id": function, "Arn": {"Fn::GetAtt": [_logical(function), "Arn"]}}
+        function_arn = {"Fn::GetAtt": [_logical(function), "Arn"]}
+        target = {"Id": function, "Arn": function_arn}
         if request:
             target["Input"] = json.dumps(request)
         targets.append(target)
@@ -148,13 +179,13 @@ def _rule(
             "Principal": "events.amazonaws.com",
             "SourceArn": {"Fn::GetAtt": [name, "Arn"]},
         }
-        permissions[f"{name}{function.capitalize()}"] = {
-            "Type": "AWS::Lambda::Permission",
-            "Properties": permission,
-        }
+        permission_name = f"{name}{function.capitalize()}"
+        permissions[permission_name] = {"Type": "AWS::Lambda::Permission", "Properties": permission}
     properties = {"Name": rule, "ScheduleExpression": schedule, "Targets": targets}
-    return {name: {"Type": "AWS::Events::Rule", "Properties": properties}, **permissions}
+    rule_resource = {"Type": "AWS::Events::Rule", "Properties": properties}
+    return {name: rule_resource, **permissions}
 
 
 def _logical(function: str) -> str:
+    """Return a function's logical name in the template: `sweep` becomes `SweepFunction`."""
     return f"{function.capitalize()}Function"

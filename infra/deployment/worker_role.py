@@ -16,11 +16,14 @@ _POLICIES = ("RunCommand", "MachineMetrics")
 
 
 def worker_role_template() -> str:
-    """Return the template. Its instance profile has the name `regrow-CLUSTER-worker`."""
+    """Return the template as JSON. Its instance profile has the name `regrow-CLUSTER-worker`.
+
+    Its only parameter is `ClusterName`. The policies are copied from the cluster's template, but
+    apply to the workers' role alone.
+    """
     cluster = with_long_names(CLUSTER.read_text())
-    resources: dict[str, Any] = {
-        name: cluster["Resources"][name] for name in (_ROLE, _PROFILE, *_POLICIES)
-    }
+    logical_names = (_ROLE, _PROFILE, *_POLICIES)
+    resources: dict[str, Any] = {name: cluster["Resources"][name] for name in logical_names}
     for policy in _POLICIES:
         resources[policy]["Properties"]["Roles"] = [{"Ref": _ROLE}]
     parameters = {"ClusterName": cluster["Parameters"]["ClusterName"]}

@@ -10,6 +10,7 @@ from infra.deployment.errors import DeploymentError
 
 LEAST = 2
 MOST = 3
+"""If the file gives no number of zones, a network gets MOST zones, and needs LEAST."""
 
 
 def zones_of(subnets: Sequence[str], ec2: Any) -> tuple[str, ...]:
@@ -27,7 +28,11 @@ def choose_zones(
 ) -> tuple[str, ...]:
     """Return the zones that a network `has`, and more zones that offer all these instance types.
 
-    Without a wanted number there are three zones, or two if the region has no third suitable one.
+    Existing zones come first and always stay, even if there are more than `wanted`. New zones
+    follow in alphabetical order.
+
+    Without a wanted number there are three zones, or two if the region has no third suitable zone.
+    Raises DeploymentError if too few zones are suitable.
     """
     most = wanted or MOST
     least = wanted or LEAST
@@ -38,9 +43,10 @@ def choose_zones(
     zones = (*has, *new)[:most]
     if len(zones) < least:
         offered = ", ".join(suitable) or "no zone"
+        type_names = " and ".join(instance_types)
         raise DeploymentError(
-            f"network.zones is {least}, but {' and '.join(instance_types)} are offered together "
-            f"in {offered}: take other instance types, fewer zones or another region"
+            f"network.zones is {least}, but {type_names} are offered together "
+            f"in {offered}: use other instance types, fewer zones or another region"
         )
     return zones
 
@@ -52,13 +58,14 @@ def _offering(instance_types: Sequence[str], ec2: Any) -> list[str]:
         {"Name": "state", "Values": ["available"]},
     ]
     zones = ec2.describe_availability_zones(Filters=usual)["AvailabilityZones"]
-    pages = ec2.get_paginator("describe_instance_type_offerings").paginate(
-        LocationType="availability-zone",
-        Filters=[{"Name": "instance-type", "Values": list(instance_types)}],
-    )
-    offered = defaultdict(set)
+    of_types = [{"Name": "instance-type", "Values": list(instance_types)}]
+    paginator = ec2.get_paginator("describe_instance_type_offerings")
+    pages = paginator.paginate(LocationType="availability-zone", Filters=of_types)
+    types_by_zone = defaultdict(set)
     for page in pages:
         for offering in page["InstanceTypeOfferings"]:
-            offered[offering["Location"]].add(offering["InstanceType"])
+            location = offering["Location"]
+            types_by_zone[location].add(offering["InstanceType"])
     names = {zone["ZoneName"] for zone in zones}
-    return sorted(name for name in names if offered[name].issuperset(instance_types))
+    suitable = [name for name in names if types_by_zone[name].issuperset(instance_types)]
+    return sorted(suitable)
