@@ -49,7 +49,13 @@ In all other states, an instance is not protected yet.
 
 @dataclass(frozen=True)
 class Created:
-    """A cluster's stacks and its functions. `endpoint` is the address of its Kubernetes API."""
+    """The result of `create`: a cluster's stacks and its functions.
+
+    - `endpoint`: the address of the cluster's Kubernetes API
+    - `groups`: the names of its Auto Scaling groups, the control planes' group first
+    - `snapshot_bucket`: the bucket for snapshots, which stays when the cluster is removed
+    - `deployment`: the deployed functions
+    """
 
     endpoint: str
     groups: tuple[str, ...]
@@ -57,6 +63,7 @@ class Created:
     deployment: Deployment
 
     def to_json(self) -> str:
+        """Return the text that `--output json` prints."""
         return json.dumps(asdict(self), indent=2, default=str)
 
 
@@ -70,8 +77,15 @@ def create(
 ) -> Created:
     """Create the described cluster, or update it to match the description.
 
-    The functions let machines join. So only the first control plane starts before the functions
-    run.
+    Machines need the functions to join. So only the first control plane starts before the functions
+    run. The steps are:
+
+    1. Check the description against the account, and create or update the stacks.
+    2. Deploy the functions from the checkout `source`, with `build` as the staging folder.
+    3. Give each group its described size.
+
+    Raises DeploymentError if a check or a step fails. After RolesMissingError, all three steps are
+    done, but the functions' rights in the cluster may be outdated.
     """
     progress = progress or Progress()
     functions.reject_ended_runtime(session, sys.version_info[:2])
@@ -107,23 +121,31 @@ def with_as_many_control_planes(description: ClusterSpec, session: Any) -> Clust
 
     Otherwise, a new default would change the size of an existing cluster.
     """
-    stack = standing(stack_name(description.name, "cluster"), session.client("cloudformation"))
+    formation = session.client("cloudformation")
+    stack = standing(stack_name(description.name, "cluster"), formation)
     count = parameters_of(stack or {}).get("ControlPlaneCount")
     if count is None:
         return description
-    return replace(description, cluster={"ControlPlaneCount": count, **description.cluster})
+    cluster_parameters = {"ControlPlaneCount": count, **description.cluster}
+    return replace(description, cluster=cluster_parameters)
 
 
 def make_stacks(description: ClusterSpec, session: Any, say: Say) -> dict[str, str]:
     """Create or update all stacks except those of Regrow's functions.
 
-    Return the outputs of the stacks in the network. `Groups` has the names of the groups.
+    The order is network, snapshots, cluster, workers. The network's stack is left out if the
+    description names existing subnets. A stack of workers that the file no longer describes is
+    reported, and stays.
+
+    Return the merged outputs of all stacks except the network's. The additional key `Groups` has
+    the names of the groups, separated by commas.
     """
     name = description.name
     formation = session.client("cloudformation")
     autoscaling = session.client("autoscaling")
 
     def ensure(stack: PlannedStack) -> dict[str, str]:
+        """Create or update one stack, and return its outputs."""
         return ensure_stack(
             formation,
             stack_name(name, stack.part),
@@ -135,7 +157,7 @@ def make_stacks(description: ClusterSpec, session: Any, say: Say) -> dict[str, s
 
     stable_stack(formation, stack_name(name, "cluster"), say, may_vanish=True)
     checked = check(description, session, say)
-    # Delete what an earlier cluster left. Otherwise the new cluster would wait for that one.
+    # Delete an earlier cluster's parameters. Otherwise the new cluster would wait for the old one.
     if checked.new:
         delete_parameters(name, session.client("ssm"), say)
     subnets = description.subnets
@@ -148,13 +170,15 @@ def make_stacks(description: ClusterSpec, session: Any, say: Say) -> dict[str, s
     groups = []
     for stack in stacks_in(subnets, vpc, description, checked):
         if "Maximum" in stack.parameters:
-            allow_fewer(autoscaling, stack.group, most=int(stack.parameters["Maximum"]))
+            maximum = int(stack.parameters["Maximum"])
+            allow_fewer(autoscaling, stack.group, most=maximum)
         if stack.group:
             resume_launches(autoscaling, stack.group, say)
             groups.append(stack.group)
         stack_outputs |= ensure(stack)
     described = {stack_name(name, f"workers-{group}") for group in description.workers}
-    for undescribed in sorted(set(worker_stacks(name, formation)) - described):
+    existing = set(worker_stacks(name, formation))
+    for undescribed in sorted(existing - described):
         say(
             f"the file no longer describes the stack {undescribed}, which stays. To remove it, "
             "scale its group to 0 and delete the stack"
@@ -163,23 +187,30 @@ def make_stacks(description: ClusterSpec, session: Any, say: Say) -> dict[str, s
 
 
 def allow_scaling(description: ClusterSpec, session: Any, say: Say) -> None:
-    """Set the described size of every group, because the functions can let machines join now."""
+    """Set the described size of every group, because the functions can let machines join now.
+
+    A size that the file does not give comes from the template's default. A group that was scaled
+    later keeps its size until the count in the file changes: see `ensure_size`.
+    """
     name = description.name
     autoscaling = session.client("autoscaling")
     cluster = defaults(template_files.CLUSTER) | description.cluster
     count = int(cluster["ControlPlaneCount"])
-    ensure_size(autoscaling, f"regrow-{name}-control-plane", least=1, wanted=count, say=say)
+    control_plane_group = f"regrow-{name}-control-plane"
+    ensure_size(autoscaling, control_plane_group, least=1, wanted=count, say=say)
     for group, given in description.workers.items():
         workers = defaults(template_files.WORKERS) | given
         least = int(workers["Minimum"])
         wanted = int(workers["DesiredCount"])
-        ensure_size(autoscaling, f"regrow-{name}-{group}", least=least, wanted=wanted, say=say)
+        worker_group = f"regrow-{name}-{group}"
+        ensure_size(autoscaling, worker_group, least=least, wanted=wanted, say=say)
 
 
 def worker_stacks(cluster: str, formation: Any) -> list[str]:
-    """Return the stacks of this cluster's workers.
+    """Return the names of the stacks of this cluster's workers, sorted.
 
-    The stacks of other clusters may begin with the same text, so the whole name is compared.
+    The stacks of other clusters may begin with the same text. So the whole name must match, and the
+    stack's parameter `ClusterName` too.
     """
     pages = formation.get_paginator("describe_stacks").paginate()
     of_cluster = {"ParameterKey": "ClusterName", "ParameterValue": cluster}
@@ -189,8 +220,8 @@ def worker_stacks(cluster: str, formation: Any) -> list[str]:
         for stack in page["Stacks"]
         if of_cluster in stack.get("Parameters", ())
     ]
-    of_workers = re.compile(f"regrow-{cluster}-workers-[a-z0-9]+")
-    return sorted(filter(of_workers.fullmatch, names))
+    name_pattern = re.compile(f"regrow-{cluster}-workers-[a-z0-9]+")
+    return sorted(filter(name_pattern.fullmatch, names))
 
 
 def remove(
@@ -208,10 +239,12 @@ def remove(
     autoscaling = session.client("autoscaling")
     functions.remove(cluster, session=session, build=build, progress=progress)
     for stack in worker_stacks(cluster, formation):
-        remove_scale_in_protection(stack.replace("-workers-", "-", 1), autoscaling)
+        worker_group = stack.replace("-workers-", "-", 1)
+        remove_scale_in_protection(worker_group, autoscaling)
         remove_stack(formation, stack, say)
     remove_scale_in_protection(f"regrow-{cluster}-control-plane", autoscaling)
-    remove_stack(formation, stack_name(cluster, "cluster"), say, iam=session.client("iam"))
+    cluster_stack = stack_name(cluster, "cluster")
+    remove_stack(formation, cluster_stack, say, iam=session.client("iam"))
     delete_parameters(cluster, session.client("ssm"), say)
     remove_stack(formation, stack_name(cluster, "network"), say)
     say(f"kept: the functions' logs, /aws/lambda/regrow-{cluster}-…")
@@ -226,8 +259,13 @@ def remove(
 def remove_scale_in_protection(name: str, autoscaling: Any) -> None:
     """Prepare a group for its deletion, because its stack waits until all machines are gone.
 
-    Auto Scaling does not end machines that are protected from scale-in, in Standby or retained
-    (Auto Scaling API reference, RetentionTriggers). Launches that a hook holds end with the hook.
+    Auto Scaling does not terminate machines that are protected from scale-in, in Standby or
+    retained (Auto Scaling API reference, RetentionTriggers). Launches that a hook holds end with
+    the hook. So this function does three things, if the group exists:
+
+    1. It removes the protection from scale-in.
+    2. It deletes all launch hooks of the group.
+    3. It terminates the instances that are in Standby or retained.
     """
     answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])
     for group in answer["AutoScalingGroups"]:
@@ -258,18 +296,20 @@ def delete_parameters(cluster: str, ssm: Any, say: Say) -> None:
 
     A new cluster of that name would otherwise wait for the old one.
     """
-    pages = ssm.get_paginator("get_parameters_by_path").paginate(
-        Path=f"/regrow/{cluster}/", Recursive=True
-    )
+    prefix = f"/regrow/{cluster}/"
+    paginator = ssm.get_paginator("get_parameters_by_path")
+    pages = paginator.paginate(Path=prefix, Recursive=True)
     names = [parameter["Name"] for page in pages for parameter in page["Parameters"]]
     # One call deletes at most 10 parameters.
     for begin in range(0, len(names), 10):
-        ssm.delete_parameters(Names=names[begin : begin + 10])
+        batch = names[begin : begin + 10]
+        ssm.delete_parameters(Names=batch)
     if names:
-        say(f"deleted {len(names)} parameters below /regrow/{cluster}/")
+        say(f"deleted {len(names)} parameters below {prefix}")
 
 
 def parse(arguments: list[str] | None = None) -> argparse.Namespace:
+    """Parse the command line. Without `arguments`, use those of this process."""
     parser = argparse.ArgumentParser(
         prog="python -m infra.create",
         description="Create a cluster that heals itself, or remove it.",
@@ -278,7 +318,7 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
         "description",
         type=Path,
         metavar="FILE",
-        help="describes it; see infra/cluster/example.toml",
+        help="the cluster's description; see infra/cluster/example.toml",
     )
     parser.add_argument(
         "--build-dir", type=Path, help="where the functions are staged (build/deploy/CLUSTER)"
@@ -291,6 +331,7 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
 
 
 def main(arguments: list[str] | None = None) -> int:
+    """Run the command. Return the exit code, which is 1 if a step fails or AWS refuses a call."""
     options = parse(arguments)
     try:
         description = read_spec(options.description)
@@ -302,18 +343,23 @@ def main(arguments: list[str] | None = None) -> int:
     except (DeploymentError, ClientError, BotoCoreError) as problem:
         print(f"create: {problem}", file=sys.stderr)
         return 1
-    print(created.to_json() if options.output == "json" else table(created))
+    if options.output == "json":
+        print(created.to_json())
+    else:
+        print(table(created))
     return 0
 
 
 def table(created: Created) -> str:
+    """Return the table of the functions, followed by the API's address, groups and bucket."""
+    groups = ", ".join(created.groups)
     return "\n".join(
         [
             functions.table(created.deployment),
             "",
             f"Kubernetes API  {created.endpoint}, as soon as the first control plane has made "
             "the cluster",
-            f"groups          {', '.join(created.groups)}",
+            f"groups          {groups}",
             f"snapshots       {created.snapshot_bucket}",
         ]
     )

@@ -62,7 +62,10 @@ CLUSTER_NAME = re.compile(r"[a-z][a-z0-9-]{0,27}")
 class Deployment:
     """The result of one deployment.
 
-    `untold` names receivers that do not get alerts yet. It is empty if all do.
+    - `outputs`: the outputs of the remediator's stack, such as `TopicArn`
+    - `package`: the zip that all functions run
+    - `functions`: each function as the account has it
+    - `untold`: the receivers that get no alerts yet, and what to do; empty if all get alerts
     """
 
     cluster: str
@@ -73,6 +76,7 @@ class Deployment:
     duration_s: float
 
     def to_json(self) -> str:
+        """Return the text that `--output json` prints."""
         return json.dumps(dataclasses.asdict(self), indent=2, default=str)
 
 
@@ -87,7 +91,9 @@ class Progress:
         self._start = time.monotonic()
 
     def say(self, text: str) -> None:
-        print(f"[{self.elapsed_s():6.1f} s] {text}", file=sys.stderr, flush=True)
+        """Print one line to standard error, such as `[  12.3 s] creating stack …`."""
+        line = f"[{self.elapsed_s():6.1f} s] {text}"
+        print(line, file=sys.stderr, flush=True)
 
     def elapsed_s(self) -> float:
         return time.monotonic() - self._start
@@ -120,6 +126,9 @@ def deploy(
 
     `settings` replace all deployed ones. Only those in `kept_settings` stay, unless `settings` has
     another value for them.
+
+    Raises DeploymentError if a step fails, or if the user deploys this stack from files of
+    `regrow install --write`. RolesMissingError comes only at the end, after all other steps.
     """
     progress = progress or Progress()
     project = project_of(cluster, build, source)
@@ -135,7 +144,8 @@ def deploy(
         previous = read_previous(cluster, stack, session.client("lambda"))
         targets = listeners or previous.listeners
         if replaced := targets.replaced(previous.listeners):
-            progress.say(f"alerts no longer go to {', '.join(replaced)}")
+            old_receivers = ", ".join(replaced)
+            progress.say(f"alerts no longer go to {old_receivers}")
         if settings is None:
             settings = previous.settings
             if previous.no_settings:
@@ -155,13 +165,15 @@ def deploy(
             "ExistingCluster": "yes" if API_SERVER in settings else "no",
             **targets.parameters(),
         }
+        template = REMEDIATOR.read_text()
         stack_outputs = ensure_stack(
-            formation, stack_name(cluster), REMEDIATOR.read_text(), parameters, progress.say
+            formation, stack_name(cluster), template, parameters, progress.say
         )
         write_project(source, project)
         network = network or network_of(cluster, session) or previous.network
         limits = read_limits() if limits is None else limits
-        keeps_limits = keeps_limits and bool(describe(formation, stack_name(cluster, "monitoring")))
+        monitoring_stack = stack_name(cluster, "monitoring")
+        keeps_limits = keeps_limits and bool(describe(formation, monitoring_stack))
         if keeps_limits:
             settings = {**settings, **previous.changed_limits}
         elif changed := changed_of_machines(limits):
@@ -170,11 +182,13 @@ def deploy(
         topic_arn = stack_outputs["TopicArn"]
         if build is None:
             share_stage(project, source)
-        reject_long_deadlines(project.configured()["environment_variables"], session)
+        variables = project.configured()["environment_variables"]
+        reject_long_deadlines(variables, session)
         keep_control_planes_in_place(cluster, session.client("autoscaling"), progress.say)
         missing_roles = apply_roles(cluster, session, progress.say)
         package = build_package(project, cache(), progress.say)
-        progress.say(f"package: {package.size_mb:.1f} MB, sha256 {package.sha256[:12]}")
+        short_digest = package.sha256[:12]
+        progress.say(f"package: {package.size_mb:.1f} MB, sha256 {short_digest}")
         functions = verified_or_none(project, package, session)
         if functions is None:
             chalice_run.deploy(project, session, progress.say)
@@ -186,13 +200,14 @@ def deploy(
             set_slack_webhook(listeners.slack_webhook, project, topic_arn, session, progress.say)
         if not keeps_limits:
             alarms = monitoring(limits, cluster=cluster, topic_arn=topic_arn)
-            ensure_stack(formation, stack_name(cluster, "monitoring"), alarms, {}, progress.say)
+            ensure_stack(formation, monitoring_stack, alarms, {}, progress.say)
     if missing_roles:
         raise RolesMissingError(
             "the functions are deployed, but their rights in the cluster may be outdated: "
             f"{missing_roles}"
         )
-    untold = unconfirmed_reason(topic_arn, session.client("sns"), slack=bool(targets.slack))
+    has_slack = bool(targets.slack)
+    untold = unconfirmed_reason(topic_arn, session.client("sns"), slack=has_slack)
     duration_s = round(progress.elapsed_s(), 1)
     return Deployment(cluster, stack_outputs, package, functions, untold, duration_s)
 
@@ -205,7 +220,11 @@ def remove(
     build: Path | None = None,
     progress: Progress | None = None,
 ) -> None:
-    """Delete the functions and their stacks. It is no error if something is already gone."""
+    """Delete the functions and their stacks. It is no error if something is already gone.
+
+    The alarms go first, then the functions. The remediator's stack goes last, because Lambda needs
+    its roles to release the functions' network interfaces. That may take twenty minutes.
+    """
     progress = progress or Progress()
     project = project_of(cluster, build, source)
     formation = session.client("cloudformation")
@@ -214,16 +233,20 @@ def remove(
         chalice_run.remove(project, session, progress.say)
         if build is None:
             forget_stage(cluster, source)
-        # Without the roles of this stack, Lambda deletes no interface, so a wait would be in vain.
-        if describe(formation, stack_name(cluster)):
+        # Lambda needs the roles of this stack to delete an interface. So wait only if it exists.
+        remediator_stack = stack_name(cluster)
+        if describe(formation, remediator_stack):
             await_interfaces_gone(project, session, progress.say)
-        remove_stack(formation, stack_name(cluster), progress.say, iam=session.client("iam"))
+        remove_stack(formation, remediator_stack, progress.say, iam=session.client("iam"))
 
 
 def refuse_existing_cluster(cluster: str, session: Any) -> None:
-    """Raise DeploymentError if `regrow install` has also changed groups and the cluster."""
-    deployed = read_previous(cluster, None, session.client("lambda")).settings
-    if API_SERVER in deployed:
+    """Raise DeploymentError if `regrow install` has also changed groups and the cluster.
+
+    The deployed setting REGROW_API_SERVER shows this. `remove` would leave these changes behind.
+    """
+    previous = read_previous(cluster, None, session.client("lambda"))
+    if API_SERVER in previous.settings:
         raise DeploymentError(
             "`regrow install` has also changed the cluster and its groups; "
             f"run: regrow uninstall --cluster {cluster}"
@@ -231,6 +254,10 @@ def refuse_existing_cluster(cluster: str, session: Any) -> None:
 
 
 def stack_name(cluster: str, part: str = "remediator") -> str:
+    """Return the name of one of the cluster's stacks, such as `regrow-mine-remediator`.
+
+    The other parts are `network`, `snapshots`, `cluster`, `workers-GROUP` and `monitoring`.
+    """
     return f"{APP_NAME}-{cluster}-{part}"
 
 
@@ -240,43 +267,65 @@ def network_of(cluster: str, session: Any) -> Network | None:
     The result is None for clusters that `create` did not make, and for a stack that was never
     complete.
     """
-    stack = describe(session.client("cloudformation"), stack_name(cluster, "cluster"))
+    formation = session.client("cloudformation")
+    stack = describe(formation, stack_name(cluster, "cluster"))
     stack_outputs = outputs(stack or {})
     if "FunctionSubnetIds" not in stack_outputs:
         return None
     subnet_ids = stack_outputs["FunctionSubnetIds"].split(",")
-    return Network(tuple(subnet_ids), (stack_outputs["FunctionSecurityGroupId"],))
+    security_group_id = stack_outputs["FunctionSecurityGroupId"]
+    return Network(tuple(subnet_ids), (security_group_id,))
 
 
 def project_of(cluster: str, build: Path | None, source: Path = CHECKOUT) -> Project:
+    """Return the cluster's chalice project, without creating anything.
+
+    Its folder is `build`, or else build/deploy/CLUSTER in the checkout `source`. Raises
+    DeploymentError if the cluster's name is invalid.
+    """
     if not CLUSTER_NAME.fullmatch(cluster):
         raise DeploymentError(
             f"{cluster!r} is no cluster name: a lower-case letter, then up to 27 lower-case "
             "letters, digits or hyphens"
         )
-    return Project((build or source / "build" / "deploy" / cluster).resolve(), cluster)
+    directory = build or source / "build" / "deploy" / cluster
+    return Project(directory.resolve(), cluster)
 
 
 def reject_ended_runtime(session: Any, version: tuple[int, ...], today: date | None = None) -> None:
-    """Raise DeploymentError if Lambda creates no more functions of this Python version."""
-    host = urlsplit(session.client("lambda").meta.endpoint_url).hostname or ""
+    """Raise DeploymentError if Lambda no longer creates functions of this Python version.
+
+    `version` is a pair such as (3, 12). The check applies only if the session's endpoint belongs to
+    AWS, so a simulated AWS accepts any version.
+    """
+    endpoint_url = session.client("lambda").meta.endpoint_url
+    host = urlsplit(endpoint_url).hostname or ""
     is_aws = host.endswith((".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws"))
-    if is_aws and (ended := ended_runtime(version, today or datetime.now(UTC).date())):
+    if not is_aws:
+        return
+    today = today or datetime.now(UTC).date()
+    if ended := ended_runtime(version, today):
         raise DeploymentError(ended)
 
 
 def cache() -> Path:
-    return Path(os.environ.get("REGROW_CACHE") or Path.home() / ".cache" / "regrow")
+    """Return the folder that keeps built packages: $REGROW_CACHE, or ~/.cache/regrow."""
+    if configured := os.environ.get("REGROW_CACHE"):
+        return Path(configured)
+    return Path.home() / ".cache" / "regrow"
 
 
 @contextmanager
 def single_deployment(project: Project) -> Iterator[None]:
     """Allow only one run at a time for each project.
 
-    chalice records a deployment in a file and rewrites the whole file.
+    chalice records a deployment in a file and rewrites the whole file. A second run does not wait,
+    but gets DeploymentError. The lock is a file in the project's folder, so it does not stop a run
+    from another folder or host.
     """
     project.directory.mkdir(parents=True, exist_ok=True)
-    with (project.directory / ".lock").open("w") as lock:
+    lock_file = project.directory / ".lock"
+    with lock_file.open("w") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as busy:
@@ -287,25 +336,32 @@ def single_deployment(project: Project) -> Iterator[None]:
 
 
 def table(deployment: Deployment) -> str:
+    """Return the result for a terminal: a row for each function, then size and duration.
+
+    If some receivers get no alerts yet, the last line says what to do.
+    """
     rows = [("function", "runtime", "memory", "timeout", "woken by")]
     for function in deployment.functions:
         memory = f"{function.memory_mib} MiB"
         timeout = f"{function.timeout_s} s"
         wakes = ", ".join(function.wakes)
         rows.append((function.name, function.runtime, memory, timeout, wakes))
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    columns = zip(*rows, strict=True)
+    widths = [max(map(len, column)) for column in columns]
     lines = []
     for row in rows:
         cells = [cell.ljust(width) for cell, width in zip(row, widths, strict=True)]
         lines.append("  ".join(cells).rstrip())
     lines.append("")
-    lines.append(f"package {deployment.package.size_mb:.1f} MB, {deployment.duration_s:.1f} s")
+    summary = f"package {deployment.package.size_mb:.1f} MB, {deployment.duration_s:.1f} s"
+    lines.append(summary)
     if deployment.untold:
         lines.append(deployment.untold)
     return "\n".join(lines)
 
 
 def parse(arguments: list[str] | None = None) -> argparse.Namespace:
+    """Parse the command line. Without `arguments`, use those of this process."""
     parser = argparse.ArgumentParser(
         prog="python -m infra.deploy",
         description="Deploy Regrow's functions.",
@@ -352,6 +408,7 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
 
 
 def main(arguments: list[str] | None = None) -> int:
+    """Run the command. Return the exit code, which is 1 if a step fails or AWS refuses a call."""
     options = parse(arguments)
     source = options.project_dir.resolve()
     try:
@@ -360,26 +417,31 @@ def main(arguments: list[str] | None = None) -> int:
             refuse_existing_cluster(options.cluster, session)
             remove(options.cluster, session=session, source=source, build=options.build_dir)
             return 0
-        network = _given(options.subnet_ids, options.security_group_ids)
+        network_ids = _given(options.subnet_ids, options.security_group_ids)
         targets = _given(options.alarm_email, options.slack, options.webhook)
         listeners = AlertTargets(*targets) if targets else None
         if listeners:
             listeners.refuse_incoming_webhook()
+        network = Network(*map(_split, network_ids)) if network_ids else None
+        settings = read_settings(options.setting) if options.setting else None
         deployment = deploy(
             options.cluster,
             session=session,
             source=source,
             build=options.build_dir,
-            network=Network(*map(_split, network)) if network else None,
+            network=network,
             listeners=listeners,
-            settings=read_settings(options.setting) if options.setting else None,
+            settings=settings,
             kept_settings=OF_EXISTING_CLUSTERS,
             limits=read_limits(options.limits),
         )
     except (DeploymentError, ClientError, BotoCoreError) as problem:
         print(f"deploy: {problem}", file=sys.stderr)
         return 1
-    print(deployment.to_json() if options.output == "json" else table(deployment))
+    if options.output == "json":
+        print(deployment.to_json())
+    else:
+        print(table(deployment))
     return 0
 
 
@@ -394,9 +456,10 @@ def session_of_environment() -> boto3.Session:
 
 
 def _given(*options: str | None) -> list[str] | None:
-    """Return None if no option was given. An empty option counts as given.
+    """Return the values of options that belong together, or None if none of them was given.
 
-    Otherwise, options that were not given are empty texts.
+    An empty option counts as given, so that the user can clear a deployed value. In the list, an
+    option that was not given is an empty text.
     """
     if all(option is None for option in options):
         return None
@@ -404,7 +467,9 @@ def _given(*options: str | None) -> list[str] | None:
 
 
 def _split(text: str) -> tuple[str, ...]:
-    return tuple(part.strip() for part in text.split(",") if part.strip())
+    """Split a comma-separated option, and drop spaces around the parts and empty parts."""
+    parts = [part.strip() for part in text.split(",")]
+    return tuple(part for part in parts if part)
 
 
 if __name__ == "__main__":
