@@ -20,11 +20,17 @@ _TITLES = {
 
 
 def with_limits(page: str) -> str:
-    """Return the page with new tables below its last heading."""
-    return page[: page.index(HEADING)] + HEADING + "\n".join(_tables())
+    """Return the page with new tables below HEADING, which must be its last heading.
+
+    All text after that heading is replaced. Raises ValueError if the page does not have it.
+    """
+    introduction = page[: page.index(HEADING)]
+    tables = "\n".join(_tables())
+    return introduction + HEADING + tables
 
 
 def _tables() -> Iterator[str]:
+    """Yield the lines of one Markdown table for each scope, with the default limits."""
     limits = read_limits()
     for scope, title in _TITLES.items():
         yield f"\n**{title}** (`{scope}`)\n"
@@ -37,9 +43,10 @@ def _tables() -> Iterator[str]:
 
 
 def _row(limit: Limit) -> str:
+    """Return a limit's row. A path such as docs/NAME.md in its advice becomes a link."""
     # Links on the page are relative, and the run-books are in a folder beside it.
-    do = re.sub(r"docs/(\S+)\.md", r"[\1](\1.md)", limit.do)
-    cells = [f"`{limit.name}`", limit.text, source_of(limit), limit.because, do]
+    advice = re.sub(r"docs/(\S+)\.md", r"[\1](\1.md)", limit.do)
+    cells = [f"`{limit.name}`", limit.text, source_of(limit), limit.because, advice]
     return f"| {' | '.join(cells)} |"
 
 

@@ -1,5 +1,6 @@
-"""The dashboard for an operator at night: alarms first, then the cluster, then each value
-with its limit.
+"""The dashboard for an operator at night.
+
+It shows the alarms first, then the cluster, then each value with its limit.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from typing import Any
 from infra.monitoring.limits import MACHINES_REPORT_EACH_MIN, Limit, LimitScope
 from infra.monitoring.metrics import metric_of, restarts_of_machines, worst_of_machines
 
-# The height of the row, the width of each widget, and the widgets.
+# A row has its height, the width of each widget, and the widgets.
 _Row = tuple[int, int, list[dict[str, Any]]]
 # A dashboard has this many columns.
 _FULL_WIDTH = 24
@@ -27,37 +28,50 @@ What Regrow would do now about each machine, and what keeps it from that:
 ```
 regrow machines --cluster {cluster}
 ```
-A graph without a line: nobody has reported."""
+If a graph has no line, no values were reported."""
 
 
 def dashboard(
     limits: Sequence[Limit], *, cluster: str, region: str, alarms: Sequence[str]
 ) -> dict[str, Any]:
-    """Return the body of a CloudWatch dashboard. `alarms` are the ARNs of the alarms."""
+    """Return the body of a CloudWatch dashboard. `alarms` are the ARNs of the alarms.
+
+    From top to bottom, it has:
+
+    1. a heading, with the command that shows the machines
+    2. the state of each alarm
+    3. the current value for each limit of the cluster
+    4. a section for each scope, with a graph for each of its limits
+    """
+    heading = _text(_HEAD.format(cluster=cluster))
     states = {"type": "alarm", "properties": {"title": "Alarms", "alarms": list(alarms)}}
     rows: list[_Row] = [
-        (3, _FULL_WIDTH, [_text(_HEAD.format(cluster=cluster))]),
+        (3, _FULL_WIDTH, [heading]),
         (6, _FULL_WIDTH, [states]),
     ]
-    of_cluster = [_series(limit, cluster) for limit in limits if limit.of is LimitScope.CLUSTER]
-    if of_cluster:
-        now = _metrics("Now", region, of_cluster, view="singleValue", period=60)
+    cluster_limits = [limit for limit in limits if limit.of is LimitScope.CLUSTER]
+    if cluster_limits:
+        series = [_series(limit, cluster) for limit in cluster_limits]
+        now = _metrics("Now", region, series, view="singleValue", period=60)
         rows.append((3, _FULL_WIDTH, [now]))
+    graph_width = _FULL_WIDTH // _GRAPHS_A_ROW
     for scope, title in _TITLES.items():
-        graphs = [_graph(limit, cluster, region) for limit in limits if limit.of is scope]
+        scope_limits = [limit for limit in limits if limit.of is scope]
+        graphs = [_graph(limit, cluster, region) for limit in scope_limits]
         if scope is LimitScope.MACHINE:
             restarts = restarts_of_machines(cluster)
             graphs.append(_group_graph("AgentRestarts", restarts, region))
         if graphs:
-            rows.append((1, _FULL_WIDTH, [_text(f"## {title}")]))
+            section_heading = _text(f"## {title}")
+            rows.append((1, _FULL_WIDTH, [section_heading]))
         for first in range(0, len(graphs), _GRAPHS_A_ROW):
             in_row = graphs[first : first + _GRAPHS_A_ROW]
-            rows.append((5, _FULL_WIDTH // _GRAPHS_A_ROW, in_row))
+            rows.append((5, graph_width, in_row))
     return {"widgets": list(_placed(rows))}
 
 
 def _placed(rows: Iterable[_Row]) -> Iterator[dict[str, Any]]:
-    """Yield each widget with its position and its size."""
+    """Yield each widget with its position and its size. Each row begins below the previous row."""
     top = 0
     for height, width, widgets in rows:
         for column, widget in enumerate(widgets):
@@ -67,11 +81,18 @@ def _placed(rows: Iterable[_Row]) -> Iterator[dict[str, Any]]:
 
 
 def _graph(limit: Limit, cluster: str, region: str) -> dict[str, Any]:
-    bound = {"horizontal": [{"label": limit.text, "value": limit.bound}]}
+    """Return the graph of a limit's value, with the bound as a horizontal line.
+
+    Values of machines get a line for each group. A summed limit shows the sum over its minutes, as
+    its alarm does. Any other limit shows the maximum of each minute.
+    """
+    bound_line = {"label": limit.text, "value": limit.bound}
+    bound = {"horizontal": [bound_line]}
     if limit.of.reported_by_machines:
         worst = worst_of_machines(limit, cluster)
         return _group_graph(limit.name, worst, region, annotations=bound)
-    period_s = 60 * (limit.minutes if limit.summed else 1)
+    period_min = limit.minutes if limit.summed else 1
+    period_s = 60 * period_min
     series = [_series(limit, cluster)]
     return _metrics(
         limit.name, region, series, view="timeSeries", period=period_s, annotations=bound
@@ -79,20 +100,31 @@ def _graph(limit: Limit, cluster: str, region: str) -> dict[str, Any]:
 
 
 def _group_graph(title: str, query: str, region: str, **more: Any) -> dict[str, Any]:
-    """Show the values of machines, with a line for each group."""
-    series = [[{"expression": f'{query} GROUP BY "group"', "id": "groups", "label": ""}]]
+    """Return a graph of the values of machines, with a line for each group.
+
+    `query` is a Metrics Insights query without GROUP BY. `more` are further widget properties.
+    """
+    query_by_group = f'{query} GROUP BY "group"'
+    series = [[{"expression": query_by_group, "id": "groups", "label": ""}]]
     period_s = MACHINES_REPORT_EACH_MIN * 60
     return _metrics(title, region, series, view="timeSeries", period=period_s, **more)
 
 
 def _series(limit: Limit, cluster: str) -> list[Any]:
+    """Return a limit's metric as one entry of a widget's `metrics`.
+
+    The form is `[namespace, name, dimension, value, …, options]`. This works only for limits of the
+    cluster or the remediator, because the values of machines need a query.
+    """
     metric = metric_of(limit, cluster)
     dimensions = chain.from_iterable(metric.dimensions.items())
-    display = {"stat": "Sum" if limit.summed else "Maximum", "label": limit.name}
+    statistic = "Sum" if limit.summed else "Maximum"
+    display = {"stat": statistic, "label": limit.name}
     return [metric.namespace, metric.name, *dimensions, display]
 
 
 def _metrics(title: str, region: str, series: list[Any], **more: Any) -> dict[str, Any]:
+    """Return a widget that shows these series. `more` are further properties, such as `view`."""
     return {
         "type": "metric",
         "properties": {"title": title, "region": region, "metrics": series, **more},
@@ -100,4 +132,5 @@ def _metrics(title: str, region: str, series: list[Any], **more: Any) -> dict[st
 
 
 def _text(markdown: str) -> dict[str, Any]:
+    """Return a widget that shows this text."""
     return {"type": "text", "properties": {"markdown": markdown}}

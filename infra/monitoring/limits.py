@@ -18,6 +18,7 @@ LONGEST_MIN = 180
 MACHINES_REPORT_EACH_MIN = 5
 _BOUNDS = ("above", "below")
 _TIMES = ("for_minutes", "within_minutes")
+"""The names of fields in the file. `Limit.below` indexes _BOUNDS, and `Limit.summed` _TIMES."""
 
 
 class LimitScope(StrEnum):
@@ -30,14 +31,20 @@ class LimitScope(StrEnum):
 
     @property
     def reported_by_machines(self) -> bool:
+        """Whether the agents on the machines send these values, and not the functions or AWS."""
         return self in (LimitScope.MACHINE, LimitScope.CONTROL_PLANE)
 
 
 @dataclass(frozen=True)
 class Limit:
-    """A limit of the file.
+    """A limit of the file. Each limit gets one alarm.
 
-    Its alarm fires when the value, or the sum, is beyond `bound` for so many minutes.
+    - `of`: the section of the file that has the limit
+    - `below`: whether the alarm fires below `bound`; otherwise it fires above `bound`
+    - `summed`: whether the sum within `minutes` is compared with `bound`; otherwise the value must
+      stay beyond `bound` for that long
+    - `because`: what the alarm means, in sentences for the operator
+    - `do`: what the operator must do
     """
 
     of: LimitScope
@@ -51,14 +58,18 @@ class Limit:
 
     @property
     def text(self) -> str:
-        """Return it as text: `above 85 for 5 min`."""
+        """The alarm's condition as text, such as `above 85 for 5 min`."""
         side = "below" if self.below else "above"
         period = "within" if self.summed else "for"
         return f"{side} {self.bound:g} {period} {self.minutes} min"
 
 
 def read_limits(changes: Path | None = None) -> tuple[Limit, ...]:
-    """Return all limits, changed by the JSON file `changes` as `limits_with` describes."""
+    """Return all limits, changed by the JSON file `changes` as `limits_with` describes.
+
+    Without a file, return the defaults. Raises DeploymentError if the file is unreadable or
+    invalid.
+    """
     if changes is None:
         return _defaults()
     try:
@@ -74,22 +85,28 @@ def read_limits(changes: Path | None = None) -> tuple[Limit, ...]:
 def limits_with(changes: object) -> tuple[Limit, ...]:
     """Return all limits, changed by `changes`.
 
-    `changes` has the form of the file, with the changed values only: `{"machine":
-    {"DiskUsedPercent": {"above": 90}}}`. null or false removes an alarm. DeploymentError names
-    every field that is not valid.
+    `changes` has the form of the file, with the changed values only:
+
+        {"machine": {"DiskUsedPercent": {"above": 90}}}
+
+    null or false in place of a limit removes its alarm. No limit can be added. DeploymentError
+    names every field that is not valid.
     """
     if not isinstance(changes, Mapping):
         raise DeploymentError('it must be an object such as {"machine": {…}}')
     sections = {scope: limits for scope, limits in changes.items() if isinstance(limits, Mapping)}
-    wrong = [f"{scope}: must be an object of limits" for scope in changes if scope not in sections]
+    invalid_scopes = [scope for scope in changes if scope not in sections]
+    wrong = [f"{scope}: must be an object of limits" for scope in invalid_scopes]
     limits = {(limit.of, limit.name): limit for limit in _defaults()}
     for scope, section in sections.items():
         for name, change in section.items():
             limit = limits.get((scope, name))
             if limit is None:
                 known = [other_name for other_scope, other_name in limits if other_scope == scope]
-                hint = f"; there are {', '.join(known)}" if known else ""
-                wrong.append(f"{scope}.{name}: there is no such limit{hint}")
+                message = f"{scope}.{name}: there is no such limit"
+                if known:
+                    message += f"; there are {', '.join(known)}"
+                wrong.append(message)
             elif change is None or change is False:
                 del limits[limit.of, name]
             else:
@@ -100,31 +117,43 @@ def limits_with(changes: object) -> tuple[Limit, ...]:
 
 
 def changed_of_machines(limits: Iterable[Limit]) -> list[str]:
-    """Return the names of machine limits that differ from those on the machines, or have no
-    alarm.
+    """Return the names of the limits of the scope `machine` that are changed or removed.
+
+    Each machine checks its own values against its copy of limits.json. For these names, the alarm
+    differs from that copy, or there is no alarm.
     """
     changed = set(_defaults()).difference(limits)
-    return sorted(limit.name for limit in changed if limit.of is LimitScope.MACHINE)
+    of_machines = [limit for limit in changed if limit.of is LimitScope.MACHINE]
+    return sorted(limit.name for limit in of_machines)
 
 
 def _defaults() -> tuple[Limit, ...]:
+    """Return the limits of limits.json without changes, in the order of the file."""
     sections = json.loads(FILE.read_text())
-    return tuple(
-        _limit(LimitScope(scope), name, fields)
-        for scope, section in sections.items()
-        for name, fields in section.items()
-    )
+    limits = []
+    for section_name, section in sections.items():
+        for name, fields in section.items():
+            limit = _limit(LimitScope(section_name), name, fields)
+            limits.append(limit)
+    return tuple(limits)
 
 
 def _limit(scope: LimitScope, name: str, fields: Mapping[str, Any]) -> Limit:
+    """Convert one entry of limits.json into a Limit.
+
+    The entry has its bound as `above` or `below`. It has its time as `for_minutes`, or as
+    `within_minutes` for a sum.
+    """
     below = "below" in fields
     summed = "within_minutes" in fields
+    bound_field = _BOUNDS[below]
+    time_field = _TIMES[summed]
     return Limit(
         of=scope,
         name=name,
-        bound=fields[_BOUNDS[below]],
+        bound=fields[bound_field],
         below=below,
-        minutes=fields[_TIMES[summed]],
+        minutes=fields[time_field],
         summed=summed,
         because=fields["because"],
         do=fields["do"],
@@ -132,22 +161,29 @@ def _limit(scope: LimitScope, name: str, fields: Mapping[str, Any]) -> Limit:
 
 
 def _changed(limit: Limit, change: Any, wrong: list[str]) -> Limit:
-    """Return the limit with the given changes, and add each invalid value to `wrong`."""
+    """Return the limit with the given changes, and add each invalid value to `wrong`.
+
+    Only the bound and the minutes can change. For example, an `above` cannot become a `below`. The
+    minutes must be a multiple of the interval of the values, and at most LONGEST_MIN.
+
+    The result may contain the invalid values, so the caller must check `wrong` before using it.
+    """
     path = f"{limit.of}.{limit.name}"
     bound_field = _BOUNDS[limit.below]
     time_field = _TIMES[limit.summed]
-    if not isinstance(change, Mapping) or set(change) - {bound_field, time_field}:
+    changeable = {bound_field, time_field}
+    if not isinstance(change, Mapping) or set(change) - changeable:
         wrong.append(f"{path}: must be an object with {bound_field} or {time_field}, or null")
         return limit
     bound = change.get(bound_field, limit.bound)
-    if isinstance(bound, bool) or not isinstance(bound, (int, float)):
+    is_number = isinstance(bound, (int, float)) and not isinstance(bound, bool)
+    if not is_number:
         wrong.append(f"{path}.{bound_field}: {bound!r} is no number")
     minutes = change.get(time_field, limit.minutes)
     step = MACHINES_REPORT_EACH_MIN if limit.of.reported_by_machines else 1
-    if type(minutes) is not int or minutes not in range(step, LONGEST_MIN + 1, step):
+    valid_minutes = range(step, LONGEST_MIN + 1, step)
+    if type(minutes) is not int or minutes not in valid_minutes:
         steps = f" in steps of {step}" if step > 1 else ""
-        wrong.append(
-            f"{path}.{time_field}: {minutes!r} is no whole number from {step} to "
-            f"{LONGEST_MIN}{steps}"
-        )
+        allowed = f"from {step} to {LONGEST_MIN}{steps}"
+        wrong.append(f"{path}.{time_field}: {minutes!r} is no whole number {allowed}")
     return replace(limit, bound=bound, minutes=minutes)

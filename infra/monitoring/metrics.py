@@ -53,12 +53,19 @@ class Metric:
 
 
 def metric_of(limit: Limit, cluster: str) -> Metric:
-    """Return the metric of a limit of the cluster or the remediator."""
+    """Return the metric of a limit of the cluster or the remediator.
+
+    AWS measures the limits in _AWS_METRICS. Regrow's functions send all others under the limit's
+    own name. The sender is the sweep, unless _NOT_BY_THE_SWEEP names another function.
+    """
     if limit.name in _AWS_METRICS:
         namespace, name, dimension, ending = _AWS_METRICS[limit.name]
-        return Metric(namespace, name, {dimension: f"regrow-{cluster}-{ending}"})
-    service = f"regrow-{_NOT_BY_THE_SWEEP.get(limit.name, 'sweep')}"
-    return Metric(OF_FUNCTIONS, limit.name, {"cluster": cluster, "service": service})
+        resource_name = f"regrow-{cluster}-{ending}"
+        return Metric(namespace, name, {dimension: resource_name})
+    function = _NOT_BY_THE_SWEEP.get(limit.name, "sweep")
+    service = f"regrow-{function}"
+    dimensions = {"cluster": cluster, "service": service}
+    return Metric(OF_FUNCTIONS, limit.name, dimensions)
 
 
 def worst_of_machines(limit: Limit, cluster: str) -> str:
@@ -86,7 +93,10 @@ def _of_machines(value: str, cluster: str) -> str:
 
 
 def source_of(limit: Limit) -> str:
-    """Return the source of the metric, with its name there if that differs."""
+    """Return the cell "measured by" of docs/monitoring.md.
+
+    It is `agent`, the short name of a function, or the namespace and name of a metric of AWS.
+    """
     if limit.of.reported_by_machines:
         return "agent"
     metric = metric_of(limit, "CLUSTER")

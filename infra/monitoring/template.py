@@ -16,17 +16,20 @@ from infra.monitoring.metrics import OF_FUNCTIONS, metric_of, worst_of_machines
 
 
 def template(limits: Sequence[Limit], *, cluster: str, topic_arn: str) -> str:
-    """Return a template with an alarm for each limit, and one dashboard.
+    """Return a template in JSON, with an alarm for each limit and one dashboard.
 
-    The topic `topic_arn` gets a message when an alarm fires or clears.
+    The topic `topic_arn` gets a message when an alarm fires or clears. The partition, region and
+    account of the alarms are read from this ARN. So it must be a real ARN, not a reference.
     """
     _, partition, _, region, account, _ = topic_arn.split(":")
+    arn_prefix = f"arn:{partition}:cloudwatch:{region}:{account}:alarm:"
     resources: dict[str, Any] = {}
     arns = []
     for limit in limits:
         alarm = _alarm(limit, cluster, topic_arn)
-        resources[f"{limit.name}Alarm"] = {"Type": "AWS::CloudWatch::Alarm", "Properties": alarm}
-        arns.append(f"arn:{partition}:cloudwatch:{region}:{account}:alarm:{alarm['AlarmName']}")
+        logical_name = f"{limit.name}Alarm"
+        resources[logical_name] = {"Type": "AWS::CloudWatch::Alarm", "Properties": alarm}
+        arns.append(arn_prefix + alarm["AlarmName"])
     body = dashboard(limits, cluster=cluster, region=region, alarms=arns)
     resources["Dashboard"] = {
         "Type": "AWS::CloudWatch::Dashboard",
@@ -45,17 +48,22 @@ def template(limits: Sequence[Limit], *, cluster: str, topic_arn: str) -> str:
 
 
 def alarm_name(limit: Limit, cluster: str) -> str:
-    """Return a name such as `regrow-mine-nodes-not-ready`."""
+    """Return a name such as `regrow-mine-nodes-not-ready` for the limit `NodesNotReady`."""
     name = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "-", limit.name).lower()
     return f"regrow-{cluster}-{name}"
 
 
 def _alarm(limit: Limit, cluster: str, topic_arn: str) -> dict[str, Any]:
+    """Return the properties of a limit's alarm.
+
+    Its description says what has happened, what the operator must do, and when the alarm fires.
+    """
+    condition = f"This alarm fires when {limit.name} is {limit.text}."
+    comparison = "LessThanThreshold" if limit.below else "GreaterThanThreshold"
     return {
         "AlarmName": alarm_name(limit, cluster),
-        "AlarmDescription": f"{limit.because} {limit.do} This alarm fires "
-        f"when {limit.name} is {limit.text}.",
-        "ComparisonOperator": "LessThanThreshold" if limit.below else "GreaterThanThreshold",
+        "AlarmDescription": f"{limit.because} {limit.do} {condition}",
+        "ComparisonOperator": comparison,
         "Threshold": limit.bound,
         **_watched(limit, cluster),
         "AlarmActions": [topic_arn],
@@ -82,16 +90,24 @@ def _watched(limit: Limit, cluster: str) -> dict[str, Any]:
             "TreatMissingData": "missing",
         }
     metric = metric_of(limit, cluster)
-    # SQS sends no metrics for inactive queues.
-    silence = "missing" if metric.namespace == OF_FUNCTIONS else "notBreaching"
+    dimensions = [{"Name": name, "Value": value} for name, value in metric.dimensions.items()]
     if limit.summed:
-        silence = "breaching" if limit.below else "notBreaching"
+        statistic = "Sum"
+        period_s = 60 * limit.minutes
+        periods = 1
+        missing_data = "breaching" if limit.below else "notBreaching"
+    else:
+        statistic = "Maximum"
+        period_s = 60
+        periods = limit.minutes
+        # SQS sends no metrics for inactive queues.
+        missing_data = "missing" if metric.namespace == OF_FUNCTIONS else "notBreaching"
     return {
         "Namespace": metric.namespace,
         "MetricName": metric.name,
-        "Dimensions": [{"Name": name, "Value": value} for name, value in metric.dimensions.items()],
-        "Statistic": "Sum" if limit.summed else "Maximum",
-        "Period": 60 * (limit.minutes if limit.summed else 1),
-        "EvaluationPeriods": 1 if limit.summed else limit.minutes,
-        "TreatMissingData": silence,
+        "Dimensions": dimensions,
+        "Statistic": statistic,
+        "Period": period_s,
+        "EvaluationPeriods": periods,
+        "TreatMissingData": missing_data,
     }
