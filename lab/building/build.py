@@ -43,7 +43,11 @@ _KUBE_NAMES = (
 
 
 def build(progress: Progress | None = None, kubernetes: Kubernetes | None = None) -> Path:
-    """Return the directory of the programs. First build those that are not in the cache."""
+    """Return the directory of the programs. First build those that are not in the cache.
+
+    Without `kubernetes`, use the version that the variable KUBERNETES selects. Raises SetupError if
+    a download or the compiler fails.
+    """
     progress = progress or Progress()
     kubernetes = kubernetes or chosen()
     directory = _assembled(kubernetes)
@@ -69,11 +73,18 @@ def _assembled(kubernetes: Kubernetes) -> Path:
     if kubernetes.prebuilt:
         parts.append(repr(prebuilt.KUBERNETES))
     else:
-        parts.append(modules.target_key(modules.kubernetes_target(kubernetes)))
-    return cache_root() / "programs" / f"{kubernetes.version}-{digest(*parts)}"
+        target = modules.kubernetes_target(kubernetes)
+        parts.append(modules.target_key(target))
+    key = digest(*parts)
+    return cache_root() / "programs" / f"{kubernetes.version}-{key}"
 
 
 def _assemble(directory: Path, kubernetes: Kubernetes, progress: Progress) -> None:
+    """Fill `directory`/bin with all programs of a machine, and with the container image.
+
+    The packages of conda-forge are fetched while Go compiles. A compiled Kubernetes is one program,
+    `kube`, with a symbolic link for each of its names.
+    """
     binaries = directory / "bin"
     fetched = directory / "fetched"
     binaries.mkdir()
@@ -96,12 +107,14 @@ def _assemble(directory: Path, kubernetes: Kubernetes, progress: Progress) -> No
         for name in _KUBE_NAMES:
             (binaries / name).symlink_to(_KUBE)
     progress.say("Packing the image.")
-    names = {PAUSE_IMAGE, *image.image_names(binaries / "kubeadm", kubernetes.version)}
+    kubeadm_images = image.image_names(binaries / "kubeadm", kubernetes.version)
+    names = {PAUSE_IMAGE, *kubeadm_images}
     files = dict(_in_containers(binaries))
     image.write_image(binaries / "image.tar", files, sorted(names))
 
 
 def _in_containers(binaries: Path) -> Iterator[tuple[str, Path]]:
+    """Yield each file of the container image: its path in the image, and its path on this host."""
     for name in (*IN_CONTAINERS, _KUBE):
         if (binaries / name).exists():
             yield f"usr/local/bin/{name}", binaries / name
@@ -110,6 +123,7 @@ def _in_containers(binaries: Path) -> Iterator[tuple[str, Path]]:
 
 
 def main() -> int:
+    """Build the programs, print their directory and return the exit code."""
     try:
         print(build())
     except (SetupError, WorldError) as error:

@@ -22,7 +22,9 @@ from lab.progress import Progress
 
 def cache_root() -> Path:
     """Return the directory of the cache: $REGROW_CACHE, or ~/.cache/regrow."""
-    return Path(os.environ.get("REGROW_CACHE") or Path.home() / ".cache" / "regrow").absolute()
+    configured = os.environ.get("REGROW_CACHE")
+    root = Path(configured) if configured else Path.home() / ".cache" / "regrow"
+    return root.absolute()
 
 
 def bytecode_folder() -> Path:
@@ -32,18 +34,22 @@ def bytecode_folder() -> Path:
 
 def digest(*parts: str) -> str:
     """Return a short digest of the parts, for the name of a directory in the cache."""
-    return hashlib.sha256("\0".join(parts).encode()).hexdigest()[:16]
+    joined = "\0".join(parts).encode()
+    return hashlib.sha256(joined).hexdigest()[:16]
 
 
 def make_once(directory: Path, make: Callable[[Path], None], progress: Progress) -> Path:
     """Return `directory`. If it does not exist, make it first.
 
-    `make` receives a temporary directory to fill, which then gets the name of `directory`.
+    `make` receives a temporary directory to fill, which then gets the name of `directory`. So the
+    contents must not refer to their own path. If `make` fails, its files are removed. If another
+    process is making the same directory, wait for it.
     """
     if directory.is_dir():
         return directory
     directory.parent.mkdir(parents=True, exist_ok=True)
-    with _locked(directory.with_name(f".{directory.name}.lock"), directory.name, progress):
+    lock_file = directory.with_name(f".{directory.name}.lock")
+    with _locked(lock_file, directory.name, progress):
         if directory.is_dir():
             return directory
         prefix = f".{directory.name}.partial-"
@@ -71,6 +77,7 @@ def _discard(partial: Path) -> None:
 
 @contextmanager
 def _locked(path: Path, name: str, progress: Progress) -> Iterator[None]:
+    """Hold a lock on the file. If another process has it, say so and wait without a time limit."""
     with path.open("w") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)

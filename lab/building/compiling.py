@@ -15,7 +15,8 @@ STALE = "{{if .Stale}}{{.ImportPath}}{{end}}"
 class Target:
     """The programs that one `go build` compiles.
 
-    `folder` has the Go module. Each of the `packages` becomes one program.
+    `folder` has the Go module. Each of the `packages` becomes one program. `variables` are texts of
+    the form `PACKAGE.NAME=VALUE`, which the linker sets. `tags` are Go's build tags.
     """
 
     folder: str
@@ -32,7 +33,8 @@ class Target:
 
         Go compiles all packages again if a flag differs, because its cache depends on the flags.
         """
-        link = ["-s", "-w", *(f"-X {variable}" for variable in self.variables)]
+        definitions = [f"-X {variable}" for variable in self.variables]
+        link = ["-s", "-w", *definitions]
         tags = ",".join(self.tags)
         compiler = "-dwarf=false" if self.inlined else "-dwarf=false -l"
         other_pins = [] if self.pins == "go" else [f"-modfile={self.pins}.mod"]
@@ -56,13 +58,16 @@ def compile_target(
     """Compile the target's programs into `binaries`.
 
     If this is interrupted, the next run compiles only the packages that are not finished.
+
+    `sources` is the parent of the target's folder, and `environment` comes from `go_environment`.
+    Raises SetupError if three attempts to fetch the modules fail, or if the compiler fails.
     """
     module = sources / target.folder
     with progress.watching(lambda: f"{target.folder}: fetching modules"):
         listing = run(
             ["go", "list", *target.flags(), "-deps", "-f", STALE, *target.packages],
             otherwise=f"The Go modules of {target.folder} could not be fetched: check the network, "
-            "or set GOPROXY to a mirror within reach, then run this again.",
+            "or set GOPROXY to a reachable mirror, then run this again.",
             cwd=module,
             env=environment,
             attempts=3,
@@ -71,16 +76,20 @@ def compile_target(
     compiled: set[str] = set()
 
     def is_package(line: str) -> bool:
+        """Return whether this line of `go build -v` names a package to compile, and count it."""
         if line not in to_compile:
             return False
         compiled.add(line)
         return True
 
     def describe() -> str:
+        """Return the line that shows the progress."""
         if compiled == to_compile:
             return f"{target.folder}: all packages compiled, linking"
-        share = 100 * len(compiled) // len(to_compile)
-        return f"{target.folder}: {len(compiled)} of {len(to_compile)} packages, {share} %"
+        done = len(compiled)
+        total = len(to_compile)
+        percent = 100 * done // total
+        return f"{target.folder}: {done} of {total} packages, {percent} %"
 
     with progress.watching(describe):
         run(

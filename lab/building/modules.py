@@ -67,9 +67,11 @@ STORAGE = Target("csi", (".", _ATTACHER), variables=(f"main.version={ATTACHER_VE
 
 def compiled(target: Target, progress: Progress) -> Path:
     """Return the directory of the target's programs. Compile them if the cache has none."""
-    directory = cache_root() / "programs" / f"{target.folder}-{target_key(target)}"
+    key = target_key(target)
+    directory = cache_root() / "programs" / f"{target.folder}-{key}"
 
     def compile_into(partial: Path) -> None:
+        """Compile the programs into the temporary directory of `make_once`."""
         go = toolchain.find_go(progress)
         with tempfile.TemporaryDirectory(dir=partial) as temporary:
             environment = toolchain.go_environment(go, Path(temporary))
@@ -99,9 +101,10 @@ def kubernetes_target(kubernetes: Kubernetes) -> Target:
         "gitMinor": minor,
         "gitTreeState": "clean",
     }
+    definitions = tuple(f"{package}.{name}={value}" for name, value in variables.items())
     return Target(
         "kubernetes",
-        variables=tuple(f"{package}.{name}={value}" for name, value in variables.items()),
+        variables=definitions,
         pins="go" if kubernetes == UPGRADED_TO else kubernetes.minor,
     )
 
@@ -111,17 +114,20 @@ def target_key(target: Target, sources: Path = SOURCES) -> str:
 
     That is the source code, the versions of the modules, the build flags and the version of Go.
     """
-    digest = hashlib.sha256(repr((target, target.flags(), toolchain.GO_SERIES)).encode())
+    build_settings = repr((target, target.flags(), toolchain.GO_SERIES))
+    digest = hashlib.sha256(build_settings.encode())
     folder = sources / target.folder
     pins = (f"{target.pins}.mod", f"{target.pins}.sum")
     for path in sorted(folder.rglob("*")):
         if path.suffix != ".go" and path.name not in pins:
             continue
-        digest.update(f"\0{path.relative_to(folder)}\0".encode() + path.read_bytes())
+        header = f"\0{path.relative_to(folder)}\0".encode()
+        digest.update(header + path.read_bytes())
     return digest.hexdigest()[:16]
 
 
 def main() -> int:
+    """Compile the module `machine`, and return the exit code."""
     try:
         compiled(MACHINE, Progress())
     except SetupError as error:

@@ -75,7 +75,10 @@ RUNC = (
 
 
 def fetch(packages: Sequence[Package], binaries: Path) -> None:
-    """Put the programs of the packages into `binaries`, and the libraries into `lib/` below it."""
+    """Put the programs of the packages into `binaries`, and the libraries into `lib/` below it.
+
+    Only the `files` of each package are kept. Raises SetupError if a package cannot be installed.
+    """
     scratch = binaries / ".conda"
     records = [_record(package) for package in packages]
     try:
@@ -98,11 +101,13 @@ def fetch(packages: Sequence[Package], binaries: Path) -> None:
     for file in files:
         target = binaries / file.removeprefix("bin/")
         target.parent.mkdir(exist_ok=True)
-        (scratch / "installed" / file).resolve().rename(target)
+        installed = scratch / "installed" / file
+        installed.resolve().rename(target)
     shutil.rmtree(scratch)
 
 
 def _record(package: Package) -> RepoDataRecord:
+    """Describe a pinned package for rattler, so that it needs no index of the channel."""
     file = f"{package.name}-{package.version}-{package.build}.conda"
     build_number = package.build.rpartition("_")[2]
     record = PackageRecord(
@@ -113,4 +118,5 @@ def _record(package: Package) -> RepoDataRecord:
         _PLATFORM,
         sha256=bytes.fromhex(package.sha256),
     )
-    return RepoDataRecord(record, file, f"{CHANNEL}/{_PLATFORM}/{file}", CHANNEL)
+    url = f"{CHANNEL}/{_PLATFORM}/{file}"
+    return RepoDataRecord(record, file, url, CHANNEL)

@@ -53,6 +53,11 @@ def _run(
     cwd: Path | None,
     is_progress: Callable[[str], bool],
 ) -> tuple[int, str, list[str]]:
+    """Run the command once. Return its exit code, its standard output and its last lines.
+
+    The last lines are those of standard error, without progress. If there are none, they are those
+    of standard output.
+    """
     last_lines: deque[str] = deque(maxlen=LAST_LINES)
     with tempfile.TemporaryFile("w+", errors="replace") as output:
         try:
@@ -79,4 +84,5 @@ def _run(
             raise
         output.seek(0)
         text = output.read()
-    return code, text, list(last_lines) or text.splitlines()[-LAST_LINES:]
+    tail = list(last_lines) or text.splitlines()[-LAST_LINES:]
+    return code, text, tail

@@ -58,12 +58,18 @@ class UnfitHostError(Exception):
 
 def check() -> None:
     """Raise UnfitHostError unless a world can run on this host."""
-    reasons = "\n".join(f"  - {problem}" for problem in problems(probe()))
+    facts = probe()
+    reasons = "\n".join(f"  - {problem}" for problem in problems(facts))
     if reasons:
-        raise UnfitHostError(f"This host cannot carry a local world:\n{reasons}")
+        raise UnfitHostError(f"This host cannot run a local world:\n{reasons}")
 
 
 def probe() -> HostFacts:
+    """Collect the facts about this host that `problems` judges.
+
+    The trials need root, and all TOOLS and MODULES. Otherwise they are skipped, and their fields
+    are empty as after a success.
+    """
     state = state_directory()
     missing_tools = tuple(tool for tool in TOOLS if shutil.which(tool) is None)
     missing_modules = tuple(name for name in MODULES if importlib.util.find_spec(name) is None)
@@ -75,7 +81,8 @@ def probe() -> HostFacts:
         namespaces_trial = _trial(["unshare", *NAMESPACES, "true"])
         overlay_trial = _try_overlay(state)
         network_trial = _trial(["unshare", "--net", sys.executable, "-c", LINK_MACHINES])
-        cgroup_trial = _try_cgroup(CGROUPS if v2 else CGROUPS / "memory")
+        parent_cgroup = CGROUPS if v2 else CGROUPS / "memory"
+        cgroup_trial = _try_cgroup(parent_cgroup)
     return HostFacts(
         system=platform.system(),
         architecture=platform.machine(),
@@ -114,7 +121,9 @@ def _trial(command: Sequence[str | Path]) -> str:
     if outcome.returncode == 0:
         return ""
     lines = [line for line in outcome.stderr.splitlines() if line and not line[0].isspace()]
-    return lines[-1].rstrip(".") if lines else f"exit code {outcome.returncode}"
+    if not lines:
+        return f"exit code {outcome.returncode}"
+    return lines[-1].rstrip(".")
 
 
 def _try_overlay(directory: Path) -> str:
@@ -127,6 +136,7 @@ def _try_overlay(directory: Path) -> str:
 
 
 def _try_cgroup(parent: Path) -> str:
+    """Create and remove a control group below `parent`. Return "" on success, else the error."""
     group = parent / f"regrow-try-{os.getpid()}"
     try:
         group.mkdir()
@@ -138,10 +148,12 @@ def _try_cgroup(parent: Path) -> str:
 
 def _existing(directory: Path) -> Path:
     """Return the directory, or its nearest parent that exists. Both are on the same file system."""
-    return next(path for path in (directory, *directory.parents) if path.is_dir())
+    nearest_first = (directory, *directory.parents)
+    return next(path for path in nearest_first if path.is_dir())
 
 
 def _disk(directory: Path, needed_bytes: int) -> Disk:
+    """Return the free space for a directory, which need not exist yet."""
     existing = _existing(directory)
     space = os.statvfs(existing)
     free_bytes = space.f_bavail * space.f_frsize
@@ -149,6 +161,10 @@ def _disk(directory: Path, needed_bytes: int) -> Disk:
 
 
 def _missing_controllers(*, v2: bool) -> tuple[str, ...]:
+    """Return the cgroup controllers that a world needs and this host does not have.
+
+    With cgroup v2, one file lists the controllers. With v1, they are options of the cgroup mounts.
+    """
     if v2:
         present = set(CONTROLLERS_FILE_V2.read_text().split())
         return tuple(sorted(CONTROLLERS_V2 - present))
@@ -165,8 +181,9 @@ def _memory_available_bytes() -> int:
     for line in Path("/proc/meminfo").read_text().splitlines():
         name, _, value = line.partition(":")
         if name == "MemAvailable":
-            return int(value.split()[0]) * 1024
-    raise UnfitHostError("/proc/meminfo has no MemAvailable: use a kernel of this century.")
+            available_kib = int(value.split()[0])
+            return available_kib * 1024
+    raise UnfitHostError("/proc/meminfo has no MemAvailable: use a newer kernel.")
 
 
 def _inotify_free(wanted: int) -> int:
@@ -189,12 +206,13 @@ def _inotify_free(wanted: int) -> int:
 
 
 def main() -> int:
+    """Check this host and print the result. Return the exit code, which is 1 for an unfit host."""
     try:
         check()
     except UnfitHostError as unfit:
         print(unfit, file=sys.stderr)
         return 1
-    print("This host can carry a local world.")
+    print("This host can run a local world.")
     return 0
 
 

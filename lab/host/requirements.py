@@ -16,8 +16,9 @@ OWN_FOLDERS = (Path("/run"), Path("/tmp"))  # noqa: S108 - each machine has its 
 
 @dataclass(frozen=True)
 class Disk:
-    """The space that a directory needs on its file system. The device number identifies the file
-    system.
+    """The space that a directory needs on its file system.
+
+    `device` identifies the file system. Directories with the same device share its free space.
     """
 
     directory: Path
@@ -28,8 +29,12 @@ class Disk:
 
 @dataclass(frozen=True)
 class HostFacts:
-    """The facts for `problems`. The field of a trial is empty if it worked, otherwise it has the
-    host's error.
+    """The facts for `problems`.
+
+    - `python_home`: the folder in which the interpreter is installed
+    - `glibc`: whether the host has glibc's dynamic loader
+    - `…_trial`: the host's error, or an empty text if the trial worked or was skipped
+    - `inotify_free`: the inotify instances that are left, counted up to `inotify_needed`
     """
 
     system: str
@@ -57,6 +62,7 @@ def problems(facts: HostFacts) -> list[str]:
 
 
 def _platform_problems(facts: HostFacts) -> Iterator[str]:
+    """Yield the problems with the system, with Python and with the installed programs."""
     if (facts.system, facts.architecture) != ("Linux", "x86_64"):
         yield f"This is {facts.system} on {facts.architecture}: use a Linux machine with x86_64."
     oldest, newest = PYTHONS
@@ -73,7 +79,7 @@ def _platform_problems(facts: HostFacts) -> Iterator[str]:
     if facts.missing_modules:
         yield (
             f"Python modules are missing ({_listed(facts.missing_modules)}): use a virtual "
-            "environment with pip and all of requirements-dev.txt; Debian and Ubuntu want the "
+            "environment with pip and all of requirements-dev.txt; Debian and Ubuntu need the "
             "package python3-venv for it."
         )
     if facts.missing_tools:
@@ -89,6 +95,7 @@ def _platform_problems(facts: HostFacts) -> Iterator[str]:
 
 
 def _kernel_problems(facts: HostFacts) -> Iterator[str]:
+    """Yield the problems with privileges, namespaces, overlays, networks and control groups."""
     if not facts.root:
         yield "You are not root: run this with sudo, or as root."
     if facts.namespaces_trial:
@@ -123,6 +130,7 @@ def _kernel_problems(facts: HostFacts) -> Iterator[str]:
 
 
 def _resource_problems(facts: HostFacts) -> Iterator[str]:
+    """Yield a problem for each shortage of disk space, memory or inotify instances."""
     for disks in _by_device(facts.disks):
         free = disks[0].free_bytes
         needed = sum(disk.needed_bytes for disk in disks)
@@ -145,12 +153,14 @@ def _resource_problems(facts: HostFacts) -> Iterator[str]:
 
 
 def _by_device(disks: tuple[Disk, ...]) -> Iterator[list[Disk]]:
+    """Yield a list for each file system, with the directories that share its space."""
     ordered = sorted(disks, key=lambda disk: disk.device)
     for _, group in itertools.groupby(ordered, key=lambda disk: disk.device):
         yield list(group)
 
 
 def _gib(count: int) -> str:
+    """Return a number of bytes in GiB, with one decimal and without the unit."""
     return f"{count / GIB:.1f}"
 
 

@@ -31,6 +31,7 @@ class _StopRequestedError(Exception):
 
 
 def main() -> int:
+    """Run the world until SIGTERM or until its AWS ends, and then kill all its processes."""
     parser = argparse.ArgumentParser(
         description="First process of a world; started by `python -m lab up`."
     )
@@ -57,6 +58,11 @@ def main() -> int:
 
 
 def _run(cloud: list[str], ready: int) -> int:
+    """Start the simulated AWS with the command `cloud`, and reap child processes until it ends.
+
+    As soon as AWS answers, write a line to the file descriptor `ready`. Return the exit code 1 if
+    AWS ends by itself. After SIGTERM, stop AWS and raise _StopRequestedError.
+    """
     aws = subprocess.Popen(cloud, stdin=subprocess.DEVNULL)
     try:
         waiting = True
@@ -65,7 +71,8 @@ def _run(cloud: list[str], ready: int) -> int:
                 os.write(ready, b"ready\n")
                 os.close(ready)
                 waiting = False
-            pid, status = os.waitpid(-1, os.WNOHANG if waiting else 0)
+            wait_options = os.WNOHANG if waiting else 0
+            pid, status = os.waitpid(-1, wait_options)
             if pid == aws.pid:
                 aws.returncode = os.waitstatus_to_exitcode(status)
                 print(
@@ -83,6 +90,7 @@ def _run(cloud: list[str], ready: int) -> int:
 
 
 def _wait(aws: subprocess.Popen[bytes]) -> None:
+    """Wait up to END_WITHIN_S for the AWS process. `_end_everything` kills it if it stays."""
     try:
         aws.wait(END_WITHIN_S)
     except subprocess.TimeoutExpired:
@@ -94,6 +102,7 @@ def _wait(aws: subprocess.Popen[bytes]) -> None:
 
 
 def _answers() -> bool:
+    """Return whether the simulated AWS answers an HTTP request, with any status."""
     connection = http.client.HTTPConnection(str(AWS_ENDPOINT), timeout=2)
     try:
         connection.request("GET", "/")
@@ -125,6 +134,7 @@ def _end_everything(group: Cgroup) -> None:
 
 
 def _request_stop(*_: object) -> NoReturn:
+    """Handle SIGTERM by raising an error in the main thread, which ends its wait."""
     raise _StopRequestedError
 
 

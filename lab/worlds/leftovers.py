@@ -68,6 +68,7 @@ def remove_old_files(world: WorldPaths) -> None:
 
 
 def _worlds_with_groups(state: Path) -> frozenset[str]:
+    """Return the names of the worlds of this state directory that have control groups."""
     suffix = group_suffix(state)
     groups = [group for group in groups_of_worlds() if group.endswith(suffix)]
     names = [group.removesuffix(suffix) for group in groups]

@@ -14,6 +14,11 @@ from lab.worlds.world import World
 
 @dataclass(frozen=True)
 class MachineStatus:
+    """One machine of a world.
+
+    `state` is running, frozen or stopped. `uptime_s` is None for a stopped machine.
+    """
+
     instance_id: str
     state: str
     address: str
@@ -31,34 +36,40 @@ def read(world: World, now_s: float) -> list[MachineStatus]:
 
 
 def _machine(world: World, instance_id: str, paths: MachinePaths, now_s: float) -> MachineStatus:
+    """Read a machine's status. It counts as stopped if it has no file with a process ID."""
     settings = json.loads(paths.settings.read_text())
     state = "stopped"
     uptime_s = None
     if paths.pid.exists():
-        is_frozen = Cgroup.of(world.place.group, instance_id).is_frozen()
-        state = "frozen" if is_frozen else "running"
+        group = Cgroup.of(world.place.group, instance_id)
+        state = "frozen" if group.is_frozen() else "running"
         uptime_s = now_s - settings["started_at"]
     return MachineStatus(instance_id, state, settings["address"], settings["role"], uptime_s)
 
 
 def as_json(world: World) -> str:
+    """Return the world's name, its setting `delays` and its machines as JSON."""
     settings = json.loads(world.place.settings.read_text())
     machines = [asdict(machine) for machine in read(world, time.time())]
-    return json.dumps(
-        {"world": world.name, "delays": settings["delays"], "machines": machines}, indent=2
-    )
+    status = {"world": world.name, "delays": settings["delays"], "machines": machines}
+    return json.dumps(status, indent=2)
 
 
 def as_table(world: World) -> str:
+    """Return a table for the terminal, with a row for each machine."""
     rows = [("MACHINE", "STATE", "ADDRESS", "ROLE", "UP")]
     for machine in read(world, time.time()):
         uptime = "" if machine.uptime_s is None else f"{machine.uptime_s:.0f} s"
-        rows.append((machine.instance_id, machine.state, machine.address, machine.role, uptime))
+        row = (machine.instance_id, machine.state, machine.address, machine.role, uptime)
+        rows.append(row)
     return format_table(rows)
 
 
 def format_table(rows: Sequence[Sequence[str]]) -> str:
-    """Return the rows as lines with aligned columns."""
+    """Return the rows as lines with aligned columns.
+
+    All rows must have the same number of cells, or ValueError is raised.
+    """
     columns = zip(*rows, strict=True)
     widths = [max(map(len, column)) for column in columns]
     lines = []

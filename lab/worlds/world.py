@@ -37,6 +37,7 @@ AWS_VARIABLES: Mapping[str, str] = {
     "AWS_ACCESS_KEY_ID": "local",
     "AWS_SECRET_ACCESS_KEY": "local",
 }
+"""The AWS variables of the machines, with a login that stands in for the caller's real login."""
 
 
 @dataclass(frozen=True)
@@ -61,6 +62,9 @@ class World:
 
         The world keeps running when this process ends. `programs` is the directory with the
         programs of the machines. `cloud` is the command that runs the simulated AWS.
+
+        Raises WorldError without root, if the world is up already, or if its AWS does not answer
+        within `within_s`.
         """
         if os.geteuid() != 0:
             raise WorldError("A world needs root, for namespaces and mounts: run this with sudo.")
@@ -81,9 +85,11 @@ class World:
                 "programs": _text(programs),
                 "image_store": _text(store),
             }
-            paths.settings.write_text(json.dumps(settings, indent=1) + "\n")
+            settings_text = json.dumps(settings, indent=1) + "\n"
+            paths.settings.write_text(settings_text)
             progress("starting the world's network and AWS")
-            command = list(cloud or [sys.executable, "-m", "lab.cloud", name])
+            default_cloud = [sys.executable, "-m", "lab.cloud", name]
+            command = list(cloud or default_cloud)
             with ThreadPoolExecutor() as pool:
                 if programs and store:
                     unpacking = pool.submit(
@@ -102,6 +108,11 @@ class World:
 
     @classmethod
     def _start(cls, paths: WorldPaths, lock: int, cloud: list[str], within_s: float) -> World:
+        """Start the world's first process in new namespaces, and wait until its AWS answers.
+
+        The first process inherits the file descriptor `lock`, so the lock is held while the world
+        runs. If AWS does not answer, kill the world and raise WorldError with the end of its log.
+        """
         ready, ready_inside = os.pipe()
         init = [
             sys.executable,
@@ -151,6 +162,7 @@ class World:
 
     @classmethod
     def find(cls, name: str) -> World:
+        """Return the running world of this name. Raise WorldError if it is down or starting."""
         paths = WorldPaths.of(name)
         if not is_up(paths):
             raise WorldError(
@@ -167,7 +179,8 @@ class World:
     def down(self) -> None:
         """Stop the world and everything in it.
 
-        Its directory with logs and disks stays until the next `clean` or `up`.
+        Its directory with logs and disks stays until the next `clean` or `up`. A world that
+        outlasts SIGTERM by END_WITHIN_S is killed. Raises WorldError if it outlasts that too.
         """
         _send(self.pid, signal.SIGTERM)
         if not _wait_until_dead(self.place):
@@ -185,19 +198,24 @@ class World:
 
         New sockets of this thread are then in the world.
         """
-        namespaces.enter(Path(f"/proc/{self.pid}/ns/net"))
+        network_namespace = Path(f"/proc/{self.pid}/ns/net")
+        namespaces.enter(network_namespace)
 
     def command(self, argv: Sequence[str]) -> list[str]:
         """Return the command that runs `argv` in the namespaces of the world."""
         return namespaces.in_world(self.pid, list(argv))
 
     def machine_command(self, instance_id: str, argv: Sequence[str]) -> list[str]:
-        """Return the command that runs `argv` as root in a machine of the world."""
+        """Return the command that runs `argv` as root in a machine of the world.
+
+        Raises WorldError if the machine does not run.
+        """
         machine = self.place.machine(instance_id)
         if not machine.pid.exists():
             raise WorldError(f"{instance_id} does not run in world {self.name!r}.")
         group = Cgroup.of(self.place.group, instance_id)
-        return self.command(into_machine(group, int(machine.pid.read_text()), argv))
+        machine_pid = int(machine.pid.read_text())
+        return self.command(into_machine(group, machine_pid, argv))
 
     def environment(self, cluster: str = "") -> dict[str, str]:
         """Return the environment variables for a command in the world.
@@ -226,9 +244,11 @@ class World:
             kubeconfig = machine.written / "etc/kubernetes/admin.conf"
             if kubeconfig.is_file() and f"name: {cluster}\n" in kubeconfig.read_text():
                 is_stopped = not machine.pid.exists()
-                candidates.append((is_stopped, kubeconfig.stat().st_mtime, kubeconfig))
+                written_at = kubeconfig.stat().st_mtime
+                candidates.append((is_stopped, written_at, kubeconfig))
         if not candidates:
             return None
+        # A running machine sorts before a stopped machine, and then the oldest file comes first.
         *_, original = min(candidates)
         copy = self.place.admin_kubeconfig(cluster)
         partial = copy.with_suffix(f".{os.getpid()}")
@@ -247,6 +267,7 @@ class World:
 
 
 def is_up(paths: WorldPaths) -> bool:
+    """Return whether the world's lock is held, as it is while the world starts or runs."""
     if not paths.lock.exists():
         return False
     lock = take_lock(paths.lock)
@@ -257,7 +278,10 @@ def is_up(paths: WorldPaths) -> bool:
 
 
 def clean() -> list[str]:
-    """Stop and remove every world in this state directory, and return the names of the worlds."""
+    """Stop and remove every world in this state directory, and return the names of the worlds.
+
+    This deletes their logs and disks. If no world is left, it also deletes the image stores.
+    """
     state = state_directory()
     worlds = list(WorldPaths.every(state))
     for paths in worlds:
@@ -265,7 +289,8 @@ def clean() -> list[str]:
             World.find(paths.name).down()
     removed = leftovers.remove_dead_worlds(state)
     leftovers.remove_state(state)
-    return sorted({*removed, *(paths.name for paths in worlds)})
+    names = [paths.name for paths in worlds]
+    return sorted({*removed, *names})
 
 
 def _environment() -> dict[str, str]:
@@ -285,6 +310,7 @@ def _environment() -> dict[str, str]:
 
 
 def _wait_until_dead(paths: WorldPaths) -> bool:
+    """Wait until the world's lock is free. Return False if it is still held after END_WITHIN_S."""
     deadline = time.monotonic() + END_WITHIN_S
     while is_up(paths):
         if time.monotonic() > deadline:
@@ -294,6 +320,7 @@ def _wait_until_dead(paths: WorldPaths) -> bool:
 
 
 def _send(pid: int, number: signal.Signals) -> None:
+    """Send a signal. It is no error if the process has already ended."""
     try:
         os.kill(pid, number)
     except ProcessLookupError:
@@ -301,8 +328,10 @@ def _send(pid: int, number: signal.Signals) -> None:
 
 
 def _last_lines(log: Path) -> str:
+    """Return the last two lines of the log as one line, for an error message."""
     lines = log.read_text(errors="replace").strip().splitlines()
-    return "; ".join(line.strip() for line in lines[-2:]) or "it wrote nothing"
+    last_two = [line.strip() for line in lines[-2:]]
+    return "; ".join(last_two) or "it wrote nothing"
 
 
 def _text(path: Path | None) -> str | None:
