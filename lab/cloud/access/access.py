@@ -36,29 +36,51 @@ class Access:
 
 
 def context_of(*parts: Mapping[str, str | Iterable[str] | None]) -> Context:
-    """Merge several parts into one context. Leave out each key whose value is None."""
+    """Merge several parts into one context. Leave out each key whose value is None.
+
+    Keys are put in lower case, and a single text becomes a tuple. If two parts have the same key,
+    the later part wins.
+
+    Example: `{"s3:Prefix": "etcd/"}` gives `{"s3:prefix": ("etcd/",)}`.
+    """
     merged: dict[str, tuple[str, ...]] = {}
     for part in parts:
         for key, value in part.items():
-            if value is not None:
-                merged[key.lower()] = (value,) if isinstance(value, str) else tuple(value)
+            if value is None:
+                continue
+            values = (value,) if isinstance(value, str) else tuple(value)
+            merged[key.lower()] = values
     return merged
 
 
 def tags_under(prefixes: Iterable[str], tags: Mapping[str, str]) -> dict[str, str]:
-    """Return the condition keys for these tags, such as `aws:ResourceTag/NAME` for the prefix
-    `aws:ResourceTag`.
+    """Return one condition key for each prefix and each tag.
+
+    Example: the prefix `aws:ResourceTag` and the tags `{"team": "a"}` give
+    `{"aws:ResourceTag/team": "a"}`.
     """
-    return {f"{prefix}/{name}": value for prefix in prefixes for name, value in tags.items()}
+    keys: dict[str, str] = {}
+    for prefix in prefixes:
+        for name, value in tags.items():
+            keys[f"{prefix}/{name}"] = value
+    return keys
 
 
 def tags_of(entries: Iterable[Mapping[str, str]]) -> dict[str, str]:
-    """Return the tags in a list of the API, by their keys. A tag may have no value."""
+    """Turn the API's list of `Key` and `Value` entries into a dict.
+
+    A tag without a value gets an empty text.
+    """
     return {tag["Key"]: tag.get("Value", "") for tag in entries}
 
 
 def request_tags(tags: Mapping[str, str]) -> dict[str, str | list[str]]:
-    """Return the context of a request that sets these tags."""
+    """Return the context of a request that sets these tags.
+
+    It has `aws:RequestTag/NAME` for each tag, and `aws:TagKeys` with all names. Without tags, it is
+    empty.
+    """
     if not tags:
         return {}
-    return {**tags_under(["aws:RequestTag"], tags), "aws:TagKeys": list(tags)}
+    tag_values = tags_under(["aws:RequestTag"], tags)
+    return {**tag_values, "aws:TagKeys": list(tags)}

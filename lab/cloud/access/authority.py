@@ -26,18 +26,22 @@ class Authority:
         Raise UnknownAccessError if the policies cannot be evaluated.
         """
         full_context = context_of(context, access.context)
-        decision = decide(self._policies.of(role_arn), access, full_context)
+        policies = self._policies.of(role_arn)
+        decision = decide(policies, access, full_context)
         if decision is not Decision.ALLOWED:
+            reason = decision.value.format(action=access.action)
+            logged_context = {key: _logged(values) for key, values in sorted(full_context.items())}
             log.warning(
                 "access denied: principal=%s action=%s resource=%s %s context=%s",
                 principal,
                 access.action,
                 access.resource,
-                decision.value.format(action=access.action),
-                {key: _logged(values) for key, values in sorted(full_context.items())},
+                reason,
+                logged_context,
             )
         return decision
 
 
 def _logged(values: tuple[str, ...]) -> str | list[str]:
+    """Return a condition key's values for the log. A single value gets no brackets."""
     return values[0] if len(values) == 1 else list(values)

@@ -24,9 +24,11 @@ from werkzeug.exceptions import NotFound
 from lab.cloud.access.access import Access, UnknownAccessError
 
 _CREDENTIAL = re.compile(r"Credential=([^/,\s]+)/\d{8}/([^/]+)/([^/]+)/aws4_request")
+"""Finds the access key, the region and the service in a signature."""
 _MODELS = {"elasticloadbalancing": "elbv2", "monitoring": "cloudwatch"}
 """Services for which the name in botocore differs from the name in the signature."""
 _CLASSIC = "2012-06-01"
+"""The version of the API for classic load balancers."""
 _PREFIXES = {"monitoring": "cloudwatch"}
 """Services for which the prefix of the actions differs from the name in the signature."""
 _AGENTS_SERVICE = "ec2messages"
@@ -41,6 +43,9 @@ class Signature:
     """The caller and the service of a signed request.
 
     The signature itself is not checked, because every holder of a key here also has its secret.
+
+    `token` is the session token, or empty if the request has none. `presigned` is True if the
+    signature is in the URL, and not in a header.
     """
 
     access_key: str
@@ -65,10 +70,14 @@ class Call:
 
     @property
     def action(self) -> str:
-        """Return the action with the name of the operation. A few operations need another one."""
+        """Return the action with the name of the operation, such as `ec2:StopInstances`.
+
+        A few operations need an action with another name. The modules in `services` know them.
+        """
         return f"{self.service}:{self.operation}"
 
     def arn(self, resource: str) -> str:
+        """Return the ARN of a resource, such as `table/NAME`, in the call's service and region."""
         return f"arn:aws:{self.service}:{self.region}:{self.account}:{resource}"
 
 
@@ -84,11 +93,13 @@ def signature(environ: Mapping[str, Any]) -> Signature | None:
     """
     header = environ.get("HTTP_AUTHORIZATION", "")
     query = {} if header else parse_qs(environ.get("QUERY_STRING", ""))
-    credential = _CREDENTIAL.search(header or f"Credential={_first(query, 'X-Amz-Credential')}")
+    authorization = header or f"Credential={_first(query, 'X-Amz-Credential')}"
+    credential = _CREDENTIAL.search(authorization)
     if credential is None:
         return None
     access_key, region, service = credential.groups()
-    token = environ.get("HTTP_X_AMZ_SECURITY_TOKEN") or _first(query, "X-Amz-Security-Token")
+    header_token = environ.get("HTTP_X_AMZ_SECURITY_TOKEN")
+    token = header_token or _first(query, "X-Amz-Security-Token")
     return Signature(
         access_key=access_key,
         token=token,
@@ -99,6 +110,7 @@ def signature(environ: Mapping[str, Any]) -> Signature | None:
 
 
 def _first(query: Mapping[str, list[str]], name: str) -> str:
+    """Return the first value of a query parameter, or an empty text if it is missing."""
     return query.get(name, [""])[0]
 
 
@@ -112,16 +124,20 @@ def read(environ: dict[str, Any], signed: Signature, account: str) -> Call:
         raise UnknownAccessError(f"a presigned request to {signed.service}")
     body = _body(environ)
     if operation_of_agent := agents_operation(environ, signed):
-        return Call(signed.service, operation_of_agent, agents_params(body), signed.region, account)
-    request = Request({**environ, "wsgi.input": io.BytesIO(body)})
+        agent_params = agents_params(body)
+        return Call(signed.service, operation_of_agent, agent_params, signed.region, account)
+    environ_copy = {**environ, "wsgi.input": io.BytesIO(body)}
+    request = Request(environ_copy)
     operation_outside_query = body or "X-Amz-Target" in request.headers
     if request.path == "/" and request.query_string and operation_outside_query:
         # Refuse this, because moto could read the operation from one part of the request, and this
         # module from the other.
         raise UnknownAccessError(f"{signed.service}: an operation in the query and one in the body")
     try:
-        model = get_service_model(_model_name(signed.service, request))
-        operation, in_path = get_service_router(model.service_name).match(request)
+        model_name = _model_name(signed.service, request)
+        model = get_service_model(model_name)
+        router = get_service_router(model.service_name)
+        operation, in_path = router.match(request)
     except (DataNotFoundError, NotFound, NotImplementedError) as error:
         raise UnknownAccessError(
             f"{signed.service}: {request.method} {request.path} is no operation"
@@ -132,11 +148,16 @@ def read(environ: dict[str, Any], signed: Signature, account: str) -> Call:
 
 
 def agents_operation(environ: Mapping[str, Any], signed: Signature) -> str | None:
-    """Return the operation if only the SSM Agent makes such a request, otherwise None."""
-    operation = str(environ.get("HTTP_X_AMZ_TARGET", "")).rpartition(".")[2]
+    """Return the operation if only the SSM Agent makes such a request, otherwise None.
+
+    The operation is the part of the header `X-Amz-Target` after its last dot.
+    """
+    target_header = str(environ.get("HTTP_X_AMZ_TARGET", ""))
+    operation = target_header.rpartition(".")[2]
     if signed.service == _AGENTS_SERVICE:
         return operation
-    return operation if operation in _AGENTS_OPERATIONS.get(signed.service, ()) else None
+    agent_operations = _AGENTS_OPERATIONS.get(signed.service, ())
+    return operation if operation in agent_operations else None
 
 
 def agents_params(body: bytes) -> dict[str, Any]:
@@ -147,9 +168,9 @@ def agents_params(body: bytes) -> dict[str, Any]:
     try:
         params = json.loads(body or b"{}")
     except ValueError as error:
-        raise UnknownAccessError("the agent's request is no JSON") from error
+        raise UnknownAccessError("the agent's request is not JSON") from error
     if not isinstance(params, dict):
-        raise UnknownAccessError("the agent's request is no JSON object")
+        raise UnknownAccessError("the agent's request is not a JSON object")
     return params
 
 
@@ -166,6 +187,10 @@ def _model_name(service: str, request: Request) -> str:
 def _parsed(
     operation: OperationModel, request: Request, in_path: Mapping[str, Any]
 ) -> dict[str, Any]:
+    """Return the parameters of the request, as moto's parser reads them.
+
+    `in_path` has the parameters that the router found in the URL's path.
+    """
     protocol = determine_request_protocol(operation.service_model, request.content_type)
     # Reading the form fields would consume the body, so read the body first.
     body = request.get_data(cache=True, parse_form_data=False)

@@ -16,13 +16,18 @@ from lab.cloud.access.keys import known
 from lab.cloud.access.patterns import Pattern, arn_like
 
 Test = Callable[[Pattern, str, Context], bool]
+"""Compares a value from the policy with a value from the request."""
 _ALL = "ForAllValues:"
 _ANY = "ForAnyValue:"
 _IF_EXISTS = "IfExists"
 
 
 def _number(compare: Callable[[Decimal, Decimal], bool]) -> Test:
-    """Return a test that compares numbers."""
+    """Return a test that calls `compare` with the request's number and the policy's number.
+
+    The test fails if the request's value is not a number. It raises UnknownAccessError if the
+    policy's value is not a number.
+    """
 
     def test(expected: Pattern, value: str, context: Context) -> bool:
         limit_text = expected.filled(context)
@@ -41,10 +46,13 @@ def _number(compare: Callable[[Decimal, Decimal], bool]) -> Test:
 
 
 def _ignoring_case(expected: Pattern, value: str, context: Context) -> bool:
-    return expected.filled(context).lower() == value.lower()
+    """Return whether the two texts are equal, apart from their case."""
+    expected_text = expected.filled(context)
+    return expected_text.lower() == value.lower()
 
 
 def _arn(expected: Pattern, value: str, context: Context) -> bool:
+    """Return whether the value matches the policy's ARN, which may have wildcards."""
     return arn_like(expected.filled(context), value)
 
 
@@ -61,6 +69,7 @@ _POSITIVE: dict[str, Test] = {
     "NumericGreaterThan": _number(gt),
     "NumericGreaterThanEquals": _number(ge),
 }
+"""Operators for which one of the policy's values must pass the test."""
 _NEGATED: dict[str, Test] = {
     "StringNotEquals": Pattern.equals,
     "StringNotEqualsIgnoreCase": _ignoring_case,
@@ -69,6 +78,7 @@ _NEGATED: dict[str, Test] = {
     "ArnNotLike": _arn,
     "NumericNotEquals": _number(eq),
 }
+"""Operators for which each of the policy's values must fail the test."""
 
 
 @dataclass(frozen=True)
@@ -76,6 +86,9 @@ class Condition:
     """One condition key under one operator.
 
     It holds if one of the expected values matches. With a negated operator, none may match.
+
+    `operator` is the full name from the policy, such as `ForAnyValue:StringLikeIfExists`. `key` is
+    in lower case, like the keys of a context.
     """
 
     operator: str
@@ -86,28 +99,37 @@ class Condition:
     def parse(cls, operator: str, key: str, given: Any, *, variables: bool) -> Condition:
         """Read a condition from a policy.
 
+        `given` is one value or a list of values. `variables` says whether the policy's version
+        supports policy variables.
+
         Raise UnknownAccessError if the local AWS does not know the operator or the key.
         """
-        base = operator.removeprefix(_ALL).removeprefix(_ANY).removesuffix(_IF_EXISTS)
-        if base not in _POSITIVE | _NEGATED and operator != "Null":
+        without_set_prefix = operator.removeprefix(_ALL).removeprefix(_ANY)
+        base = without_set_prefix.removesuffix(_IF_EXISTS)
+        is_comparison = base in _POSITIVE | _NEGATED
+        if not is_comparison and operator != "Null":
             raise UnknownAccessError(
                 f"the local AWS does not know the condition operator {operator!r}"
             )
         if not known(key):
             raise UnknownAccessError(f"the local AWS does not know the condition key {key!r}")
         values = given if isinstance(given, list) else [given]
-        expected = tuple(Pattern.parse(_text(value), variables=variables) for value in values)
+        texts = map(_text, values)
+        expected = tuple(Pattern.parse(text, variables=variables) for text in texts)
         return cls(operator, key.lower(), expected)
 
     def holds(self, context: Context) -> bool:
         """Return whether the condition holds for this request.
 
-        Raise UnresolvedError if a policy variable in it has no value.
+        Raise UnresolvedError if a policy variable in it has no value. Raise UnknownAccessError if
+        the key has several values, but the operator lacks `ForAllValues:` or `ForAnyValue:`.
         """
         values = context.get(self.key, ())
         if self.operator == "Null":
+            # A Null condition expects `true` for a missing key, and `false` for a key with values.
             missing = "false" if values else "true"
-            return any(expected.filled(context).lower() == missing for expected in self.expected)
+            expected_texts = (expected.filled(context) for expected in self.expected)
+            return any(text.lower() == missing for text in expected_texts)
         base = self.operator.removeprefix(_ALL).removeprefix(_ANY)
         if base.endswith(_IF_EXISTS) and not values:
             return True
@@ -121,11 +143,16 @@ class Condition:
             raise UnknownAccessError(
                 f"{self.operator} on {self.key}, which has several values: it needs a set operator"
             )
+        if outcomes:
+            return outcomes[0]
         # A missing key equals nothing, so only a negated operator holds.
-        return outcomes[0] if outcomes else base in _NEGATED
+        return base in _NEGATED
 
     def _outcomes(self, base: str, values: Iterable[str], context: Context) -> list[bool]:
-        """Return for each value of the key whether it satisfies the condition."""
+        """Return for each value of the key whether it satisfies the condition.
+
+        `base` is the operator without its set prefix and without `IfExists`.
+        """
         test = _POSITIVE.get(base) or _NEGATED[base]
         negated = base in _NEGATED
         # Fill in the variables even without a value to compare. If a variable has no value, the
@@ -140,4 +167,6 @@ class Condition:
 
 
 def _text(value: Any) -> str:
-    return str(value).lower() if isinstance(value, bool) else str(value)
+    """Return a value from a policy as text. A boolean becomes `true` or `false`, as in JSON."""
+    text = str(value)
+    return text.lower() if isinstance(value, bool) else text

@@ -27,6 +27,7 @@ be in AWS.
 """
 
 Application = Callable[[dict[str, Any], Any], Iterable[bytes]]
+"""A WSGI application. It takes the request's environment and `start_response`."""
 
 
 class Gate:
@@ -42,10 +43,12 @@ class Gate:
         self._authority = Authority()
 
     def __call__(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
+        """Answer the request with a refusal, or pass it on to the inner application."""
         signed = calls.signature(environ)
         refused: Refusal | None = None
         if signed is None:
-            refused = refusals.refusal(Kind.UNSIGNED, "", "json" in environ.get("CONTENT_TYPE", ""))
+            json_form = "json" in environ.get("CONTENT_TYPE", "")
+            refused = refusals.refusal(Kind.UNSIGNED, "", json_form)
         elif signed.access_key.startswith(TEMPORARY):
             refused = self._refusal(environ, signed)
         if refused is None:
@@ -54,7 +57,13 @@ class Gate:
         return [refused.body]
 
     def _refusal(self, environ: dict[str, Any], signed: Signature) -> Refusal | None:
-        json_form = signed.service == "lambda" or "json" in environ.get("CONTENT_TYPE", "")
+        """Check a request with a temporary key. Return None if it may pass.
+
+        The key must belong to a session, the session must be current, and IAM must allow the call.
+        If the local AWS cannot decide, the refusal is an internal error with the reason.
+        """
+        content_type = environ.get("CONTENT_TYPE", "")
+        json_form = signed.service == "lambda" or "json" in content_type
         caller: Principal | None = None
         try:
             caller = principal(signed.access_key)
@@ -64,7 +73,9 @@ class Gate:
                 )
                 return refusals.refusal(Kind.UNKNOWN_KEY, signed.service, json_form)
             if caller.expired(utc_now()):
-                log.warning("refused: the session of %s is over (%s)", caller.arn, signed.service)
+                log.warning(
+                    "refused: the session of %s has expired (%s)", caller.arn, signed.service
+                )
                 return refusals.refusal(Kind.EXPIRED, signed.service, json_form)
             return self._denial(environ, signed, caller, json_form)
         except UnknownAccessError as error:
@@ -76,7 +87,10 @@ class Gate:
     def _denial(
         self, environ: dict[str, Any], signed: Signature, caller: Principal, json_form: bool
     ) -> Refusal | None:
-        """Return the refusal if IAM denies one of the call's accesses. Log an allowed call."""
+        """Return the refusal for the first access of the call that IAM denies.
+
+        If IAM allows all accesses, log the call in the trail and return None.
+        """
         call = calls.read(environ, signed, ACCOUNT)
         target = {"aws:RequestedRegion": signed.region, "aws:ResourceAccount": ACCOUNT}
         context = context_of(caller.context, _OF_REQUEST, target)
@@ -86,5 +100,6 @@ class Gate:
             if decision is not Decision.ALLOWED:
                 return refusals.denied(caller.arn, access, decision, signed.service, json_form)
         actions = [access.action for access in needed]
-        trail.keep(caller, call, actions, int(environ.get("CONTENT_LENGTH") or 0))
+        request_bytes = int(environ.get("CONTENT_LENGTH") or 0)
+        trail.keep(caller, call, actions, request_bytes)
         return None

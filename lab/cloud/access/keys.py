@@ -62,4 +62,5 @@ def known(key: str) -> bool:
 
     Only then may a policy rely on the key's absence.
     """
-    return key.lower() in _EXACT or key.lower().startswith(_FAMILIES)
+    lower_key = key.lower()
+    return lower_key in _EXACT or lower_key.startswith(_FAMILIES)

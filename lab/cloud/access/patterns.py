@@ -34,6 +34,11 @@ class Variable:
     default: str | None
 
     def value(self, context: Context) -> str:
+        """Return the key's value in this request.
+
+        The default applies if the key is missing or has several values. Raise UnresolvedError if
+        there is no default then.
+        """
         values = context.get(self.key, ())
         if len(values) == 1:
             return values[0]
@@ -50,13 +55,20 @@ class Pattern:
 
     @classmethod
     def parse(cls, text: str, *, variables: bool) -> Pattern:
-        """Split the text at its variables. Policies before version 2012-10-17 have none."""
+        """Split the text at its variables.
+
+        `variables` is False for policies before version 2012-10-17, which have none. `${*}`, `${?}`
+        and `${$}` stand for these characters themselves.
+
+        Raise UnknownAccessError if the local AWS does not know the key of a variable.
+        """
         if not variables or "${" not in text:
             return cls((text,))
         parts: list[str | Variable] = []
         end = 0
         for reference in _REFERENCE.finditer(text):
-            parts.append(text[end : reference.start()])
+            text_before = text[end : reference.start()]
+            parts.append(text_before)
             name, default = reference.groups()
             if name in ("*", "?", "$"):
                 parts.append(name.translate(_PLAIN))
@@ -75,15 +87,21 @@ class Pattern:
         Only the policy's own wildcards are wildcards in it. Raise UnresolvedError if a variable has
         no value.
         """
-        return "".join(
-            part if isinstance(part, str) else part.value(context).translate(_PLAIN)
-            for part in self.parts
-        )
+        texts = []
+        for part in self.parts:
+            if isinstance(part, str):
+                texts.append(part)
+            else:
+                value = part.value(context)
+                texts.append(value.translate(_PLAIN))
+        return "".join(texts)
 
     def matches(self, value: str, context: Context) -> bool:
+        """Return whether the value matches this text, with `*` and `?` as wildcards."""
         return wild(self.filled(context), value)
 
     def equals(self, value: str, context: Context) -> bool:
+        """Return whether the value equals this text, with `*` and `?` as plain characters."""
         return self.filled(context).translate(_BACK) == value
 
 
@@ -99,11 +117,17 @@ def arn_like(pattern: str, value: str) -> bool:
     """
     patterns = pattern.split(":", 5)
     values = value.split(":", 5)
-    return len(patterns) == len(values) == 6 and all(map(wild, patterns, values))
+    if len(patterns) != 6 or len(values) != 6:
+        return False
+    return all(map(wild, patterns, values))
 
 
 @lru_cache(maxsize=4096)
 def _compiled(pattern: str) -> re.Pattern[str]:
+    """Translate a pattern with wildcards into a regular expression."""
     wildcards = {"*": ".*", "?": "."}
-    source = "".join(wildcards.get(char) or re.escape(char.translate(_BACK)) for char in pattern)
-    return re.compile(source, re.DOTALL)
+    pieces = []
+    for char in pattern:
+        plain_char = char.translate(_BACK)
+        pieces.append(wildcards.get(char) or re.escape(plain_char))
+    return re.compile("".join(pieces), re.DOTALL)

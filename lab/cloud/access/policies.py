@@ -25,7 +25,11 @@ _ELEMENTS = frozenset(
 class Statement:
     """One statement of a policy.
 
-    `actions` are in lower case, because IAM ignores the case of actions, but not of resources.
+    - `denies` is True for the effect `Deny`, and False for `Allow`.
+    - `actions` are in lower case, because IAM ignores the case of actions, but not of resources.
+    - `all_but_actions` is True for `NotAction`. The statement then covers all other actions.
+    - `all_but_resources` says the same for `NotResource`.
+    - `conditions` must all hold.
     """
 
     denies: bool
@@ -37,6 +41,12 @@ class Statement:
 
     @classmethod
     def parse(cls, given: Mapping[str, Any], *, variables: bool) -> Statement:
+        """Read one entry of a policy's `Statement` list.
+
+        `variables` says whether the policy's version supports policy variables. Raise
+        UnknownAccessError if the statement is invalid, or has a part that the local AWS does not
+        know.
+        """
         unknown = given.keys() - _ELEMENTS
         if unknown:
             raise UnknownAccessError(f"a role's policy has no element {sorted(unknown)}")
@@ -44,16 +54,18 @@ class Statement:
             raise UnknownAccessError(f"a statement has the effect {given.get('Effect')!r}")
         action_element = _given_element(given, "Action")
         resource_element = _given_element(given, "Resource")
-        actions = [str(action).lower() for action in _listed(given[action_element])]
+        given_actions = _listed(given[action_element])
+        actions = [str(action).lower() for action in given_actions]
+        given_resources = _listed(given[resource_element])
         resources = [
-            Pattern.parse(str(resource), variables=variables)
-            for resource in _listed(given[resource_element])
+            Pattern.parse(str(resource), variables=variables) for resource in given_resources
         ]
-        conditions = [
-            Condition.parse(operator, key, value, variables=variables)
-            for operator, keys in given.get("Condition", {}).items()
-            for key, value in keys.items()
-        ]
+        conditions = []
+        keys_by_operator = given.get("Condition", {})
+        for operator, keys in keys_by_operator.items():
+            for key, value in keys.items():
+                condition = Condition.parse(operator, key, value, variables=variables)
+                conditions.append(condition)
         return cls(
             denies=given["Effect"] == "Deny",
             actions=tuple(actions),
@@ -66,14 +78,18 @@ class Statement:
     def applies(self, access: Access, context: Context) -> bool:
         """Return whether the statement covers this access.
 
-        It does not apply if one of its variables has no value.
+        The action and the resource must match, and all conditions must hold. The statement does not
+        apply if one of its variables has no value.
         """
         action = access.action.lower()
-        if any(wild(pattern, action) for pattern in self.actions) == self.all_but_actions:
+        names_action = any(wild(pattern, action) for pattern in self.actions)
+        if names_action == self.all_but_actions:
             return False
         try:
-            named = any(pattern.matches(access.resource, context) for pattern in self.resources)
-            if named == self.all_but_resources:
+            names_resource = any(
+                pattern.matches(access.resource, context) for pattern in self.resources
+            )
+            if names_resource == self.all_but_resources:
                 return False
             return all(condition.holds(context) for condition in self.conditions)
         except UnresolvedError:
@@ -82,6 +98,8 @@ class Statement:
 
 @dataclass(frozen=True)
 class Policy:
+    """A parsed policy document: an inline or a managed policy of a role."""
+
     name: str
     statements: tuple[Statement, ...]
 
@@ -94,15 +112,15 @@ class Policy:
         try:
             content = json.loads(document) if isinstance(document, str) else document
             variables = content.get("Version") == VERSION_WITH_VARIABLES
-            statements = [
-                Statement.parse(statement, variables=variables)
-                for statement in _listed(content["Statement"])
-            ]
+            entries = _listed(content["Statement"])
+            statements = [Statement.parse(entry, variables=variables) for entry in entries]
             return cls(name, tuple(statements))
         except UnknownAccessError as error:
             raise UnknownAccessError(f"policy {name!r}: {error}") from error
         except (ValueError, KeyError, AttributeError) as error:
-            raise UnknownAccessError(f"policy {name!r} is no policy document: {error!r}") from error
+            raise UnknownAccessError(
+                f"policy {name!r} is not a valid policy document: {error!r}"
+            ) from error
 
 
 class Decision(Enum):
@@ -135,12 +153,17 @@ def decide(policies: Iterable[Policy], access: Access, context: Context) -> Deci
 
 
 def _given_element(given: Mapping[str, Any], element: str) -> str:
-    """Return which of the two elements the statement has: for example `Action` or `NotAction`."""
-    names = [name for name in (element, f"Not{element}") if name in given]
+    """Return which of two elements the statement has: for example `Action` or `NotAction`.
+
+    Raise UnknownAccessError if it has both or neither.
+    """
+    alternatives = (element, f"Not{element}")
+    names = [name for name in alternatives if name in given]
     if len(names) != 1:
         raise UnknownAccessError(f"a statement needs either {element} or Not{element}")
     return names[0]
 
 
 def _listed(given: Any) -> list[Any]:
+    """Return the value as a list, because a policy may give a single value without brackets."""
     return given if isinstance(given, list) else [given]

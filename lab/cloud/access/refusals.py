@@ -17,7 +17,14 @@ from lab.cloud.access.policies import Decision
 
 
 class Kind(Enum):
-    """The reason why a request is refused."""
+    """The reason why a request is refused.
+
+    - `DENIED`: the role's policies do not allow the call.
+    - `UNKNOWN_KEY`: no session has this temporary key together with this token.
+    - `EXPIRED`: the session has ended.
+    - `INTERNAL`: the local AWS cannot decide about the call.
+    - `UNSIGNED`: the request has no key.
+    """
 
     DENIED = "denied"
     UNKNOWN_KEY = "unknown key"
@@ -40,6 +47,8 @@ class Code:
 
 @dataclass(frozen=True)
 class Refusal:
+    """An HTTP answer in the form that WSGI needs. `status` is a text such as `403 Forbidden`."""
+
     status: str
     headers: tuple[tuple[str, str], ...]
     body: bytes
@@ -58,6 +67,7 @@ _QUERY = {
     Kind.INTERNAL: Code("InternalFailure", 500),
     Kind.UNSIGNED: Code("MissingAuthenticationToken", 403),
 }
+"""The codes for a request that is not JSON, unless `_OF_SERVICE` has the service."""
 _JSON = {
     Kind.DENIED: Code("AccessDeniedException", 400),
     Kind.UNKNOWN_KEY: Code("UnrecognizedClientException", 400),
@@ -65,7 +75,9 @@ _JSON = {
     Kind.INTERNAL: Code("InternalFailure", 500),
     Kind.UNSIGNED: Code("MissingAuthenticationTokenException", 400),
 }
+"""The codes for a JSON request, unless `_OF_SERVICE` has the service."""
 _REST_JSON = {kind: Code(code.name, max(code.status, 403)) for kind, code in _JSON.items()}
+"""Lambda's codes: the names of `_JSON`, with the status 403 in place of 400."""
 _EC2 = {
     Kind.DENIED: Code("UnauthorizedOperation", 403),
     Kind.UNKNOWN_KEY: Code("AuthFailure", 401),
@@ -75,6 +87,7 @@ _EC2 = {
 }
 _SNS = {**_QUERY, Kind.DENIED: Code("AuthorizationError", 403)}
 _SQS = {kind: Code(_JSON[kind].name, code.status, query=code.name) for kind, code in _QUERY.items()}
+"""SQS's codes: the names of `_JSON`, with the statuses and the former names of `_QUERY`."""
 _S3 = {
     Kind.DENIED: Code("AccessDenied", 403),
     Kind.UNKNOWN_KEY: Code("InvalidAccessKeyId", 403),
@@ -107,28 +120,37 @@ def refusal(kind: Kind, service: str, json_form: bool, text: str | None = None) 
     """Return the answer in the protocol of the service.
 
     `json_form` says whether the request was JSON, because some services accept both JSON and forms.
+    `text` is the error's message. DENIED and INTERNAL need it, because only the other kinds have a
+    standard text.
     """
     usual_codes = _JSON if json_form else _QUERY
-    code = _OF_SERVICE.get(service, usual_codes)[kind]
+    codes = _OF_SERVICE.get(service, usual_codes)
+    code = codes[kind]
     message = text or _TEXTS[kind]
     request_id = str(uuid.uuid4())
     if json_form:
-        answer = {"__type": f"com.amazon.coral.service#{code.name}", "message": message}
+        error_type = f"com.amazon.coral.service#{code.name}"
+        answer = {"__type": error_type, "message": message}
         body = json.dumps(answer).encode()
         headers = [("Content-Type", "application/x-amz-json-1.0"), ("X-Amzn-ErrorType", code.name)]
         if code.query:
             fault = "Receiver" if kind is Kind.INTERNAL else "Sender"
-            headers.append(("x-amzn-query-error", f"{code.query};{fault}"))
+            query_error = f"{code.query};{fault}"
+            headers.append(("x-amzn-query-error", query_error))
     else:
         body = _xml(code, message, request_id, service).encode()
         headers = [("Content-Type", "text/xml")]
-    headers += [("x-amzn-RequestId", request_id), ("Content-Length", str(len(body)))]
+    content_length = str(len(body))
+    headers += [("x-amzn-RequestId", request_id), ("Content-Length", content_length)]
     phrase = HTTPStatus(code.status).phrase
-    return Refusal(f"{code.status} {phrase}", tuple(headers), body)
+    status_line = f"{code.status} {phrase}"
+    return Refusal(status_line, tuple(headers), body)
 
 
 def _xml(code: Code, message: str, request_id: str, service: str) -> str:
-    error = f"<Code>{code.query or code.name}</Code><Message>{escape(message)}</Message>"
+    """Return the error as XML. S3 and EC2 each have a layout of their own."""
+    code_name = code.query or code.name
+    error = f"<Code>{code_name}</Code><Message>{escape(message)}</Message>"
     if service == "s3":
         return f"{_XML_HEAD}<Error>{error}<RequestId>{request_id}</RequestId></Error>"
     if service == "ec2":

@@ -28,7 +28,13 @@ TEMPORARY = "ASIA"
 
 @dataclass(frozen=True)
 class Principal:
-    """A session of a role. AWS names it by `arn` in its answers."""
+    """A session of a role.
+
+    - `arn` is the name of the session in AWS's answers.
+    - `context` has the condition keys that describe the caller in each of its requests.
+    - `token` is the session token that each request must have.
+    - `expires` is in UTC and has no time zone, like the result of `utc_now`.
+    """
 
     arn: str
     role_arn: str
@@ -37,11 +43,13 @@ class Principal:
     expires: datetime
 
     def expired(self, now: datetime) -> bool:
+        """Return whether the session has ended. `now` must come from `utc_now`."""
         return self.expires <= now
 
     def holds(self, token: str) -> bool:
         """Return whether the request has the session token that belongs to its key."""
-        return hmac.compare_digest(self.token.encode(), token.encode())
+        expected = self.token.encode()
+        return hmac.compare_digest(expected, token.encode())
 
 
 def of_instance(instance: Instance, role_arn: str, lifetime_s: int) -> AssumedRole:
@@ -93,7 +101,11 @@ def _begin(
 
 
 def principal(access_key: str) -> Principal | None:
-    """Return the session with this access key, or None if there is no such key."""
+    """Return the session with this access key, or None if there is no such key.
+
+    Raise UnknownAccessError if the session has a session policy, which the local AWS does not
+    evaluate.
+    """
     session = sts_backends[ACCOUNT][PARTITION].get_assumed_role_from_access_key(access_key)
     if session is None:
         return None
@@ -111,18 +123,20 @@ def principal(access_key: str) -> Principal | None:
         identity["aws:userid"] = f"{role.id}:{session.session_name}"
         tags = tags_of(role.tags or [])
     service_context: Context = getattr(session, "context_of_service", {})
+    principal_tags = tags_under(["aws:PrincipalTag"], tags)
     return Principal(
         arn=session.arn,
         role_arn=session.role_arn,
-        context=context_of(identity, tags_under(["aws:PrincipalTag"], tags), service_context),
+        context=context_of(identity, principal_tags, service_context),
         token=session.session_token,
         expires=session.expiration,
     )
 
 
 def utc_now() -> datetime:
-    """Return the current time in UTC without a time zone, because moto stores the end of a session
-    this way.
+    """Return the current time in UTC, without a time zone.
+
+    moto stores the end of a session in this form.
     """
     now: datetime = utcnow()
     return now
@@ -133,6 +147,7 @@ class RolePolicies:
 
     def __init__(self) -> None:
         self._parsed: dict[str, tuple[Any, tuple[Policy, ...]]] = {}
+        """For each role ARN, the documents that were parsed last, and their policies."""
 
     def of(self, role_arn: str) -> tuple[Policy, ...]:
         """Return the inline and attached policies of a role, or none if the role does not exist.
@@ -157,8 +172,10 @@ class RolePolicies:
 
 
 def _role(arn: str) -> Role | None:
+    """Return the role with this ARN, or None if the account has no such role."""
     name = arn.rpartition("/")[2]
-    for role in list(iam_backends[ACCOUNT][PARTITION].roles.values()):
+    iam = iam_backends[ACCOUNT][PARTITION]
+    for role in list(iam.roles.values()):
         # Compare the name first, because moto builds a role's ARN again at each access.
         if role.name == name and role.arn == arn:
             return role
@@ -166,5 +183,6 @@ def _role(arn: str) -> Role | None:
 
 
 def _default_version(policy: Any) -> str:
+    """Return the JSON document of a managed policy's default version."""
     documents = {version.version_id: version.document for version in policy.versions}
     return str(documents[policy.default_version_id])

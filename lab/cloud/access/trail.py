@@ -35,6 +35,7 @@ class Entry:
 
 
 def keep(caller: Principal, call: Call, actions: Sequence[str], request_bytes: int) -> None:
+    """Log an allowed call as one line of JSON."""
     entry = Entry(
         at=datetime.now(UTC).isoformat(),
         caller=caller.arn.rpartition("/")[2],

@@ -1,5 +1,8 @@
 """The rights that each call needs, by service.
 
+Each module has a table from the name of an operation to a function. The function "checks" a call by
+listing its accesses. To support another operation, add it to the table of its service.
+
 Actions, resources and condition keys are those of AWS's Service Authorization Reference.
 """
 
@@ -27,6 +30,7 @@ from lab.cloud.access.services import (
 )
 
 Derivation = Callable[[Call], Iterable[Access]]
+"""Returns the accesses that a call needs. It only lists them, and `Authority` decides."""
 
 _SERVICES: Mapping[str, Mapping[str, Derivation]] = {
     "autoscaling": autoscaling.OPERATIONS,
@@ -55,14 +59,17 @@ _DESCRIBE_KNOWS_NO_RESOURCE = ("autoscaling", "ec2", "elasticloadbalancing")
 def accesses(call: Call) -> Sequence[Access]:
     """Return all accesses that the call needs.
 
-    Raise UnknownAccessError if this package does not know the operation.
+    Raise UnknownAccessError if this package does not know the operation, or if the call lacks a
+    required parameter.
     """
-    derivation = _SERVICES.get(call.service, {}).get(call.operation)
+    operations = _SERVICES.get(call.service, {})
+    derivation = operations.get(call.operation)
     if derivation is not None:
         try:
             return tuple(derivation(call))
         except KeyError as error:
             raise UnknownAccessError(f"{call.action} lacks {error}") from error
-    if call.service in _DESCRIBE_KNOWS_NO_RESOURCE and call.operation.startswith("Describe"):
+    is_describe = call.operation.startswith("Describe")
+    if call.service in _DESCRIBE_KNOWS_NO_RESOURCE and is_describe:
         return (Access(call.action),)
-    raise UnknownAccessError(f"nothing says which action and resource {call.action} needs")
+    raise UnknownAccessError(f"the local AWS does not know which rights {call.action} needs")

@@ -27,7 +27,8 @@ def _on_members_group(call: Call) -> Iterable[Access]:
     if group := call.params.get("AutoScalingGroupName"):
         yield _access(call, group)
         return
-    yield _access(call, _group_of(call, call.params["InstanceId"]))
+    group_name = _group_of(call, call.params["InstanceId"])
+    yield _access(call, group_name)
 
 
 def _group_of(call: Call, instance_id: str) -> str:
@@ -39,21 +40,31 @@ def _group_of(call: Call, instance_id: str) -> str:
 
 
 def _tags(call: Call) -> Iterable[Access]:
+    """Check each group that a tag names. Each check has all tags of the request as context."""
     tags = call.params["Tags"]
     for name in sorted({tag["ResourceId"] for tag in tags}):
-        yield _access(call, name).with_context(request_tags(tags_of(tags)))
+        access = _access(call, name)
+        requested = request_tags(tags_of(tags))
+        yield access.with_context(requested)
 
 
 def _access(call: Call, name: str) -> Access:
+    """Return the access to a group, with the group's tags as condition keys.
+
+    If the group does not exist, the ARN has `*` in place of the group's id.
+    """
     group = _groups(call).get(name)
     if group is None:
-        return Access(call.action, call.arn(f"autoScalingGroup:*:autoScalingGroupName/{name}"))
+        arn = call.arn(f"autoScalingGroup:*:autoScalingGroupName/{name}")
+        return Access(call.action, arn)
     tags = tags_under(_TAG_PREFIXES, tags_of(group.tags))
     return Access(call.action, group.arn, context_of(tags))
 
 
 def _groups(call: Call) -> dict[str, FakeAutoScalingGroup]:
-    return dict(autoscaling_backends[call.account][call.region].autoscaling_groups)
+    """Return a copy of the region's groups, by name."""
+    backend = autoscaling_backends[call.account][call.region]
+    return dict(backend.autoscaling_groups)
 
 
 OPERATIONS = {

@@ -16,6 +16,8 @@ _TAG_PREFIXES = ("aws:ResourceTag", "ssm:resourceTag")
 def _send(call: Call) -> Iterable[Access]:
     """Check the document and each machine, because IAM must allow all of them.
 
+    Raise UnknownAccessError if the call selects its machines by `Targets`.
+
     Source: "Actions, resources, and condition keys", SendCommand.
     """
     if call.params.get("Targets"):
@@ -26,26 +28,33 @@ def _send(call: Call) -> Iterable[Access]:
 
 
 def _on_document(call: Call) -> Iterable[Access]:
+    """Check the document in `Name`."""
     yield _document_access(call, call.params["Name"])
 
 
 def _document_access(call: Call, name_or_arn: str) -> Access:
+    """Return the access to a document, with the document's tags as condition keys."""
     name = name_or_arn.rpartition("document/")[2]
     tags_by_type = ssm_backends[call.account][call.region]._resource_tags
-    tags = tags_by_type.get("Document", {}).get(name, {})
-    return Access(
-        call.action, call.arn(f"document/{name}"), context_of(tags_under(_TAG_PREFIXES, tags))
-    )
+    tags_by_name = tags_by_type.get("Document", {})
+    tags = tags_by_name.get(name, {})
+    arn = call.arn(f"document/{name}")
+    context = context_of(tags_under(_TAG_PREFIXES, tags))
+    return Access(call.action, arn, context)
 
 
 def _register(call: Call) -> Iterable[Access]:
+    """Check the instance about which an SSM Agent reports."""
     yield _instance_access(call, call.params["InstanceId"])
 
 
 def _instance_access(call: Call, instance_id: str) -> Access:
-    tags = ec2_backends[call.account][call.region].tags.get(instance_id, {})
+    """Return the access to an EC2 instance, with the instance's tags as condition keys."""
+    ec2 = ec2_backends[call.account][call.region]
+    tags = ec2.tags.get(instance_id, {})
     arn = f"arn:aws:ec2:{call.region}:{call.account}:instance/{instance_id}"
-    return Access(call.action, arn, context_of(tags_under(_TAG_PREFIXES, tags)))
+    context = context_of(tags_under(_TAG_PREFIXES, tags))
+    return Access(call.action, arn, context)
 
 
 OPERATIONS = {
@@ -64,3 +73,4 @@ OPERATIONS = {
     ),
 }
 MESSAGES = dict.fromkeys(("AcknowledgeMessage", "GetMessages", "SendReply"), without_resource)
+"""The operations of the service `ec2messages`, which only the SSM Agent calls."""

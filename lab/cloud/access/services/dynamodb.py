@@ -22,6 +22,7 @@ _EXPRESSIONS = (
     "ProjectionExpression",
     "UpdateExpression",
 )
+"""Parameters whose text is an expression that may name attributes."""
 _ATTRIBUTE_LISTS = (
     "Key",
     "Item",
@@ -32,24 +33,38 @@ _ATTRIBUTE_LISTS = (
     "QueryFilter",
     "ScanFilter",
 )
+"""Parameters that are lists of attribute names, or mappings with these names as keys."""
 # These words are reserved in DynamoDB, so they are never names of attributes.
 _WORDS = frozenset({"set", "remove", "add", "delete", "and", "or", "not", "between", "in"})
 _ATTRIBUTE = re.compile(r"(?<![\w.#:])(#\w+|[A-Za-z_]\w*)(?!\w*\s*\()")
+"""A word or a `#placeholder` in an expression.
+
+It leaves out `:values`, names of functions, and nested attributes after a dot.
+"""
 _WITHIN_TRANSACTIONS = {
     "Put": "PutItem",
     "Update": "UpdateItem",
     "Delete": "DeleteItem",
     "ConditionCheck": "ConditionCheckItem",
 }
+"""The action for each kind of item in a transaction. Any other kind needs GetItem."""
 _READS = frozenset({"GetItem", "BatchGetItem", "Query", "Scan"})
 
 
 def _single_request(call: Call) -> Iterable[Access]:
+    """Check a call that is neither a batch nor a transaction.
+
+    Its keys and attributes are directly in its parameters.
+    """
     yield _access(call, call.operation, call.params, [call.params])
 
 
 def _batch(call: Call) -> Iterable[Access]:
-    """Check each table once, with all keys and attributes of the batch."""
+    """Check each table once, with all keys and attributes of the batch.
+
+    For each table, BatchGetItem has one mapping with `Keys`. BatchWriteItem has a list with entries
+    such as `{"PutRequest": {"Item": ...}}`.
+    """
     for table_name, requests in call.params["RequestItems"].items():
         params = {"TableName": table_name}
         if call.operation == "BatchGetItem":
@@ -61,16 +76,22 @@ def _batch(call: Call) -> Iterable[Access]:
 
 
 def _transaction(call: Call) -> Iterable[Access]:
-    """Check each item like the call that would do the same without a transaction."""
+    """Check each item like the call that would do the same without a transaction.
+
+    The condition key `dynamodb:EnclosingOperation` names the transaction's operation.
+    """
     for item in call.params["TransactItems"]:
         ((kind, params),) = item.items()
-        access = _access(call, _WITHIN_TRANSACTIONS.get(kind, "GetItem"), params, [params])
+        operation = _WITHIN_TRANSACTIONS.get(kind, "GetItem")
+        access = _access(call, operation, params, [params])
         yield access.with_context({"dynamodb:EnclosingOperation": call.operation})
 
 
 def _table_only(call: Call) -> Iterable[Access]:
+    """Check a call that is about the table itself. It has no condition keys."""
     table_name = _table_name(call.params["TableName"])
-    yield Access(call.action, call.arn(f"table/{table_name}"))
+    arn = call.arn(f"table/{table_name}")
+    yield Access(call.action, arn)
 
 
 def _access(
@@ -79,31 +100,43 @@ def _access(
     """Return the access to one table or index.
 
     `params` belong to the whole request. `items` are the parts that name keys and attributes.
+
+    The table's tags and `dynamodb:LeadingKeys` are in the context only if the table exists.
     """
     table_name = _table_name(params["TableName"])
     arn = call.arn(f"table/{table_name}")
     if index := params.get("IndexName"):
         arn = f"{arn}/index/{index}"
-    attributes = {attribute for item in items for attribute in _attributes(item)}
+    attributes: set[str] = set()
+    for item in items:
+        attributes.update(_attributes(item))
+    select = _select(params) if operation in _READS else None
     context: dict[str, Any] = {
         "dynamodb:Attributes": sorted(attributes) or None,
-        "dynamodb:Select": _select(params) if operation in _READS else None,
+        "dynamodb:Select": select,
         "dynamodb:ReturnValues": params.get("ReturnValues"),
     }
     tags: dict[str, str] = {}
-    table = dynamodb_backends[call.account][call.region].tables.get(table_name)
+    backend = dynamodb_backends[call.account][call.region]
+    table = backend.tables.get(table_name)
     if table is not None:
         tags = tags_of(table.tags)
         schema = _key_schema(table, index)
-        keys = [key for item in items for key in _leading_keys(item, schema)]
-        context["dynamodb:LeadingKeys"] = list(dict.fromkeys(keys)) or None
-    return Access(
-        f"dynamodb:{operation}", arn, context_of(tags_under(["aws:ResourceTag"], tags), context)
-    )
+        keys: list[str] = []
+        for item in items:
+            keys.extend(_leading_keys(item, schema))
+        distinct_keys = list(dict.fromkeys(keys))
+        context["dynamodb:LeadingKeys"] = distinct_keys or None
+    resource_tags = tags_under(["aws:ResourceTag"], tags)
+    full_context = context_of(resource_tags, context)
+    return Access(f"dynamodb:{operation}", arn, full_context)
 
 
 def _key_schema(table: Table, index_name: str | None) -> list[dict[str, str]]:
-    """Return the keys of the table or of its index. An unknown index has none."""
+    """Return the key schema of the table or of its index. An unknown index has none.
+
+    An entry looks like `{"AttributeName": "id", "KeyType": "HASH"}`.
+    """
     if not index_name:
         return list(table.schema)
     schemas = {index.name: index.schema for index in table.all_indexes()}
@@ -111,11 +144,17 @@ def _key_schema(table: Table, index_name: str | None) -> list[dict[str, str]]:
 
 
 def _leading_keys(params: Mapping[str, Any], schema: list[dict[str, str]]) -> list[str]:
-    """Return the values of the partition key that the request names. A scan names none."""
+    """Return the values of the partition key that the request names.
+
+    They come from the request's key or item, or else from the key condition of a query. A scan
+    names none.
+    """
     item = params.get("Key") or params.get("Item") or {}
     for key in schema:
-        if key["KeyType"] == "HASH" and key["AttributeName"] in item:
-            return [str(_only_value(item[key["AttributeName"]]))]
+        is_partition_key = key["KeyType"] == "HASH"
+        if is_partition_key and key["AttributeName"] in item:
+            typed_value = item[key["AttributeName"]]
+            return [str(_only_value(typed_value))]
     if "KeyConditionExpression" not in params:
         return []
     hash_conditions, _, _ = parse_expression(
@@ -131,25 +170,34 @@ def _attributes(params: Mapping[str, Any]) -> set[str]:
     """Return the top-level attributes that the request names.
 
     They are in keys, items, expressions, and the lists of older parameters.
+
+    Example: `SET #n = :v, info.age = :a` gives `info`, and the name for which `#n` stands.
     """
     placeholders = params.get("ExpressionAttributeNames", {})
     attributes: set[str] = set()
     for name in _ATTRIBUTE_LISTS:
         attributes.update(params.get(name, ()))
     for name in _EXPRESSIONS:
-        for word in _ATTRIBUTE.findall(params.get(name) or ""):
+        expression = params.get(name) or ""
+        for word in _ATTRIBUTE.findall(expression):
             if word.startswith("#"):
-                attributes.add(placeholders.get(word, word).partition(".")[0])
+                path = placeholders.get(word, word)
+                top_level_name = path.partition(".")[0]
+                attributes.add(top_level_name)
             elif word.lower() not in _WORDS:
                 attributes.add(word)
     return attributes
 
 
 def _select(params: Mapping[str, Any]) -> str:
+    """Return the value of `dynamodb:Select` for a read.
+
+    If the request has no `Select`, the value says whether the request lists the attributes to read.
+    """
     if params.get("Select"):
         return str(params["Select"])
-    specific = params.get("ProjectionExpression") or params.get("AttributesToGet")
-    return "SPECIFIC_ATTRIBUTES" if specific else "ALL_ATTRIBUTES"
+    projection = params.get("ProjectionExpression") or params.get("AttributesToGet")
+    return "SPECIFIC_ATTRIBUTES" if projection else "ALL_ATTRIBUTES"
 
 
 def _table_name(name_or_arn: str) -> str:

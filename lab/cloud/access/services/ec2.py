@@ -28,17 +28,23 @@ _KINDS = {
 
 
 def _on_instances(call: Call) -> Iterable[Access]:
-    for instance_id in call.params.get("InstanceIds") or [call.params["InstanceId"]]:
+    """Check each instance. Some operations name a list of instances, and others name one."""
+    instance_ids = call.params.get("InstanceIds") or [call.params["InstanceId"]]
+    for instance_id in instance_ids:
         yield _access(call, instance_id)
 
 
 def _on_volume(call: Call) -> Iterable[Access]:
-    """Check the volume. To attach or detach it, IAM must also allow the instance."""
+    """Check the volume. To attach or detach it, IAM must also allow the instance.
+
+    If the call names no instance, check the instance to which the volume is attached.
+    """
     volume_id = call.params["VolumeId"]
     yield _access(call, volume_id)
     if call.operation not in ("AttachVolume", "DetachVolume"):
         return
-    volume = ec2_backends[call.account][call.region].volumes.get(volume_id)
+    backend = ec2_backends[call.account][call.region]
+    volume = backend.volumes.get(volume_id)
     if instance_id := call.params.get("InstanceId"):
         yield _access(call, instance_id)
     elif volume and volume.attachment:
@@ -50,21 +56,29 @@ def _on_interface(call: Call) -> Iterable[Access]:
 
 
 def _tags(call: Call) -> Iterable[Access]:
-    requested = request_tags(tags_of(call.params.get("Tags", [])))
+    """Check each resource. The tags to create or delete become condition keys."""
+    tags = tags_of(call.params.get("Tags", []))
+    requested = request_tags(tags)
     for resource_id in call.params["Resources"]:
         yield _access(call, resource_id).with_context(requested)
 
 
 def _access(call: Call, resource_id: str) -> Access:
-    kind = _KINDS.get(resource_id.partition("-")[0])
+    """Return the access to a resource, with the resource's tags as condition keys.
+
+    Raise UnknownAccessError if `_KINDS` does not have the prefix of the id.
+    """
+    id_prefix = resource_id.partition("-")[0]
+    kind = _KINDS.get(id_prefix)
     if kind is None:
         raise UnknownAccessError(
-            f"{call.action} on {resource_id!r}: no such kind of resource is known"
+            f"{call.action} on {resource_id!r}: the local AWS does not know this type of resource"
         )
-    tags = ec2_backends[call.account][call.region].tags.get(resource_id, {})
-    return Access(
-        call.action, call.arn(f"{kind}/{resource_id}"), context_of(tags_under(_TAG_PREFIXES, tags))
-    )
+    backend = ec2_backends[call.account][call.region]
+    tags = backend.tags.get(resource_id, {})
+    arn = call.arn(f"{kind}/{resource_id}")
+    context = context_of(tags_under(_TAG_PREFIXES, tags))
+    return Access(call.action, arn, context)
 
 
 OPERATIONS = {

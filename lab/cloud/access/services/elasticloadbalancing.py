@@ -18,7 +18,9 @@ def _on_target_group(call: Call) -> Iterable[Access]:
 
 
 def _tags(call: Call) -> Iterable[Access]:
-    requested = request_tags(tags_of(call.params.get("Tags", [])))
+    """Check each resource. The tags to add, or the keys to remove, become condition keys."""
+    added_tags = tags_of(call.params.get("Tags", []))
+    requested = request_tags(added_tags)
     if removed_keys := call.params.get("TagKeys"):
         requested = {"aws:TagKeys": removed_keys}
     for arn in call.params["ResourceArns"]:
@@ -28,15 +30,20 @@ def _tags(call: Call) -> Iterable[Access]:
 def _on_classic(call: Call) -> Iterable[Access]:
     """Check a classic load balancer. Its ARN has its name."""
     name = call.params["LoadBalancerName"]
-    balancer = elb_backends[call.account][call.region].load_balancers.get(name)
+    backend = elb_backends[call.account][call.region]
+    balancer = backend.load_balancers.get(name)
     tags = dict(balancer.tags) if balancer is not None else {}
     arn = call.arn(f"loadbalancer/{name}")
-    yield Access(call.action, arn, context_of(tags_under(_TAG_PREFIXES, tags)))
+    context = context_of(tags_under(_TAG_PREFIXES, tags))
+    yield Access(call.action, arn, context)
 
 
 def _access(call: Call, arn: str) -> Access:
-    tags = elbv2_backends[call.account][call.region].tagging_service.get_tag_dict_for_resource(arn)
-    return Access(call.action, arn, context_of(tags_under(_TAG_PREFIXES, tags)))
+    """Return the access to a resource of the ELBv2 API, with its tags as condition keys."""
+    backend = elbv2_backends[call.account][call.region]
+    tags = backend.tagging_service.get_tag_dict_for_resource(arn)
+    context = context_of(tags_under(_TAG_PREFIXES, tags))
+    return Access(call.action, arn, context)
 
 
 OPERATIONS = {

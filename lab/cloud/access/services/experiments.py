@@ -14,34 +14,52 @@ from lab.cloud.access.calls import Call, without_resource
 
 
 def _create(call: Call) -> Iterable[Access]:
-    """Check the template, and each action that the template names."""
-    requested = context_of(request_tags(call.params.get("tags") or {}))
-    yield Access(call.action, call.arn("experiment-template/*"), requested)
-    action_ids = {action["actionId"] for action in call.params["actions"].values()}
+    """Check the template, and each action that the template names.
+
+    The new template has no id yet, so its ARN ends with `*`.
+    """
+    tags = call.params.get("tags") or {}
+    requested = context_of(request_tags(tags))
+    template_arn = call.arn("experiment-template/*")
+    yield Access(call.action, template_arn, requested)
+    actions = call.params["actions"].values()
+    action_ids = {action["actionId"] for action in actions}
     for action_id in sorted(action_ids):
-        yield Access(call.action, call.arn(f"action/{action_id}"), requested)
+        action_arn = call.arn(f"action/{action_id}")
+        yield Access(call.action, action_arn, requested)
 
 
 def _start(call: Call) -> Iterable[Access]:
     """Check the template, and the new experiment with its tags."""
-    requested = request_tags(call.params.get("tags") or {})
+    tags = call.params.get("tags") or {}
+    requested = request_tags(tags)
     template_id = call.params["experimentTemplateId"]
-    yield _access(call, f"experiment-template/{template_id}").with_context(requested)
-    yield _access(call, "experiment/*").with_context(requested)
+    template_access = _access(call, f"experiment-template/{template_id}")
+    yield template_access.with_context(requested)
+    experiment_access = _access(call, "experiment/*")
+    yield experiment_access.with_context(requested)
 
 
 def _on_template(call: Call) -> Iterable[Access]:
-    yield _access(call, f"experiment-template/{call.params['id']}")
+    template_id = call.params["id"]
+    yield _access(call, f"experiment-template/{template_id}")
 
 
 def _on_experiment(call: Call) -> Iterable[Access]:
-    yield _access(call, f"experiment/{call.params['id']}")
+    experiment_id = call.params["id"]
+    yield _access(call, f"experiment/{experiment_id}")
 
 
 def _access(call: Call, resource: str) -> Access:
+    """Return the access to a template or an experiment, with its tags as condition keys.
+
+    `resource` is the last part of the ARN, such as `experiment/ID`.
+    """
     arn = call.arn(resource)
-    tags = fis_backends[call.account][call.region].tagger.get_tag_dict_for_resource(arn)
-    return Access(call.action, arn, context_of(tags_under(["aws:ResourceTag"], tags)))
+    backend = fis_backends[call.account][call.region]
+    tags = backend.tagger.get_tag_dict_for_resource(arn)
+    context = context_of(tags_under(["aws:ResourceTag"], tags))
+    return Access(call.action, arn, context)
 
 
 OPERATIONS = {

@@ -16,21 +16,27 @@ _ACTIONS = {"Invoke": "InvokeFunction", "InvokeAsync": "InvokeFunction"}
 def _on_function(call: Call) -> Iterable[Access]:
     """Check a function, given by its name, its ARN or a part of the ARN.
 
-    A qualifier is part of the resource.
+    A qualifier is part of the resource. The parameter `Qualifier` wins over a qualifier at the end
+    of the name, as in `NAME:live`.
     """
     qualified_name = call.params["FunctionName"].rpartition("function:")[2]
-    name, _, suffix = qualified_name.partition(":")
+    name, _, qualifier_in_name = qualified_name.partition(":")
     arn = call.arn(f"function:{name}")
-    if qualifier := call.params.get("Qualifier") or suffix:
+    if qualifier := call.params.get("Qualifier") or qualifier_in_name:
         arn = f"{arn}:{qualifier}"
-    functions = lambda_backends[call.account][call.region].list_functions()
+    backend = lambda_backends[call.account][call.region]
+    functions = backend.list_functions()
     tags_by_name = {function.function_name: function.tags for function in functions}
-    context = context_of(tags_under(["aws:ResourceTag"], tags_by_name.get(name, {})))
-    yield Access(f"lambda:{_ACTIONS.get(call.operation, call.operation)}", arn, context)
+    tags = tags_by_name.get(name, {})
+    context = context_of(tags_under(["aws:ResourceTag"], tags))
+    action = _ACTIONS.get(call.operation, call.operation)
+    yield Access(f"lambda:{action}", arn, context)
 
 
 def _on_mapping(call: Call) -> Iterable[Access]:
-    yield Access(call.action, call.arn(f"event-source-mapping:{call.params['UUID']}"))
+    """Check the event source mapping with the call's `UUID`."""
+    arn = call.arn(f"event-source-mapping:{call.params['UUID']}")
+    yield Access(call.action, arn)
 
 
 OPERATIONS = {

@@ -14,26 +14,30 @@ from lab.cloud.access.calls import Call
 
 
 def _direct(call: Call) -> Iterable[Access]:
+    """Check a call to KMS itself. Raise UnknownAccessError if it names no key."""
     if "KeyId" not in call.params:
         raise UnknownAccessError(f"{call.action} without a KeyId")
     encryption = _encryption_keys(call.params.get("EncryptionContext", {}))
     context = context_of({"kms:CallerAccount": call.account}, encryption)
-    yield Access(call.action, key_arn(call, call.params["KeyId"]), context)
+    arn = key_arn(call, call.params["KeyId"])
+    yield Access(call.action, arn, context)
 
 
 def via_service(call: Call, operation: str, key_id: str, encryption: Mapping[str, str]) -> Access:
     """Return the access to a key that another service uses for its caller.
 
+    `call` is the call to that service. `operation` is what KMS does for it, such as `Decrypt`.
+    `encryption` is the encryption context.
+
     The key policy of alias/aws/ssm allows every user of Parameter Store. The key policy of a
     customer's own key does not, and any parameter may use such a key. Therefore the caller's own
     policies must allow every key here.
     """
-    service = {
-        "kms:ViaService": f"{call.service}.{call.region}.amazonaws.com",
-        "kms:CallerAccount": call.account,
-    }
+    endpoint = f"{call.service}.{call.region}.amazonaws.com"
+    service = {"kms:ViaService": endpoint, "kms:CallerAccount": call.account}
     context = context_of(service, _encryption_keys(encryption))
-    return Access(f"kms:{operation}", key_arn(call, key_id), context)
+    arn = key_arn(call, key_id)
+    return Access(f"kms:{operation}", arn, context)
 
 
 def key_arn(call: Call, key_id: str) -> str:
@@ -41,12 +45,16 @@ def key_arn(call: Call, key_id: str) -> str:
 
     A key that AWS manages is created at its first use.
     """
-    plain_id = kms_backends[call.account][call.region].any_id_to_key_id(key_id)
+    backend = kms_backends[call.account][call.region]
+    plain_id = backend.any_id_to_key_id(key_id)
     return f"arn:aws:kms:{call.region}:{call.account}:key/{plain_id}"
 
 
 def _encryption_keys(encryption: Mapping[str, str]) -> dict[str, str | list[str]]:
-    """Return the condition keys for an encryption context."""
+    """Return the condition keys for an encryption context.
+
+    These are `kms:EncryptionContext:NAME` for each entry, and one key that lists all names.
+    """
     if not encryption:
         return {}
     values = {f"kms:EncryptionContext:{name}": value for name, value in encryption.items()}

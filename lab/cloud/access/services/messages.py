@@ -11,12 +11,17 @@ from lab.cloud.access.calls import Call, without_resource
 
 
 def _on_topic(call: Call) -> Iterable[Access]:
-    """Check the topic. A text message to a phone number has no resource."""
+    """Check the topic. PublishBatch needs the same action as Publish.
+
+    A text message to a phone number has no resource.
+    """
     arn = call.params.get("TopicArn") or call.params.get("TargetArn") or "*"
-    topic = sns_backends[call.account][call.region].topics.get(arn)
+    backend = sns_backends[call.account][call.region]
+    topic = backend.topics.get(arn)
     tags = dict(topic._tags) if topic is not None else {}
     context = context_of(tags_under(["aws:ResourceTag"], tags))
-    yield Access(call.action.removesuffix("Batch"), arn, context)
+    action = call.action.removesuffix("Batch")
+    yield Access(action, arn, context)
 
 
 _ON_A_TOPIC = (

@@ -9,6 +9,7 @@ from lab.cloud.access.calls import Call, without_resource
 
 
 def _put_metrics(call: Call) -> Iterable[Access]:
+    """Check PutMetricData. It has no resource, but its namespace is a condition key."""
     context = context_of({"cloudwatch:namespace": call.params["Namespace"]})
     yield Access(call.action, context=context)
 
@@ -20,7 +21,8 @@ def _on_group(call: Call) -> Iterable[Access]:
     """
     group = call.params.get("logGroupName", "")
     stream = call.params.get("logStreamName", "")
-    yield Access(call.action, call.arn(f"log-group:{group}:log-stream:{stream}"))
+    arn = call.arn(f"log-group:{group}:log-stream:{stream}")
+    yield Access(call.action, arn)
 
 
 METRICS = {

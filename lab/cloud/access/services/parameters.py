@@ -23,38 +23,46 @@ from lab.cloud.access.calls import Call
 from lab.cloud.access.services.keys import via_service
 
 _OWN_KEY = "alias/aws/ssm"
+"""The key of a SecureString that names no key."""
 _SELECTOR = re.compile(r":[^:/]+$")
+"""The version or label at the end of a name, as in `/a/b:3`."""
 _TAG_PREFIXES = ("aws:ResourceTag", "ssm:resourceTag")
 
 
 def _read_single(call: Call) -> Iterable[Access]:
+    """Check a read of the parameter in `Name`."""
     yield from _read(call, [call.params["Name"]])
 
 
 def _read_several(call: Call) -> Iterable[Access]:
+    """Check a read of all parameters in `Names`."""
     yield from _read(call, call.params["Names"])
 
 
 def _read(call: Call, names: Iterable[str]) -> Iterable[Access]:
+    """Check each parameter, and its key if the call decrypts a SecureString."""
     for name in map(_plain_name, names):
         yield _access(call, call.action, name)
         yield from _decryption(call, name)
 
 
 def _read_path(call: Call) -> Iterable[Access]:
-    """Check only the path.
+    """Check the path, and the key of each SecureString below it that the call decrypts.
 
     A caller who may read the path gets all parameters below it, whatever the policies say about
     single parameters.
     """
     path = call.params["Path"]
     recursive = bool(call.params.get("Recursive"))
-    yield _access(call, call.action, path, {"ssm:Recursive": str(recursive).lower()})
+    context = {"ssm:Recursive": str(recursive).lower()}
+    yield _access(call, call.action, path, context)
     prefix = path.rstrip("/") + "/"
-    for name in list(_backend(call)._parameters):
+    all_names = list(_backend(call)._parameters)
+    for name in all_names:
         if not name.startswith(prefix):
             continue
-        if recursive or "/" not in name.removeprefix(prefix):
+        is_direct_child = "/" not in name.removeprefix(prefix)
+        if recursive or is_direct_child:
             yield from _decryption(call, name)
 
 
@@ -65,11 +73,14 @@ def _decryption(call: Call, name: str) -> Iterable[Access]:
         return
     if parameter.parameter_type == "SecureString":
         encryption = {"PARAMETER_ARN": _arn(call, parameter.name)}
-        yield via_service(call, "Decrypt", parameter.keyid or _OWN_KEY, encryption)
+        key_id = parameter.keyid or _OWN_KEY
+        yield via_service(call, "Decrypt", key_id, encryption)
 
 
 def _put(call: Call) -> Iterable[Access]:
     """Check the parameter, its tags, and the key of a SecureString.
+
+    If the request names no type or no key, those of the existing parameter apply.
 
     KMS itself encrypts standard parameters. Advanced ones need a data key.
 
@@ -79,7 +90,8 @@ def _put(call: Call) -> Iterable[Access]:
     name = _plain_name(params["Name"])
     kind = params.get("Type")
     key_id = params.get("KeyId")
-    tags = tags_of(params.get("Tags") or [])
+    tag_entries = params.get("Tags") or []
+    tags = tags_of(tag_entries)
     context = request_tags(tags)
     if existing := _parameter(call, name):
         kind = kind or existing.parameter_type
@@ -87,65 +99,87 @@ def _put(call: Call) -> Iterable[Access]:
     else:
         context |= tags_under(_TAG_PREFIXES, tags)
     overwrite = bool(params.get("Overwrite"))
-    yield _access(call, call.action, name, {"ssm:Overwrite": str(overwrite).lower(), **context})
+    put_context = {"ssm:Overwrite": str(overwrite).lower(), **context}
+    yield _access(call, call.action, name, put_context)
     if tags:
         yield _access(call, "ssm:AddTagsToResource", name, context)
     if kind == "SecureString":
-        standard = params.get("Tier", "Standard") == "Standard"
-        operation = "Encrypt" if standard else "GenerateDataKey"
+        is_standard_tier = params.get("Tier", "Standard") == "Standard"
+        operation = "Encrypt" if is_standard_tier else "GenerateDataKey"
         encryption = {"PARAMETER_ARN": _arn(call, name)}
         yield via_service(call, operation, key_id or _OWN_KEY, encryption)
 
 
 def _change_single(call: Call) -> Iterable[Access]:
-    yield _access(call, call.action, _plain_name(call.params["Name"]))
+    """Check the parameter in `Name`. Deleting or labelling it needs no right for its key."""
+    name = _plain_name(call.params["Name"])
+    yield _access(call, call.action, name)
 
 
 def _delete_several(call: Call) -> Iterable[Access]:
+    """Check each parameter in `Names`."""
     for name in call.params["Names"]:
         yield _access(call, call.action, _plain_name(name))
 
 
 def _tags(call: Call) -> Iterable[Access]:
-    if call.params["ResourceType"] != "Parameter":
-        raise UnknownAccessError(f"{call.action} on a {call.params['ResourceType']}")
-    requested = request_tags(tags_of(call.params.get("Tags") or []))
+    """Check a call that lists, adds or removes the tags of a parameter.
+
+    Raise UnknownAccessError if the resource is not a parameter.
+    """
+    resource_type = call.params["ResourceType"]
+    if resource_type != "Parameter":
+        raise UnknownAccessError(f"{call.action} on a {resource_type}")
+    added_tags = tags_of(call.params.get("Tags") or [])
+    requested = request_tags(added_tags)
     if removed_keys := call.params.get("TagKeys"):
         requested = {"aws:TagKeys": removed_keys}
-    yield _access(call, call.action, _plain_name(call.params["ResourceId"]), requested)
+    name = _plain_name(call.params["ResourceId"])
+    yield _access(call, call.action, name, requested)
 
 
 def _describe(call: Call) -> Iterable[Access]:
+    """Check DescribeParameters. Its resource is an ARN that ends with `*`."""
     yield Access(call.action, call.arn("*"))
 
 
 def _access(call: Call, action: str, name: str, context: Mapping[str, Any] | None = None) -> Access:
     """Return the access to one parameter.
 
-    The context has the parameter's tags, or none if the parameter does not exist.
+    Its context has the condition keys in `context`, and the parameter's tags if the parameter
+    exists.
     """
     backend = _backend(call)
     tags_by_name = backend._resource_tags.get("Parameter", {})
-    tags = tags_by_name.get(backend._parameters.normalize_name(name), {})
-    return Access(
-        action, _arn(call, name), context_of(tags_under(_TAG_PREFIXES, tags), context or {})
-    )
+    stored_name = backend._parameters.normalize_name(name)
+    tags = tags_by_name.get(stored_name, {})
+    arn = _arn(call, name)
+    resource_tags = tags_under(_TAG_PREFIXES, tags)
+    full_context = context_of(resource_tags, context or {})
+    return Access(action, arn, full_context)
 
 
 def _arn(call: Call, name: str) -> str:
-    return call.arn(f"parameter/{name.removeprefix('/')}")
+    """Return the parameter's ARN. The names `/a` and `a` have the same ARN."""
+    relative_name = name.removeprefix("/")
+    return call.arn(f"parameter/{relative_name}")
 
 
 def _plain_name(name: str) -> str:
-    """Return the parameter's name without the ARN before it and the version or label after it."""
+    """Return the parameter's name without the ARN before it and the version or label after it.
+
+    Example: `arn:aws:ssm:REGION:ACCOUNT:parameter/a/b:3` gives `/a/b`.
+    """
     if name.startswith("arn:"):
         name = "/" + name.partition(":parameter/")[2]
     return _SELECTOR.sub("", name)
 
 
 def _parameter(call: Call, name: str) -> Parameter | None:
+    """Return the latest version of the parameter, or None if it does not exist."""
     parameters = _backend(call)._parameters
-    versions = parameters.get(parameters.normalize_name(name))
+    stored_name = parameters.normalize_name(name)
+    versions = parameters.get(stored_name)
     return versions[-1] if versions else None
 
 

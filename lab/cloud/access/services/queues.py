@@ -14,11 +14,13 @@ from lab.cloud.access.calls import Call
 
 
 def _on_queue(call: Call) -> Iterable[Access]:
+    """Check the queue, which the call gives by its URL or by its name."""
     if "QueueUrl" in call.params:
         name = call.params["QueueUrl"].rpartition("/")[2]
     else:
         name = call.params["QueueName"]
-    yield _access(call.operation.removesuffix("Batch"), call.arn(name))
+    operation = call.operation.removesuffix("Batch")
+    yield _access(operation, call.arn(name))
 
 
 def of_a_poller(queue_arn: str) -> Iterable[Access]:
@@ -33,10 +35,12 @@ def of_a_poller(queue_arn: str) -> Iterable[Access]:
 
 
 def _access(operation: str, arn: str) -> Access:
+    """Return the access to a queue, with the queue's tags as condition keys if it exists."""
     *_, region, account, name = arn.split(":")
     queue = sqs_backends[account][region].queues.get(name)
     tags = dict(queue.tags) if queue is not None else {}
-    return Access(f"sqs:{operation}", arn, context_of(tags_under(["aws:ResourceTag"], tags)))
+    context = context_of(tags_under(["aws:ResourceTag"], tags))
+    return Access(f"sqs:{operation}", arn, context)
 
 
 OPERATIONS = {

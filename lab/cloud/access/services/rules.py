@@ -16,16 +16,21 @@ def _on_rule(call: Call) -> Iterable[Access]:
     bus = _bus_name(call.params.get("EventBusName"))
     if bus != _DEFAULT:
         rule = f"{bus}/{rule}"
-    yield Access(call.action, call.arn(f"rule/{rule}"))
+    arn = call.arn(f"rule/{rule}")
+    yield Access(call.action, arn)
 
 
 def _put_events(call: Call) -> Iterable[Access]:
-    buses = {_bus_name(entry.get("EventBusName")) for entry in call.params["Entries"]}
+    """Check each event bus that an entry names, once."""
+    entries = call.params["Entries"]
+    buses = {_bus_name(entry.get("EventBusName")) for entry in entries}
     for bus in sorted(buses):
-        yield Access(call.action, call.arn(f"event-bus/{bus}"))
+        arn = call.arn(f"event-bus/{bus}")
+        yield Access(call.action, arn)
 
 
 def _bus_name(name_or_arn: str | None) -> str:
+    """Return the name of an event bus. None stands for the default bus."""
     return (name_or_arn or _DEFAULT).rpartition("/")[2]
 
 

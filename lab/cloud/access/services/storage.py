@@ -33,6 +33,7 @@ _ON_BUCKETS = {
 
 
 def _on_object(call: Call) -> Iterable[Access]:
+    """Check an object. A request with an ACL or with tags needs a further action for each."""
     arn = f"arn:aws:s3:::{call.params['Bucket']}/{call.params['Key']}"
     context = context_of(
         {
@@ -41,23 +42,27 @@ def _on_object(call: Call) -> Iterable[Access]:
             "s3:x-amz-server-side-encryption-aws-kms-key-id": call.params.get("SSEKMSKeyId"),
         }
     )
-    yield Access(f"s3:{_ON_OBJECTS[call.operation]}", arn, context)
+    main_action = _ON_OBJECTS[call.operation]
+    yield Access(f"s3:{main_action}", arn, context)
     for param, action in _WITH_OBJECTS.items():
         if call.params.get(param):
             yield Access(f"s3:{action}", arn, context)
 
 
 def _on_bucket(call: Call) -> Iterable[Access]:
+    """Check a bucket. The options of a listing become condition keys."""
     max_keys = call.params.get("MaxKeys")
+    max_keys_text = None if max_keys is None else str(max_keys)
     context = context_of(
         {
             "s3:delimiter": call.params.get("Delimiter"),
-            "s3:max-keys": None if max_keys is None else str(max_keys),
+            "s3:max-keys": max_keys_text,
             "s3:prefix": call.params.get("Prefix"),
         }
     )
     arn = f"arn:aws:s3:::{call.params['Bucket']}"
-    yield Access(f"s3:{_ON_BUCKETS[call.operation]}", arn, context)
+    action = _ON_BUCKETS[call.operation]
+    yield Access(f"s3:{action}", arn, context)
 
 
 OPERATIONS = {
