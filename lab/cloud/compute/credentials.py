@@ -47,7 +47,8 @@ class Credentials:
         if not instance.iam_instance_profile:
             return None
         arn = instance.iam_instance_profile["Arn"]
-        for profile in list(iam_backends[instance.owner_id]["aws"].instance_profiles.values()):
+        iam = iam_backends[instance.owner_id]["aws"]
+        for profile in list(iam.instance_profiles.values()):
             if profile.arn == arn:
                 if not profile.roles:
                     return Profile(arn, profile.id, role_name=None, role_arn=None)
@@ -58,10 +59,13 @@ class Credentials:
     def of(self, instance: MachineInstance, role_name: str) -> dict[str, Any] | None:
         """Return the metadata service's answer for this role.
 
-        Return None if the instance does not have this role.
+        The answer stays the same until `RENEW_BEFORE_S` before the credentials expire. Return None
+        if the instance does not have this role.
         """
         profile = self.profile(instance)
-        if profile is None or profile.role_arn is None or profile.role_name != role_name:
+        if profile is None or profile.role_arn is None:
+            return None
+        if profile.role_name != role_name:
             return None
         with self._lock:
             key = (instance.id, profile.role_arn)

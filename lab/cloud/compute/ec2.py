@@ -65,13 +65,20 @@ SPOT_FILTERS: dict[str, Callable[[dict[str, Any]], str]] = {
     "status-code": lambda request: str(request["Status"]["Code"]),
     "type": itemgetter("Type"),
 }
+"""Filters of DescribeSpotInstanceRequests, each with the function that reads its field."""
 
 StateChanges = list[tuple[Instance, InstanceState]]
 """Instances, each with its previous state."""
 
 
 class MachinesBackend(EC2Backend):
-    """EC2 of one region, on top of real machines."""
+    """EC2 of one region, on top of real machines.
+
+    - `power` starts and ends the machines, and moves the instances through their states.
+    - `spot` has the Spot requests, and interrupts Spot instances.
+    - `maintenance` has the scheduled events.
+    - `status_checks` checks the running instances.
+    """
 
     def __init__(self, services: Services, region_name: str, account_id: str) -> None:
         self._services = services
@@ -100,13 +107,21 @@ class MachinesBackend(EC2Backend):
         security_group_names: list[str],
         **kwargs: Any,
     ) -> Reservation:
+        """Create `pending` instances, and start their machines after a delay.
+
+        A repeated request with the same client token returns the first reservation.
+
+        The launch template supplies the metadata options, the instance profile and the market,
+        unless the request names them.
+        """
         token = kwargs.get("client_token")
         if token == NO_TOKEN:
             token = None
         with self.lock:
             if token and token in self._by_token:
                 return self._by_token[token]
-            template = self._template_data(kwargs.get("launch_template"))
+            launch_template = kwargs.get("launch_template")
+            template = self._template_data(launch_template)
             if not kwargs.get("metadata_options"):
                 kwargs["metadata_options"] = template.get("MetadataOptions", {})
             reservation = super().run_instances(
@@ -114,7 +129,8 @@ class MachinesBackend(EC2Backend):
             )
             self._give_profiles(reservation, kwargs, template)
             market_options = template.get("InstanceMarketOptions", {})
-            market = kwargs.get("instance_market_options") or market_options.get("MarketType")
+            requested_market = kwargs.get("instance_market_options")
+            market = requested_market or market_options.get("MarketType")
             if market == "spot":
                 spot_options = market_options.get("SpotOptions", {})
                 for instance in reservation.instances:
@@ -126,16 +142,22 @@ class MachinesBackend(EC2Backend):
         return reservation
 
     def create_network_interface(self, *arguments: Any, **keywords: Any) -> NetworkInterface:
+        """Create an interface, and reserve its address so that no instance gets it."""
         interface = super().create_network_interface(*arguments, **keywords)
         interface.subnet.hold(interface)
         return interface
 
     def delete_network_interface(self, eni_id: str) -> None:
+        """Delete an interface, and free the address that it holds."""
         interface = self.get_network_interface(eni_id)
         super().delete_network_interface(eni_id)
         interface.subnet.give_back(interface)
 
     def start_instances(self, instance_ids: list[str]) -> StateChanges:
+        """Start stopped instances. Pending and running instances stay as they are.
+
+        If one instance is in any other state, raise IncorrectInstanceState and start none.
+        """
         with self.lock:
             instances = self.get_multi_instances_by_id(instance_ids)
             for instance in instances:
@@ -143,6 +165,11 @@ class MachinesBackend(EC2Backend):
         return [self._change_state(instance, "start") for instance in instances]
 
     def stop_instances(self, instance_ids: list[str], *, skip_os: bool = False) -> StateChanges:
+        """Begin to stop the instances. `skip_os` skips the shutdown of the operating system.
+
+        Raise EC2's error and stop none if one instance cannot be stopped. The reason may be its
+        stop protection, its state, or a one-time Spot request.
+        """
         with self.lock:
             instances = self.get_multi_instances_by_id(instance_ids)
             for instance in instances:
@@ -150,7 +177,8 @@ class MachinesBackend(EC2Backend):
                     raise OperationDisableApiStopNotPermitted(instance.id)
                 _require_state(instance, ("running", "stopping", "stopped"), "stopped")
                 request = self.spot.request_of(instance.id)
-                if request is not None and request.kind == ONE_TIME:
+                is_one_time_spot = request is not None and request.kind == ONE_TIME
+                if is_one_time_spot:
                     raise EC2ClientError(
                         "UnsupportedOperation",
                         f"You can't stop the Spot Instance '{instance.id}' because it is "
@@ -162,6 +190,10 @@ class MachinesBackend(EC2Backend):
     def terminate_instances(
         self, instance_ids: list[str], *, skip_os: bool = False
     ) -> StateChanges:
+        """Begin to terminate the instances. `skip_os` skips the shutdown of the operating system.
+
+        Raise EC2's error and terminate none if one instance has termination protection.
+        """
         if not instance_ids:
             raise InvalidParameterCombination("No instances specified")
         with self.lock:
@@ -172,6 +204,7 @@ class MachinesBackend(EC2Backend):
         return [self._change_state(instance, "terminate", skip_os) for instance in instances]
 
     def reboot_instances(self, instance_ids: list[str]) -> list[Instance]:
+        """Reboot the instances. Raise IncorrectInstanceState unless all of them are running."""
         instances = self.get_multi_instances_by_id(instance_ids)
         for instance in instances:
             _require_state(instance, ("running",), "rebooted")
@@ -180,7 +213,7 @@ class MachinesBackend(EC2Backend):
         return instances
 
     def console_output(self, instance_id: str) -> bytes:
-        """Return the latest console output.
+        """Return the last `CONSOLE_BYTES` of the console output.
 
         Raise InvalidInstanceID.NotFound if EC2 no longer knows the instance.
         """
@@ -192,15 +225,17 @@ class MachinesBackend(EC2Backend):
     ) -> list[MachineInstance]:
         """Return the instances that match all filters.
 
-        For the event filters, an instance needs one event that matches all of them.
+        For the event filters, an instance needs one event that matches all of them. This class
+        applies the filters for events and status checks, and moto applies the others.
         """
         event_filters: dict[str, list[str]] = {}
         check_filters: dict[str, list[str]] = {}
         other_filters: dict[str, list[str]] = {}
         for name, values in filters.items():
+            kind = name.partition(".")[0]
             if name in EVENT_FILTERS:
                 event_filters[EVENT_FILTERS[name]] = values
-            elif name.partition(".")[0] in STATUS_FILTERS:
+            elif kind in STATUS_FILTERS:
                 check_filters[name] = values
             else:
                 other_filters[name] = values
@@ -225,7 +260,8 @@ class MachinesBackend(EC2Backend):
     ) -> list[dict[str, Any]]:
         """Return the requests of instances that were launched as Spot instances.
 
-        There are no other requests, because nothing here calls RequestSpotInstances.
+        There are no other requests, because nothing here calls RequestSpotInstances. Raise
+        FilterNotImplementedError for a filter that is not in `SPOT_FILTERS`.
         """
         requests = [request.described() for request in self.spot.requests()]
         if spot_instance_ids:
@@ -237,18 +273,24 @@ class MachinesBackend(EC2Backend):
         for name, values in (filters or {}).items():
             if name not in SPOT_FILTERS:
                 raise FilterNotImplementedError(name, "DescribeSpotInstanceRequests")
-            requests = [request for request in requests if SPOT_FILTERS[name](request) in values]
+            field_of = SPOT_FILTERS[name]
+            requests = [request for request in requests if field_of(request) in values]
         return requests
 
     def get_multi_instances_by_id(
         self, instance_ids: list[str], filters: Any = None
     ) -> list[Instance]:
+        """Return the instances. Raise EC2's error if an id is malformed or unknown."""
         _require_ids(instance_ids)
         return list(super().get_multi_instances_by_id(instance_ids, filters))
 
     def get_reservations_by_instance_ids(
         self, instance_ids: list[str], filters: Any = None
     ) -> list[Reservation]:
+        """Return the reservations that have these instances. An id may be repeated.
+
+        Raise EC2's error if an id is malformed or unknown.
+        """
         _require_ids(instance_ids)
         super().get_multi_instances_by_id(instance_ids)
         distinct = list(dict.fromkeys(instance_ids))
@@ -268,23 +310,31 @@ class MachinesBackend(EC2Backend):
             return bool(super().delete_tags(resource_ids, tags))
 
     def describe_tags(self, filters: dict[str, list[str]] | None = None) -> list[dict[str, str]]:
+        """Return the tags that match the filters, each as an entry like those of `_tags_of`."""
         with self.lock:
             # Every description of a resource asks for the tags of one resource, so answer that
             # directly. moto would search all tags.
             ids = (filters or {}).get("resource-id", [])
-            if len(ids) == 1 and ids[0] in self.tags and filters == {"resource-id": ids}:
+            asks_for_one_resource = len(ids) == 1 and filters == {"resource-id": ids}
+            if asks_for_one_resource and ids[0] in self.tags:
                 return self._tags_of(ids[0])
             return list(super().describe_tags(filters))
 
     def _tags_of(self, resource_id: str) -> list[dict[str, str]]:
-        kind = EC2_PREFIX_TO_RESOURCE.get(get_prefix(resource_id), "")
+        """Return the tags of one resource in the form of moto's `describe_tags`."""
+        id_prefix = get_prefix(resource_id)
+        kind = EC2_PREFIX_TO_RESOURCE.get(id_prefix, "")
+        tags = self.tags[resource_id]
         return [
             {"resource_id": resource_id, "key": key, "value": value, "resource_type": kind}
-            for key, value in self.tags[resource_id].items()
+            for key, value in tags.items()
         ]
 
     def forget(self, instance: MachineInstance) -> None:
-        """Delete all records of a terminated instance, when EC2 no longer describes it."""
+        """Delete all records of a terminated instance, when EC2 no longer describes it.
+
+        A reservation is deleted together with its last instance.
+        """
         with self.lock:
             for key, reservation in list(self.reservations.items()):
                 if instance in reservation.instances:
@@ -302,11 +352,16 @@ class MachinesBackend(EC2Backend):
             self.tags.pop(instance.id, None)
 
     def forget_targets(self, instance_id: str) -> None:
-        """Remove a terminated instance from all target groups and classic load balancers."""
+        """Remove a terminated instance from all target groups and classic load balancers.
+
+        Classic load balancers lose the instance at once. A target group keeps it until `Balancer`
+        learns of its end.
+        """
         elb = elb_backends[self.account_id][self.region_name]
         for name in list(elb.load_balancers):
             elb.deregister_instances(name, [instance_id])
-        elbv2_backends[self.account_id][self.region_name].notify_terminate_instances([instance_id])
+        elbv2 = elbv2_backends[self.account_id][self.region_name]
+        elbv2.notify_terminate_instances([instance_id])
 
     def machine(self, instance_id: str) -> MachineInstance:
         """Return the instance. Raise EC2's InvalidInstanceID error if it does not exist."""
@@ -314,22 +369,28 @@ class MachinesBackend(EC2Backend):
         return MachineInstance.of(self.get_instance(instance_id))
 
     def _machines(self) -> list[MachineInstance]:
+        """Return all instances of the region, in any state."""
         with self.lock:
             return [MachineInstance.of(instance) for instance in self.all_instances()]
 
     def _change_state(
         self, instance: Instance, verb: str, skip_os: bool = False
     ) -> tuple[Instance, InstanceState]:
-        """Start, stop or terminate the instance. Return it with its previous state."""
+        """Apply `verb` to the instance: `start`, `stop` or `terminate`.
+
+        Return the instance with its previous state. `start` changes only a stopped instance.
+        """
         machine = MachineInstance.of(instance)
         before = InstanceState(machine.state, machine.state_code)
         if verb != "start":
-            self.power.end(machine, skip_os=skip_os, final=verb == "terminate")
+            terminates = verb == "terminate"
+            self.power.end(machine, skip_os=skip_os, final=terminates)
         elif before.name == "stopped":
             self.power.start_again(machine)
         return instance, before
 
     def _template_data(self, launch_template: dict[str, Any] | None) -> dict[str, Any]:
+        """Return the data of the launch template that a request names, or {} if it names none."""
         if not launch_template:
             return {}
         data: dict[str, Any] = self._get_template_from_args(launch_template).data
@@ -340,8 +401,8 @@ class MachinesBackend(EC2Backend):
     ) -> None:
         """Associate the instance profile with every instance.
 
-        moto gives a named profile to the first instance only, and a launch template's profile to
-        none.
+        The profile in the request's `kwargs` wins over the profile in the `template`. moto gives a
+        named profile to the first instance only, and a launch template's profile to none.
         """
         name = kwargs.get("iam_instance_profile_name")
         arn = kwargs.get("iam_instance_profile_arn")
@@ -359,7 +420,10 @@ class MachinesBackend(EC2Backend):
 
 
 def _has_event(events: list[dict[str, Any]], filters: dict[str, list[str]]) -> bool:
-    """Return whether one of the events matches all filters."""
+    """Return whether one of the events matches all filters.
+
+    `filters` has the allowed values for each field of an event, such as `Code`.
+    """
 
     def matches(event: dict[str, Any]) -> bool:
         return all(event[field] in values for field, values in filters.items())
@@ -368,12 +432,17 @@ def _has_event(events: list[dict[str, Any]], filters: dict[str, list[str]]) -> b
 
 
 def _checks_match(checks: Checks, filters: dict[str, list[str]]) -> bool:
-    """Return whether the status checks match all filters, such as `system-status.reachability`."""
+    """Return whether the status checks match all filters, such as `system-status.reachability`.
+
+    Raise FilterNotImplementedError for a field that the check does not have.
+    """
     for name, values in filters.items():
         kind, _, field = name.partition(".")
-        described = STATUS_FILTERS[kind](checks).described()
+        check = STATUS_FILTERS[kind](checks)
+        described = check.described()
         if field == "reachability" and kind != "attached-ebs-status":
-            statuses = {detail["Status"] for detail in described.get("Details", ())}
+            details = described.get("Details", ())
+            statuses = {detail["Status"] for detail in details}
         elif field == "status":
             statuses = {described["Status"]}
         else:
@@ -384,6 +453,10 @@ def _checks_match(checks: Checks, filters: dict[str, list[str]]) -> bool:
 
 
 def _require_state(instance: Instance, states: tuple[str, ...], participle: str) -> None:
+    """Raise IncorrectInstanceState unless the instance is in one of these states.
+
+    `participle` names the refused action in the message, such as `stopped`.
+    """
     if instance.state not in states:
         raise EC2ClientError(
             "IncorrectInstanceState",
@@ -392,6 +465,7 @@ def _require_state(instance: Instance, states: tuple[str, ...], participle: str)
 
 
 def _require_ids(instance_ids: list[str]) -> None:
+    """Raise InvalidInstanceID.Malformed unless each id is `i-` with 8 or 17 hex digits."""
     for instance_id in instance_ids:
         if not re.fullmatch(r"i-([0-9a-f]{8}|[0-9a-f]{17})", instance_id):
             raise EC2ClientError("InvalidInstanceID.Malformed", f'Invalid id: "{instance_id}"')

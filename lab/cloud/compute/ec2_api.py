@@ -22,29 +22,32 @@ from lab.cloud.compute.instances import MachineInstance, MachineSubnet
 from lab.cloud.services import Services
 
 PAGE = 1000
+"""The number of entries on a page if the request has no `MaxResults`."""
 
 
 class MachinesResponse(EC2Response):
     """Read each request, call the backend, and answer with the previous and the current state."""
 
     def terminate_instances(self) -> ActionResult:
+        """Answer TerminateInstances, and pass on `SkipOsShutdown`."""
         self.error_on_dryrun()
-        changes = self._machines.terminate_instances(
-            self._get_param("InstanceIds", []), skip_os=self._flag("SkipOsShutdown")
-        )
+        instance_ids = self._get_param("InstanceIds", [])
+        skip_os = self._flag("SkipOsShutdown")
+        changes = self._machines.terminate_instances(instance_ids, skip_os=skip_os)
         return _state_changes("TerminatingInstances", changes)
 
     def stop_instances(self) -> ActionResult:
+        """Answer StopInstances. Here, `Force` has the same effect as `SkipOsShutdown`."""
         self.error_on_dryrun()
-        changes = self._machines.stop_instances(
-            self._get_param("InstanceIds", []),
-            skip_os=self._flag("SkipOsShutdown") or self._flag("Force"),
-        )
+        instance_ids = self._get_param("InstanceIds", [])
+        skip_os = self._flag("SkipOsShutdown") or self._flag("Force")
+        changes = self._machines.stop_instances(instance_ids, skip_os=skip_os)
         return _state_changes("StoppingInstances", changes)
 
     def start_instances(self) -> ActionResult:
         self.error_on_dryrun()
-        changes = self._machines.start_instances(self._get_param("InstanceIds", []))
+        instance_ids = self._get_param("InstanceIds", [])
+        changes = self._machines.start_instances(instance_ids)
         return _state_changes("StartingInstances", changes)
 
     def run_instances(self) -> ActionResult:
@@ -56,6 +59,7 @@ class MachinesResponse(EC2Response):
         return answer
 
     def describe_instance_status(self) -> ActionResult:
+        """Return one page of instances, with their status checks and scheduled events."""
         self.error_on_dryrun()
         instances = self._machines.describe_instance_status(
             self._get_param("InstanceIds", []),
@@ -66,10 +70,11 @@ class MachinesResponse(EC2Response):
         return self._paged("InstanceStatuses", statuses, "InstanceId")
 
     def describe_spot_instance_requests(self) -> ActionResult:
+        """Return one page of the requests of Spot instances."""
         self.error_on_dryrun()
-        requests = self._machines.describe_spot_instance_requests(
-            self._filters_from_querystring(), self._get_param("SpotInstanceRequestIds", [])
-        )
+        filters = self._filters_from_querystring()
+        request_ids = self._get_param("SpotInstanceRequestIds", [])
+        requests = self._machines.describe_spot_instance_requests(filters, request_ids)
         return self._paged("SpotInstanceRequests", requests, "SpotInstanceRequestId")
 
     def get_console_output(self) -> ActionResult:
@@ -88,7 +93,8 @@ class MachinesResponse(EC2Response):
         moto drops them.
         """
         answer = super().create_launch_template_version()
-        version = cast(dict[str, dict[str, Any]], answer.result)["LaunchTemplateVersion"]
+        result = cast(dict[str, dict[str, Any]], answer.result)
+        version = result["LaunchTemplateVersion"]
         template = self._machines.get_launch_template(version["LaunchTemplateId"])
         source = self._get_param("SourceVersion")
         inherited = template.get_version(source).data if source else {}
@@ -97,14 +103,20 @@ class MachinesResponse(EC2Response):
         if isinstance(data.get("UserData"), str):
             data["UserData"] = parse_user_data(data["UserData"])
         version["LaunchTemplateData"] = data
-        template.get_version(version["VersionNumber"]).data = data
+        new_version = template.get_version(version["VersionNumber"])
+        new_version.data = data
         return answer
 
     def _flag(self, name: str) -> bool:
+        """Return a boolean parameter of the request. A missing parameter is False."""
         return bool(self._get_bool_param(name, False))
 
     def _paged(self, title: str, entries: list[dict[str, Any]], key: str) -> ActionResult:
-        """Return one page of entries. The token is the key of the previous page's last entry."""
+        """Return one page of entries, under the name `title`.
+
+        `key` is the field that identifies an entry. The token is this field of the previous page's
+        last entry. Raise EC2's error InvalidNextToken if no entry has the token.
+        """
         token = self._get_param("NextToken")
         size = self._get_int_param("MaxResults", PAGE) or PAGE
         keys = [entry[key] for entry in entries]
@@ -113,7 +125,8 @@ class MachinesResponse(EC2Response):
         start = keys.index(token) + 1 if token else 0
         page = entries[start : start + size]
         result: dict[str, Any] = {title: page}
-        if start + size < len(entries):
+        has_more = start + size < len(entries)
+        if has_more:
             result["NextToken"] = page[-1][key]
         return ActionResult(result)
 
@@ -125,18 +138,20 @@ class MachinesResponse(EC2Response):
 def _status(instance: MachineInstance) -> dict[str, Any]:
     """Return the instance's entry in DescribeInstanceStatus."""
     checks = instance.checks
+    state = {"Code": instance.state_code, "Name": instance.state}
     return {
         "AttachedEbsStatus": checks.attached_ebs.described(),
         "AvailabilityZone": instance.placement.zone,
         "Events": instance.events,
         "InstanceId": instance.id,
-        "InstanceState": {"Code": instance.state_code, "Name": instance.state},
+        "InstanceState": state,
         "InstanceStatus": checks.instance.described(),
         "SystemStatus": checks.system.described(),
     }
 
 
 def _state_changes(title: str, changes: StateChanges) -> ActionResult:
+    """Return an answer that lists each instance with its previous and its current state."""
     entries = [
         {
             "InstanceId": instance.id,
@@ -149,10 +164,15 @@ def _state_changes(title: str, changes: StateChanges) -> ActionResult:
 
 
 def install(services: Services) -> None:
-    """Install this EC2 in moto. Call this before the first backend is created."""
+    """Install this EC2 in moto. Call this before the first backend is created.
+
+    This also adds the two paths that only the local AWS has: for scheduled events and for hosts.
+    """
     moto_instances.Instance = MachineInstance
     moto_subnets.Subnet = MachineSubnet
     ec2_backends.backend = partial(MachinesBackend, services)
     ec2_urls.url_paths["{0}/"] = MachinesResponse.dispatch
-    ec2_urls.url_paths[f"{{0}}{maintenance_api.PATH}$"] = maintenance_api.answer
-    ec2_urls.url_paths[f"{{0}}{hosts_api.PATH}$"] = hosts_api.answer
+    maintenance_route = f"{{0}}{maintenance_api.PATH}$"
+    ec2_urls.url_paths[maintenance_route] = maintenance_api.answer
+    hosts_route = f"{{0}}{hosts_api.PATH}$"
+    ec2_urls.url_paths[hosts_route] = hosts_api.answer

@@ -32,8 +32,11 @@ from lab.cloud.extension import replace_backend
 
 INTERRUPT = "aws:ec2:send-spot-instance-interruptions"
 MOST_ARNS = 5
+"""How many resources one target may name by their ARN."""
 _MINUTES = re.compile(r"PT(\d+)M")
+"""A duration in whole minutes, such as `PT2M`."""
 _SELECTION = re.compile(r"ALL|(COUNT|PERCENT)\((\d+)\)")
+"""A selection mode. Its groups are the kind and the number. Both are None for `ALL`."""
 
 
 class FailedExperimentError(Exception):
@@ -48,27 +51,42 @@ class Experiments(FISBackend):
         self._authority = Authority()
 
     def create_experiment_template(self, *args: Any, **kwargs: Any) -> dict[str, Any]:
-        """Create a template. Refuse it if it could not run here or in AWS."""
+        """Create a template. Raise a ValidationException if it could not run here or in AWS.
+
+        Each action must be `INTERRUPT`, with a valid duration and a target named SpotInstances.
+        Each target must be for Spot instances, with a valid selection mode and at most `MOST_ARNS`
+        ARNs.
+        """
         for action in kwargs["actions"].values():
             if action["actionId"] != INTERRUPT:
                 raise _refused(f"The local AWS does not know the action {action['actionId']}.")
+            # This call only validates the action's duration.
             _notice(action)
             if "SpotInstances" not in action.get("targets", {}):
                 raise _refused(f"{INTERRUPT} needs a target named SpotInstances.")
-        for target in (kwargs.get("targets") or {}).values():
+        targets = kwargs.get("targets") or {}
+        for target in targets.values():
             if target["resourceType"] != "aws:ec2:spot-instance":
                 raise _refused(f"{INTERRUPT} has targets of the type aws:ec2:spot-instance.")
-            if len(target.get("resourceArns") or []) > MOST_ARNS:
-                raise _refused(f"A target names {MOST_ARNS} resources at most.")
-            if not _SELECTION.fullmatch(target["selectionMode"]):
-                raise _refused(f"{target['selectionMode']} is no selection mode.")
+            arns = target.get("resourceArns") or []
+            if len(arns) > MOST_ARNS:
+                raise _refused(f"A target may name at most {MOST_ARNS} resources.")
+            mode = target["selectionMode"]
+            if not _SELECTION.fullmatch(mode):
+                raise _refused(f"{mode} is not a valid selection mode.")
         described: dict[str, Any] = super().create_experiment_template(*args, **kwargs)
         return described
 
     def start_experiment(self, *args: Any, **kwargs: Any) -> dict[str, Any]:
-        known = set(self.experiments)
+        """Record a new experiment, carry it out, and return its description.
+
+        A repeated request with the same client token does not run the experiment again. If the
+        experiment fails, the call still succeeds. The description then has the status `failed` and
+        the reason.
+        """
+        earlier_ids = set(self.experiments)
         described: dict[str, Any] = super().start_experiment(*args, **kwargs)
-        if described["id"] in known:
+        if described["id"] in earlier_ids:
             return described
         experiment = self.experiments[described["id"]]
         try:
@@ -80,43 +98,59 @@ class Experiments(FISBackend):
         return outcome
 
     def _run(self, experiment: Experiment) -> None:
-        """Interrupt the targets, but only after all of them are found and allowed."""
+        """Interrupt the targets, but only after all of them are found and allowed.
+
+        Raise FailedExperimentError if an action finds no instance, or if the role may not interrupt
+        one of the instances.
+        """
         interruptions: list[tuple[str, timedelta]] = []
         for action in experiment.actions.values():
-            target = experiment.targets[action["targets"]["SpotInstances"]]
+            target_name = action["targets"]["SpotInstances"]
+            target = experiment.targets[target_name]
             instances = self._targets(target)
             if not instances:
                 raise FailedExperimentError("Target resolution returned empty set")
             for instance in instances:
                 self._require_allowed(experiment, instance)
-                interruptions.append((instance.id, _notice(action)))
+                notice = _notice(action)
+                interruptions.append((instance.id, notice))
         for instance_id, notice in interruptions:
             self._ec2.spot.interrupt(instance_id, notice)
 
     def _targets(self, target: Mapping[str, Any]) -> list[MachineInstance]:
-        """Return the Spot instances that the target selects by ARN, or by tags and filters."""
-        ids = {arn.rpartition("/")[2] for arn in target.get("resourceArns") or []}
-        instances = [request.instance for request in self._ec2.spot.requests()]
+        """Return the Spot instances that the target selects by ARN, or by tags and filters.
+
+        Raise FailedExperimentError if an ARN names no Spot instance, or an instance that a filter
+        excludes.
+        """
+        arns = target.get("resourceArns") or []
+        ids = {arn.rpartition("/")[2] for arn in arns}
+        requests = self._ec2.spot.requests()
+        instances = [request.instance for request in requests]
         if ids:
             instances = [instance for instance in instances if instance.id in ids]
         else:
             tags = target.get("resourceTags") or {}
             instances = [instance for instance in instances if _has_tags(instance, tags)]
-        filters = {entry["path"]: entry["values"] for entry in target.get("filters") or []}
+        filter_entries = target.get("filters") or []
+        filters = {entry["path"]: entry["values"] for entry in filter_entries}
         for path, values in filters.items():
             instances = [instance for instance in instances if _value(instance, path) in values]
-        if missing := ids - {instance.id for instance in instances}:
-            raise FailedExperimentError(
-                f"These are no Spot instances: {', '.join(sorted(missing))}"
-            )
+        found_ids = {instance.id for instance in instances}
+        if missing := ids - found_ids:
+            listed = ", ".join(sorted(missing))
+            raise FailedExperimentError(f"These are no Spot instances: {listed}")
         return _selected(instances, target["selectionMode"])
 
     def _require_allowed(self, experiment: Experiment, instance: MachineInstance) -> None:
+        """Raise FailedExperimentError unless the experiment's role may interrupt the instance."""
         arn = f"arn:aws:ec2:{self.region_name}:{self.account_id}:instance/{instance.id}"
-        context = context_of(tags_under(["aws:ResourceTag", "ec2:ResourceTag"], _tags(instance)))
+        tags = _tags(instance)
+        context = context_of(tags_under(["aws:ResourceTag", "ec2:ResourceTag"], tags))
         access = Access("ec2:SendSpotInstanceInterruptions", arn, context)
         role_arn = experiment.role_arn
-        decision = self._authority.decision(f"{role_arn}/{experiment.id}", role_arn, access, {})
+        principal = f"{role_arn}/{experiment.id}"
+        decision = self._authority.decision(principal, role_arn, access, {})
         if decision is not Decision.ALLOWED:
             raise FailedExperimentError(
                 f"{role_arn} is not authorized to perform {access.action} on {arn}"
@@ -124,23 +158,33 @@ class Experiments(FISBackend):
 
     @property
     def _ec2(self) -> MachinesBackend:
-        return cast(MachinesBackend, ec2_backends[self.account_id][self.region_name])
+        backend = ec2_backends[self.account_id][self.region_name]
+        return cast(MachinesBackend, backend)
 
 
 def _selected(instances: list[MachineInstance], mode: str) -> list[MachineInstance]:
-    """Apply the selection mode: all targets, or at random a number or a percentage of them."""
+    """Apply the selection mode: all targets, or at random a number or a percentage of them.
+
+    `mode` is `ALL`, `COUNT(n)` or `PERCENT(n)`. A percentage is rounded down, so it may select no
+    instance.
+    """
     selection = _SELECTION.fullmatch(mode)
     if selection is None or selection[1] is None:
         return instances
     count = int(selection[2])
     if selection[1] == "PERCENT":
         count = math.floor(len(instances) * count / 100)
-    return random.sample(instances, min(count, len(instances)))
+    sample_size = min(count, len(instances))
+    return random.sample(instances, sample_size)
 
 
 def _notice(action: Mapping[str, Any]) -> timedelta:
-    """Return the time from the start of the action until the interruption."""
-    given = (action.get("parameters") or {}).get("durationBeforeInterruption", "")
+    """Return the time from the start of the action until the interruption.
+
+    Raise a ValidationException unless the action gives whole minutes, from `PT2M` to `PT15M`.
+    """
+    parameters = action.get("parameters") or {}
+    given = parameters.get("durationBeforeInterruption", "")
     minutes = _MINUTES.fullmatch(given)
     if minutes is None or not 2 <= int(minutes[1]) <= 15:
         raise _refused("durationBeforeInterruption must be from PT2M to PT15M.")
@@ -148,6 +192,10 @@ def _notice(action: Mapping[str, Any]) -> timedelta:
 
 
 def _value(instance: MachineInstance, path: str) -> str:
+    """Return the instance's value for the path of a target's filter.
+
+    Raise FailedExperimentError if the local AWS does not know the path.
+    """
     match path:
         case "State.Name":
             return str(instance.state)
@@ -160,7 +208,11 @@ def _value(instance: MachineInstance, path: str) -> str:
 
 
 def _has_tags(instance: MachineInstance, tags: Mapping[str, str]) -> bool:
-    return bool(tags) and tags.items() <= _tags(instance).items()
+    """Return whether the instance has all these tags. Empty `tags` match no instance."""
+    if not tags:
+        return False
+    instance_tags = _tags(instance)
+    return tags.items() <= instance_tags.items()
 
 
 def _tags(instance: MachineInstance) -> dict[str, str]:
@@ -168,6 +220,7 @@ def _tags(instance: MachineInstance) -> dict[str, str]:
 
 
 def _refused(message: str) -> FISException:
+    """Return a ValidationException with the HTTP status 400, for the caller to raise."""
     error = FISException("ValidationException", message)
     error.code = 400
     return error

@@ -44,5 +44,6 @@ def answer(request: Any, _url: str, _headers: Any) -> tuple[int, dict[str, str],
             raise ValueError(f"{instance.id} is {instance.state}")
         action(instance)
     except (EC2ClientError, ValueError, KeyError, TypeError) as error:
-        return 400, {"Content-Type": "application/json"}, json.dumps({"error": str(error)})
+        body = json.dumps({"error": str(error)})
+        return 400, {"Content-Type": "application/json"}, body
     return 200, {"Content-Type": "application/json"}, "{}"

@@ -31,7 +31,11 @@ load balancers.
 
 @dataclass(frozen=True)
 class Check:
-    """The result of one EC2 status check. `since` is the time when the check began to fail."""
+    """The result of one EC2 status check.
+
+    `outcome` is `ok`, `impaired`, `initializing` or `not-applicable`. `since` is the time when the
+    check became impaired.
+    """
 
     outcome: str
     since: datetime | None = None
@@ -40,7 +44,8 @@ class Check:
         """Return the check's entry in DescribeInstanceStatus."""
         if self.outcome == "not-applicable":
             return {"Status": self.outcome}
-        result = {"ok": "passed", "impaired": "failed"}.get(self.outcome, self.outcome)
+        detail_statuses = {"ok": "passed", "impaired": "failed"}
+        result = detail_statuses.get(self.outcome, self.outcome)
         detail: dict[str, Any] = {"Name": "reachability", "Status": result}
         if self.since:
             detail["ImpairedSince"] = self.since
@@ -66,6 +71,7 @@ class MachineInstance(Instance):
         super().__init__(*arguments, **keywords)
         self._state = InstanceState("pending", STATE_CODES["pending"])
         self.running_since: float | None = None
+        """The `time.monotonic()` when the instance began to run, or None in any other state."""
         self.spot_instance_request_id: str | None = None
 
     @staticmethod
@@ -76,7 +82,11 @@ class MachineInstance(Instance):
         return instance
 
     def move(self, state: str, reason: StateReason | None = None) -> None:
-        """Change the state. DescribeInstances shows `reason` as the reason for the new state."""
+        """Change the state. DescribeInstances shows `reason` as the reason for the new state.
+
+        `pending` and `running` clear the reason. Without a `reason`, `shutting-down` and `stopping`
+        count as a user's request, and the other states keep the previous reason.
+        """
         self._state = InstanceState(state, STATE_CODES[state])
         self.running_since = time.monotonic() if state == "running" else None
         if state in ("pending", "running"):
@@ -86,7 +96,8 @@ class MachineInstance(Instance):
             self.state_reason = reason
             self._reason = reason.message
         elif state in ("shutting-down", "stopping"):
-            self._reason = f"User initiated ({utcnow().strftime('%Y-%m-%d %H:%M:%S GMT')})"
+            now = utcnow().strftime("%Y-%m-%d %H:%M:%S GMT")
+            self._reason = f"User initiated ({now})"
             code = "Client.UserInitiatedShutdown"
             self.state_reason = StateReason(f"{code}: User initiated shutdown", code)
 
@@ -105,10 +116,12 @@ class MachineInstance(Instance):
         self.teardown_defaults()
 
     def delete(self, account_id: str, region: str) -> None:  # noqa: ARG002 - moto's arguments
+        """Terminate the instance through the backend, so that its machine ends too."""
         self.ec2_backend.terminate_instances([self.id])
 
     @property
     def private_ip(self) -> str | None:
+        """Return the address of the first network interface, or None after the termination."""
         # Read the interface once, because another thread may remove it at any moment.
         first = self.nics.get(0)
         return first.private_ip_address if first else None
@@ -119,8 +132,12 @@ class MachineInstance(Instance):
 
     @property
     def private_dns_name(self) -> str:
+        """Return a name such as `ip-10-0-0-11.ec2.internal`, or "" without an address."""
         address = self.private_ip
-        return f"ip-{address.replace('.', '-')}.ec2.internal" if address else ""
+        if not address:
+            return ""
+        dashed_address = address.replace(".", "-")
+        return f"ip-{dashed_address}.ec2.internal"
 
     @property
     def public_ip(self) -> str | None:
@@ -158,6 +175,10 @@ class MachineSubnet(Subnet):
         self._next_index = 0
 
     def get_available_subnet_ip(self, instance: Instance) -> str:
+        """Reserve the next free address for the instance, and return it.
+
+        Raise EC2's error InsufficientFreeAddressesInSubnet if the subnet is full.
+        """
         first = self.cidr.network_address + FIRST_ADDRESS
         count = self.cidr.num_addresses - FIRST_ADDRESS - 1
         for _ in range(count):
@@ -173,6 +194,7 @@ class MachineSubnet(Subnet):
         )
 
     def request_ip(self, ip: str, instance: Instance) -> None:
+        """Reserve this address. Raise EC2's error if it is in use or outside the subnet."""
         if ipaddress.ip_address(ip) not in self.cidr:
             raise EC2ClientError(
                 "InvalidParameterValue", f"Address {ip} is not within the subnet's address range"
@@ -187,6 +209,7 @@ class MachineSubnet(Subnet):
             self._subnet_ips.setdefault(interface.private_ip_address, interface)
 
     def give_back(self, interface: NetworkInterface) -> None:
+        """Free the address of an interface, but only if the interface itself holds it."""
         address = interface.private_ip_address
         if address and self._subnet_ips.get(address) is interface:
             self.del_subnet_ip(address)

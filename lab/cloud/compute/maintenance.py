@@ -53,7 +53,13 @@ class UnknownScheduleError(Exception):
 
 @dataclass
 class ScheduledEvent:
-    """One event for one or several instances. `arn` is the event's ARN in AWS Health."""
+    """One event for one or several instances.
+
+    - `arn` is the event's ARN in AWS Health.
+    - `code` is EC2's code for the event, such as `instance-reboot`.
+    - `not_before` is the time when the local AWS carries the event out.
+    - `outcome` is one of `OUTCOMES`, or None until the event is over.
+    """
 
     arn: str
     code: str
@@ -107,15 +113,16 @@ class Maintenance:
     def schedule(self, instance_ids: Sequence[str], code: str, not_before: datetime) -> str:
         """Schedule one event for all these instances, and return its ARN.
 
-        Raise UnknownScheduleError if EC2 has no event with this code.
+        AWS Health announces the event at once. Raise UnknownScheduleError if EC2 has no event with
+        this code, or if `instance_ids` is empty.
         """
         if code not in _TYPE_CODES:
-            raise UnknownScheduleError(
-                f"There is no {code!r}; choose one of: {', '.join(_TYPE_CODES)}."
-            )
+            choices = ", ".join(_TYPE_CODES)
+            raise UnknownScheduleError(f"There is no {code!r}; choose one of: {choices}.")
         if not instance_ids:
-            raise UnknownScheduleError("An event needs an instance at least.")
-        instances = tuple(map(self._find, dict.fromkeys(instance_ids)))
+            raise UnknownScheduleError("An event needs at least one instance.")
+        distinct_ids = dict.fromkeys(instance_ids)
+        instances = tuple(map(self._find, distinct_ids))
         type_code = _TYPE_CODES[code]
         event_id = f"{type_code}_{uuid4().hex}"
         arn = f"arn:aws:health:{self._location.region}::event/EC2/{type_code}/{event_id}"
@@ -123,12 +130,17 @@ class Maintenance:
         with self._lock:
             self._events[arn] = event
         self._announce(event)
-        wait_s = (event.not_before - datetime.now(UTC)).total_seconds()
+        until_start = event.not_before - datetime.now(UTC)
+        wait_s = until_start.total_seconds()
         self._services.timers.after(wait_s, self._carry_out, event)
         return arn
 
     def close(self, arn: str, outcome: str) -> None:
-        """End the event with this outcome. The instances stay as they are."""
+        """End the event with this outcome. The instances stay as they are.
+
+        An event that is already over keeps its outcome. Raise UnknownScheduleError if the event
+        does not exist, or if the outcome is not in `OUTCOMES`.
+        """
         event = self._events.get(arn)
         if event is None or outcome not in OUTCOMES:
             raise UnknownScheduleError(f"There is no event {arn!r} that could be {outcome!r}.")
@@ -145,6 +157,11 @@ class Maintenance:
             ]
 
     def _carry_out(self, event: ScheduledEvent) -> None:
+        """Complete the event, and reboot or stop its running instances.
+
+        Do nothing if the event was closed before its time. A `system-maintenance` leaves the
+        instances as they are.
+        """
         if not self._end(event, "Completed"):
             return
         for instance in event.instances:
@@ -165,6 +182,7 @@ class Maintenance:
             return True
 
     def _announce(self, event: ScheduledEvent) -> None:
+        """Publish the current state of the event as an event of AWS Health."""
         news = ScheduledChangeNews(
             event_arn=event.arn,
             type_code=_TYPE_CODES[event.code],
@@ -174,4 +192,5 @@ class Maintenance:
             ends=event.not_before + WINDOW,
             over=event.outcome is not None,
         )
-        self._services.publish(scheduled_change(self._location, news, datetime.now(UTC)))
+        health_event = scheduled_change(self._location, news, datetime.now(UTC))
+        self._services.publish(health_event)

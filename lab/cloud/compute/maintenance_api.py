@@ -31,7 +31,8 @@ def answer(request: Any, _url: str, _headers: Any) -> tuple[int, dict[str, str],
 
     The status is 400, with the reason, if the request is invalid.
     """
-    maintenance = cast(MachinesBackend, ec2_backends[ACCOUNT][REGION]).maintenance
+    ec2 = cast(MachinesBackend, ec2_backends[ACCOUNT][REGION])
+    maintenance = ec2.maintenance
     try:
         params = json.loads(request.get_data())
         result = {}
@@ -42,5 +43,6 @@ def answer(request: Any, _url: str, _headers: Any) -> tuple[int, dict[str, str],
         else:
             maintenance.close(params["event"], _OUTCOMES[params["do"]])
     except (UnknownScheduleError, EC2ClientError, ValueError, KeyError, TypeError) as error:
-        return 400, {"Content-Type": "application/json"}, json.dumps({"error": str(error)})
+        body = json.dumps({"error": str(error)})
+        return 400, {"Content-Type": "application/json"}, body
     return 200, {"Content-Type": "application/json"}, json.dumps(result)

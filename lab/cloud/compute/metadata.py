@@ -1,6 +1,7 @@
 """The instance metadata service, version 2 only.
 
-It recognises the instance by the address of the caller.
+It recognises the instance by the address of the caller. The caller first gets a token with PUT, and
+then sends this token with each GET. `metadata_tree` has the answers.
 """
 
 from __future__ import annotations
@@ -19,10 +20,12 @@ from lab.cloud.compute.metadata_tree import MetadataTree
 log = logging.getLogger(__name__)
 
 POLL_S = 0.05
+"""How often the server's thread checks whether it must stop."""
 LONGEST_TTL_S = 21_600
 TOKEN_PATH = "/latest/api/token"  # noqa: S105 - not a secret
 TOKEN_HEADER = "X-aws-ec2-metadata-token"  # noqa: S105 - not a secret
 USUAL_HOPS = 64
+"""The hop limit that a connection gets back after it has carried a token."""
 TTL_HEADER = "X-aws-ec2-metadata-token-ttl-seconds"
 
 
@@ -35,18 +38,21 @@ class Tokens:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._tokens: dict[str, tuple[str, float]] = {}
+        """For each token, its instance id and the `time.monotonic()` when it expires."""
 
     def issue(self, instance_id: str, ttl_s: int) -> str:
+        """Return a new token for this instance, and forget all tokens that have expired."""
         token = secrets.token_urlsafe(40)
         now = time.monotonic()
         with self._lock:
-            for known, (_, until) in list(self._tokens.items()):
+            for old_token, (_, until) in list(self._tokens.items()):
                 if until <= now:
-                    del self._tokens[known]
+                    del self._tokens[old_token]
             self._tokens[token] = (instance_id, now + ttl_s)
         return token
 
     def is_valid(self, token: str, instance_id: str) -> bool:
+        """Return whether the token was issued to this instance and is still current."""
         with self._lock:
             owner, until = self._tokens.get(token, ("", 0.0))
         return owner == instance_id and until > time.monotonic()
@@ -62,6 +68,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
     server: MetadataHTTPServer
 
     def do_PUT(self) -> None:
+        """Answer a request for a session token.
+
+        The request must give the token's lifetime in `TTL_HEADER`, from 1 to `LONGEST_TTL_S`
+        seconds.
+        """
         instance = self._caller()
         if instance is None:
             return
@@ -77,32 +88,44 @@ class Handler(http.server.BaseHTTPRequestHandler):
             token = self.server.tokens.issue(instance.id, int(ttl))
             # Pods are one network hop further away than the instance. The instance's hop limit
             # decides whether the token reaches them.
-            self._limit_hops(instance.metadata_options.http_put_response_hop_limit)
+            hop_limit = instance.metadata_options.http_put_response_hop_limit
+            self._limit_hops(hop_limit)
             self._answer(HTTPStatus.OK, token, {TTL_HEADER: ttl})
             self.wfile.flush()
             self._limit_hops(USUAL_HOPS)
 
     def do_GET(self) -> None:
+        """Answer a request for metadata. Without a valid token, the status is 401."""
         instance = self._caller()
         if instance is None:
             return
-        if not self.server.tokens.is_valid(self.headers.get(TOKEN_HEADER, ""), instance.id):
+        token = self.headers.get(TOKEN_HEADER, "")
+        if not self.server.tokens.is_valid(token, instance.id):
             self._answer(HTTPStatus.UNAUTHORIZED)
             return
-        metadata = self.server.tree.get(instance, self.path.partition("?")[0])
-        self._answer(HTTPStatus.NOT_FOUND if metadata is None else HTTPStatus.OK, metadata)
+        path = self.path.partition("?")[0]
+        metadata = self.server.tree.get(instance, path)
+        status = HTTPStatus.NOT_FOUND if metadata is None else HTTPStatus.OK
+        self._answer(status, metadata)
 
     do_HEAD = do_GET  # noqa: N815 - the base class's name
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the base class's name
-        log.debug("%s %s", self.client_address[0], format % args)
+        """Send the base class's messages to the debug log, and not to stderr."""
+        client_ip = self.client_address[0]
+        log.debug("%s %s", client_ip, format % args)
 
     def _limit_hops(self, hops: int) -> None:
         """Set how many network hops the answer may travel."""
         self.connection.setsockopt(socket.IPPROTO_IP, socket.IP_TTL, hops)
 
     def _caller(self) -> MachineInstance | None:
-        instance = self.server.tree.instance_at(self.client_address[0])
+        """Return the instance that sent the request.
+
+        If no instance has the caller's address, answer with 404 and return None.
+        """
+        client_ip = self.client_address[0]
+        instance = self.server.tree.instance_at(client_ip)
         if instance is None:
             self._answer(HTTPStatus.NOT_FOUND)
         return instance
@@ -113,7 +136,13 @@ class Handler(http.server.BaseHTTPRequestHandler):
         body: str | bytes | None = None,
         headers: dict[str, str] | None = None,
     ) -> None:
-        if self.headers.get("Content-Length", "0") != "0":
+        """Send an answer as plain text.
+
+        Without `body`, the text is the phrase of the status, such as `Not Found`. A HEAD request
+        gets only the headers.
+        """
+        request_has_body = self.headers.get("Content-Length", "0") != "0"
+        if request_has_body:
             # The body of the request was not read, so the connection cannot be used again.
             self.close_connection = True
         if body is None:
@@ -163,12 +192,15 @@ class MetadataServer:
 
     @property
     def endpoint(self) -> str:
+        """Return the server's URL. For port 0, it has the port that the system chose."""
         return f"http://{self._server.server_name}:{self._server.server_port}"
 
     def start(self) -> None:
+        """Begin to answer requests on a thread. The port is already bound."""
         self._thread.start()
 
     def stop(self) -> None:
+        """Close the port, and wait for the server's thread to end."""
         self._server.shutdown()
         self._server.server_close()
         self._thread.join()

@@ -16,6 +16,7 @@ from lab.cloud.compute.spot import SpotRequest
 from lab.cloud.events.payloads import stamp
 
 Answer = str | bytes | None
+"""The body for a path, or None if the instance has nothing at this path."""
 ALIVE = ("pending", "running", "shutting-down", "stopping")
 PARTITION = "aws"
 
@@ -45,6 +46,7 @@ class MetadataTree:
             "spot/instance-action": _instance_action,
             "spot/termination-time": _termination_time,
         }
+        """The fixed paths below `latest/meta-data/`, each with the function for its value."""
 
     def instance_at(self, address: str) -> MachineInstance | None:
         """Return the instance that has this address now, or None.
@@ -69,7 +71,9 @@ class MetadataTree:
             case ["latest"]:
                 return "dynamic\nmeta-data\nuser-data"
             case ["latest", "user-data"]:
-                return base64.b64decode(str(instance.user_data)) if instance.user_data else None
+                if not instance.user_data:
+                    return None
+                return base64.b64decode(str(instance.user_data))
             case ["latest", "dynamic", "instance-identity", "document"]:
                 return _identity(instance)
             case ["latest", "meta-data", *parts]:
@@ -78,31 +82,43 @@ class MetadataTree:
                 return None
 
     def _metadata(self, instance: MachineInstance, name: str) -> Answer:
+        """Return the answer for a path below `latest/meta-data/`.
+
+        `name` has no slash at either end, as in `placement/region`.
+        """
         if name == "iam/security-credentials":
             profile = self._credentials.profile(instance)
             return profile.role_name if profile else None
         if name.startswith("iam/security-credentials/"):
-            credentials = self._credentials.of(instance, name.rpartition("/")[2])
+            role_name = name.rpartition("/")[2]
+            credentials = self._credentials.of(instance, role_name)
             return json.dumps(credentials, indent=2) if credentials else None
         if name == "tags/instance" or name.startswith("tags/instance/"):
-            return _tags(instance, name.removeprefix("tags/instance").removeprefix("/"))
+            tag_key = name.removeprefix("tags/instance").removeprefix("/")
+            return _tags(instance, tag_key)
         if name in self._leaves:
             return self._leaves[name](instance)
         return self._listing(instance, name)
 
     def _listing(self, instance: MachineInstance, name: str) -> Answer:
-        """List the entries of a directory that have a value for this instance."""
+        """List the entries of a directory that have a value for this instance.
+
+        Each entry has its own line, and a subdirectory ends with a slash. Return None if there are
+        no entries.
+        """
         prefix = f"{name}/" if name else ""
         entries = set()
         for leaf, answer in self._leaves.items():
             if leaf.startswith(prefix) and answer(instance) is not None:
-                head, slash, _ = leaf[len(prefix) :].partition("/")
+                relative_path = leaf[len(prefix) :]
+                head, slash, _ = relative_path.partition("/")
                 entries.add(head + slash)
         if name == "iam" and entries:
             entries.add("security-credentials/")
         return "\n".join(sorted(entries)) or None
 
     def _iam_info(self, instance: MachineInstance) -> Answer:
+        """Return the instance profile as JSON, or None if the instance has no profile."""
         profile = self._credentials.profile(instance)
         if profile is None:
             return None
@@ -121,7 +137,9 @@ def _mac_address(instance: MachineInstance) -> Answer:
 
 
 def _target_state(instance: MachineInstance) -> Answer:
-    groups = autoscaling_backends[instance.owner_id][instance.region_name].autoscaling_groups
+    """Return the lifecycle state that the instance moves to, or None if it has no group."""
+    autoscaling = autoscaling_backends[instance.owner_id][instance.region_name]
+    groups = autoscaling.autoscaling_groups
     for group in list(groups.values()):
         for member in group.instance_states:
             if member.instance_id == instance.id:
@@ -130,7 +148,10 @@ def _target_state(instance: MachineInstance) -> Answer:
 
 
 def _scheduled(instance: MachineInstance) -> Answer:
-    """Return the future events as JSON. Without events, the list is empty, as in EC2."""
+    """Return the future events as JSON. Without events, the list is empty, as in EC2.
+
+    A past event is recognised by its description, which begins with `[Completed]` or `[Canceled]`.
+    """
     future = [event for event in instance.events if not event["Description"].startswith("[")]
     entries = [
         {
@@ -146,6 +167,7 @@ def _scheduled(instance: MachineInstance) -> Answer:
 
 
 def _rebalance(instance: MachineInstance) -> Answer:
+    """Return the time of the rebalance recommendation as JSON, or None if there is none."""
     request = _spot_request(instance)
     if request is None or request.recommended_at is None:
         return None
@@ -153,33 +175,48 @@ def _rebalance(instance: MachineInstance) -> Answer:
 
 
 def _instance_action(instance: MachineInstance) -> Answer:
+    """Return the action and the time of a Spot interruption as JSON, or None before the notice."""
     request = _spot_request(instance)
     if request is None or request.interrupted_at is None:
         return None
-    return json.dumps({"action": request.behavior, "time": stamp(request.interrupted_at)})
+    notice = {"action": request.behavior, "time": stamp(request.interrupted_at)}
+    return json.dumps(notice)
 
 
 def _termination_time(instance: MachineInstance) -> Answer:
+    """Return when EC2 terminates the Spot instance.
+
+    Return None before the notice, and if the interruption only stops or hibernates the instance.
+    """
     request = _spot_request(instance)
-    if request is None or request.interrupted_at is None or request.behavior != "terminate":
+    if request is None or request.interrupted_at is None:
+        return None
+    if request.behavior != "terminate":
         return None
     return stamp(request.interrupted_at)
 
 
 def _spot_request(instance: MachineInstance) -> SpotRequest | None:
+    """Return the instance's Spot request, or None if it is not a Spot instance."""
     request: SpotRequest | None = instance.ec2_backend.spot.request_of(instance.id)
     return request
 
 
 def _tags(instance: MachineInstance, key: str) -> Answer:
-    """Return the instance's tags, if its metadata options allow that, as in EC2."""
+    """Return the value of one tag, or the list of all tag keys if `key` is empty.
+
+    As in EC2, the instance's metadata options must allow access to tags. Otherwise return None.
+    """
     if instance.metadata_options.instance_metadata_tags != "enabled":
         return None
     tags = {tag["key"]: tag["value"] for tag in instance.get_tags()}
-    return tags.get(key) if key else "\n".join(sorted(tags))
+    if key:
+        return tags.get(key)
+    return "\n".join(sorted(tags))
 
 
 def _identity(instance: MachineInstance) -> Answer:
+    """Return the instance identity document as JSON."""
     return json.dumps(
         {
             "accountId": instance.owner_id,

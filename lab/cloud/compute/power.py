@@ -45,7 +45,8 @@ class Power:
     def launch(self, instance: MachineInstance) -> None:
         """Announce the `pending` instance, and switch its machine on after the delay."""
         self._announce(instance, "pending")
-        self._services.timers.after(self._services.delays.pending_s, self._switch_on, instance)
+        pending_s = self._services.delays.pending_s
+        self._services.timers.after(pending_s, self._switch_on, instance)
 
     def start_again(self, instance: MachineInstance) -> None:
         """Start a stopped instance. It becomes `pending` again, as after a launch."""
@@ -64,18 +65,23 @@ class Power:
     ) -> None:
         """Begin to stop the instance, or with `final` to terminate it.
 
+        The call returns at once, and a timer ends the machine. `skip_os` skips the shutdown of the
+        operating system.
+
         A repeated call with `skip_os` switches the machine off at once. `reason` is the reason for
         the new state. Without it, the reason is a user's request.
         """
         with self.lock:
             before = instance.state
-            if before == "terminated" or (before == "stopped" and not final):
+            already_ended = before == "terminated" or (before == "stopped" and not final)
+            if already_ended:
                 return
             already_ending = before in ("stopping", "shutting-down")
             # A termination also replaces a stop that has already begun.
             begins = not already_ending or (before == "stopping" and final)
             if begins:
-                instance.move("shutting-down" if final else "stopping", reason)
+                next_state = "shutting-down" if final else "stopping"
+                instance.move(next_state, reason)
                 self._announce(instance, instance.state)
         if already_ending and skip_os:
             self._services.timers.after(0.0, self._services.hardware.kill, instance.id)
@@ -84,8 +90,9 @@ class Power:
             self._services.timers.after(0.0, self._switch_off, instance, skip_os, is_off)
 
     def reboot(self, instance: MachineInstance) -> None:
-        """Reboot the instance on its host. It stays `running`. If the host has died, nothing
-        boots.
+        """Reboot the instance on its host.
+
+        The instance stays `running`. If the host has died, nothing boots.
         """
         self._services.timers.after(0.0, self._reboot, instance)
 
@@ -114,7 +121,11 @@ class Power:
                 hardware.mend(instance.id)
 
     def _switch_on(self, instance: MachineInstance) -> None:
-        """Start the machine of a `pending` instance, and report the instance as running."""
+        """Start the machine of a `pending` instance, and report the instance as running.
+
+        If the machine does not start, terminate the instance. An instance that was ended during the
+        start is never reported as running.
+        """
         with self._machine_locks[instance.id]:
             if instance.state != "pending":
                 return
@@ -134,12 +145,20 @@ class Power:
         """Terminate an instance whose machine did not start."""
         code = "Server.InternalError"
         with self.lock:
-            instance.move("shutting-down", StateReason(f"{code}: Internal error on launch", code))
+            reason = StateReason(f"{code}: Internal error on launch", code)
+            instance.move("shutting-down", reason)
             self._announce(instance, instance.state)
         self._services.timers.after(0.0, self._switch_off, instance, True, False)
 
     def _switch_off(self, instance: MachineInstance, skip_os: bool, is_off: bool) -> None:
-        """End the machine. Report the instance as ended after the minimum delay."""
+        """End the machine. Report the instance as ended after the minimum delay.
+
+        `is_off` is True if a stopped instance is terminated. Its machine needs no shutdown and no
+        delay.
+
+        If the machine does not end, try again after `RETRY_S`, without the shutdown of the
+        operating system.
+        """
         delays = self._services.delays
         final = instance.state == "shutting-down"
         if is_off:
@@ -160,35 +179,43 @@ class Power:
             log.exception("Machine %s did not end; next try in %s s", instance.id, RETRY_S)
             self._services.timers.after(RETRY_S, self._switch_off, instance, True, False)
             return
-        rest_s = least_s - (time.monotonic() - began)
+        elapsed_s = time.monotonic() - began
+        rest_s = least_s - elapsed_s
         self._services.timers.after(rest_s, self._report_end, instance, final)
 
     def _report_end(self, instance: MachineInstance, final: bool) -> None:
         """Report the instance as stopped or terminated.
 
-        After a termination, also release the instance's address and delete its machine.
+        After a termination, also release the instance's address and delete its machine. EC2 forgets
+        the instance after `terminated_described_s`, and its tags after half of that time.
+
+        A stop is not reported if a termination has replaced it meanwhile.
         """
         if final:
             self._ec2.forget_targets(instance.id)
         with self.lock:
-            if instance.state != ("shutting-down" if final else "stopping"):
+            expected_state = "shutting-down" if final else "stopping"
+            if instance.state != expected_state:
                 return
             if final:
                 instance.release()
-            instance.move("terminated" if final else "stopped")
+            end_state = "terminated" if final else "stopped"
+            instance.move(end_state)
             self._announce(instance, instance.state)
         if final:
             described_s = self._services.delays.terminated_described_s
-            self._services.timers.after(described_s / 2, self._ec2.forget_tags, instance)
+            tags_described_s = described_s / 2
+            self._services.timers.after(tags_described_s, self._ec2.forget_tags, instance)
             self._services.timers.after(described_s, self._ec2.forget, instance)
             with self._machine_locks[instance.id]:
                 self._services.hardware.remove(instance.id)
 
     def _reboot(self, instance: MachineInstance) -> None:
+        """Reboot the machine if it runs. `rebooting` lists the instance meanwhile."""
         hardware = self._services.hardware
         with self._machine_locks[instance.id]:
             if instance.state != "running" or instance.id not in hardware.running():
-                log.info("Machine %s is not there to be rebooted", instance.id)
+                log.info("Machine %s is not rebooted, because it does not run", instance.id)
                 return
             with self.lock:
                 self._rebooting.add(instance.id)
@@ -199,13 +226,18 @@ class Power:
                     self._rebooting.discard(instance.id)
 
     def _spec(self, instance: MachineInstance) -> MachineSpec:
-        """Return the description of the machine that the hardware starts."""
+        """Return the description of the machine that the hardware starts.
+
+        The tags of the instance's image choose the code, the programs and the version of
+        Kubernetes.
+        """
         subnet = self._ec2.get_subnet(instance.subnet_id)
         tags = {tag["key"]: tag["value"] for tag in instance.get_tags()}
         image_tags = self._ec2.tags.get(instance.image_id, {})
+        address = IPv4Address(instance.private_ip or "")
         return MachineSpec(
             instance_id=instance.id,
-            address=IPv4Address(instance.private_ip or ""),
+            address=address,
             hostname=instance.private_dns_name,
             subnet=IPv4Network(subnet.cidr_block),
             role_hint=tags.get("regrow:role", ""),
@@ -216,6 +248,8 @@ class Power:
         )
 
     def _announce(self, instance: MachineInstance, state: str) -> None:
-        self._services.publish(state_change(self._location, instance.id, state, utcnow()))
+        """Publish the state change as an event, and report it to the listeners."""
+        event = state_change(self._location, instance.id, state, utcnow())
+        self._services.publish(event)
         for listener in self._services.listeners:
             listener(instance.id, state)

@@ -34,7 +34,12 @@ def _now() -> datetime:
 
 @dataclass
 class SpotRequest:
-    """EC2's record of one Spot instance."""
+    """EC2's record of one Spot instance.
+
+    - `behavior` says what an interruption does: `terminate`, `stop` or `hibernate`.
+    - `kind` is the request's type. An instance with a `one-time` request cannot be stopped.
+    - `state` and `code` are `State` and `Status.Code` in DescribeSpotInstanceRequests.
+    """
 
     instance: MachineInstance
     behavior: str
@@ -50,6 +55,7 @@ class SpotRequest:
     """When EC2 interrupts the instance. It is known from the notice on."""
 
     def move(self, state: str, code: str) -> None:
+        """Set the state and the status code, and record the time of this change."""
         self.state = state
         self.code = code
         self.updated = _now()
@@ -98,7 +104,8 @@ class Spot:
         """
         behavior = options.get("InstanceInterruptionBehavior") or "terminate"
         kind = options.get("SpotInstanceType") or ONE_TIME
-        request = self._requests.setdefault(instance.id, SpotRequest(instance, behavior, kind))
+        new_request = SpotRequest(instance, behavior, kind)
+        request = self._requests.setdefault(instance.id, new_request)
         request.behavior = behavior
         request.kind = kind
         instance.lifecycle = "spot"
@@ -109,9 +116,11 @@ class Spot:
             return list(self._requests.values())
 
     def request_of(self, instance_id: str) -> SpotRequest | None:
+        """Return the instance's request, or None if it is not a Spot instance."""
         return self._requests.get(instance_id)
 
     def forget(self, instance_id: str) -> None:
+        """Delete the request of an instance that EC2 no longer describes."""
         self._requests.pop(instance_id, None)
 
     def interrupt(self, instance_id: str, before: timedelta) -> None:
@@ -120,6 +129,8 @@ class Spot:
         The rebalance recommendation comes now, and the warning two minutes before the end. The FIS
         action aws:ec2:send-spot-instance-interruptions does the same.
 
+        `before` is the time until the end. With two minutes or less, the warning comes at once.
+
         Raise NoSpotInstanceError if the instance is not a running Spot instance.
         """
         with self._power.lock:
@@ -127,7 +138,8 @@ class Spot:
             if request is None or request.instance.state != "running":
                 raise NoSpotInstanceError(f"{instance_id} is not a running Spot instance.")
             request.recommended_at = _now()
-            self._services.publish(rebalance_recommendation(self._location, instance_id, _now()))
+            recommendation = rebalance_recommendation(self._location, instance_id, _now())
+            self._services.publish(recommendation)
             if before > WARNING:
                 wait_s = self._scaled_s(before - WARNING)
                 self._services.timers.after(wait_s, self._warn, request)
@@ -135,27 +147,34 @@ class Spot:
                 self._warn(request)
 
     def _warn(self, request: SpotRequest) -> None:
-        """Send the interruption notice, and interrupt the instance after the notice period."""
+        """Send the interruption notice, and interrupt the instance after the notice period.
+
+        Do nothing if the instance no longer runs, or if it already has a notice.
+        """
         with self._power.lock:
             instance = request.instance
             now = _now()
             if instance.state != "running" or request.interrupted_at is not None:
                 return
-            wait_s = 0.0 if request.behavior == "hibernate" else self._scaled_s(WARNING)
+            hibernates = request.behavior == "hibernate"
+            wait_s = 0.0 if hibernates else self._scaled_s(WARNING)
             request.interrupted_at = now + timedelta(seconds=wait_s)
             if request.behavior == "terminate":
                 request.move("closed", "instance-terminated-by-experiment")
             else:
                 request.move("active", "marked-for-stop-by-experiment")
             zone = instance.placement.zone or ""
-            self._services.publish(
-                interruption_warning(self._location, instance.id, zone, request.behavior, now)
-            )
+            warning = interruption_warning(self._location, instance.id, zone, request.behavior, now)
+            self._services.publish(warning)
             self._services.timers.after(wait_s, self._end, request, request.interrupted_at)
 
     def _end(self, request: SpotRequest, at: datetime) -> None:
-        """Stop or terminate the instance, unless it was stopped and started again meanwhile."""
-        if request.interrupted_at != at or request.instance.state != "running":
+        """Stop or terminate the instance, unless it was stopped and started again meanwhile.
+
+        `at` is the time that the notice named. A new start clears this time in the request.
+        """
+        notice_is_outdated = request.interrupted_at != at
+        if notice_is_outdated or request.instance.state != "running":
             return
         final = request.behavior == "terminate"
         if final:
@@ -182,5 +201,5 @@ class Spot:
             request.move("closed", "instance-terminated-by-user")
 
     def _scaled_s(self, notice: timedelta) -> float:
-        """Return how long this part of the notice lasts here."""
+        """Return how many seconds this part of the notice lasts here. Only tests shorten it."""
         return notice.total_seconds() * self._services.delays.notice_second_s

@@ -32,6 +32,10 @@ class _Record:
         self.impaired_since: datetime | None = None
 
     def add(self, passed: bool, now: datetime) -> None:
+        """Record one result.
+
+        The check is impaired after `FAILURES` failures in a row. One success clears that.
+        """
         self.failures = 0 if passed else self.failures + 1
         if passed:
             self.impaired_since = None
@@ -40,7 +44,10 @@ class _Record:
 
     @property
     def check(self) -> Check:
-        return Check("impaired", self.impaired_since) if self.impaired_since else Check("ok")
+        """Return `impaired` with the time when that began, or else `ok`."""
+        if self.impaired_since:
+            return Check("impaired", self.impaired_since)
+        return Check("ok")
 
 
 class StatusChecks:
@@ -72,6 +79,11 @@ class StatusChecks:
         services.listeners.append(self._instance_changed)
 
     def of(self, instance: MachineInstance) -> Checks:
+        """Return the current results for this instance.
+
+        All three are `not-applicable` unless the instance is running. They are `initializing` for
+        the first `status_initializing_s` seconds in this state.
+        """
         since = instance.running_since
         if since is None:
             return Checks(_NONE, _NONE, _NONE)
@@ -80,9 +92,12 @@ class StatusChecks:
             return Checks(initializing, initializing, initializing)
         with self._lock:
             records = self._records[instance.id, since]
-            return Checks(records["instance"].check, records["system"].check, Check("ok"))
+            instance_check = records["instance"].check
+            system_check = records["system"].check
+            return Checks(instance_check, system_check, Check("ok"))
 
     def _instance_changed(self, _: str, state: str) -> None:
+        """Begin the rounds of checks when the first instance runs."""
         if state != "running":
             return
         with self._lock:
@@ -92,7 +107,8 @@ class StatusChecks:
         self._schedule_round()
 
     def _schedule_round(self) -> None:
-        self._services.timers.after(self._services.delays.status_check_s, self._round)
+        interval_s = self._services.delays.status_check_s
+        self._services.timers.after(interval_s, self._round)
 
     def _round(self) -> None:
         """Check every running instance once, and schedule the next round."""
@@ -102,6 +118,11 @@ class StatusChecks:
             self._schedule_round()
 
     def _check_all(self) -> None:
+        """Record one result of the system check and the instance check for each running instance.
+
+        The system check passes if the machine runs. The instance check also needs the machine's
+        network. Records of instances that have since stopped or restarted are deleted.
+        """
         now = datetime.now(UTC)
         running = self._services.hardware.running()
         reachable = self._services.hardware.reachable()
@@ -119,4 +140,5 @@ class StatusChecks:
 
     def _is_initializing(self, since: float) -> bool:
         """Return whether the instance began to run too recently for status checks."""
-        return time.monotonic() - since < self._services.delays.status_initializing_s
+        running_s = time.monotonic() - since
+        return running_s < self._services.delays.status_initializing_s
