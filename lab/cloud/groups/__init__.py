@@ -1,1 +1,6 @@
-"""Auto Scaling: groups that launch and terminate machines, and their lifecycle hooks."""
+"""Auto Scaling: groups that launch and terminate machines, and their lifecycle hooks.
+
+`autoscaling_api` reads a request, and the backend in `autoscaling` changes the group.
+`group_controller` then compares the group with its desired capacity. `lifecycle` takes each new or
+surplus machine through its states and hooks.
+"""

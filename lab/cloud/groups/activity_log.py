@@ -58,7 +58,8 @@ class ActivityLog:
             origin=origin,
             destination=destination,
         )
-        self._publish(lifecycle_action(self._location, news, utcnow()))
+        event = lifecycle_action(self._location, news, utcnow())
+        self._publish(event)
         self._notifications.notify_waiting(news, hook)
 
     def end_for(self, member: Member, transition: str, failure: str | None = None) -> None:
@@ -78,7 +79,8 @@ class ActivityLog:
     ) -> None:
         """End the activity and announce its result.
 
-        It was successful, unless `failure` gives a reason.
+        It was successful, unless `failure` gives a reason. `member` is None if EC2 refused the
+        launch, so that there is no machine.
         """
         activity.end(failure)
         news = ActivityEvent(

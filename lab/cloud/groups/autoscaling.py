@@ -26,6 +26,10 @@ class GroupsBackend(HookCalls):
     """Auto Scaling of one region.
 
     Every call that changes a group holds the lock, and so does the group controller.
+
+    - `controller` decides when a group launches or terminates a machine.
+    - `lifecycle` moves each machine through its states and hooks.
+    - `registration` registers the machines in load balancers.
     """
 
     def __init__(self, services: Services, region_name: str, account_id: str) -> None:
@@ -56,7 +60,9 @@ class GroupsBackend(HookCalls):
         return cast(Group, group)
 
     def groups(self) -> list[Group]:
-        return [cast(Group, group) for group in list(self.autoscaling_groups.values())]
+        """Return all groups in a new list, which a caller may read without the lock."""
+        snapshot = list(self.autoscaling_groups.values())
+        return [cast(Group, group) for group in snapshot]
 
     def managed(self, instance_id: str) -> Member:
         """Return the group member with this instance id, or raise ValidationError."""
@@ -68,6 +74,10 @@ class GroupsBackend(HookCalls):
         )
 
     def create_auto_scaling_group(self, *args: Any, **kwargs: Any) -> Group:
+        """Create a group, or raise AlreadyExists if the name is in use.
+
+        The controller launches the machines later. The health check grace period is 0 by default.
+        """
         name = kwargs["name"]
         with self.lock:
             if name in self.autoscaling_groups:
@@ -77,21 +87,25 @@ class GroupsBackend(HookCalls):
                     f"{name} already exists",
                 )
             group = cast(Group, super().create_auto_scaling_group(*args, **kwargs))
-            group.health_check_grace_period = int(kwargs.get("health_check_period") or 0)
+            grace_period = kwargs.get("health_check_period") or 0
+            group.health_check_grace_period = int(grace_period)
             return group
 
     def update_auto_scaling_group(self, *args: Any, **kwargs: Any) -> Group:
-        """Keep the fields that the request does not name.
+        """Update the group, and keep the fields that the request does not name.
 
-        moto would delete the mixed instances policy.
+        moto would delete the mixed instances policy. A desired capacity outside the new limits
+        moves to the nearest limit.
         """
         with self.lock:
-            before = self.group(kwargs["name"]).mixed_instances_policy
+            previous_policy = self.group(kwargs["name"]).mixed_instances_policy
             group = cast(Group, super().update_auto_scaling_group(*args, **kwargs))
             launch_settings = ("mixed_instances_policy", "launch_template", "launch_config_name")
-            if not any(kwargs.get(name) for name in launch_settings):
-                group.mixed_instances_policy = before
-            group.set_desired_capacity(group.within_limits(group.desired_capacity or 0))
+            has_launch_settings = any(kwargs.get(name) for name in launch_settings)
+            if not has_launch_settings:
+                group.mixed_instances_policy = previous_policy
+            capacity = group.within_limits(group.desired_capacity or 0)
+            group.set_desired_capacity(capacity)
             return group
 
     def delete_auto_scaling_group(self, group_name: str, *, force: bool = True) -> None:
@@ -117,15 +131,21 @@ class GroupsBackend(HookCalls):
                 del self.autoscaling_groups[group_name]
 
     def set_desired_capacity(self, group_name: str, desired_capacity: int | None) -> None:
+        """Set the desired capacity. Raise ValidationError if it is outside the group's limits."""
         with self.lock:
             self.group(group_name).resize(desired_capacity or 0)
 
     def change_capacity(self, group_name: str, scaling_adjustment: int | None) -> None:
+        """Add the adjustment to the desired capacity, as far as the group's limits allow."""
         group = self.group(group_name)
         capacity = (group.desired_capacity or 0) + (scaling_adjustment or 0)
         self.set_desired_capacity(group_name, group.within_limits(capacity))
 
     def describe_auto_scaling_instances(self, instance_ids: list[str]) -> list[Any]:
+        """Return the members with these ids, or all members if `instance_ids` is empty.
+
+        An id that belongs to no group is ignored.
+        """
         members = [member for group in self.groups() for member in list(group.members)]
         if not instance_ids:
             return members
@@ -134,6 +154,10 @@ class GroupsBackend(HookCalls):
     def set_instance_health(
         self, instance_id: str, health_status: str, respect_grace: bool = True
     ) -> None:
+        """Set the member's health to `Healthy` or `Unhealthy`, and wake its group.
+
+        With `respect_grace`, `Unhealthy` is ignored during the member's grace period.
+        """
         with self.lock:
             member = self.managed(instance_id)
             group = member.auto_scaling_group
@@ -143,6 +167,14 @@ class GroupsBackend(HookCalls):
             self.wake(group.name)
 
     def terminate_instance(self, instance_id: str, should_decrement: bool) -> Activity:
+        """Begin to terminate a member, and return the activity.
+
+        With `should_decrement`, the desired capacity falls by one, so that no replacement is
+        launched.
+
+        Raise ScalingActivityInProgress if the member is already leaving. Only a retained member can
+        be terminated then, and only without `should_decrement`.
+        """
         with self.lock:
             member = self.managed(instance_id)
             if member.lifecycle_state == RETAINED and not should_decrement:
@@ -160,6 +192,10 @@ class GroupsBackend(HookCalls):
             return self.lifecycle.begin_termination(member, cause)
 
     def attach_instances(self, group_name: str, instance_ids: list[str]) -> None:
+        """Attach instances, and raise the desired capacity by their number.
+
+        Raise ValidationError if that would exceed the group's maximum size.
+        """
         with self.lock:
             group = self.group(group_name)
             capacity = (group.desired_capacity or 0) + len(instance_ids)
@@ -175,6 +211,10 @@ class GroupsBackend(HookCalls):
     def detach_instances(
         self, group_name: str, instance_ids: list[str], should_decrement: bool
     ) -> list[Any]:
+        """Detach members, and return the description of an activity for each.
+
+        Without `should_decrement`, the group launches replacements.
+        """
         with self.lock:
             group = self.group(group_name)
             members = group.require(instance_ids)
@@ -185,6 +225,11 @@ class GroupsBackend(HookCalls):
     def enter_standby_instances(
         self, group_name: str, instance_ids: list[str], should_decrement: bool
     ) -> list[Any]:
+        """Move members to standby, and return the description of an activity for each.
+
+        Without `should_decrement`, the group launches replacements. Raise ValidationError unless
+        all these members are in service.
+        """
         with self.lock:
             group = self.group(group_name)
             members = group.require(instance_ids)
@@ -195,6 +240,11 @@ class GroupsBackend(HookCalls):
             return [self.controller.enter_standby(member) for member in members]
 
     def exit_standby_instances(self, group_name: str, instance_ids: list[str]) -> list[Any]:
+        """Put members back into service, and return the description of an activity for each.
+
+        The desired capacity rises by their number. Raise ValidationError unless all these members
+        are in standby.
+        """
         with self.lock:
             group = self.group(group_name)
             members = group.require(instance_ids)
@@ -204,32 +254,41 @@ class GroupsBackend(HookCalls):
             return [self.controller.exit_standby(member) for member in members]
 
     def suspend_processes(self, group_name: str, scaling_processes: list[str]) -> None:
+        """Suspend these processes, or all if the list is empty.
+
+        Raise ValidationError if the group does not exist.
+        """
         with self.lock:
             self.group(group_name)
             super().suspend_processes(group_name, scaling_processes)
 
     def resume_processes(self, group_name: str, scaling_processes: list[str]) -> None:
+        """Resume these processes, or all if the list is empty. Then check every member."""
         with self.lock:
             group = self.group(group_name)
             super().resume_processes(group_name, scaling_processes)
             self.controller.check_members(group)
 
     def create_or_update_tags(self, tags: list[dict[str, str]]) -> None:
+        """Set the tags. If a tag names an unknown group, raise ValidationError and set none."""
         with self.lock:
             for tag in tags:
                 self.group(tag["ResourceId"])
             super().create_or_update_tags(tags)
 
     def delete_tags(self, tags: list[dict[str, str]]) -> None:
+        """Delete the tags. If a tag names an unknown group, raise ValidationError and keep all."""
         with self.lock:
             for tag in tags:
                 self.group(tag["ResourceId"])
             super().delete_tags(tags)
 
     def update_attached_elbs(self, group_name: str) -> None:
+        """Do the same as for target groups, because `Registration` handles both kinds."""
         self.update_attached_target_groups(group_name)
 
     def update_attached_target_groups(self, group_name: str) -> None:
+        """Register each member in service in the group's target groups and load balancers."""
         for member in self.group(group_name).members:
             if member.lifecycle_state == "InService":
                 self.registration.register(member)
@@ -237,6 +296,7 @@ class GroupsBackend(HookCalls):
     def detach_load_balancer_target_groups(
         self, group_name: str, target_group_arns: list[str]
     ) -> None:
+        """Detach the target groups from the group, and deregister all members from them."""
         with self.lock:
             group = self.group(group_name)
             group.target_group_arns = [
@@ -250,6 +310,7 @@ class GroupsBackend(HookCalls):
 
 
 def _require_state(member: Member, state: str, target: str) -> None:
+    """Raise ValidationError unless the member is in `state`. `target` is for the message."""
     if member.lifecycle_state != state:
         raise ValidationError(
             f"The instance {member.instance_id} is not in {state} and cannot be moved to {target}."

@@ -18,6 +18,7 @@ from lab.cloud.groups.notifications import TYPES
 from lab.cloud.services import Services
 
 PAGE = 50
+"""The number of entries on a page if the request has no `MaxRecords`."""
 
 
 class GroupsResponse(AutoScalingResponse):
@@ -28,35 +29,43 @@ class GroupsResponse(AutoScalingResponse):
         return cast(GroupsBackend, self.autoscaling_backend)
 
     def create_auto_scaling_group(self) -> ActionResult:
+        """Create a group together with the request's lifecycle hooks and lifecycle policy."""
         specifications = self._get_param("LifecycleHookSpecificationList", [])
         name = self._get_param("AutoScalingGroupName")
         with self._groups.creating(name, specifications):
             answer = super().create_auto_scaling_group()
-            self._groups.group(name).put_lifecycle_policy(
-                self._get_param("InstanceLifecyclePolicy")
-            )
+            group = self._groups.group(name)
+            policy = self._get_param("InstanceLifecyclePolicy")
+            group.put_lifecycle_policy(policy)
             return answer
 
     def update_auto_scaling_group(self) -> ActionResult:
+        """Update a group, including its lifecycle policy."""
         answer = super().update_auto_scaling_group()
-        group = self._groups.group(self._get_param("AutoScalingGroupName"))
-        group.put_lifecycle_policy(self._get_param("InstanceLifecyclePolicy"))
+        group_name = self._get_param("AutoScalingGroupName")
+        group = self._groups.group(group_name)
+        policy = self._get_param("InstanceLifecyclePolicy")
+        group.put_lifecycle_policy(policy)
         return answer
 
     def delete_auto_scaling_group(self) -> ActionResult:
+        """Delete a group. A group with machines needs `ForceDelete`."""
         force = bool(self._get_bool_param("ForceDelete", False))
-        self._groups.delete_auto_scaling_group(self._get_param("AutoScalingGroupName"), force=force)
+        group_name = self._get_param("AutoScalingGroupName")
+        self._groups.delete_auto_scaling_group(group_name, force=force)
         return EmptyResult()
 
     def put_lifecycle_hook(self) -> ActionResult:
-        self._groups.put_lifecycle_hook(self._get_param("AutoScalingGroupName"), self._get_params())
+        group_name = self._get_param("AutoScalingGroupName")
+        self._groups.put_lifecycle_hook(group_name, self._get_params())
         return EmptyResult()
 
     def describe_lifecycle_hooks(self) -> ActionResult:
-        hooks = self._groups.hooks_of(
-            self._get_param("AutoScalingGroupName"), self._get_param("LifecycleHookNames", [])
-        )
-        return ActionResult({"LifecycleHooks": [hook.described() for hook in hooks]})
+        group_name = self._get_param("AutoScalingGroupName")
+        hook_names = self._get_param("LifecycleHookNames", [])
+        hooks = self._groups.hooks_of(group_name, hook_names)
+        entries = [hook.described() for hook in hooks]
+        return ActionResult({"LifecycleHooks": entries})
 
     def put_notification_configuration(self) -> ActionResult:
         self._groups.put_notification_configuration(
@@ -67,6 +76,10 @@ class GroupsResponse(AutoScalingResponse):
         return EmptyResult()
 
     def describe_notification_configurations(self) -> ActionResult:
+        """Return one entry for each group, topic and notification type.
+
+        If the request names no groups, list all groups.
+        """
         groups = self._groups.groups()
         if names := self._get_param("AutoScalingGroupNames", []):
             groups = [group for group in groups if group.name in names]
@@ -79,9 +92,9 @@ class GroupsResponse(AutoScalingResponse):
         return ActionResult({"NotificationConfigurations": configurations})
 
     def delete_notification_configuration(self) -> ActionResult:
-        self._groups.delete_notification_configuration(
-            self._get_param("AutoScalingGroupName"), self._get_param("TopicARN")
-        )
+        group_name = self._get_param("AutoScalingGroupName")
+        topic_arn = self._get_param("TopicARN")
+        self._groups.delete_notification_configuration(group_name, topic_arn)
         return EmptyResult()
 
     def describe_auto_scaling_notification_types(self) -> ActionResult:
@@ -107,34 +120,47 @@ class GroupsResponse(AutoScalingResponse):
         return EmptyResult()
 
     def set_instance_health(self) -> ActionResult:
+        """Set a member's health. The grace period applies unless the request turns it off."""
         status = self._get_param("HealthStatus")
         if status not in ("Healthy", "Unhealthy"):
             raise ValidationError("Valid instance health states are: [Healthy, Unhealthy]")
         respect_grace = self._get_bool_param("ShouldRespectGracePeriod", True)
-        self._groups.set_instance_health(
-            self._get_param("InstanceId"), status, respect_grace is not False
-        )
+        instance_id = self._get_param("InstanceId")
+        self._groups.set_instance_health(instance_id, status, respect_grace is not False)
         return EmptyResult()
 
     def terminate_instance_in_auto_scaling_group(self) -> ActionResult:
+        """Begin to terminate a member, and answer with the activity at once."""
         decrement = bool(self._get_bool_param("ShouldDecrementDesiredCapacity", False))
-        activity = self._groups.terminate_instance(self._get_param("InstanceId"), decrement)
+        instance_id = self._get_param("InstanceId")
+        activity = self._groups.terminate_instance(instance_id, decrement)
         return ActionResult({"Activity": activity.described()})
 
     def describe_instance_refreshes(self) -> ActionResult:
-        """Return an empty list, because the local AWS cannot start an instance refresh."""
-        self._groups.group(self._get_param("AutoScalingGroupName"))
+        """Return an empty list, because the local AWS cannot start an instance refresh.
+
+        Raise ValidationError if the group does not exist.
+        """
+        group_name = self._get_param("AutoScalingGroupName")
+        self._groups.group(group_name)
         return ActionResult({"InstanceRefreshes": []})
 
     def describe_auto_scaling_instances(self) -> ActionResult:
-        members = self._groups.describe_auto_scaling_instances(self._get_param("InstanceIds", []))
+        instance_ids = self._get_param("InstanceIds", [])
+        members = self._groups.describe_auto_scaling_instances(instance_ids)
         entries = [member.described() for member in members]
         return self._paged("AutoScalingInstances", entries, "InstanceId")
 
     def describe_scaling_activities(self) -> ActionResult:
+        """Return one page of activities, the newest first.
+
+        The request may limit them to one group, or to certain ids. The activities of a deleted
+        group are still listed.
+        """
         # Hold the lock, so that the launch of a machine in service always appears as ended.
         with self._groups.lock:
-            activities = self._groups.lifecycle.activity_log.activities[::-1]
+            activity_log = self._groups.lifecycle.activity_log
+            activities = activity_log.activities[::-1]
             if name := self._get_param("AutoScalingGroupName"):
                 activities = [activity for activity in activities if activity.group_name == name]
             if ids := self._get_param("ActivityIds", []):
@@ -143,7 +169,11 @@ class GroupsResponse(AutoScalingResponse):
         return self._paged("Activities", entries, "ActivityId")
 
     def _paged(self, title: str, entries: list[dict[str, Any]], key: str) -> ActionResult:
-        """Return one page. The token is the key of the previous page's last entry."""
+        """Return one page of entries, under the name `title`.
+
+        `key` is the field that identifies an entry. The token is this field of the previous page's
+        last entry. Raise ValidationError if no entry has the token.
+        """
         token = self._get_param("NextToken")
         size = self._get_int_param("MaxRecords", PAGE) or PAGE
         keys = [entry[key] for entry in entries]
@@ -152,7 +182,8 @@ class GroupsResponse(AutoScalingResponse):
         start = keys.index(token) + 1 if token else 0
         page = entries[start : start + size]
         result: dict[str, Any] = {title: page}
-        if start + size < len(entries):
+        has_more = start + size < len(entries)
+        if has_more:
             result["NextToken"] = page[-1][key]
         return ActionResult(result)
 

@@ -36,7 +36,9 @@ class Group(FakeAutoScalingGroup):
         self.instance_lifecycle_policy: dict[str, Any] | None = None
         """The policy as it was given, or None if there never was one."""
         self.status: str | None = None
+        """`Delete in progress` while the group is being deleted, otherwise None."""
         self.no_launch_before = 0.0
+        """The `time.monotonic()` until which the group waits after a failed launch."""
         self.stack_tags: frozenset[str] = frozenset()
         """Keys of the tags that the group got from its CloudFormation stack. An update of the stack
         removes only these.
@@ -45,6 +47,7 @@ class Group(FakeAutoScalingGroup):
 
     @property
     def instance_states(self) -> list[Member]:
+        """Return a copy of the members, under the name that moto's code uses."""
         return list(self.members)
 
     @instance_states.setter
@@ -57,19 +60,28 @@ class Group(FakeAutoScalingGroup):
 
         The InstanceLifecyclePolicy decides this.
         """
-        triggers = (self.instance_lifecycle_policy or {}).get("RetentionTriggers", {})
+        policy = self.instance_lifecycle_policy or {}
+        triggers = policy.get("RetentionTriggers", {})
         return bool(triggers.get("TerminateHookAbandon") == "retain")
 
     def put_lifecycle_policy(self, given: dict[str, Any] | None) -> None:
-        """Change the lifecycle policy. Keep the current policy if the request has none."""
+        """Change the lifecycle policy. Keep the current policy if the request has none.
+
+        Raise ValidationError if `TerminateHookAbandon` is neither `retain` nor `terminate`.
+        """
         if given is None:
             return
-        action = given.get("RetentionTriggers", {}).get("TerminateHookAbandon", "terminate")
+        triggers = given.get("RetentionTriggers", {})
+        action = triggers.get("TerminateHookAbandon", "terminate")
         if action not in ("retain", "terminate"):
             raise ValidationError(f"TerminateHookAbandon is {action}: choose retain or terminate.")
         self.instance_lifecycle_policy = given
 
     def set_desired_capacity(self, new_capacity: int | None) -> None:
+        """Store the desired capacity, and wake the controller. None means the minimum size.
+
+        Unlike `resize`, this method does not check the group's limits.
+        """
         self.desired_capacity = self.min_size if new_capacity is None else new_capacity
         self.autoscaling_backend.wake(self.name)
 
@@ -91,7 +103,8 @@ class Group(FakeAutoScalingGroup):
 
     def within_limits(self, capacity: int) -> int:
         """Return the nearest capacity that the group's minimum and maximum size allow."""
-        return max(self.min_size or 0, min(self.max_size or 0, capacity))
+        capped = min(self.max_size or 0, capacity)
+        return max(self.min_size or 0, capped)
 
     def decrement(self, count: int = 1) -> None:
         """Lower the desired capacity, as ShouldDecrementDesiredCapacity does.
@@ -108,12 +121,18 @@ class Group(FakeAutoScalingGroup):
         self.desired_capacity = desired
 
     def member(self, instance_id: str) -> Member | None:
-        return next((member for member in self.members if member.instance_id == instance_id), None)
+        """Return the member with this instance id, or None."""
+        for member in self.members:
+            if member.instance_id == instance_id:
+                return member
+        return None
 
     def hooks_for(self, transition: str) -> list[LifecycleHook]:
+        """Return the group's hooks for one transition: `LAUNCHING` or `TERMINATING`."""
         return [hook for hook in self.hooks.values() if hook.lifecycle_transition == transition]
 
     def suspended(self, process: str) -> bool:
+        """Return whether this scaling process, such as `Launch`, is suspended."""
         return process in self._suspended_processes
 
     def launched_with(self) -> dict[str, Any] | None:
@@ -128,12 +147,15 @@ class Group(FakeAutoScalingGroup):
         }
 
     def next_purchase(self) -> dict[str, Any]:
-        """Return the instance type and market for the next machine.
+        """Return the instance type and market for the next machine, as options for `run_instances`.
 
         The group's mixed instances policy decides this. Without a policy, the result is empty.
 
         The type is always the first one of the policy, because the local AWS never runs out of a
         type.
+
+        The machine is a Spot instance if the group already has enough On-Demand instances. Enough
+        is the base capacity, plus the policy's percentage of the rest, rounded up.
         """
         if not self.mixed_instances_policy:
             return {}
@@ -143,10 +165,12 @@ class Group(FakeAutoScalingGroup):
         counted = [member for member in self.members if member.counts]
         size = len(counted) + 1
         above_base = max(0, size - base)
-        on_demand_target = size - above_base + math.ceil(above_base * percent / 100)
+        on_demand_above_base = math.ceil(above_base * percent / 100)
+        on_demand_target = size - above_base + on_demand_above_base
         on_demand = sum(member.instance.lifecycle != "spot" for member in counted)
         purchase = {}
-        if overrides := self.mixed_instances_policy["LaunchTemplate"].get("Overrides", []):
+        template = self.mixed_instances_policy["LaunchTemplate"]
+        if overrides := template.get("Overrides", []):
             purchase["instance_type"] = overrides[0]["InstanceType"]
         if on_demand >= on_demand_target:
             purchase["instance_market_options"] = "spot"
@@ -160,29 +184,37 @@ class Group(FakeAutoScalingGroup):
 
         A negative number says how many to terminate. Machines that leave the group do not count.
         """
-        return (self.desired_capacity or 0) - sum(member.counts for member in self.members)
+        current_capacity = sum(member.counts for member in self.members)
+        desired = self.desired_capacity or 0
+        return desired - current_capacity
 
     def next_subnet_or_zone(self) -> tuple[str | None, str | None]:
         """Return the subnet or the zone for the next machine.
 
-        It is the one with the fewest machines, and the first in the list among equals.
+        The result is `(subnet id, None)` if the group has subnets, and otherwise `(None, zone)`.
+        Choose the subnet or zone with the fewest machines. Among equals, choose the first in the
+        list.
         """
         counted = [member for member in self.members if member.counts]
         if self.vpc_zone_identifier:
             population = Counter(member.subnet_id for member in counted)
             subnets = self.vpc_zone_identifier.split(",")
-            return min(subnets, key=lambda subnet: population[subnet]), None
+            emptiest_subnet = min(subnets, key=lambda subnet: population[subnet])
+            return emptiest_subnet, None
         population = Counter(member.availability_zone for member in counted)
-        return None, min(self.availability_zones, key=lambda zone: population[zone])
+        emptiest_zone = min(self.availability_zones, key=lambda zone: population[zone])
+        return None, emptiest_zone
 
     def surplus(self) -> list[Member]:
         """Return the machines to terminate, in order.
 
-        These are the oldest ones in the fullest zone. Instances with scale-in protection stay.
+        Each is the oldest machine in the zone that is then the fullest. Instances with scale-in
+        protection stay, so the list may be shorter than the surplus.
         """
         remaining = [member for member in self.members if member.counts]
         surplus: list[Member] = []
-        for _ in range(-self.missing()):
+        surplus_count = -self.missing()
+        for _ in range(surplus_count):
             population = Counter(member.availability_zone for member in remaining)
             candidates = [member for member in remaining if not member.protected_from_scale_in]
             if not candidates:

@@ -65,9 +65,10 @@ class GroupController:
 
         They are in service at once, because launch hooks are only for launches.
         """
+        ec2 = self._backend.ec2_backend
         for instance_id in instance_ids:
-            instance = MachineInstance.of(self._backend.ec2_backend.get_instance(instance_id))
-            self._backend.ec2_backend.create_tags([instance_id], {GROUP_TAG: group.name})
+            instance = MachineInstance.of(ec2.get_instance(instance_id))
+            ec2.create_tags([instance_id], {GROUP_TAG: group.name})
             member = Member(instance, group, "Pending", None)
             description = f"Attaching an existing EC2 instance: {instance_id}"
             activity = self._begin_activity(member, description, "was attached")
@@ -78,19 +79,18 @@ class GroupController:
     def detach(self, member: Member) -> dict[str, object]:
         """Detach the machine from the group, and remove the group's tag.
 
-        The machine keeps running.
+        The machine keeps running. Return the description of the finished activity.
         """
         description = f"Detaching EC2 instance: {member.instance_id}"
         activity = self._begin_activity(member, description, "was detached")
-        self._backend.ec2_backend.delete_tags(
-            [member.instance_id], {GROUP_TAG: member.auto_scaling_group_name}
-        )
+        group_tag = {GROUP_TAG: member.auto_scaling_group_name}
+        self._backend.ec2_backend.delete_tags([member.instance_id], group_tag)
         self._lifecycle.detach(member)
         activity.end()
         return activity.described()
 
     def enter_standby(self, member: Member) -> dict[str, object]:
-        """Move the machine to standby."""
+        """Move the machine to standby, and return the description of the finished activity."""
         description = f"Moving EC2 instance to Standby: {member.instance_id}"
         activity = self._begin_activity(member, description, "was moved to standby")
         self._lifecycle.enter_standby(member)
@@ -98,7 +98,7 @@ class GroupController:
         return activity.described()
 
     def exit_standby(self, member: Member) -> dict[str, object]:
-        """Move the machine out of standby."""
+        """Put the machine back into service, and return the finished activity's description."""
         description = f"Moving EC2 instance out of Standby: {member.instance_id}"
         activity = self._begin_activity(member, description, "was moved out of standby")
         self._lifecycle.enter_service(member)
@@ -108,6 +108,10 @@ class GroupController:
         return activity.described()
 
     def _begin_activity(self, member: Member, description: str, change: str) -> Activity:
+        """Record an activity that a user requested.
+
+        `change` completes the sentence of the cause, as in `was attached`.
+        """
         cause = f"instance {member.instance_id} {change} in response to a user request."
         return self._lifecycle.activity_log.begin(
             member.auto_scaling_group, description, cause, member
@@ -116,13 +120,16 @@ class GroupController:
     def _reconcile(self, group_name: str) -> None:
         """Bring one group to its desired capacity.
 
+        Terminations come before launches, so that the same pass replaces an unhealthy machine.
+
         Delete a group that waits for its deletion and is empty.
         """
         with self._backend.lock:
             group = self._group(group_name)
             if group is None:
                 return
-            if group.status is not None:
+            is_being_deleted = group.status is not None
+            if is_being_deleted:
                 if not group.members:
                     del self._backend.autoscaling_groups[group_name]
                 return
@@ -132,19 +139,27 @@ class GroupController:
             self._launch_missing(group)
 
     def _terminate_unhealthy(self, group: Group) -> None:
+        """Begin to terminate each unhealthy machine, unless ReplaceUnhealthy is suspended."""
         if group.suspended("ReplaceUnhealthy"):
             return
         for member in list(group.members):
             if member.counts and member.health_status == "Unhealthy":
-                cause = "an instance was taken out of service in response to a health check."
-                self._lifecycle.begin_termination(member, f"{_at()} {cause}")
+                cause = (
+                    f"{_at()} an instance was taken out of service in response to a health check."
+                )
+                self._lifecycle.begin_termination(member, cause)
 
     def _terminate_surplus(self, group: Group) -> None:
+        """Begin to terminate the machines above the desired capacity."""
         for member in group.surplus():
             cause = f"{_at()} the capacity was lowered to {group.desired_capacity}."
             self._lifecycle.begin_termination(member, cause)
 
     def _launch_missing(self, group: Group) -> None:
+        """Launch machines up to the desired capacity.
+
+        Launch none while Launch is suspended, or while the group waits after a failed launch.
+        """
         for _ in range(group.missing()):
             if group.suspended("Launch") or time.monotonic() < group.no_launch_before:
                 break
@@ -155,7 +170,11 @@ class GroupController:
             self._lifecycle.launch(group, cause)
 
     def _handle_state(self, instance_id: str, state: str) -> None:
-        """Continue the member's lifecycle after EC2 reported this state of its machine."""
+        """Continue the member's lifecycle after EC2 reported this state of its machine.
+
+        If the machine stops or ends without the group's doing, a health check finds that after a
+        delay.
+        """
         with self._backend.lock:
             member = self._member(instance_id)
             if member is None:
@@ -170,11 +189,16 @@ class GroupController:
                 self._check_later(instance_id)
 
     def _check_later(self, instance_id: str) -> None:
+        """Check the machine's health after the time that a group needs to notice a change."""
         notice_s = self._services.delays.autoscaling_notice_s
         self._services.timers.after(notice_s, self._check, instance_id)
 
     def _check(self, instance_id: str) -> None:
-        """Mark the member as unhealthy if its machine no longer runs."""
+        """Mark the member as unhealthy if its machine no longer runs.
+
+        Do nothing while HealthCheck is suspended. Skip a member that is in standby, is leaving, or
+        has not yet run.
+        """
         with self._backend.lock:
             member = self._member(instance_id)
             if member is None or member.auto_scaling_group.suspended("HealthCheck"):
@@ -186,9 +210,14 @@ class GroupController:
                 self.wake(member.auto_scaling_group_name)
 
     def _group(self, name: str) -> Group | None:
-        return next((group for group in self._backend.groups() if group.name == name), None)
+        """Return the group with this name, or None if it was deleted."""
+        for group in self._backend.groups():
+            if group.name == name:
+                return group
+        return None
 
     def _member(self, instance_id: str) -> Member | None:
+        """Return the member with this instance id, or None if no group has the instance."""
         for group in self._backend.groups():
             if (member := group.member(instance_id)) is not None:
                 return member
@@ -196,4 +225,5 @@ class GroupController:
 
 
 def _at() -> str:
+    """Return the beginning of an activity's cause, such as `At 2025-01-31T12:00:00Z`."""
     return f"At {utcnow().strftime('%Y-%m-%dT%H:%M:%SZ')}"

@@ -43,9 +43,15 @@ class HookCalls(AutoScalingBackend):
                 self.put_lifecycle_hook(group_name, given)
 
     def put_lifecycle_hook(self, group_name: str, given: dict[str, Any]) -> LifecycleHook:
+        """Create a hook, or change the fields that the request names. Return the hook.
+
+        If the request names a notification target, send a test message first. If that fails, raise
+        ValidationError and keep the group's hooks as they are.
+        """
         with self.lock:
             group = self.group(group_name)
-            before = group.hooks.get(given.get("LifecycleHookName", ""))
+            hook_name = given.get("LifecycleHookName", "")
+            before = group.hooks.get(hook_name)
             hook = hooks.put(before, group_name, given)
             if given.get("NotificationTargetARN"):
                 self.lifecycle.notifications.test_hook(hook, group.arn)
@@ -55,22 +61,31 @@ class HookCalls(AutoScalingBackend):
     def put_notification_configuration(
         self, group_name: str, topic_arn: str, types: list[str]
     ) -> None:
-        """Replace the notifications that the group sends to this topic."""
+        """Replace the notifications that the group sends to this topic.
+
+        If `types` has the test notification, send it at once. Raise ValidationError if that fails,
+        or if a type is unknown.
+        """
         with self.lock:
             group = self.group(group_name)
             if unknown := set(types) - set(TYPES):
-                raise ValidationError(f"{sorted(unknown)[0]} is not a valid Notification Type")
+                first_unknown = sorted(unknown)[0]
+                raise ValidationError(f"{first_unknown} is not a valid Notification Type")
             if TEST in types:
                 self.lifecycle.notifications.test_topic(topic_arn, group.name, group.arn)
             group.topics[topic_arn] = frozenset(types)
 
     def delete_notification_configuration(self, group_name: str, topic_arn: str) -> None:
+        """Stop the group's notifications to this topic. It is no error if there are none."""
         with self.lock:
             self.group(group_name).topics.pop(topic_arn, None)
 
     def hooks_of(self, group_name: str, names: list[str]) -> list[LifecycleHook]:
+        """Return the group's hooks with these names, or all its hooks if `names` is empty."""
         hooks_by_name = self.group(group_name).hooks
-        return [hook for name, hook in hooks_by_name.items() if not names or name in names]
+        if not names:
+            return list(hooks_by_name.values())
+        return [hook for name, hook in hooks_by_name.items() if name in names]
 
     def delete_lifecycle_hook(self, as_name: str, name: str) -> None:
         """Delete the hook and complete its lifecycle actions, as AWS does.
@@ -90,6 +105,10 @@ class HookCalls(AutoScalingBackend):
     def complete_lifecycle_action(
         self, group_name: str, hook: str, token: str | None, instance_id: str | None, result: str
     ) -> None:
+        """Complete a machine's lifecycle action with CONTINUE or ABANDON.
+
+        Raise ValidationError for any other result, or if no such action is active.
+        """
         with self.lock:
             if result not in hooks.RESULTS:
                 raise ValidationError(
@@ -101,13 +120,22 @@ class HookCalls(AutoScalingBackend):
     def record_heartbeat(
         self, group_name: str, hook: str, token: str | None, instance_id: str | None
     ) -> None:
+        """Start the timeout of a lifecycle action again.
+
+        Raise ValidationError if no such action is active.
+        """
         with self.lock:
-            self.lifecycle.heartbeat(*self._action(group_name, hook, token, instance_id))
+            member, action = self._action(group_name, hook, token, instance_id)
+            self.lifecycle.heartbeat(member, action)
 
     def _action(
         self, group_name: str, hook: str, token: str | None, instance_id: str | None
     ) -> tuple[Member, LifecycleAction]:
-        """Return the member and its lifecycle action, found by the token or the instance id."""
+        """Return the member and its lifecycle action, found by the token or the instance id.
+
+        If both are given, only the token counts. Raise ValidationError if the group, the hook or
+        the action does not exist.
+        """
         group = self.group(group_name)
         if hook not in group.hooks:
             raise _no_hook(hook, group_name)
@@ -117,7 +145,8 @@ class HookCalls(AutoScalingBackend):
             action = member.actions.get(hook)
             if action is None:
                 continue
-            if action.token == token or (not token and member.instance_id == instance_id):
+            matches_instance = not token and member.instance_id == instance_id
+            if action.token == token or matches_instance:
                 return member, action
         identity = f"token {token}" if token else f"instance ID {instance_id}"
         raise ValidationError(f"No active Lifecycle Action found with {identity}")

@@ -38,10 +38,12 @@ class LifecycleHook:
 
     @property
     def global_timeout(self) -> int:
+        """Return the longest time of an action in seconds, however many heartbeats it gets."""
         return min(LONGEST_WAIT_S, 100 * self.heartbeat_timeout)
 
     @property
     def launching(self) -> bool:
+        """Return True for a launch hook, and False for a terminate hook."""
         return self.lifecycle_transition == LAUNCHING
 
     def described(self) -> dict[str, Any]:
@@ -63,7 +65,10 @@ class LifecycleHook:
 def put(before: LifecycleHook | None, group_name: str, given: dict[str, Any]) -> LifecycleHook:
     """Return the hook after PutLifecycleHook: the previous hook with the fields of the request.
 
-    Raise ValidationError for what AWS refuses.
+    `before` is None for a new hook. `given` has the request's parameters. This function stores
+    nothing, so a caller can also use it to validate a request.
+
+    Raise ValidationError for a request that AWS refuses.
     """
     name = given.get("LifecycleHookName")
     if not name:
@@ -106,10 +111,15 @@ class LifecycleAction:
     timer: Timer | None = None
 
     def remaining_s(self, hook_second_s: float) -> float:
-        """Return the seconds until the action times out, if it gets a heartbeat now."""
+        """Return the seconds until the action times out, if it gets a heartbeat now.
+
+        `hook_second_s` says how long one second of the hook's timeouts lasts. Only tests change it
+        from 1.
+        """
         age_s = time.monotonic() - self.opened
         longest_s = self.hook.global_timeout * hook_second_s - age_s
-        return max(0.0, min(self.hook.heartbeat_timeout * hook_second_s, longest_s))
+        timeout_s = self.hook.heartbeat_timeout * hook_second_s
+        return max(0.0, min(timeout_s, longest_s))
 
     def close(self) -> None:
         """Cancel the timeout."""

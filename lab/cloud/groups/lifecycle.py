@@ -29,7 +29,14 @@ log = logging.getLogger(__name__)
 
 
 class Lifecycle:
-    """Moves members one step at a time. Callers of every method hold the backend's lock."""
+    """Moves members one step at a time. Callers of every method hold the backend's lock.
+
+    A launch goes through Pending, Pending:Wait and Pending:Proceed to InService. Without launch
+    hooks, the machine goes from Pending straight to InService.
+
+    A termination goes through Terminating, Terminating:Wait and Terminating:Proceed to Terminated.
+    Without terminate hooks, the machine skips Terminating:Wait.
+    """
 
     def __init__(
         self,
@@ -99,9 +106,10 @@ class Lifecycle:
         self._wake(member.auto_scaling_group.name)
 
     def begin_termination(self, member: Member, cause: str) -> Activity:
-        """Begin to terminate the machine, whether it still runs or not.
+        """Begin to terminate the machine, whether it still runs or not. Return the activity.
 
-        The terminate hooks come first.
+        The machine is deregistered at once, and a launch in progress fails. EC2 terminates the
+        instance only after the terminate hooks.
         """
         self._close_actions(member)
         self.activity_log.end_for(member, LAUNCHING, failure="The launch was given up.")
@@ -139,7 +147,9 @@ class Lifecycle:
     def complete(self, member: Member, action: LifecycleAction, result: str) -> None:
         """Complete the action of one hook.
 
-        The machine moves on after the last action, or after an ABANDON.
+        The machine moves on after the last action, or after an ABANDON. An ABANDON terminates a new
+        machine. A leaving machine is terminated with either result, unless its group retains it
+        after an ABANDON.
         """
         member.actions.pop(action.hook.name)
         action.close()
@@ -164,9 +174,8 @@ class Lifecycle:
         """Start the hook's timeout again. It never lasts beyond the global timeout."""
         action.close()
         remaining_s = action.remaining_s(self._services.delays.hook_second_s)
-        action.timer = self._services.timers.after(
-            remaining_s, self._locked, self._timed_out, member, action
-        )
+        timers = self._services.timers
+        action.timer = timers.after(remaining_s, self._locked, self._timed_out, member, action)
 
     def force_terminate(self, member: Member) -> None:
         """Terminate the machine without its lifecycle hooks.
@@ -192,6 +201,11 @@ class Lifecycle:
         self._wake(member.auto_scaling_group.name)
 
     def _run_instance(self, group: Group) -> MachineInstance:
+        """Ask EC2 for one instance with the group's launch template or launch configuration.
+
+        The group chooses the subnet or zone, the instance type and the market. The returned
+        instance is not yet a member.
+        """
         subnet_id, zone = group.next_subnet_or_zone()
         tags = {
             **group.instance_tags,
@@ -230,6 +244,10 @@ class Lifecycle:
         return instance
 
     def _wait(self, member: Member, state: str, hooks: list[LifecycleHook]) -> None:
+        """Move the machine to the waiting `state`, and begin a lifecycle action for each hook.
+
+        All actions run at the same time, each with its own timeout.
+        """
         member.lifecycle_state = state
         member.abandoned = False
         for hook in hooks:
@@ -239,14 +257,17 @@ class Lifecycle:
             self.activity_log.waits(member, action)
 
     def _timed_out(self, member: Member, action: LifecycleAction) -> None:
+        """Complete the action with the hook's default result, unless it has already ended."""
         if member.actions.get(action.hook.name) is action:
             self.complete(member, action, action.hook.default_result)
 
     def _proceed_to_service(self, member: Member) -> None:
+        """Put the machine into service, unless its state changed after its launch hooks ended."""
         if member.lifecycle_state == "Pending:Proceed":
             self.enter_service(member)
 
     def _leave_or_wait(self, member: Member) -> None:
+        """Begin the terminate hooks, or terminate the instance if the group has none."""
         if member.lifecycle_state != "Terminating":
             return
         hooks = member.auto_scaling_group.hooks_for(TERMINATING)
@@ -256,6 +277,10 @@ class Lifecycle:
             self._proceed_to_end(member)
 
     def _proceed_to_end(self, member: Member) -> None:
+        """Ask EC2 to terminate the instance, or finish at once if it is already terminated.
+
+        `machine_ended` continues when EC2 reports the end.
+        """
         member.lifecycle_state = "Terminating:Proceed"
         if member.instance.state == "terminated":
             self._finish_termination(member)
@@ -277,22 +302,26 @@ class Lifecycle:
         self._wake(member.auto_scaling_group.name)
 
     def _finish_termination(self, member: Member) -> None:
+        """End the termination's activity, and remove the member from its group."""
         member.lifecycle_state = "Terminated"
         self.activity_log.end_for(member, TERMINATING)
         self._remove(member)
 
     def _retry_later(self, group: Group) -> None:
+        """Pause the group's launches after a failure, and wake the group after the pause."""
         retry_s = self._services.delays.autoscaling_retry_s
         group.no_launch_before = time.monotonic() + retry_s
         self._wake(group.name, retry_s)
 
     def _remove(self, member: Member) -> None:
+        """Remove the member if the group still has it, and wake the group."""
         group = member.auto_scaling_group
         if member in group.members:
             group.members.remove(member)
         self._wake(group.name)
 
     def _close_actions(self, member: Member) -> None:
+        """Drop all lifecycle actions of the member without a result, and cancel their timeouts."""
         for action in member.actions.values():
             action.close()
         member.actions.clear()
@@ -303,6 +332,7 @@ class Lifecycle:
         self._services.timers.after(step_s, self._locked, action, member)
 
     def _locked(self, step: Callable[..., None], *arguments: Any) -> None:
+        """Run a step with the backend's lock, because a timer's thread does not hold it."""
         with self._lock:
             step(*arguments)
 

@@ -48,8 +48,11 @@ class Member:
         self.launch_template = group.launched_with()
         self.launch_configuration_name = group.launch_configuration_name_or_none()
         self.activity = activity
+        """The launch or termination that is in progress, or None."""
         self.actions: dict[str, LifecycleAction] = {}
+        """The lifecycle actions for which the machine waits, by the name of their hook."""
         self.abandoned = False
+        """True if an action of the latest wait ended with ABANDON."""
         self.launched_at: datetime = utcnow()
         self.in_service_since: datetime | None = None
 
@@ -65,11 +68,15 @@ class Member:
 
     @property
     def in_grace_period(self) -> bool:
-        """Return whether the group still ignores failed health checks of the machine."""
+        """Return whether the group still ignores failed health checks of the machine.
+
+        The period begins when the machine enters service. Before that, the result is False.
+        """
         if self.in_service_since is None:
             return False
         age_s = (utcnow() - self.in_service_since).total_seconds()
-        return bool(age_s < (self.auto_scaling_group.health_check_grace_period or 0))
+        grace_s = self.auto_scaling_group.health_check_grace_period or 0
+        return bool(age_s < grace_s)
 
     @property
     def target_state(self) -> str:

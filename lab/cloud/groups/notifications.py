@@ -76,7 +76,8 @@ class Notifications:
         failure = (
             f"Unable to publish test message to notification target {target} using IAM role {role}."
         )
-        decision = self._authority.decision(role, role, Access(action, target), {})
+        access = Access(action, target)
+        decision = self._authority.decision(role, role, access, {})
         if decision is not Decision.ALLOWED:
             raise ValidationError(f"{failure} {action} is not allowed.")
         self._test(target, hook.auto_scaling_group_name, group_arn, failure)
@@ -105,8 +106,13 @@ class Notifications:
         self._timers.after(0.0, _send, hook.notification_target_arn, body, subject)
 
     def notify_ended(self, news: ActivityEvent, topics: Mapping[str, frozenset[str]]) -> None:
-        """Notify the topics that want notifications of this type."""
-        kind, noun = _LAUNCH if news.transition == LAUNCHING else _TERMINATION
+        """Notify the topics that want notifications of this type.
+
+        `topics` has the wanted types for each topic's ARN. The type of a failed activity ends with
+        `_ERROR`.
+        """
+        is_launch = news.transition == LAUNCHING
+        kind, noun = _LAUNCH if is_launch else _TERMINATION
         if not news.successful:
             kind = f"{kind}_ERROR"
         origin, destination = route(news.transition)
@@ -134,6 +140,10 @@ class Notifications:
                 self._timers.after(0.0, _send, topic, body, subject)
 
     def _test(self, target: str, group_name: str, group_arn: str, failure: str) -> None:
+        """Send a test notification at once.
+
+        If that fails, raise ValidationError with a message that begins with `failure`.
+        """
         body = {**self._common(group_name), "AutoScalingGroupARN": group_arn, "Event": TEST}
         subject = f'Auto Scaling: test notification for group "{group_name}"'
         try:
@@ -142,6 +152,7 @@ class Notifications:
             raise ValidationError(f"{failure} {error}") from error
 
     def _common(self, group_name: str) -> dict[str, Any]:
+        """Return the fields that every notification has."""
         return {
             "AccountId": self._location.account,
             "AutoScalingGroupName": group_name,
@@ -152,6 +163,7 @@ class Notifications:
 
 
 def _send(target: str, body: dict[str, Any], subject: str) -> None:
+    """Send a notification. A failure is only logged, and there is no second attempt."""
     try:
         send(target, json.dumps(body), subject=subject)
     except Exception as error:

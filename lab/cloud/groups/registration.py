@@ -27,7 +27,8 @@ class Registration:
     def register(self, member: Member) -> None:
         """Register the machine in all attached target groups and classic load balancers.
 
-        It uses the port of each target group.
+        It uses the port of each target group. A registration that fails is only logged. Do nothing
+        while the group's process AddToLoadBalancer is suspended.
         """
         group = member.auto_scaling_group
         if group.suspended("AddToLoadBalancer"):
@@ -35,7 +36,8 @@ class Registration:
         for arn in group.target_group_arns:
             try:
                 port = self._elbv2.target_groups[arn].port
-                self._elbv2.register_targets(arn, [{"Id": member.instance_id, "Port": port}])
+                target = {"Id": member.instance_id, "Port": port}
+                self._elbv2.register_targets(arn, [target])
             except (ELBClientError, KeyError) as error:
                 log.warning("%s was not registered with %s: %s", member.instance_id, arn, error)
         for name in group.load_balancer_names:
@@ -55,7 +57,8 @@ class Registration:
         error if the machine is not registered.
         """
         group = member.auto_scaling_group
-        for arn in group.target_group_arns if arns is None else arns:
+        target_group_arns = group.target_group_arns if arns is None else arns
+        for arn in target_group_arns:
             target_group = self._elbv2.target_groups.get(arn)
             if target_group is not None and member.instance_id in target_group.targets:
                 self._elbv2.deregister_targets(arn, [{"Id": member.instance_id}])
