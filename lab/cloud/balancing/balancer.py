@@ -39,6 +39,7 @@ log = logging.getLogger(__name__)
 
 _UPDATE_PERIOD_S = 0.1
 _CONNECT_TIMEOUT_S = 10.0
+"""A target that has not accepted a connection after this time counts as silent."""
 _EC2_REPORT_S = 60.0
 """How long EC2 takes to report the end of an instance. This estimate is high on purpose, so that a
 health check can find the end first.
@@ -46,7 +47,11 @@ health check can find the end first.
 
 
 class Balancer:
-    """All network load balancers of this AWS, on one thread."""
+    """All network load balancers of this AWS, on one thread.
+
+    The thread reads a new `Plan` from moto every `_UPDATE_PERIOD_S`, so a change through the API
+    takes effect a moment later.
+    """
 
     def __init__(
         self,
@@ -54,9 +59,10 @@ class Balancer:
         second_s: float = 1.0,
         registration_s: float = 0.0,
     ) -> None:
-        """`claim` assigns an address to this network, so that the load balancer can listen on it.
+        """Prepare the load balancers. They listen only after `start`.
 
-        It raises OSError if it cannot.
+        `claim` assigns an address to this network, so that the load balancer can listen on it. It
+        raises OSError if it cannot.
 
         `registration_s` says how long a new target gets neither health checks nor requests.
 
@@ -69,6 +75,7 @@ class Balancer:
         self._plan = Plan({}, {}, {})
         self._health: dict[TargetKey, Health] = {}
         self._probes: dict[TargetKey, tuple[Target, asyncio.Task[None]]] = {}
+        """The task that checks each target, with the target as it was when the task began."""
         self._servers: dict[Endpoint, asyncio.Server] = {}
         self._due: dict[TargetKey, float] = {}
         """The time of each target's next health check. A change of the target does not move it."""
@@ -78,7 +85,9 @@ class Balancer:
         # terminated.
         self._without_address_since: dict[TargetKey, float] = {}
         self._connections: dict[TargetKey, set[asyncio.Task[None]]] = defaultdict(set)
+        """One task for each open connection to a target. Cancelling it resets the connection."""
         self._unlistenable: set[Endpoint] = set()
+        """Endpoints whose listener could not be opened, so that the failure is logged only once."""
         self._stopping = threading.Event()
         self._thread = threading.Thread(
             target=lambda: asyncio.run(self._run()), name="balancer", daemon=True
@@ -92,18 +101,24 @@ class Balancer:
         self._thread.start()
 
     def stop(self) -> None:
-        """Close all listeners and connections."""
+        """Close all listeners and connections. Do nothing before `start` or after `stop`."""
         if not self._stopping.is_set() and self._thread.ident is not None:
             self._stopping.set()
             self._thread.join()
 
     def health_of(self, target_group_arn: str, target_id: str) -> Health:
-        """Return the health of a registered target."""
+        """Return the health of a registered target.
+
+        It is `NOT_IN_USE` if no listener forwards to the target group, and `INITIAL` before the
+        first health check.
+        """
         if target_group_arn not in self._plan.groups:
             return NOT_IN_USE
-        return self._health.get(TargetKey(target_group_arn, target_id), INITIAL)
+        key = TargetKey(target_group_arn, target_id)
+        return self._health.get(key, INITIAL)
 
     async def _run(self) -> None:
+        """Follow the state of the API until `stop`. An error is logged, and the loop continues."""
         while not self._stopping.is_set():
             try:
                 self._plan = plan.current(self._second_s)
@@ -117,14 +132,20 @@ class Balancer:
             server.close()
 
     def _update_targets(self) -> None:
-        """Start health checks for new targets, and stop those of targets that are gone."""
+        """Start health checks for new targets, and stop those of targets that are gone.
+
+        A target gets a new task if its address, port or health check changed. A target becomes
+        `STOPPED` when EC2 has reported the end of its instance.
+        """
         targets = self._plan.targets
         for key, (target, task) in list(self._probes.items()):
             if targets.get(key) != target:
                 task.cancel()
                 del self._probes[key]
-        for records in (self._health, self._due, self._served_from, self._without_address_since):
-            for key in records.keys() - targets.keys():
+        all_records = (self._health, self._due, self._served_from, self._without_address_since)
+        for records in all_records:
+            gone_keys = records.keys() - targets.keys()
+            for key in gone_keys:
                 del records[key]
         for key, target in targets.items():
             if self._end_reported(key, target):
@@ -137,26 +158,36 @@ class Balancer:
                 self._start_checks(key, target)
 
     def _start_checks(self, key: TargetKey, target: Target) -> None:
+        """Start the task that checks this target. A new target first waits for `registration_s`."""
         # If only the health check changed, keep the target's health. A target that comes back
         # starts as a new one.
-        if self._health.get(key, STOPPED) == STOPPED:
+        is_new = self._health.get(key, STOPPED) == STOPPED
+        if is_new:
             self._health[key] = INITIAL
             self._served_from[key] = time.monotonic() + self.registration_s
             self._due[key] = self._served_from[key]
-        self._probes[key] = (target, asyncio.create_task(self._check(key, target)))
+        task = asyncio.create_task(self._check(key, target))
+        self._probes[key] = (target, task)
 
     def _end_reported(self, key: TargetKey, target: Target) -> bool:
-        """Return whether EC2 has already reported that the instance was stopped or terminated."""
+        """Return whether EC2 has already reported that the instance was stopped or terminated.
+
+        The report comes `_EC2_REPORT_S` after the first call that finds the target without an
+        address.
+        """
         if target.address is not None:
             self._without_address_since.pop(key, None)
             return False
         since = self._without_address_since.setdefault(key, time.monotonic())
-        return time.monotonic() - since >= _EC2_REPORT_S * self._second_s
+        without_address_s = time.monotonic() - since
+        return without_address_s >= _EC2_REPORT_S * self._second_s
 
     async def _check(self, key: TargetKey, target: Target) -> None:
         """Check the health of one target at its interval, until the task is cancelled."""
         while True:
-            await asyncio.sleep(max(0.0, self._due.get(key, 0.0) - time.monotonic()))
+            due = self._due.get(key, 0.0)
+            wait_s = max(0.0, due - time.monotonic())
+            await asyncio.sleep(wait_s)
             self._due[key] = time.monotonic() + target.check.interval_s
             failure = await probe(target.check, target.address, target.port)
             before = self._health[key]
@@ -166,10 +197,16 @@ class Balancer:
                 log.info("Target %s is %s (%s)", key.target_id, health.state, health.reason)
 
     async def _update_listeners(self) -> None:
-        """Close the listeners that are gone, and open new ones."""
-        for endpoint in self._servers.keys() - self._plan.listeners.keys():
+        """Close the listeners that are gone, and open new ones.
+
+        If a listener cannot be opened, the next update tries again.
+        """
+        planned_endpoints = self._plan.listeners.keys()
+        gone_endpoints = self._servers.keys() - planned_endpoints
+        for endpoint in gone_endpoints:
             self._servers.pop(endpoint).close()
-        for endpoint in self._plan.listeners.keys() - self._servers.keys():
+        new_endpoints = planned_endpoints - self._servers.keys()
+        for endpoint in new_endpoints:
             address, port = endpoint
             try:
                 await asyncio.to_thread(self._claim, address)
@@ -180,7 +217,7 @@ class Balancer:
                 if endpoint not in self._unlistenable:
                     self._unlistenable.add(endpoint)
                     log.warning(
-                        "The load balancer cannot listen on %s:%d: %s. It is tried on.",
+                        "The load balancer cannot listen on %s:%d: %s. It keeps trying.",
                         address,
                         port,
                         error,
@@ -189,7 +226,11 @@ class Balancer:
     async def _serve(
         self, endpoint: Endpoint, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        """Serve one client connection until the client or the target ends it."""
+        """Serve one client connection until the client or the target ends it.
+
+        The client gets a reset if there is no target, or if the target refuses. If the target does
+        not answer, the client gets no answer either.
+        """
         key = self._choose_target(endpoint)
         target = self._plan.targets.get(key) if key else None
         if key is None or target is None:
@@ -214,6 +255,9 @@ class Balancer:
     ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter] | None:
         """Return a new connection to the target, or None if the target does not answer.
 
+        A target without an address does not answer. Neither does a target that is its own client,
+        if the target group preserves the addresses of clients.
+
         Raise ConnectionError if the target refuses the connection.
         """
         if target.address is None:
@@ -232,18 +276,22 @@ class Balancer:
             return None
 
     def _choose_target(self, endpoint: Endpoint) -> TargetKey | None:
-        """Choose a target for a new connection at random. AWS uses a hash of the addresses."""
+        """Choose a target for a new connection at random. AWS uses a hash of the addresses.
+
+        First choose a target group by its weight, and then one of its healthy targets. If none is
+        healthy, choose among all targets that are not `STOPPED`. A target counts only after its
+        registration is complete.
+
+        Return None if there is no target to choose.
+        """
         groups = self._plan.listeners.get(endpoint, ())
         weights = [weight for _, weight in groups]
         if not any(weights):
             return None
         ((group_arn, _),) = random.choices(groups, weights)  # noqa: S311
         now = time.monotonic()
-        registered = [
-            key
-            for key in self._plan.targets
-            if key.group_arn == group_arn and self._served_from.get(key, now) <= now
-        ]
+        in_group = [key for key in self._plan.targets if key.group_arn == group_arn]
+        registered = [key for key in in_group if self._served_from.get(key, now) <= now]
         running = [key for key in registered if self._health.get(key) != STOPPED]
         healthy = [key for key in running if self._state(key) == "healthy"]
         candidates = healthy or running
@@ -257,18 +305,29 @@ class Balancer:
                     task.cancel()
 
     def _must_end_connections(self, key: TargetKey) -> bool:
+        """Return whether the open connections to this target must be reset now.
+
+        The target group's settings can ask for this in two cases:
+
+        - The target was deregistered, and its deregistration delay has ended.
+        - The target is unhealthy or stopped, and another target of the group is healthy.
+        """
         group = self._plan.groups.get(key.group_arn)
         if group is None:
             return False
         if key not in self._plan.targets:
-            return group.ends_connections_after_draining and key.target_id not in group.draining
-        failed = self._state(key) == "unhealthy" or self._health.get(key) == STOPPED
+            is_drained = key.target_id not in group.draining
+            return group.ends_connections_after_draining and is_drained
+        is_unhealthy = self._state(key) == "unhealthy"
+        is_stopped = self._health.get(key) == STOPPED
+        failed = is_unhealthy or is_stopped
         if not failed or not group.ends_connections_of_unhealthy:
             return False
         members = [other for other in self._plan.targets if other.group_arn == key.group_arn]
         return any(self._state(member) == "healthy" for member in members)
 
     def _state(self, key: TargetKey) -> str:
+        """Return the target's state, such as `healthy`. A target without a record is `initial`."""
         return self._health.get(key, INITIAL).state
 
 
@@ -279,4 +338,6 @@ async def _discard_data(reader: asyncio.StreamReader) -> None:
 
 
 def _peer(writer: asyncio.StreamWriter) -> str:
-    return str(writer.get_extra_info("peername")[0])
+    """Return the IP address at the other end of the connection."""
+    address_and_port = writer.get_extra_info("peername")
+    return str(address_and_port[0])

@@ -49,19 +49,24 @@ class AddressedLoadBalancer(FakeLoadBalancer):
     def __init__(self, *arguments: Any, **named: Any) -> None:
         super().__init__(*arguments, **named)
         self.private_addresses: dict[str, str] = {}
+        """The address in each subnet, by subnet id. Only network load balancers have any."""
 
     @property
     def availability_zones(self) -> list[AvailabilityZone]:
         return [self._zone(subnet) for subnet in self.subnets]
 
     def _zone(self, subnet: Any) -> AvailabilityZone:
+        """Return the subnet's zone, with the load balancer's address if it has one there."""
         if subnet.id not in self.private_addresses:
             return AvailabilityZone(subnet)
         return AddressedZone(subnet, self.private_addresses[subnet.id])
 
 
 class ProbedTargetGroup(FakeTargetGroup):
-    """A target group with real health checks. Deregistered targets drain."""
+    """A target group with real health checks. Deregistered targets drain.
+
+    `install` creates a subclass that sets `health_of`, `second_s` and `deregistration_s`.
+    """
 
     health_of: HealthOf
     second_s = 1.0
@@ -80,7 +85,7 @@ class ProbedTargetGroup(FakeTargetGroup):
             self.attributes["preserve_client_ip.enabled"] = "false" if off_by_default else "true"
 
     def register(self, targets: list[dict[str, Any]]) -> None:
-        """Register targets.
+        """Register targets. A draining target stops draining.
 
         A target group for IP addresses accepts no instance.
 
@@ -98,25 +103,27 @@ class ProbedTargetGroup(FakeTargetGroup):
             self.terminated_targets.pop(target["Id"], None)
 
     def deregister(self, targets: list[dict[str, Any]]) -> None:
-        """Deregister targets.
+        """Deregister targets. Each drains until the group's deregistration delay has ended.
 
         As AWS documents, it is no error if a target is not registered. Auto Scaling and a function
         may deregister the same target at the same moment.
         """
-        delay_s = float(self.attributes["deregistration_delay.timeout_seconds"]) * self.second_s
+        timeout_s = float(self.attributes["deregistration_delay.timeout_seconds"])
+        delay_s = timeout_s * self.second_s
         until = time.monotonic() + delay_s
         for target in targets:
             target_id = target["Id"]
-            registered = self._same_target(self.targets.get(target_id), target)
+            known = self.targets.get(target_id)
+            registered = self._same_target(known, target)
             if registered is not None:
                 self.draining_until[target_id] = (registered, until)
                 self.deregistered_targets[target_id] = registered
                 self.targets.pop(target_id, None)
 
     def deregister_terminated_instances(self, instance_ids: list[str]) -> None:
-        """Do nothing yet.
+        """Do nothing here, because the load balancer deregisters these instances later.
 
-        The load balancer deregisters the instances once EC2 has reported their end.
+        It does so once EC2 has reported their end.
         """
 
     def _same_target(
@@ -128,19 +135,27 @@ class ProbedTargetGroup(FakeTargetGroup):
         TargetDescription).
         """
         port = int(requested.get("Port") or self.port)
-        return known if known is not None and int(known["Port"]) == port else None
+        if known is None or int(known["Port"]) != port:
+            return None
+        return known
 
     def draining(self) -> dict[str, dict[str, Any]]:
-        """Return the deregistered targets whose deregistration delay has not ended."""
+        """Return the deregistered targets whose deregistration delay has not ended, by id."""
         now = time.monotonic()
         draining = list(self.draining_until.items())
         return {target_id: target for target_id, (target, until) in draining if now < until}
 
     def health_for(self, target: dict[str, Any], ec2_backend: EC2Backend) -> FakeHealthStatus:  # noqa: ARG002
+        """Return the target's entry in DescribeTargetHealth.
+
+        A registered target has its measured health. A deregistered target is `draining` until its
+        delay ends. Any other target is `unused`.
+        """
         target_id = target["Id"]
         port = target.get("Port", self.port)
         health = NOT_REGISTERED
-        if registered := self._same_target(self.targets.get(target_id), target):
+        known = self.targets.get(target_id)
+        if registered := self._same_target(known, target):
             port = registered["Port"]
             health = type(self).health_of(self.arn, target_id)
         elif draining := self._same_target(self.draining().get(target_id), target):
@@ -161,11 +176,15 @@ class BalancedELB(ELBv2Backend):
     """
 
     def create_load_balancer(self, *arguments: Any, **settings: Any) -> FakeLoadBalancer:
+        """Create a load balancer. A network load balancer gets an address in each subnet.
+
+        The request may name the address in its subnet mappings. Otherwise a free address is chosen.
+        """
         balancer = super().create_load_balancer(*arguments, **settings)
         if balancer.type == "network" and isinstance(balancer, AddressedLoadBalancer):
+            mappings = settings.get("subnet_mappings") or []
             requested = {
-                mapping["SubnetId"]: mapping.get("PrivateIPv4Address")
-                for mapping in settings.get("subnet_mappings") or []
+                mapping["SubnetId"]: mapping.get("PrivateIPv4Address") for mapping in mappings
             }
             for subnet in balancer.subnets:
                 address = requested.get(subnet.id) or self._free_address(subnet.cidr_block)
@@ -175,9 +194,11 @@ class BalancedELB(ELBv2Backend):
     def describe_target_health(
         self, target_group_arn: str, targets: list[dict[str, Any]]
     ) -> list[FakeHealthStatus]:
+        """Return the health of these targets, or of all registered and draining targets."""
         group = self.target_groups.get(target_group_arn)
         if not targets and isinstance(group, ProbedTargetGroup):
-            targets = [*group.targets.values(), *group.draining().values()]
+            registered = list(group.targets.values())
+            targets = [*registered, *group.draining().values()]
             if not targets:
                 return []
         described: list[FakeHealthStatus] = super().describe_target_health(
@@ -187,12 +208,10 @@ class BalancedELB(ELBv2Backend):
 
     def _free_address(self, subnet_cidr: str) -> str:
         """Return the last free address of the subnet, because instances get the first ones."""
-        used = {
-            address
-            for balancer in self.load_balancers.values()
-            if isinstance(balancer, AddressedLoadBalancer)
-            for address in balancer.private_addresses.values()
-        }
+        used: set[str] = set()
+        for balancer in self.load_balancers.values():
+            if isinstance(balancer, AddressedLoadBalancer):
+                used.update(balancer.private_addresses.values())
         network = IPv4Network(subnet_cidr)
         # The last address of the network is for broadcasts.
         from_the_end = (str(network[-number]) for number in range(2, 252))
@@ -200,10 +219,10 @@ class BalancedELB(ELBv2Backend):
 
 
 def install(health_of: HealthOf, second_s: float = 1.0, deregistration_s: float = 300.0) -> None:
-    """Install this extension in moto.
+    """Install this extension in moto. Call this before the first backend is created.
 
-    Call this before the first backend is created. `Balancer` explains `second_s`.
-    `deregistration_s` is the deregistration delay of target groups that do not set one.
+    `health_of` supplies the measured health, as `Balancer.health_of` does. `Balancer` explains
+    `second_s`. `deregistration_s` is the deregistration delay of target groups that do not set one.
     """
     replace(models, "FakeLoadBalancer", AddressedLoadBalancer)
     probed = {
@@ -211,5 +230,6 @@ def install(health_of: HealthOf, second_s: float = 1.0, deregistration_s: float 
         "second_s": second_s,
         "deregistration_s": deregistration_s,
     }
-    replace(models, "FakeTargetGroup", type("ProbedGroup", (ProbedTargetGroup,), probed))
+    group_class = type("ProbedGroup", (ProbedTargetGroup,), probed)
+    replace(models, "FakeTargetGroup", group_class)
     replace_backend(models.elbv2_backends, BalancedELB)

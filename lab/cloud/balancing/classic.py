@@ -26,6 +26,7 @@ class ClassicELB(ELBBackend):
         instance_ids: Iterable[str],
         from_autoscaling: bool = False,  # noqa: ARG002 - moto's
     ) -> LoadBalancer:
+        """Register instances. It is no error if an instance is already registered."""
         balancer = self._existing(load_balancer_name)
         registered = balancer.instance_sparse_ids
         new = [instance_id for instance_id in instance_ids if instance_id not in registered]
@@ -55,19 +56,25 @@ class ClassicELB(ELBBackend):
 
         Source: API reference, InstanceState.
         """
-        registered = set(self._existing(lb_name).instance_sparse_ids)
+        balancer = self._existing(lb_name)
+        registered = set(balancer.instance_sparse_ids)
+        states = super().describe_instance_health(lb_name, instances)
         return [
-            _described(health, registered=health["InstanceId"] in registered)
-            for health in super().describe_instance_health(lb_name, instances)
+            _described(health, registered=health["InstanceId"] in registered) for health in states
         ]
 
     def _existing(self, name: str) -> LoadBalancer:
+        """Return the load balancer with this name, or raise LoadBalancerNotFoundError."""
         if name not in self.load_balancers:
             raise LoadBalancerNotFoundError(name)
         return self.load_balancers[name]
 
 
 def _described(health: dict[str, Any], *, registered: bool) -> dict[str, Any]:
+    """Add a reason and a description to moto's state of an instance.
+
+    An instance that is not registered is always `OutOfService`.
+    """
     if not registered:
         text = "Instance is not currently registered with the LoadBalancer."
         return health | {"State": "OutOfService", "ReasonCode": "Instance", "Description": text}
@@ -78,9 +85,9 @@ def _described(health: dict[str, Any], *, registered: bool) -> dict[str, Any]:
 
 def _describe_instance_health(self: ELBResponse) -> ActionResult:
     """Answer with the descriptions too, which moto leaves out."""
-    states = self.elb_backend.describe_instance_health(
-        self._get_param("LoadBalancerName"), self._get_param("Instances", [])
-    )
+    name = self._get_param("LoadBalancerName")
+    instances = self._get_param("Instances", [])
+    states = self.elb_backend.describe_instance_health(name, instances)
     return ActionResult({"InstanceStates": states})
 
 

@@ -46,11 +46,13 @@ async def forward(
 def reset(writer: asyncio.StreamWriter) -> None:
     """End the connection with a TCP reset, as a load balancer does for a target that is gone."""
     with contextlib.suppress(OSError):
-        _socket(writer).setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
+        connection = _socket(writer)
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _NO_LINGER)
     writer.transport.abort()
 
 
 async def _carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Copy bytes in one direction. When the sender closes its half, pass that on."""
     while data := await reader.read(_CHUNK):
         writer.write(data)
         await writer.drain()

@@ -23,7 +23,7 @@ WeightedGroups = tuple[tuple[str, int], ...]
 
 
 class TargetKey(NamedTuple):
-    """The same target may be in several target groups."""
+    """Identifies a target. It has the group, because a target may be in several target groups."""
 
     group_arn: str
     target_id: str
@@ -43,7 +43,13 @@ class Target:
 
 @dataclass(frozen=True)
 class Group:
-    """The settings of a target group, without its targets."""
+    """The settings of a target group, without its targets.
+
+    - `draining` has the ids of deregistered targets whose delay has not ended.
+    - `preserves_client_address`: a target that reaches itself gets no answer.
+    - `ends_connections_of_unhealthy`: an unhealthy target loses its open connections.
+    - `ends_connections_after_draining`: a deregistered target loses them after its delay.
+    """
 
     draining: frozenset[str]
     preserves_client_address: bool
@@ -53,7 +59,7 @@ class Group:
 
 @dataclass(frozen=True)
 class Plan:
-    """All listeners, targets and target groups at one moment."""
+    """All listeners, targets and target groups at one moment. `groups` are by their ARN."""
 
     listeners: dict[Endpoint, WeightedGroups]
     targets: dict[TargetKey, Target]
@@ -61,14 +67,20 @@ class Plan:
 
 
 def current(second_s: float) -> Plan:
-    """Return the plan for the current state of the API."""
+    """Return the plan for the current state of the API.
+
+    The plan has only the target groups to which a listener forwards. The times of their health
+    checks are multiplied by `second_s`.
+    """
     elbv2 = elbv2_backends[ACCOUNT][REGION]
     listeners = _listeners(elbv2)
-    used = {arn for groups in listeners.values() for arn, _ in groups}
+    used_arns: set[str] = set()
+    for weighted_groups in listeners.values():
+        used_arns.update(arn for arn, _ in weighted_groups)
     targets: dict[TargetKey, Target] = {}
     groups: dict[str, Group] = {}
     for group in list(elbv2.target_groups.values()):
-        if group.arn not in used or not isinstance(group, ProbedTargetGroup):
+        if group.arn not in used_arns or not isinstance(group, ProbedTargetGroup):
             continue
         check = _check(group, second_s)
         # Read the targets before the draining ones, so that a target which is deregistered
@@ -76,12 +88,19 @@ def current(second_s: float) -> Plan:
         for target in list(group.targets.values()):
             target_id = target["Id"]
             address = _address(group, target_id)
-            targets[TargetKey(group.arn, target_id)] = Target(address, int(target["Port"]), check)
+            key = TargetKey(group.arn, target_id)
+            port = int(target["Port"])
+            targets[key] = Target(address, port, check)
         groups[group.arn] = _settings(group)
     return Plan(listeners, targets, groups)
 
 
 def _listeners(elbv2: ELBv2Backend) -> dict[Endpoint, WeightedGroups]:
+    """Return the endpoints to listen on, each with its target groups.
+
+    Only TCP listeners of network load balancers count. Each has one endpoint for each private
+    address of its load balancer.
+    """
     listeners: dict[Endpoint, WeightedGroups] = {}
     for balancer in list(elbv2.load_balancers.values()):
         if not isinstance(balancer, AddressedLoadBalancer) or balancer.type != "network":
@@ -89,13 +108,17 @@ def _listeners(elbv2: ELBv2Backend) -> dict[Endpoint, WeightedGroups]:
         for listener in list(balancer.listeners.values()):
             if listener.protocol == "TCP":
                 for address in balancer.private_addresses.values():
-                    listeners[address, int(listener.port)] = _forwarded(listener)
+                    endpoint = (address, int(listener.port))
+                    listeners[endpoint] = _forwarded(listener)
     return listeners
 
 
 def _settings(group: ProbedTargetGroup) -> Group:
+    """Read the target group's settings from its attributes. A missing attribute is off."""
+
     def enabled(attribute: str) -> bool:
-        return str(group.attributes.get(f"{attribute}.enabled")).lower() == "true"
+        value = group.attributes.get(f"{attribute}.enabled")
+        return str(value).lower() == "true"
 
     return Group(
         draining=frozenset(group.draining()),
@@ -109,29 +132,43 @@ def _settings(group: ProbedTargetGroup) -> Group:
 
 def forget_ended(key: TargetKey) -> None:
     """Deregister a target whose instance is terminated. A stopped instance stays registered."""
-    group = elbv2_backends[ACCOUNT][REGION].target_groups.get(key.group_arn)
+    elbv2 = elbv2_backends[ACCOUNT][REGION]
+    group = elbv2.target_groups.get(key.group_arn)
     if not isinstance(group, ProbedTargetGroup) or group.target_type != "instance":
         return
-    instance = ec2_backends[ACCOUNT][REGION].get_instance_by_id(key.target_id)
+    ec2 = ec2_backends[ACCOUNT][REGION]
+    instance = ec2.get_instance_by_id(key.target_id)
     if instance is None or instance.state == "terminated":
         group.deregister([{"Id": key.target_id}])
 
 
 def _forwarded(listener: FakeListener) -> WeightedGroups:
-    return tuple(group for action in listener.default_actions for group in _groups_of(action))
+    """Return the target groups to which the listener's default actions forward."""
+    groups: list[tuple[str, int]] = []
+    for action in listener.default_actions:
+        groups.extend(_groups_of(action))
+    return tuple(groups)
 
 
 def _groups_of(action: FakeAction) -> list[tuple[str, int]]:
+    """Return the ARN and the weight of each target group of an action.
+
+    The weight is 1 by default. The list is empty if the action names no target group.
+    """
     if "ForwardConfig" in action.data:
         groups = action.data["ForwardConfig"].get("TargetGroups", [])
         return [(group["TargetGroupArn"], int(group.get("Weight", 1))) for group in groups]
-    return [(action.data["TargetGroupArn"], 1)] if "TargetGroupArn" in action.data else []
+    if "TargetGroupArn" in action.data:
+        return [(action.data["TargetGroupArn"], 1)]
+    return []
 
 
 def _address(group: ProbedTargetGroup, target_id: str) -> str | None:
+    """Return the target's IP address, or None if its instance is stopped or gone."""
     if group.target_type == "ip":
         return target_id
-    instance = ec2_backends[ACCOUNT][REGION].get_instance_by_id(target_id)
+    ec2 = ec2_backends[ACCOUNT][REGION]
+    instance = ec2.get_instance_by_id(target_id)
     # An instance that is shutting down still answers for a while. As in AWS, the health checks find
     # its end.
     if instance is None or instance.state in ("stopped", "terminated"):
@@ -140,11 +177,16 @@ def _address(group: ProbedTargetGroup, target_id: str) -> str | None:
 
 
 def _check(group: ProbedTargetGroup, second_s: float) -> HealthCheck:
+    """Return the target group's health check, with its times multiplied by `second_s`.
+
+    A port that is not a number, such as `traffic-port`, becomes None.
+    """
     port = str(group.health_check_port)
     matcher = getattr(group, "matcher", None) or {}
+    check_port = int(port) if port.isdecimal() else None
     return HealthCheck(
         protocol=group.health_check_protocol or "TCP",
-        port=int(port) if port.isdecimal() else None,
+        port=check_port,
         path=group.health_check_path or "/",
         codes=matcher.get("HttpCode", "200-399"),
         interval_s=int(group.health_check_interval_seconds) * second_s,

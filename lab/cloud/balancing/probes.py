@@ -44,7 +44,13 @@ async def probe(check: HealthCheck, address: str | None, port: int) -> Failure |
 
 
 async def _request(check: HealthCheck, address: str, port: int) -> Failure | None:
-    tls = _TLS if check.protocol in ("HTTPS", "TLS") else None
+    """Connect to the target, and return None if it passes the check.
+
+    For HTTP and HTTPS, the status must be in `check.codes`. For the other protocols, the connection
+    is enough. The caller handles timeouts and connection errors.
+    """
+    uses_tls = check.protocol in ("HTTPS", "TLS")
+    tls = _TLS if uses_tls else None
     reader, writer = await asyncio.open_connection(address, port, ssl=tls)
     try:
         if check.protocol not in ("HTTP", "HTTPS"):

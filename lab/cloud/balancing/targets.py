@@ -10,7 +10,12 @@ from dataclasses import dataclass, replace
 
 @dataclass(frozen=True)
 class HealthCheck:
-    """The health check of a target group. If `port` is None, it uses the target's traffic port."""
+    """The health check of a target group.
+
+    - `port` is None if the check uses the target's traffic port.
+    - `path` and `codes` apply only to HTTP and HTTPS. `codes` are the statuses that pass.
+    - `healthy_after` and `unhealthy_after` are numbers of equal results in a row.
+    """
 
     protocol: str
     port: int | None
@@ -61,14 +66,15 @@ STOPPED = Health("unused", "Target.InvalidState", "Target is in the stopped stat
 
 
 def after_check(health: Health, failure: Failure | None, check: HealthCheck) -> Health:
-    """Return the health after one more check.
+    """Return the health after one more check. `failure` is None if the check passed.
 
     A new target becomes healthy with its first successful check. Any other change needs as many
     equal results in a row as the target group says.
     """
     counted = replace(health, against=health.against + 1)
     if failure is None:
-        if health.state in ("initial", "healthy") or counted.against >= check.healthy_after:
+        passed_often_enough = counted.against >= check.healthy_after
+        if health.state in ("initial", "healthy") or passed_often_enough:
             return HEALTHY
     elif health.state == "unhealthy" or counted.against >= check.unhealthy_after:
         return Health("unhealthy", failure.reason, failure.description)
