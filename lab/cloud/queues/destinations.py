@@ -13,7 +13,7 @@ class UnsupportedTargetError(Exception):
 
 
 def service_of(arn: str) -> str:
-    """Return the service of an ARN, such as `sqs` for arn:aws:sqs:…"""
+    """Return the service of an ARN, such as `sqs`, or "" if the text is not an ARN."""
     parts = arn.split(":", 5)
     return parts[2] if len(parts) == 6 else ""
 
@@ -27,7 +27,11 @@ def send(
 ) -> None:
     """Send `body` to a queue, or publish it to a topic.
 
-    moto raises its own exceptions if the target does not exist or refuses.
+    `group_id` is the message group. `attributes` become message attributes of the type String. Only
+    a topic uses `subject`.
+
+    Raise UnsupportedTargetError for any other ARN. moto raises its own exceptions if the target
+    does not exist or refuses.
     """
     texts = (attributes or {}).items()
     match service_of(arn):
@@ -36,9 +40,8 @@ def send(
             sqs_attributes = {
                 name: {"DataType": "String", "StringValue": text} for name, text in texts
             }
-            sqs_backends[ACCOUNT][REGION].send_message(
-                queue_name, body, message_attributes=sqs_attributes, group_id=group_id
-            )
+            sqs = sqs_backends[ACCOUNT][REGION]
+            sqs.send_message(queue_name, body, message_attributes=sqs_attributes, group_id=group_id)
         case "sns":
             sns_attributes = {name: {"Type": "String", "Value": text} for name, text in texts}
             topic = sns_backends[ACCOUNT][REGION].get_topic(arn)

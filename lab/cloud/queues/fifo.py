@@ -35,11 +35,13 @@ class Deduplication:
         self._clock = clock
         self._window_s = window_s
         self._seen: dict[tuple[str, str], tuple[float, Message]] = {}
+        """By message group and deduplication id: the end of the window, and the first message."""
 
     def earlier(self, message: Message, per_group: bool) -> Message | None:
         """Return the earlier message that this one repeats.
 
-        If there is none, remember this message and return None.
+        If there is none, remember this message and return None. With `per_group`, only messages of
+        the same message group are compared.
         """
         if message.deduplication_id is None:
             return None
@@ -52,7 +54,8 @@ class Deduplication:
         if key in self._seen:
             _, earlier = self._seen[key]
             return earlier
-        self._seen[key] = (now + self._window_s, message)
+        window_end = now + self._window_s
+        self._seen[key] = (window_end, message)
         return None
 
 
@@ -68,7 +71,8 @@ class OrderedQueue(Queue):
         self._deduplication = Deduplication(self.clock)
         # SQS's sequence numbers have 20 digits and increase. The distance between two numbers is
         # arbitrary.
-        self._sequence = int(time.time() * 1e6) * 256
+        now_us = int(time.time() * 1e6)
+        self._sequence = now_us * 256
         super().__init__(name, region, account_id, **kwargs)
 
     def add_message(self, message: Message) -> None:
@@ -95,10 +99,11 @@ class OrderedQueue(Queue):
         visibility_s: int | None = None,
         unless: Callable[[], bool] = lambda: False,
     ) -> list[Message]:
-        """Receive up to `count` messages.
+        """Receive up to `count` messages. The list is empty if none came in time.
 
-        Wait up to `wait_s` for the first message, but only until `unless` returns true. Without
-        `visibility_s`, the queue's current visibility timeout applies.
+        Wait up to `wait_s` for the first message, but only until `unless` returns true. Call `wake`
+        to have `unless` checked at once. Without `visibility_s`, the queue's current visibility
+        timeout applies.
         """
         deadline = time.monotonic() + wait_s
         with self._messages_lock:
@@ -107,7 +112,8 @@ class OrderedQueue(Queue):
                 remaining_s = deadline - time.monotonic()
                 if messages or remaining_s <= 0 or unless():
                     return messages
-                self._messages_lock.wait(min(remaining_s, self._next_change_s()))
+                pause_s = min(remaining_s, self._next_change_s())
+                self._messages_lock.wait(pause_s)
 
     def wake(self) -> None:
         """Wake all receivers that wait in `take`, so that they check the queue again."""
@@ -115,6 +121,10 @@ class OrderedQueue(Queue):
             self._messages_lock.notify_all()
 
     def delete_message(self, receipt_handle: str) -> None:
+        """Delete a message if the receipt handle allows it (see `_may_delete`).
+
+        Wake the receivers, because the next message of the same group may now be available.
+        """
         with self._messages_lock:
             for message in self._messages:
                 if message.had_receipt_handle(receipt_handle):
@@ -143,6 +153,7 @@ class OrderedQueue(Queue):
             self._accept(message)
 
     def _accept(self, message: Message) -> None:
+        """Append the message, and wake the receivers. The caller holds the queue's lock."""
         self._messages.append(message)
         self._messages_lock.notify_all()
 
@@ -152,13 +163,13 @@ class OrderedQueue(Queue):
         After a later receive, an older handle deletes nothing. On a FIFO queue, an expired handle
         is an error.
         """
-        current = bool(message.receipt_handle == receipt_handle)
-        if self.fifo_queue and (not current or message.visible):
+        is_latest_handle = bool(message.receipt_handle == receipt_handle)
+        if self.fifo_queue and (not is_latest_handle or message.visible):
             reason = "Reason: The receipt handle has expired."
             raise InvalidParameterValue(
                 f"Value {receipt_handle} for parameter ReceiptHandle is invalid. {reason}"
             )
-        return current
+        return is_latest_handle
 
     def _take_now(self, count: int, visibility_s: int | None) -> list[Message]:
         """Receive up to `count` messages without waiting.
@@ -172,7 +183,8 @@ class OrderedQueue(Queue):
         ]
         blocked: set[str] = set()
         if self.fifo_queue:
-            blocked = {message.group_id or "" for message in self._messages if not message.visible}
+            in_flight = [message for message in self._messages if not message.visible]
+            blocked = {message.group_id or "" for message in in_flight}
         if visibility_s is None:
             visibility_s = int(self.visibility_timeout)
         received: list[Message] = []
@@ -193,19 +205,25 @@ class OrderedQueue(Queue):
         return received
 
     def _received_too_often(self, message: Message) -> bool:
+        """Return whether the message must move to the dead-letter queue, if the queue has one."""
         policy = self.redrive_policy
         if self.dead_letter_queue is None or not policy:
             return False
-        return int(message.approximate_receive_count) >= int(policy["maxReceiveCount"])
+        receive_count = int(message.approximate_receive_count)
+        return receive_count >= int(policy["maxReceiveCount"])
 
     def _expired(self, message: Message, now_ms: float) -> bool:
+        """Return whether the message has reached the end of the queue's retention period."""
         retention_s = int(self.message_retention_period)
-        return (message.sent_timestamp or 0) + retention_s * 1000 <= now_ms
+        sent_ms = message.sent_timestamp or 0
+        expires_ms = sent_ms + retention_s * 1000
+        return expires_ms <= now_ms
 
     def _next_change_s(self) -> float:
         """Return the time until the next message becomes visible by itself.
 
-        moto shows a message only from the next millisecond on.
+        moto shows a message only from the next millisecond on. If no message is delayed or in
+        flight, return one hour.
         """
         now_ms = unix_time_millis()
         changes_ms: list[float] = [message.visible_at for message in self._messages]
@@ -213,7 +231,8 @@ class OrderedQueue(Queue):
         future_ms = [change_ms for change_ms in changes_ms if change_ms >= now_ms]
         if not future_ms:
             return 3600.0
-        wait_s: float = (min(future_ms) - now_ms) / 1000 + 0.001
+        wait_ms = min(future_ms) - now_ms
+        wait_s: float = wait_ms / 1000 + 0.001
         return wait_s
 
 
@@ -223,7 +242,8 @@ class OrderedSQS(SQSBackend):
     def send_message(self, *given: Any, **named: Any) -> Message:
         """Store the trace of the sending function with the message."""
         if trace := trace_of_request():
-            named["system_attributes"] = {ATTRIBUTE: {"DataType": "String", "StringValue": trace}}
+            trace_attribute = {"DataType": "String", "StringValue": trace}
+            named["system_attributes"] = {ATTRIBUTE: trace_attribute}
         return super().send_message(*given, **named)
 
     def receive_message(
@@ -234,8 +254,14 @@ class OrderedSQS(SQSBackend):
         visibility_timeout: int,
         message_attribute_names: list[str] | None = None,
     ) -> list[Message]:
+        """Receive messages, and wait up to `wait_seconds_timeout` for the first.
+
+        Return copies, so that the stored messages keep the attributes that the caller did not ask
+        for.
+        """
         queue = _ordered(self.get_queue(queue_name))
-        messages = deepcopy(queue.take(count, wait_seconds_timeout, visibility_timeout))
+        received = queue.take(count, wait_seconds_timeout, visibility_timeout)
+        messages = deepcopy(received)
         for message in messages:
             models._filter_message_attributes(message, message_attribute_names or [])
         return messages
@@ -243,18 +269,22 @@ class OrderedSQS(SQSBackend):
     def change_message_visibility(
         self, queue_name: str, receipt_handle: str, visibility_timeout: int
     ) -> None:
+        """Change the visibility timeout of a message, and wake the queue's receivers."""
         change = super().change_message_visibility
         queue = _ordered(self.get_queue(queue_name))
         queue.change_visibility(lambda: change(queue_name, receipt_handle, visibility_timeout))
 
     def purge_queue(self, queue_name: str) -> None:
+        """Delete all messages under the queue's lock."""
         with self.get_queue(queue_name)._messages_lock:
             super().purge_queue(queue_name)
 
 
 def queue_of(arn: str) -> OrderedQueue | None:
     """Return the queue with this ARN, or None if it does not exist."""
-    queue = models.sqs_backends[ACCOUNT][REGION].queues.get(arn.rsplit(":", 1)[-1])
+    backend = models.sqs_backends[ACCOUNT][REGION]
+    name = arn.rsplit(":", 1)[-1]
+    queue = backend.queues.get(name)
     return None if queue is None else _ordered(queue)
 
 
@@ -264,11 +294,13 @@ def install(clock: Callable[[], float] = time.time) -> None:
     Call this before the first backend is created. `clock` returns seconds. It measures the five
     minutes of deduplication.
     """
-    replace(models, "Queue", type("ClockedQueue", (OrderedQueue,), {"clock": staticmethod(clock)}))
+    queue_class = type("ClockedQueue", (OrderedQueue,), {"clock": staticmethod(clock)})
+    replace(models, "Queue", queue_class)
     replace_backend(models.sqs_backends, OrderedSQS)
 
 
 def _ordered(queue: Queue) -> OrderedQueue:
+    """Return moto's queue as an `OrderedQueue`. The extension must be installed first."""
     if not isinstance(queue, OrderedQueue):
         raise RuntimeError(
             f"The queue {queue.name} was made before the SQS extension was installed."
