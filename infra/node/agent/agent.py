@@ -1,4 +1,9 @@
-"""The agent of a machine, and what it has measured so far."""
+"""The agent of a machine, and what it has measured so far.
+
+`main` runs `restart_hung_services`, `measure`, `report` and `send`, each in its own thread. The
+first two keep their results in the agent, and the other two read them. So a slow API server or a
+slow CloudWatch does not delay a restart.
+"""
 
 from __future__ import annotations
 
@@ -25,14 +30,27 @@ SEND_EVERY_S = 300.0
 KEPT_READINGS = 62
 """The readings of one hour, because leader changes are counted over an hour."""
 
-Probes = Callable[[], Mapping[str, Callable[[], ProbeResult]]]
+Probe = Callable[[], ProbeResult]
+Probes = Callable[[], Mapping[str, Probe]]
 
 
 @dataclass
 class Agent:
-    """The agent's inputs and its results.
+    """The agent of one machine, with its inputs and its results.
 
-    `questions` returns the probes for the services that this machine runs now.
+    The caller gives the inputs:
+
+    - `questions` returns the probes for the services that this machine runs now.
+    - `read` takes one reading of the machine's values.
+    - `send_metrics` sends values to CloudWatch, by the name of each metric.
+    - `restart` restarts the service with the given name.
+    - `ledger` has the restarts since the boot, including those that Regrow requested.
+
+    The periodic tasks keep the results:
+
+    - `courses` has the history of each service, by its name.
+    - `readings` has the readings of about the last hour, the oldest first.
+    - `broken_since_s` says for each broken limit since when it is broken, by `clock`.
     """
 
     questions: Probes
@@ -56,8 +74,13 @@ class Agent:
         self._sent_at_s = self.clock()
 
     def probe(self) -> tuple[ServiceHistory, ...]:
-        """Probe each service once, all at the same time."""
-        results = self._checks.take(self.questions(), ANSWER_WITHIN_S + 1)
+        """Probe each service once, all at the same time.
+
+        Return the updated history of each service, in the order of `PARTS`. If a service no longer
+        has a probe, its history is forgotten.
+        """
+        probes = self.questions()
+        results = self._checks.take(probes, ANSWER_WITHIN_S + 1)
         now_s = self.clock()
         courses = {}
         for part in PARTS:
@@ -67,13 +90,19 @@ class Agent:
             # The probe itself failed or was too slow. That does not prove that the service hangs.
             if isinstance(result, NodeError):
                 result = ProbeResult(ServiceState.UNWELL, str(result))
-            courses[part.name] = followed(self.courses.get(part.name), part, result, now_s)
+            earlier_history = self.courses.get(part.name)
+            courses[part.name] = followed(earlier_history, part, result, now_s)
         self.courses = courses
         return tuple(courses.values())
 
     def restart_hung_services(self) -> None:
-        """Probe the services, and restart one that hangs."""
-        verdict = next_restart(self.probe(), self.ledger.read(), self.clock())
+        """Probe the services, and restart one that hangs.
+
+        Raises NodeError if the restart fails.
+        """
+        histories = self.probe()
+        restarts = self.ledger.read()
+        verdict = next_restart(histories, restarts, self.clock())
         if verdict is None:
             return
         log(f"{verdict.reason}; it is started again")
@@ -81,48 +110,72 @@ class Agent:
         log(f"{verdict.part} was started again")
 
     def measure(self) -> None:
+        """Take a reading, and note which limits are broken since when."""
         self.readings.append(self.read())
-        self.broken_since_s = metrics.broken_since(
-            self.broken_since_s, self.gauges(), self.limits, self.clock()
-        )
+        gauges = self.gauges()
+        now_s = self.clock()
+        self.broken_since_s = metrics.broken_since(self.broken_since_s, gauges, self.limits, now_s)
 
     def gauges(self, over_s: float = MEASURE_EVERY_S) -> dict[str, Gauge]:
+        """Return the current values by metric name, from the readings that were already taken.
+
+        Rates cover the last `over_s` seconds. The result is empty before the first reading.
+        """
         return metrics.metric_values(tuple(self.readings), over_s)
 
     def values(self) -> dict[str, float]:
-        """Return all present values, and the number of restarts in the last hour."""
+        """Return all present values, and the number of restarts in the last hour.
+
+        These are the values for Prometheus. `send` computes those for CloudWatch over a longer
+        time.
+        """
         now_s = self.clock()
-        values = {name: gauge.value for name, gauge in self.gauges().items()}
-        restarts = sum(now_s - restart.at_s <= metrics.AN_HOUR_S for restart in self.ledger.read())
+        gauges = self.gauges()
+        values = {name: gauge.value for name, gauge in gauges.items()}
+        restart_ages_s = [now_s - restart.at_s for restart in self.ledger.read()]
+        restarts = sum(age_s <= metrics.AN_HOUR_S for age_s in restart_ages_s)
         return {**values, "AgentRestartsPerHour": float(restarts)}
 
     def report(self) -> None:
-        """Write the Node's conditions if they have changed, and repeat them from time to time."""
+        """Write the Node's conditions if they have changed, and repeat them from time to time.
+
+        A new message alone is no change. If the API call fails, NodeError is raised, and the next
+        report tries again.
+        """
         now_s = self.clock()
         histories = tuple(self.courses.values())
-        wanted = (
-            *conditions.of_parts(histories, self.ledger.read(), now_s),
-            *conditions.of_figures(self.gauges(), self.limits, self.broken_since_s, now_s),
-        )
+        restarts = self.ledger.read()
+        of_services = conditions.of_parts(histories, restarts, now_s)
+        gauges = self.gauges()
+        of_limits = conditions.of_figures(gauges, self.limits, self.broken_since_s, now_s)
+        wanted = (*of_services, *of_limits)
         if not wanted:
             return
         is_unchanged = _without_messages(wanted) == _without_messages(self._reported)
-        if is_unchanged and now_s - self._reported_at_s < REPEATED_AFTER_S:
+        since_report_s = now_s - self._reported_at_s
+        if is_unchanged and since_report_s < REPEATED_AFTER_S:
             return
-        written = conditions.to_write(wanted, self.node.read(), datetime.now(timezone.utc))
+        current_node = self.node.read()
+        now = datetime.now(timezone.utc)
+        written = conditions.to_write(wanted, current_node, now)
         if written:
             self.node.write(written)
         self._reported = wanted
         self._reported_at_s = now_s
 
     def send(self) -> None:
-        """Send the values of the last minutes to CloudWatch, with the number of restarts."""
+        """Send the values of the last minutes to CloudWatch, with the number of restarts.
+
+        Restarts are counted since the last call that succeeded. So a failed call loses no restart.
+        """
         if len(self.readings) < 2:
             # The agent has just started and has nothing to compare yet.
             return
         now_s = self.clock()
-        values = {name: gauge.value for name, gauge in self.gauges(SEND_EVERY_S).items()}
-        restarts = sum(self._sent_at_s < restart.at_s <= now_s for restart in self.ledger.read())
+        gauges = self.gauges(SEND_EVERY_S)
+        values = {name: gauge.value for name, gauge in gauges.items()}
+        restart_times_s = [restart.at_s for restart in self.ledger.read()]
+        restarts = sum(self._sent_at_s < at_s <= now_s for at_s in restart_times_s)
         self.send_metrics({**values, "AgentRestarts": float(restarts)})
         self._sent_at_s = now_s
 

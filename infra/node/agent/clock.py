@@ -23,7 +23,8 @@ _REQUEST = b"\x23" + bytes(47)
 def offset_by_ntp(service: tuple[str, int] = TIME_SERVICE, within_s: float = WITHIN_S) -> float:
     """Return how many seconds this clock is behind the time service (RFC 5905).
 
-    Raises OSError if the service does not answer.
+    A negative value means that this clock is ahead. Raises OSError if the service does not answer,
+    or if its answer has no valid time.
     """
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as connection:
         connection.settimeout(within_s)
@@ -32,45 +33,56 @@ def offset_by_ntp(service: tuple[str, int] = TIME_SERVICE, within_s: float = WIT
         connection.send(_REQUEST)
         answer = connection.recv(512)
         answer_received = time.time()
-    if len(answer) < 48 or answer[1] == 0:
-        raise OSError(f"{service[0]} does not know the time itself")
+    is_incomplete = len(answer) < 48
+    # The second byte is the stratum. With stratum 0, the answer has no valid time.
+    if is_incomplete or answer[1] == 0:
+        raise OSError(f"{service[0]} sent no valid time")
     request_received = _seconds(answer[32:40])
     answer_sent = _seconds(answer[40:48])
-    return ((request_received - request_sent) + (answer_sent - answer_received)) / 2
+    # Each difference includes the travel time, with opposite signs. So the mean cancels it.
+    request_difference_s = request_received - request_sent
+    answer_difference_s = answer_sent - answer_received
+    return (request_difference_s + answer_difference_s) / 2
 
 
 def _seconds(timestamp: bytes) -> float:
+    """Convert an NTP timestamp, which counts from 1900, to seconds since 1970."""
     seconds, fraction = struct.unpack(">II", timestamp)
-    return float(seconds - _SINCE_1900_S + fraction / 2**32)
+    whole_seconds = seconds - _SINCE_1900_S
+    return float(whole_seconds + fraction / 2**32)
 
 
 def offset_by_http(url: str, within_s: float = WITHIN_S) -> float:
     """Return how many seconds this clock is at least behind a server. A negative value means ahead.
 
-    Only a minimum is known, because the server's answer has whole seconds.
+    Only a minimum is known, because the server's Date header has whole seconds. Raises OSError if
+    the server does not answer, or sends no such header.
     """
     scheme, host, *_ = urlsplit(url)
-    kind = http.client.HTTPSConnection if scheme == "https" else http.client.HTTPConnection
-    connection = kind(host, timeout=within_s)
+    is_https = scheme == "https"
+    connection_class = http.client.HTTPSConnection if is_https else http.client.HTTPConnection
+    connection = connection_class(host, timeout=within_s)
     try:
         asked = time.time()
         connection.request("HEAD", "/")
         date = connection.getresponse().getheader("Date")
-        heard = time.time()
+        answered = time.time()
     except http.client.HTTPException as problem:
         raise OSError(f"{host}: {problem!r}") from problem
     finally:
         connection.close()
     if date is None:
-        raise OSError(f"{host} does not say what time it is")
+        raise OSError(f"{host} sent no Date header")
     server_time = parsedate_to_datetime(date).timestamp()
-    return at_least(server_time, asked, heard)
+    return at_least(server_time, asked, answered)
 
 
 def at_least(server_time: float, asked: float, heard: float) -> float:
     """Return the smallest offset that explains the server's time.
 
-    `asked` and `heard` are the times on this machine before and after the request.
+    `asked` and `heard` are the times on this machine before and after the request. The server cuts
+    off fractions, so its real time was up to a second later. The result is 0 if both clocks may
+    agree.
     """
     if server_time > heard:
         return server_time - heard

@@ -1,4 +1,9 @@
-"""Reads the values of a machine from the kernel, its certificates and its control plane."""
+"""Reads the values of a machine from the kernel, its certificates and its control plane.
+
+Each source is a function that returns a `Sample`, or raises an error. `machine_sources` and
+`control_plane_sources` list them, and `read` runs them. A gauge has the name of its limit in
+limits.json. Counters and histograms have internal names, from which `metrics` computes rates.
+"""
 
 from __future__ import annotations
 
@@ -30,6 +35,7 @@ DISKS = ("/", "/var/lib/containerd", "/var/lib/kubelet", "/var/lib/etcd", "/var/
 KUBERNETES = Path("/etc/kubernetes")
 KUBELET_PKI = Path("/var/lib/kubelet/pki")
 SINGLE_OBJECTS = frozenset({"GET", "POST", "PUT", "PATCH", "DELETE"})
+"""The verbs whose durations count for the API server's latency."""
 _CERTIFICATE = re.compile(r"client-certificate-data: *(\S+)")
 _KEY = re.compile(r"client-key-data: *(\S+)")
 """Both match a kubeconfig as kubeadm writes it, in YAML."""
@@ -39,7 +45,11 @@ _A_YEAR = timedelta(days=365)
 
 @dataclass
 class Sample:
-    """The values that one check has read."""
+    """The values that one check has read.
+
+    - `gauges` are values of this moment, by the name of their metric.
+    - `counters` and `histograms` are running totals. `metrics` computes rates from two readings.
+    """
 
     gauges: dict[str, Gauge] = field(default_factory=dict)
     counters: dict[str, float] = field(default_factory=dict)
@@ -49,19 +59,30 @@ class Sample:
 def read(
     checks: Checks[Sample], sources: Mapping[str, Callable[[], Sample]], within_s: float = WITHIN_S
 ) -> Reading:
+    """Read all sources at the same time, and merge their samples into one reading.
+
+    If a source fails or takes longer than `within_s`, its values are missing. The reading then has
+    the reason in `unread`, under the name of the source.
+    """
     total = Sample()
     unread = {}
-    for name, sample in checks.take(sources, within_s).items():
+    results = checks.take(sources, within_s)
+    for name, sample in results.items():
         if isinstance(sample, NodeError):
             unread[name] = str(sample)
             continue
         total.gauges.update(sample.gauges)
         total.counters.update(sample.counters)
         total.histograms.update(sample.histograms)
-    return Reading(time.monotonic(), total.gauges, total.counters, total.histograms, unread)
+    now_s = time.monotonic()
+    return Reading(now_s, total.gauges, total.counters, total.histograms, unread)
 
 
 def machine_sources(aws_url: str) -> dict[str, Callable[[], Sample]]:
+    """Return the checks that every machine has, by name.
+
+    The clock is compared with the server at `aws_url` if the time service does not answer.
+    """
     return {
         "processor": processor,
         "memory": memory,
@@ -73,39 +94,57 @@ def machine_sources(aws_url: str) -> dict[str, Callable[[], Sample]]:
 
 
 def control_plane_sources(address: str) -> dict[str, Callable[[], Sample]]:
-    return {"API server": lambda: api_server(f"{address}:{API_PORT}"), "etcd": etcd}
+    """Return the additional checks of a control plane, whose API server listens at `address`."""
+    endpoint = f"{address}:{API_PORT}"
+    return {"API server": lambda: api_server(endpoint), "etcd": etcd}
 
 
 def processor(file: Path = Path("/proc/stat")) -> Sample:
-    """Return the processor's ticks. User time already includes the time of guests (proc(5))."""
-    all_processors = file.read_text().split("\n", 1)[0]
-    ticks = map(float, all_processors.split()[1:9])
+    """Return the processor's ticks. User time already includes the time of guests (proc(5)).
+
+    The counter `cpu` has all ticks. `cpu_busy` leaves out idle time and the time of waiting for
+    I/O.
+    """
+    lines = file.read_text().split("\n", 1)
+    # The first line has the sums for all processors.
+    columns = lines[0].split()
+    ticks = map(float, columns[1:9])
     user, nice, system, idle, waiting, *others = ticks
     busy = user + nice + system + sum(others)
-    return Sample(counters={"cpu_busy": busy, "cpu": busy + idle + waiting})
+    total = busy + idle + waiting
+    return Sample(counters={"cpu_busy": busy, "cpu": total})
 
 
 def memory(file: Path = Path("/proc/meminfo")) -> Sample:
+    """Return the share of the memory that the kernel does not count as available."""
     kib = {}
     for line in file.read_text().splitlines():
         name, size, *_ = line.split()
         kib[name] = float(size)
     free_share = kib["MemAvailable:"] / kib["MemTotal:"]
-    return Sample(gauges={"MemoryUsedPercent": Gauge(100 * (1 - free_share))})
+    used_percent = 100 * (1 - free_share)
+    return Sample(gauges={"MemoryUsedPercent": Gauge(used_percent)})
 
 
 def disks(paths: Iterable[str] = DISKS) -> Sample:
-    """Return the fullest disk. As in df, space that only root can use is not free."""
+    """Return the fullest disk. As in df, space that only root can use is not free.
+
+    Space and inodes each have their own gauge, whose detail is the path. A path that is no
+    directory on this machine is skipped.
+    """
     space = [Gauge(0.0)]
     inodes = [Gauge(0.0)]
     for path in filter(os.path.isdir, paths):
         disk = os.statvfs(path)
         used = disk.f_blocks - disk.f_bfree
         total = used + disk.f_bavail
-        space.append(Gauge(100 * used / max(1, total), path))
+        space_percent = 100 * used / max(1, total)
+        space.append(Gauge(space_percent, path))
         # Some file systems have no fixed number of inodes.
         if disk.f_files:
-            inodes.append(Gauge(100 * (1 - disk.f_ffree / disk.f_files), path))
+            free_inode_share = disk.f_ffree / disk.f_files
+            inode_percent = 100 * (1 - free_inode_share)
+            inodes.append(Gauge(inode_percent, path))
     percent = attrgetter("value")
     return Sample(
         gauges={
@@ -121,17 +160,25 @@ def network(file: Path = Path("/proc/net/dev")) -> Sample:
     The links of pods come and go, but they have no such errors.
     """
     errors = 0.0
-    for line in file.read_text().splitlines()[2:]:
+    # The first two lines are headings.
+    link_lines = file.read_text().splitlines()[2:]
+    for line in link_lines:
         name, _, counts = line.partition(":")
         if name.strip() == "lo":
             continue
         columns = counts.split()
-        received, sent = columns[2], columns[10]
-        errors += float(received) + float(sent)
+        receive_errors = float(columns[2])
+        send_errors = float(columns[10])
+        errors += receive_errors + send_errors
     return Sample(counters={"network_errors": errors})
 
 
 def clock_offset(aws_url: str) -> Sample:
+    """Return how many milliseconds the clock is off. The detail has the direction and the source.
+
+    If the time service fails, the server at `aws_url` is asked instead. That result is only a
+    minimum. Raises OSError if both fail.
+    """
     try:
         offset_s = clock.offset_by_ntp()
         source = "Amazon Time Sync Service"
@@ -144,7 +191,8 @@ def clock_offset(aws_url: str) -> Sample:
         direction = "ahead of"
     else:
         direction = "in step with"
-    offset = Gauge(abs(1000 * offset_s), f"{direction} {source}")
+    offset_ms = abs(1000 * offset_s)
+    offset = Gauge(offset_ms, f"{direction} {source}")
     return Sample(gauges={"ClockOffsetMs": offset})
 
 
@@ -152,34 +200,40 @@ def certificates(kubernetes: Path = KUBERNETES, kubelet: Path = KUBELET_PKI) -> 
     """Return the smallest share of its lifetime that any certificate has left.
 
     These are the certificates of the kubelet and the control plane, and those in kubeconfigs. A
-    file without a certificate is skipped.
+    file without a certificate is skipped. The detail names the file and the end of its validity.
+    Raises NodeError if no certificate is found.
     """
     validities: dict[str, tuple[datetime, datetime]] = {}
-    files = (
-        *kubelet.glob("*-current.pem"),
-        *(kubernetes / "pki").glob("**/*.crt"),
-        *kubernetes.glob("*.conf"),
-    )
-    for file in files:
+    kubelet_files = kubelet.glob("*-current.pem")
+    control_plane_files = (kubernetes / "pki").glob("**/*.crt")
+    kubeconfigs = kubernetes.glob("*.conf")
+    for file in (*kubelet_files, *control_plane_files, *kubeconfigs):
         with suppress(OSError, ValueError, LookupError, StopIteration):
             pem = file.read_text()
             if file.suffix == ".conf":
                 pem = _pem_in(pem, _CERTIFICATE)
             if pem:
-                validities[str(file)] = validity(_der(pem))
+                certificate = _der(pem)
+                validities[str(file)] = validity(certificate)
     if not validities:
-        raise NodeError("there is none")
+        raise NodeError("no certificate was found")
     now = datetime.now(timezone.utc)
-    percents = {name: left_percent(begin, end, now) for name, (begin, end) in validities.items()}
-    first = min(percents, key=lambda name: percents[name])
-    _, end = validities[first]
-    detail = f"{first} until {end:%Y-%m-%d %H:%MZ}"
-    return Sample(gauges={"CertificateLeftPercent": Gauge(percents[first], detail)})
+    percents = {}
+    for path, (begin, end) in validities.items():
+        percents[path] = left_percent(begin, end, now)
+    most_urgent = min(percents, key=lambda path: percents[path])
+    _, end = validities[most_urgent]
+    detail = f"{most_urgent} until {end:%Y-%m-%d %H:%MZ}"
+    left = Gauge(percents[most_urgent], detail)
+    return Sample(gauges={"CertificateLeftPercent": left})
 
 
 def left_percent(begin: datetime, end: datetime, now: datetime) -> float:
-    """Return the share of its lifetime that is left. The lifetime counts as a year at most,
-    because kubeadm may date a new certificate back to the start of its authority.
+    """Return how many percent of a certificate's lifetime are left.
+
+    The lifetime counts as a year at most. That is because kubeadm may date a new certificate back
+    to the start of its authority. So the result exceeds 100 if more than a year is left. It is
+    negative if the certificate has expired.
     """
     lifetime = min(end - begin, _A_YEAR)
     return 100 * ((end - now) / lifetime)
@@ -188,14 +242,17 @@ def left_percent(begin: datetime, end: datetime, now: datetime) -> float:
 def _pem_in(kubeconfig: str, field: re.Pattern[str]) -> str:
     """Return the PEM text in a kubeconfig. It is empty if the kubeconfig names a file instead."""
     data = field.search(kubeconfig)
-    return base64.b64decode(data[1]).decode() if data else ""
+    if not data:
+        return ""
+    return base64.b64decode(data[1]).decode()
 
 
 def _der(pem: str) -> bytes:
     """Return the first certificate in a file that may also have a key."""
     begin = "-----BEGIN CERTIFICATE-----"
     end = "-----END CERTIFICATE-----"
-    content = pem.partition(begin)[2].partition(end)[0]
+    after_begin = pem.partition(begin)[2]
+    content = after_begin.partition(end)[0]
     return ssl.PEM_cert_to_DER_cert(begin + content + end)
 
 
@@ -207,12 +264,15 @@ def validity(der: bytes) -> tuple[datetime, datetime]:
     """
     _, certificate = next(_values(der))
     _, body = next(_values(certificate))
+    # 0xA0 is the tag of the optional version.
     fields = [value for tag, value in _values(body) if tag != 0xA0]
-    begin, end = (_parse_time(tag, value.decode()) for tag, value in _values(fields[3]))
+    times = _values(fields[3])
+    begin, end = (_parse_time(tag, value.decode()) for tag, value in times)
     return begin, end
 
 
 def _parse_time(tag: int, text: str) -> datetime:
+    """Parse a time of a certificate, such as `260131120000Z`. `tag` is its DER type."""
     # UTCTime has only two digits for the year.
     if tag == 0x17:
         century = "20" if text < "50" else "19"
@@ -221,25 +281,38 @@ def _parse_time(tag: int, text: str) -> datetime:
 
 
 def _values(der: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the tag and the content of each value, one after another."""
+    """Yield the tag and the content of each DER value, one after another.
+
+    Nested values stay encoded. To read them, call this function again with the content.
+    """
     while der:
+        tag = der[0]
         length = der[1]
         begin = 2
+        # If the top bit is set, the other bits say how many bytes the length has.
         if length & 0x80:
             begin += length & 0x7F
-            length = int.from_bytes(der[2:begin], "big")
+            length_bytes = der[2:begin]
+            length = int.from_bytes(length_bytes, "big")
         end = begin + length
-        yield der[0], der[begin:end]
+        yield tag, der[begin:end]
         der = der[end:]
 
 
 def admin_connection(endpoint: str, within_s: float = WITHIN_S) -> http.client.HTTPSConnection:
-    """Return a connection to this control plane's API server, with kubeadm's admin certificate."""
+    """Return a connection to this control plane's API server, with kubeadm's admin certificate.
+
+    `ssl` loads a key only from a file. So the key is briefly in a file in memory. Each thread has
+    its own file, because several threads may connect at once.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(CLUSTER_CA)
     kubeconfig = ADMIN_KUBECONFIG.read_text()
-    pem = _pem_in(kubeconfig, _CERTIFICATE) + _pem_in(kubeconfig, _KEY)
-    file = write_secret(f"watch-{threading.get_native_id()}.pem", pem)
+    certificate = _pem_in(kubeconfig, _CERTIFICATE)
+    key = _pem_in(kubeconfig, _KEY)
+    pem = certificate + key
+    file_name = f"watch-{threading.get_native_id()}.pem"
+    file = write_secret(file_name, pem)
     try:
         context.load_cert_chain(file)
     finally:
@@ -248,19 +321,27 @@ def admin_connection(endpoint: str, within_s: float = WITHIN_S) -> http.client.H
 
 
 def api_server(endpoint: str) -> Sample:
-    """Return how long requests for single objects took, and how many of all requests failed."""
+    """Return how long requests for single objects took, and how many of all requests failed.
+
+    A request has failed if its status is 5xx. All values are running totals from the API server's
+    metrics page.
+    """
     requests = "apiserver_request_total"
     durations = "apiserver_request_duration_seconds_bucket"
     calls = 0.0
     errors = 0.0
     buckets: defaultdict[float, float] = defaultdict(float)
-    for name, labels, value in _read_metrics(admin_connection(endpoint), (requests, durations)):
+    connection = admin_connection(endpoint)
+    wanted = (requests, durations)
+    for name, labels, value in _read_metrics(connection, wanted):
         if name == durations:
             if _is_for_single_object(labels):
-                buckets[float(labels["le"])] += value
+                upper_bound_s = float(labels["le"])
+                buckets[upper_bound_s] += value
             continue
         calls += value
-        if labels["code"].startswith("5"):
+        is_server_error = labels["code"].startswith("5")
+        if is_server_error:
             errors += value
     return Sample(
         counters={"api_calls": calls, "api_errors": errors},
@@ -269,7 +350,10 @@ def api_server(endpoint: str) -> Sample:
 
 
 def _is_for_single_object(labels: Mapping[str, str]) -> bool:
-    if labels["scope"] != "resource" or labels["verb"] not in SINGLE_OBJECTS:
+    """Return whether a sample is about requests for one object, and not for its subresource."""
+    if labels["scope"] != "resource":
+        return False
+    if labels["verb"] not in SINGLE_OBJECTS:
         return False
     return not labels["subresource"]
 
@@ -277,14 +361,17 @@ def _is_for_single_object(labels: Mapping[str, str]) -> bool:
 def cluster(connection: http.client.HTTPConnection) -> dict[str, float]:
     """Return the values that the last sweep measured, and its time.
 
-    The time is `SweptAt`, in seconds since 1970.
+    The time is `SweptAt`, in seconds since 1970. The values come from the ConfigMap
+    `regrow-figures`. Raises NodeError if the ConfigMap cannot be read. The connection is closed in
+    any case.
     """
     try:
         connection.request("GET", "/api/v1/namespaces/kube-system/configmaps/regrow-figures")
         answer = connection.getresponse()
         content = json.loads(answer.read())
         if answer.status != 200:
-            raise NodeError(f"HTTP {answer.status} {content.get('message', '')}")
+            reason = content.get("message", "")
+            raise NodeError(f"HTTP {answer.status} {reason}")
         figures = json.loads(content["data"]["figures"])
         return {str(name): float(value) for name, value in figures.items()}
     except (OSError, ValueError, KeyError, http.client.HTTPException) as problem:
@@ -294,7 +381,10 @@ def cluster(connection: http.client.HTTPConnection) -> dict[str, float]:
 
 
 def etcd(port: int = 2381) -> Sample:
-    """Read etcd's metrics page. kubeadm lets etcd serve this page only on this machine."""
+    """Return etcd's size in percent of its quota, its leader changes and its fsync times.
+
+    They come from etcd's metrics page. kubeadm lets etcd serve this page only on this machine.
+    """
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=WITHIN_S)
     size = "etcd_mvcc_db_total_size_in_bytes"
     quota = "etcd_server_quota_backend_bytes"
@@ -302,13 +392,16 @@ def etcd(port: int = 2381) -> Sample:
     fsync = "etcd_disk_wal_fsync_duration_seconds_bucket"
     values: dict[str, float] = {}
     buckets: dict[float, float] = {}
-    for name, labels, value in _read_metrics(connection, (size, quota, leader_changes, fsync)):
+    wanted = (size, quota, leader_changes, fsync)
+    for name, labels, value in _read_metrics(connection, wanted):
         if name == fsync:
-            buckets[float(labels["le"])] = value
+            upper_bound_s = float(labels["le"])
+            buckets[upper_bound_s] = value
         else:
             values[name] = value
+    size_percent = 100 * values[size] / values[quota]
     return Sample(
-        gauges={"EtcdSizePercent": Gauge(100 * values[size] / values[quota])},
+        gauges={"EtcdSizePercent": Gauge(size_percent)},
         counters={"etcd_leader_changes": values[leader_changes]},
         histograms={"etcd_fsync_seconds": buckets},
     )
@@ -317,13 +410,18 @@ def etcd(port: int = 2381) -> Sample:
 def _read_metrics(
     connection: http.client.HTTPConnection, wanted: Collection[str]
 ) -> Iterator[tuple[str, dict[str, str], float]]:
-    """Read a metrics page line by line, because it has many megabytes in a large cluster."""
+    """Read a metrics page line by line, because it has many megabytes in a large cluster.
+
+    Yield the `samples` whose names are in `wanted`, then close the connection. Raises NodeError if
+    the answer has another status than 200.
+    """
     try:
         connection.request("GET", "/metrics")
         answer = connection.getresponse()
         if answer.status != 200:
             raise NodeError(f"its metrics page answers HTTP {answer.status}")
-        yield from samples((line.decode() for line in answer), wanted)
+        lines = (line.decode() for line in answer)
+        yield from samples(lines, wanted)
     finally:
         connection.close()
 
@@ -331,11 +429,20 @@ def _read_metrics(
 def samples(
     lines: Iterable[str], wanted: Collection[str]
 ) -> Iterator[tuple[str, dict[str, str], float]]:
-    """Yield the name, the labels and the value of each wanted sample in Prometheus' text format."""
+    """Yield the name, the labels and the value of each wanted sample in Prometheus' text format.
+
+    For example, the line `calls_total{code="200"} 7` gives `("calls_total", {"code": "200"}, 7.0)`.
+    A timestamp after the value is ignored.
+    """
     for line in lines:
-        name = line.partition("{")[0].partition(" ")[0]
+        before_labels = line.partition("{")[0]
+        name = before_labels.partition(" ")[0]
         if name not in wanted:
             continue
         labels = dict(_LABEL.findall(line))
-        value_and_time = line.rpartition("}")[2] if labels else line.partition(" ")[2]
-        yield name, labels, float(value_and_time.split()[0])
+        if labels:
+            _, _, value_and_time = line.rpartition("}")
+        else:
+            _, _, value_and_time = line.partition(" ")
+        value = float(value_and_time.split()[0])
+        yield name, labels, value

@@ -19,11 +19,13 @@ from .services import REPORTED_AFTER_S, STATIC_PODS, ServiceHistory, ServiceStat
 REPEATED_AFTER_S = 300.0
 """The kubelet also repeats an unchanged status after this time (nodeStatusReportFrequency)."""
 
+# Each type of condition, with the services that it covers.
 OF_PARTS = {
     "ContainerRuntimeUnhealthy": (RUNTIME,),
     "KubeletUnhealthy": (KUBELET,),
     "StaticPodUnhealthy": STATIC_PODS,
 }
+# Each type of condition, with the limits that it covers.
 OF_FIGURES = {
     "DiskAlmostFull": ("DiskUsedPercent", "InodesUsedPercent"),
     "ClockSkewed": ("ClockOffsetMs",),
@@ -31,6 +33,7 @@ OF_FIGURES = {
 }
 ANSWERS = "Answers"
 IN_VAIN = "RestartedInVain"
+"""The reason for a service that still hangs after all restarts that an hour allows."""
 WITHIN_LIMITS = "WithinLimits"
 _REASONS = {
     ServiceState.UNWELL: "Unwell",
@@ -53,7 +56,12 @@ condition.
 
 @dataclass(frozen=True)
 class Condition:
-    """A condition of the Node. `reason` is a word for programs, `message` a sentence for people."""
+    """A condition of the Node.
+
+    - `type` is its name on the Node, such as `KubeletUnhealthy`.
+    - `trouble` is true if there is a problem. The condition then has the status "True".
+    - `reason` is a word for programs, and `message` is a sentence for people.
+    """
 
     type: str
     trouble: bool
@@ -64,7 +72,11 @@ class Condition:
 def of_parts(
     histories: Sequence[ServiceHistory], restarts: Sequence[Restart], now_s: float
 ) -> tuple[Condition, ...]:
-    """Return a condition for each kind of service that this machine has."""
+    """Return a condition for each kind of service that this machine has.
+
+    One condition covers all static pods. If several are unhealthy, the first gives the reason, and
+    the message names them all.
+    """
     conditions = []
     for kind, names in OF_PARTS.items():
         services = [history for history in histories if history.part.name in names]
@@ -75,28 +87,39 @@ def of_parts(
             message = "; ".join(message for _, message in found)
             conditions.append(Condition(kind, True, reason, message))
         elif services:
-            healthy = ", ".join(history.part.name for history in services)
-            conditions.append(Condition(kind, False, ANSWERS, f"{healthy} answered"))
+            healthy_names = [history.part.name for history in services]
+            message = f"{', '.join(healthy_names)} answered"
+            conditions.append(Condition(kind, False, ANSWERS, message))
     return tuple(conditions)
 
 
 def _problem(
     history: ServiceHistory, restarts: Sequence[Restart], now_s: float
 ) -> tuple[str, str] | None:
-    """Return the reason and the message for an unhealthy service."""
+    """Return the reason and the message for an unhealthy service.
+
+    Return None if the service is healthy, or has been unhealthy for less than `REPORTED_AFTER_S`.
+    If restarts did not help, the problem is reported at once.
+    """
     verdict = judge(history, restarts, now_s)
     if verdict.restarts_failed:
         return IN_VAIN, verdict.reason
     since_s = history.unhealthy_since_s
     if since_s is None or now_s - since_s < REPORTED_AFTER_S:
         return None
-    return _REASONS[history.result.state], f"{history.part.name} {history.result}"
+    reason = _REASONS[history.result.state]
+    message = f"{history.part.name} {history.result}"
+    return reason, message
 
 
 def of_figures(
     known: Mapping[str, Gauge], limits: Iterable[Limit], since_s: Mapping[str, float], now_s: float
 ) -> tuple[Condition, ...]:
-    """Return the conditions whose values are known. `since_s` says since when a limit is broken."""
+    """Return a condition for each kind of limit whose values are known.
+
+    `since_s` says since when each limit is broken. A limit counts only after it has been broken for
+    its whole time. The message lists those limits, or all checked limits if there is no problem.
+    """
     by_name = {limit.name: limit for limit in limits if limit.name in known}
     conditions = []
     for kind, names in OF_FIGURES.items():
@@ -105,22 +128,30 @@ def of_figures(
             continue
         broken = [limit for limit in checked if _is_overdue(limit, since_s, now_s)]
         reason = broken[0].name if broken else WITHIN_LIMITS
-        message = "; ".join(
-            f"{limit.name} is {described(known[limit.name])}, limit {limit}"
-            for limit in broken or checked
-        )
-        conditions.append(Condition(kind, bool(broken), reason, message))
+        descriptions = []
+        for limit in broken or checked:
+            value = described(known[limit.name])
+            descriptions.append(f"{limit.name} is {value}, limit {limit}")
+        message = "; ".join(descriptions)
+        has_trouble = bool(broken)
+        conditions.append(Condition(kind, has_trouble, reason, message))
     return tuple(conditions)
 
 
 def _is_overdue(limit: Limit, since_s: Mapping[str, float], now_s: float) -> bool:
     """Return whether the limit has been broken for its whole time."""
-    return limit.name in since_s and now_s - since_s[limit.name] >= limit.for_s
+    if limit.name not in since_s:
+        return False
+    broken_for_s = now_s - since_s[limit.name]
+    return broken_for_s >= limit.for_s
 
 
 def described(gauge: Gauge) -> str:
+    """Return a value for a message, such as `91.5 (/var/log)`."""
     value = f"{gauge.value:.1f}"
-    return f"{value} ({gauge.detail})" if gauge.detail else value
+    if not gauge.detail:
+        return value
+    return f"{value} ({gauge.detail})"
 
 
 def to_write(
@@ -128,9 +159,11 @@ def to_write(
 ) -> list[dict[str, str]]:
     """Return the conditions to write, without those that other programs report.
 
-    `node` is the Node as the API server has it.
+    `node` is the Node as the API server has it, and `now` must be in UTC. A condition keeps its
+    `lastTransitionTime` as long as its status stays the same.
     """
-    present = {condition["type"]: condition for condition in node["status"].get("conditions", ())}
+    node_conditions = node["status"].get("conditions", ())
+    present = {condition["type"]: condition for condition in node_conditions}
     timestamp = now.strftime("%Y-%m-%dT%H:%M:%SZ")
     written = []
     for condition in wanted:

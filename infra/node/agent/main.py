@@ -1,4 +1,8 @@
-"""`python3 /opt/regrow/node/watch.py`: watch this machine, or with --once print its values."""
+"""`python3 /opt/regrow/node/watch.py`: watch this machine, or with --once print its values.
+
+`agent_of` connects the agent to this machine, its Node and AWS. `periodic_tasks` lists what the
+agent repeats. With --listen, the agent also serves its values to Prometheus.
+"""
 
 from __future__ import annotations
 
@@ -39,6 +43,7 @@ Prometheus waits ten seconds for a page. If the API hangs, it must still get thi
 
 
 def parse(arguments: list[str] | None = None) -> argparse.Namespace:
+    """Parse the command line of watch.py."""
     parser = argparse.ArgumentParser(
         prog="watch.py",
         description="Monitor this machine as root: restart services that hang, report problems.",
@@ -63,36 +68,43 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
 
 
 def _address(text: str) -> tuple[str, int]:
+    """Split `[ADDRESS]:PORT` into host and port. The host is empty if the text has none."""
     host, _, port = text.rpartition(":")
     if not port.isdigit():
-        raise argparse.ArgumentTypeError(f"{text!r} is no [ADDRESS]:PORT")
+        raise argparse.ArgumentTypeError(f"{text!r} does not have the form [ADDRESS]:PORT")
     return host, int(port)
 
 
 def agent_of(machine: Machine, api: Api) -> Agent:
     """Return the agent of this machine.
 
-    Only the list of its services may change while the agent runs.
+    Only the list of its services may change while the agent runs. Its sources, its limits and the
+    dimensions of its metrics depend on the role, which is determined here once.
     """
     address = machine.identity.address
     cri_socket = machine.image.cri_socket
     control_plane = is_control_plane(machine)
-    sources = collectors.machine_sources(api.url("ssm"))
+    aws_url = api.url("ssm")
+    sources = collectors.machine_sources(aws_url)
     if control_plane:
         sources.update(collectors.control_plane_sources(address))
     checks: Checks[collectors.Sample] = Checks()
     dimensions = dimensions_of(machine, control_plane=control_plane)
+    node = NodeStatus(machine.node_name, machine.endpoint)
     return Agent(
         questions=lambda: questions(address, cri_socket),
         read=lambda: collectors.read(checks, sources),
         limits=limits(control_plane),
-        node=NodeStatus(machine.node_name, machine.endpoint),
+        node=node,
         send_metrics=lambda values: api.put_metrics(NAMESPACE, values, dimensions),
     )
 
 
 def is_control_plane(machine: Machine) -> bool:
-    """Return whether this machine should run any static pod of a control plane."""
+    """Return whether this machine should run any static pod of a control plane.
+
+    Only the manifests on its disk decide this. No service is probed.
+    """
     services = questions(machine.identity.address, machine.image.cri_socket)
     return any(name in STATIC_PODS for name in services)
 
@@ -100,7 +112,8 @@ def is_control_plane(machine: Machine) -> bool:
 def dimensions_of(machine: Machine, *, control_plane: bool) -> dict[str, str]:
     """Return the dimensions of this machine's metrics.
 
-    They name its group, not the machine, so that CloudWatch costs no more in a larger cluster.
+    They name its group, not the machine, so that CloudWatch costs no more in a larger cluster. If
+    the group is not known, the role takes its place.
     """
     role = CONTROL_PLANE if control_plane else "worker"
     return {"cluster": machine.cluster, "group": machine.group or role}
@@ -119,19 +132,20 @@ def periodic_tasks(machine: Machine, api: Api, agent: Agent) -> tuple[PeriodicTa
 
 def renew_identities(machine: Machine, api: Api) -> None:
     """Renew the identities of Regrow's functions. Only control planes can do this."""
-    for done in renew_if_due(machine, api, now=datetime.now(timezone.utc)):
-        log(done)
+    now = datetime.now(timezone.utc)
+    for renewal in renew_if_due(machine, api, now=now):
+        log(renewal)
 
 
 def page(machine: Machine, agent: Agent) -> str:
     """Return the page for Prometheus.
 
-    It has this machine's values. On a control plane it also has those of the cluster.
+    It has this machine's values. On a control plane it also has those of the cluster. If the
+    cluster's values cannot be read, the page ends with the reason as a comment.
     """
     cluster = {"cluster": machine.cluster}
-    machine_text = prometheus.text(
-        "machine", agent.values(), {"node": machine.node_name, **cluster}
-    )
+    machine_labels = {"node": machine.node_name, **cluster}
+    machine_text = prometheus.text("machine", agent.values(), machine_labels)
     if not is_control_plane(machine):
         return machine_text
     endpoint = f"{machine.identity.address}:{API_PORT}"
@@ -144,57 +158,82 @@ def page(machine: Machine, agent: Agent) -> str:
 
 
 def current_values(agent: Agent) -> dict[str, Any]:
-    """Return the present values with their limits and verdicts."""
+    """Return the present values with their limits and verdicts.
+
+    This takes a few seconds, because rates need two readings. The result has these keys:
+
+    - `parts`: how each service answers
+    - `figures`: each value with its limit and its verdict
+    - `unread`: the reason for each source that could not be read
+    - `restarted`: the restarts since the boot
+    """
     agent.measure()
     histories = agent.probe()
     time.sleep(BETWEEN_READINGS_S)
     agent.measure()
     gauges = agent.gauges()
     now_s = time.monotonic()
-    return {
-        "parts": {history.part.name: str(history.result) for history in histories},
-        "figures": {limit.name: _judged(gauges.get(limit.name), limit) for limit in agent.limits},
-        "unread": dict(agent.readings[-1].unread),
-        "restarted": [
-            {"part": restart.part, "seconds_ago": round(now_s - restart.at_s)}
-            for restart in agent.ledger.read()
-        ],
-    }
+    parts = {history.part.name: str(history.result) for history in histories}
+    figures = {}
+    for limit in agent.limits:
+        gauge = gauges.get(limit.name)
+        figures[limit.name] = _judged(gauge, limit)
+    unread = dict(agent.readings[-1].unread)
+    restarted = []
+    for restart in agent.ledger.read():
+        seconds_ago = round(now_s - restart.at_s)
+        restarted.append({"part": restart.part, "seconds_ago": seconds_ago})
+    return {"parts": parts, "figures": figures, "unread": unread, "restarted": restarted}
 
 
 def _judged(gauge: Gauge | None, limit: Limit) -> dict[str, Any]:
+    """Return a value with its limit and the verdict `within`, `beyond` or `unknown`.
+
+    The verdict is about this moment only. It ignores how long a limit may be broken.
+    """
     if gauge is None:
         return {"value": None, "detail": "", "limit": str(limit), "verdict": "unknown"}
+    verdict = "beyond" if limit.broken_by(gauge.value) else "within"
     return {
         "value": round(gauge.value, 2),
         "detail": gauge.detail,
         "limit": str(limit),
-        "verdict": "beyond" if limit.broken_by(gauge.value) else "within",
+        "verdict": verdict,
     }
 
 
 def table(values: Mapping[str, Any]) -> str:
+    """Format the result of `current_values` for a terminal.
+
+    Services and values each get a row. Unread sources and restarts follow below the table.
+    """
     rows = [("", "now", "limit", "verdict")]
-    rows += [(name, result, "", "") for name, result in values["parts"].items()]
+    for name, result in values["parts"].items():
+        rows.append((name, result, "", ""))
     for name, figure in values["figures"].items():
-        value = "?" if figure["value"] is None else f"{figure['value']:g}"
-        if figure["detail"]:
-            value += f" ({figure['detail']})"
+        number = figure["value"]
+        value = "?" if number is None else f"{number:g}"
+        detail = figure["detail"]
+        if detail:
+            value += f" ({detail})"
         rows.append((name, value, figure["limit"], figure["verdict"]))
-    widths = [max(map(len, column)) for column in zip(*rows)]
+    columns = zip(*rows)
+    widths = [max(map(len, column)) for column in columns]
     lines = []
     for row in rows:
         cells = [cell.ljust(width) for cell, width in zip(row, widths)]
         lines.append("  ".join(cells).rstrip())
-    lines += [f"{name} could not be read: {reason}" for name, reason in values["unread"].items()]
-    lines += [
-        f"{restart['part']} was started again {restart['seconds_ago']} s ago"
-        for restart in values["restarted"]
-    ]
+    for name, reason in values["unread"].items():
+        lines.append(f"{name} could not be read: {reason}")
+    for restart in values["restarted"]:
+        service = restart["part"]
+        age_s = restart["seconds_ago"]
+        lines.append(f"{service} was started again {age_s} s ago")
     return "\n".join(lines)
 
 
 def main(arguments: list[str] | None = None) -> int:
+    """Run the agent until it is stopped, or print the values once. Return the exit code."""
     options = parse(arguments)
     try:
         machine, api = on_this_machine()
@@ -208,11 +247,13 @@ def main(arguments: list[str] | None = None) -> int:
     if options.listen:
         serve(machine, agent, *options.listen)
     log(f"watching over {machine.node_name}")
-    run_forever(periodic_tasks(machine, api, agent))
+    tasks = periodic_tasks(machine, api, agent)
+    run_forever(tasks)
     return 0
 
 
 def print_once(machine: Machine, agent: Agent, output: str) -> None:
+    """Measure the machine, and print the result in the format that `output` names."""
     values = current_values(agent)
     if output == "prometheus":
         print(page(machine, agent), end="")
@@ -223,11 +264,16 @@ def print_once(machine: Machine, agent: Agent, output: str) -> None:
 
 
 def serve(machine: Machine, agent: Agent, host: str, port: int) -> None:
-    """Serve the page to Prometheus in the background."""
+    """Serve the page to Prometheus in the background.
+
+    An empty `host` means the machine's own address. If the port cannot be opened, that is only
+    logged.
+    """
     address = (host or machine.identity.address, port)
     try:
         server = prometheus.server(address, lambda: page(machine, agent))
-        threading.Thread(target=server.serve_forever, name="prometheus", daemon=True).start()
+        thread = threading.Thread(target=server.serve_forever, name="prometheus", daemon=True)
+        thread.start()
     except OSError as problem:
         # Usually another program uses this port. The agent's other tasks are more important.
         log(f"cannot serve metrics at port {port}: {problem}")

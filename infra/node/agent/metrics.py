@@ -1,4 +1,8 @@
-"""Compares the values of a machine with their limits. The only I/O is to read limits.json."""
+"""Compares the values of a machine with their limits. The only I/O is to read limits.json.
+
+`metric_values` turns a series of readings into current values. `broken_since` then tracks for how
+long each value has been beyond its limit.
+"""
 
 from __future__ import annotations
 
@@ -27,8 +31,8 @@ class Gauge:
 class Reading:
     """Everything that was read at one moment.
 
-    Counters and histograms grow until their program restarts. `unread` has the reason for each
-    value that could not be read.
+    `at_s` is monotonic time. Counters and histograms grow until their program restarts. `unread`
+    has the reason for each source that could not be read.
     """
 
     at_s: float
@@ -40,7 +44,13 @@ class Reading:
 
 @dataclass(frozen=True)
 class Limit:
-    """A limit of limits.json. `scope` is all machines, or only control planes."""
+    """A limit of limits.json.
+
+    - `name` is the metric, such as `DiskUsedPercent`.
+    - `scope` is `MACHINE` for all machines, or `CONTROL_PLANE`.
+    - `for_s` is how long the limit must be broken before that counts as a problem.
+    - A value greater than `above`, or less than `below`, breaks the limit.
+    """
 
     name: str
     scope: str
@@ -49,59 +59,73 @@ class Limit:
     below: float | None = None
 
     def broken_by(self, value: float) -> bool:
+        """Return whether the value is beyond the limit. A value exactly at the limit is allowed."""
         too_high = self.above is not None and value > self.above
         too_low = self.below is not None and value < self.below
         return too_high or too_low
 
     def __str__(self) -> str:
-        return f"> {self.above:g}" if self.above is not None else f"< {self.below:g}"
+        if self.above is not None:
+            return f"> {self.above:g}"
+        return f"< {self.below:g}"
 
 
 def limits(control_plane: bool, file: Path = LIMITS_FILE) -> tuple[Limit, ...]:
-    """Return the limits for this machine."""
+    """Return the limits for this machine.
+
+    A control plane has its own limits in addition to those of all machines.
+    """
     scopes = (MACHINE, CONTROL_PLANE) if control_plane else (MACHINE,)
     sections = json.loads(file.read_text())
-    return tuple(
-        Limit(name, scope, limit["for_minutes"] * 60, limit.get("above"), limit.get("below"))
-        for scope, section in sections.items()
-        if scope in scopes
-        for name, limit in section.items()
-    )
+    applicable = []
+    for scope, section in sections.items():
+        if scope not in scopes:
+            continue
+        for name, limit in section.items():
+            for_s = limit["for_minutes"] * 60
+            above = limit.get("above")
+            below = limit.get("below")
+            applicable.append(Limit(name, scope, for_s, above, below))
+    return tuple(applicable)
 
 
 def metric_values(readings: Sequence[Reading], over_s: float) -> dict[str, Gauge]:
-    """Return all values that the readings give.
+    """Return all values that the readings give, by metric name.
 
-    Counters are compared over the last `over_s` seconds. A value is missing if it could not be
-    read, or if it needs a second reading.
+    `readings` has the oldest reading first. Counters are compared over the last `over_s` seconds,
+    or since the first reading if that is younger. Only etcd's leader changes are compared over an
+    hour. A value is missing if it could not be read, or if it needs a second reading.
     """
     if not readings:
         return {}
     now = readings[-1]
     values = dict(now.gauges)
-    before = next(
-        (reading for reading in reversed(readings[:-1]) if now.at_s - reading.at_s >= over_s),
-        readings[0],
-    )
+    newest_first = reversed(readings[:-1])
+    old_enough = (reading for reading in newest_first if now.at_s - reading.at_s >= over_s)
+    before = next(old_enough, readings[0])
     if before is now:
         return values
-    hour_ago = next(reading for reading in readings if now.at_s - reading.at_s <= AN_HOUR_S)
+    of_last_hour = (reading for reading in readings if now.at_s - reading.at_s <= AN_HOUR_S)
+    hour_ago = next(of_last_hour)
     minutes = (now.at_s - before.at_s) / 60
     errors = _growth(before, now, "network_errors", sums=True)
+    errors_per_minute = None if errors is None else errors / minutes
     rates = {
         "CpuUsedPercent": _percent(before, now, "cpu_busy", "cpu"),
-        "NetworkErrorsPerMinute": None if errors is None else errors / minutes,
+        "NetworkErrorsPerMinute": errors_per_minute,
         "ApiServerErrorsPercent": _percent(before, now, "api_errors", "api_calls"),
         "ApiServerP99Ms": _p99_ms(before, now, "api_seconds"),
         "EtcdFsyncP99Ms": _p99_ms(before, now, "etcd_fsync_seconds"),
         "EtcdLeaderChangesPerHour": _growth(hour_ago, now, "etcd_leader_changes"),
     }
-    known_rates = {name: Gauge(rate) for name, rate in rates.items() if rate is not None}
-    return {**values, **known_rates}
+    for name, rate in rates.items():
+        if rate is not None:
+            values[name] = Gauge(rate)
+    return values
 
 
 def _growth(before: Reading, now: Reading, name: str, *, sums: bool = False) -> float | None:
-    """Return how much a counter has grown.
+    """Return how much a counter has grown, or None if one of the readings lacks it.
 
     A smaller counter has started again at 0. With `sums`, the counter adds up several links. If it
     is smaller, a link is gone, and the growth counts as 0.
@@ -116,7 +140,10 @@ def _growth(before: Reading, now: Reading, name: str, *, sums: bool = False) -> 
 
 
 def _percent(before: Reading, now: Reading, part: str, total: str) -> float | None:
-    """Return the growth of the counter `part` in percent of the growth of `total`."""
+    """Return the growth of the counter `part` in percent of the growth of `total`.
+
+    Return None if a counter is missing, or if `total` has not grown.
+    """
     part_growth = _growth(before, now, part)
     total_growth = _growth(before, now, total)
     if part_growth is None or not total_growth:
@@ -125,25 +152,38 @@ def _percent(before: Reading, now: Reading, part: str, total: str) -> float | No
 
 
 def _p99_ms(before: Reading, now: Reading, name: str) -> float | None:
+    """Return the 99th percentile of the durations between two readings, in milliseconds.
+
+    `name` is a histogram in seconds. If its program has restarted meanwhile, the newer histogram
+    counts as a whole. Return None if a reading lacks the histogram, or if nothing was counted.
+    """
     if name not in before.histograms or name not in now.histograms:
         return None
     old = before.histograms[name]
     new = now.histograms[name]
-    growth = {bound: count - old.get(bound, 0.0) for bound, count in new.items()}
+    growth = {}
+    for bound, count in new.items():
+        earlier_count = old.get(bound, 0.0)
+        growth[bound] = count - earlier_count
     has_restarted = any(count < 0 for count in growth.values())
-    seconds = quantile(0.99, new if has_restarted else growth)
+    recent_buckets = new if has_restarted else growth
+    seconds = quantile(0.99, recent_buckets)
     return None if seconds is None else 1000 * seconds
 
 
 def quantile(share: float, buckets: Buckets) -> float | None:
-    """Return the same quantile as Prometheus' histogram_quantile.
+    """Return the same quantile as Prometheus' histogram_quantile, or None for an empty histogram.
 
-    It is linear within a bucket. Beyond the last finite bound, the result is that bound.
+    It is linear within a bucket. Beyond the last finite bound, the result is that bound. For
+    example, the buckets `{1.0: 10, 2.0: 20}` give 1.5 for the share 0.75.
     """
     bounds = sorted(buckets)
-    if not bounds or not buckets[bounds[-1]]:
+    if not bounds:
         return None
-    rank = share * buckets[bounds[-1]]
+    total_count = buckets[bounds[-1]]
+    if not total_count:
+        return None
+    rank = share * total_count
     lower_bound = 0.0
     lower_count = 0.0
     for bound in bounds:
@@ -153,7 +193,8 @@ def quantile(share: float, buckets: Buckets) -> float | None:
                 return lower_bound
             width = bound - lower_bound
             in_bucket = (count - lower_count) or 1.0
-            return lower_bound + width * (rank - lower_count) / in_bucket
+            rank_in_bucket = rank - lower_count
+            return lower_bound + width * rank_in_bucket / in_bucket
         lower_bound = bound
         lower_count = count
     return lower_bound
@@ -162,14 +203,16 @@ def quantile(share: float, buckets: Buckets) -> float | None:
 def broken_since(
     before: Mapping[str, float], known: Mapping[str, Gauge], limits: Iterable[Limit], now_s: float
 ) -> dict[str, float]:
-    """Return the limits that are broken, each with the time since when.
+    """Return the names of the limits that are broken, each with the time since when.
 
-    If a value cannot be read now, its limit stays as it was.
+    `before` is the result of the previous call, and `known` has the current values. If a value
+    cannot be read now, its limit stays as it was.
     """
     broken = {}
     for limit in limits:
         gauge = known.get(limit.name)
-        is_broken = limit.broken_by(gauge.value) if gauge else limit.name in before
+        was_broken = limit.name in before
+        is_broken = limit.broken_by(gauge.value) if gauge else was_broken
         if is_broken:
             broken[limit.name] = before.get(limit.name, now_s)
     return broken

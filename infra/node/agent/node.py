@@ -20,7 +20,12 @@ WITHIN_S = 10.0
 
 @dataclass(frozen=True)
 class NodeStatus:
-    """The Node of this machine. `endpoint` is HOST:PORT of the Kubernetes API."""
+    """The Node of this machine.
+
+    - `endpoint` is HOST:PORT of the Kubernetes API.
+    - `client` is the file with the kubelet's certificate and its key.
+    - `authority` is the certificate with which the API server is verified.
+    """
 
     name: str
     endpoint: str
@@ -28,15 +33,21 @@ class NodeStatus:
     authority: Path = CLUSTER_CA
 
     def read(self) -> dict[str, Any]:
+        """Return the whole Node object, as the API server has it."""
         return self._call("GET", f"/api/v1/nodes/{self.name}")
 
     def write(self, conditions: list[dict[str, str]]) -> None:
         """Write these conditions. The API server merges them by type, so all others stay."""
         body = {"status": {"conditions": conditions}}
-        self._call("PATCH", f"/api/v1/nodes/{self.name}/status", body)
+        path = f"/api/v1/nodes/{self.name}/status"
+        self._call("PATCH", path, body)
 
     def _call(self, method: str, path: str, body: dict[str, Any] | None = None) -> dict[str, Any]:
-        """Call the API with the kubelet's present certificate, because the kubelet renews it."""
+        """Call the API with the kubelet's present certificate, because the kubelet renews it.
+
+        Raises UnreachableError if there is no usable answer, or if the certificate cannot be read.
+        Raises NodeError if the answer has another status than 200.
+        """
         headers = {"Content-Type": "application/strategic-merge-patch+json"} if body else {}
         try:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -46,7 +57,8 @@ class NodeStatus:
                 self.endpoint, timeout=WITHIN_S, context=context
             )
             try:
-                connection.request(method, path, json.dumps(body) if body else None, headers)
+                payload = json.dumps(body) if body else None
+                connection.request(method, path, payload, headers)
                 answer = connection.getresponse()
                 content: dict[str, Any] = json.loads(answer.read())
             finally:
@@ -56,7 +68,6 @@ class NodeStatus:
                 f"{method} of this Node at {self.endpoint}: {problem!r}"
             ) from problem
         if answer.status != 200:
-            raise NodeError(
-                f"{method} of this Node was refused: {answer.status} {content.get('message', '')}"
-            )
+            reason = content.get("message", "")
+            raise NodeError(f"{method} of this Node was refused: {answer.status} {reason}")
         return content

@@ -19,19 +19,33 @@ def metric_name(scope: str, name: str) -> str:
 
 
 def text(scope: str, values: Mapping[str, float], labels: Mapping[str, str]) -> str:
-    """Return the values as text. The labels are names in AWS, which need no escaping."""
-    label_text = ",".join(f'{name}="{value}"' for name, value in labels.items())
+    """Return the values as text, each as a gauge with the same labels.
+
+    The labels are names in AWS, which need no escaping. One value looks like this:
+
+        # TYPE regrow_machine_disk_used_percent gauge
+        regrow_machine_disk_used_percent{node="i-0abc"} 12.5
+    """
+    label_pairs = [f'{name}="{value}"' for name, value in labels.items()]
+    label_text = ",".join(label_pairs)
     lines = []
     for name, value in sorted(values.items()):
         metric = metric_name(scope, name)
-        lines += [f"# TYPE {metric} gauge\n", f"{metric}{{{label_text}}} {value!r}\n"]
+        lines.append(f"# TYPE {metric} gauge\n")
+        lines.append(f"{metric}{{{label_text}}} {value!r}\n")
     return "".join(lines)
 
 
 def server(address: tuple[str, int], page: Callable[[], str]) -> ThreadingHTTPServer:
-    """Return a server for the page. Every client may read it, because it contains no secrets."""
+    """Return a server for the page. Every client may read it, because it contains no secrets.
+
+    The port is already open, but the caller must run `serve_forever`. `page` is called for each
+    request.
+    """
 
     class Page(BaseHTTPRequestHandler):
+        """Answers GET /metrics with the page, and every other path with 404."""
+
         timeout = 10
 
         def do_GET(self) -> None:

@@ -34,16 +34,24 @@ class PeriodicTask:
     _due_s: float = field(default=0.0, init=False)
 
     def run(self) -> None:
+        """Repeat the task without end.
+
+        The interval counts from the start of each run. If a run takes longer, the next follows at
+        once.
+        """
         while True:
             began_s = time.monotonic()
             self._due_s = began_s + self.every_s
             self._do()
-            time.sleep(max(0.0, self._due_s - time.monotonic()))
+            remaining_s = self._due_s - time.monotonic()
+            time.sleep(max(0.0, remaining_s))
 
     def hangs(self) -> bool:
+        """Return whether the next run is more than `LONGEST_S` overdue."""
         return time.monotonic() - self._due_s > LONGEST_S
 
     def _do(self) -> None:
+        """Run the task once. Log an error only if it is new, and log when the task works again."""
         try:
             self.do()
         except NodeError as problem:
@@ -54,14 +62,19 @@ class PeriodicTask:
         else:
             failed = ""
         if failed != self._failed:
-            log(f"{self.name}: {failed or 'it works again'}")
+            outcome = failed or "it works again"
+            log(f"{self.name}: {outcome}")
             self._failed = failed
 
 
 def run_forever(tasks: Sequence[PeriodicTask]) -> None:
-    """Run the tasks, and notify systemd while none of them hangs."""
+    """Run each task in its own thread, and notify systemd while none of them hangs.
+
+    If a task hangs, the notifications stop. The watchdog of systemd then restarts the agent.
+    """
     for task in tasks:
-        threading.Thread(target=task.run, name=task.name, daemon=True).start()
+        thread = threading.Thread(target=task.run, name=task.name, daemon=True)
+        thread.start()
     tell_systemd("READY=1")
     while True:
         time.sleep(NOTIFY_EVERY_S)

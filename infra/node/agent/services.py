@@ -25,6 +25,7 @@ After three restarts in an hour, the agent no longer restarts this service and o
 SETTLES_WITHIN_S = 30.0
 """After any restart, the agent restarts no other service for this time."""
 REPORTED_AFTER_S = 60.0
+"""A service must be unhealthy for this time before the Node gets a condition for it."""
 
 
 class ServiceState(Enum):
@@ -38,11 +39,15 @@ class ServiceState(Enum):
 
 @dataclass(frozen=True)
 class ProbeResult:
+    """The result of one probe. `detail` says what is wrong with an unhealthy service."""
+
     state: ServiceState
     detail: str = ""
 
     def __str__(self) -> str:
-        return f"{self.state.value}: {self.detail}" if self.detail else self.state.value
+        if not self.detail:
+            return self.state.value
+        return f"{self.state.value}: {self.detail}"
 
 
 @dataclass(frozen=True)
@@ -76,7 +81,9 @@ STATIC_PODS = tuple(part.name for part in PARTS if part.name not in (RUNTIME, KU
 class ServiceHistory:
     """The last probe of a service, with earlier failures.
 
-    `hangs_in_a_row` counts the last probes. `unhealthy_since_s` is None for a healthy service.
+    `hangs_in_a_row` counts the latest probes in which the service hung. Any other result resets the
+    count. `unhealthy_since_s` is the monotonic time of the first failed probe, or None for a
+    healthy service.
     """
 
     part: Service
@@ -101,7 +108,10 @@ class Verdict:
 def followed(
     before: ServiceHistory | None, part: Service, result: ProbeResult, now_s: float
 ) -> ServiceHistory:
-    """Return the history of a service after one more probe."""
+    """Return the history of a service after one more probe.
+
+    `before` is None at the first probe. One healthy answer clears all earlier failures.
+    """
     if result.state is ServiceState.WELL:
         return ServiceHistory(part, result)
     hangs = before.hangs_in_a_row if before else 0
@@ -117,11 +127,13 @@ def followed(
 def judge(history: ServiceHistory, restarts: Iterable[Restart], now_s: float) -> Verdict:
     """Decide whether this service may be restarted, apart from all others.
 
-    All restarts count, no matter whether Regrow or the agent made them.
+    The service must have hung in enough probes in a row. The pause since its last restart must be
+    over (`PAUSES_S`). All restarts count, no matter whether Regrow or the agent made them.
     """
     name = history.part.name
     hangs_needed = history.part.hangs_after
-    if history.result.state is not ServiceState.HANGS or hangs_needed is None:
+    is_hanging = history.result.state is ServiceState.HANGS
+    if not is_hanging or hangs_needed is None:
         return Verdict(name, False, f"{name} {history.result}")
     recent = [
         restart.at_s
@@ -138,7 +150,7 @@ def judge(history: ServiceHistory, restarts: Iterable[Restart], now_s: float) ->
         since_s = now_s - max(recent)
         pause_s = PAUSES_S[len(recent) - 1]
         if since_s < pause_s:
-            ago = f"{since_s:.0f} s ago, {pause_s:.0f} s are given"
+            ago = f"{since_s:.0f} s ago, {pause_s:.0f} s must pass"
             return Verdict(name, False, f"{name} hangs and was started again {ago}")
     return Verdict(name, True, f"{name} hangs: {history.result.detail}")
 
@@ -146,8 +158,12 @@ def judge(history: ServiceHistory, restarts: Iterable[Restart], now_s: float) ->
 def next_restart(
     histories: Sequence[ServiceHistory], restarts: Sequence[Restart], now_s: float
 ) -> Verdict | None:
-    """Return the service to restart now, or None. Two services are never restarted at once."""
-    if any(now_s - restart.at_s < SETTLES_WITHIN_S for restart in restarts):
+    """Return the service to restart now, or None. Two services are never restarted at once.
+
+    If several services may be restarted, the first in `histories` is chosen.
+    """
+    restart_ages_s = (now_s - restart.at_s for restart in restarts)
+    if any(age_s < SETTLES_WITHIN_S for age_s in restart_ages_s):
         return None
     verdicts = (judge(history, restarts, now_s) for history in histories)
     return next((verdict for verdict in verdicts if verdict.restart), None)

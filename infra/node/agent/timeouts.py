@@ -1,4 +1,4 @@
-"""Runs checks at the same time, each with a time limit. One that hangs does not stop the others."""
+"""Runs checks at the same time, with a time limit. A hanging check does not stop the others."""
 
 from __future__ import annotations
 
@@ -23,7 +23,11 @@ class Checks(Generic[Result]):
     def take(
         self, checks: Mapping[str, Callable[[], Result]], within_s: float
     ) -> dict[str, Result | NodeError]:
-        """Return the result of each check, or why it has none."""
+        """Return the result of each check, or a NodeError that says why it has none.
+
+        All checks share the time limit `within_s`. A check that takes longer keeps running. The
+        next call waits for that same run, so a check that hangs occupies only one thread.
+        """
         for name, check in checks.items():
             if name not in self._running:
                 self._running[name] = _start(name, check)
@@ -32,7 +36,8 @@ class Checks(Generic[Result]):
         for name in checks:
             remaining_s = max(0.0, deadline - time.monotonic())
             try:
-                results[name] = self._running[name].result(remaining_s)
+                future = self._running[name]
+                results[name] = future.result(remaining_s)
                 del self._running[name]
             except NotYetError:
                 results[name] = NodeError(f"it did not end within {within_s:.0f} s")
@@ -40,7 +45,10 @@ class Checks(Generic[Result]):
 
 
 def _start(name: str, check: Callable[[], Result]) -> Future[Result | NodeError]:
-    """Start the check in a thread that does not keep the program from ending."""
+    """Start the check in a thread that does not keep the program from ending.
+
+    If the check raises an error, the future has a NodeError as its result, not as its exception.
+    """
     future: Future[Result | NodeError] = Future()
 
     def run() -> None:
@@ -50,7 +58,9 @@ def _start(name: str, check: Callable[[], Result]) -> Future[Result | NodeError]
             future.set_result(problem)
         except Exception as problem:
             # Whatever the error is, the other checks go on.
-            future.set_result(NodeError(f"{type(problem).__name__}: {problem}"))
+            reason = f"{type(problem).__name__}: {problem}"
+            future.set_result(NodeError(reason))
 
-    threading.Thread(target=run, name=name, daemon=True).start()
+    thread = threading.Thread(target=run, name=name, daemon=True)
+    thread.start()
     return future
