@@ -1,6 +1,8 @@
 """The actions that Regrow may request on a control plane. Each argument has an exact form.
 
-The output is one JSON object: the result, or {"error": ...} with exit code 1.
+The output is one JSON object: the result, or {"error": ...} with exit code 1. A removal that is
+refused because of the quorum is a result, and has exit code 0. Regrow reads these objects in
+functions/clients/command_answers.py.
 """
 
 from __future__ import annotations
@@ -33,7 +35,11 @@ INSTANCE_ARN = r"arn:aws[a-z-]{0,12}:ec2:[a-z0-9-]{1,32}:[0-9]{12}:instance/i-[0
 
 @dataclass(frozen=True)
 class Action:
-    """An action that Regrow may request. `arguments` has the name and the form of each argument."""
+    """An action that Regrow may request.
+
+    `arguments` has the name of each argument, and a regular expression that the whole value must
+    match. `run` gets the values in this order, and returns the JSON object to print.
+    """
 
     description: str
     run: Callable[..., dict[str, Any]]
@@ -41,10 +47,16 @@ class Action:
 
 
 def on_this_machine() -> tuple[Machine, Api]:
+    """Return this machine, and a client for AWS with the machine's role.
+
+    The cluster's data comes from the file that the boot wrote. Raises NodeError if that file is
+    missing, or if the metadata service does not answer.
+    """
     image = read_image()
     metadata = Metadata(wait_s=METADATA_WAIT_S)
     identity = metadata.identity()
-    api = Api(identity.region, metadata.credentials, endpoint_override(image.aws_endpoint_url))
+    endpoint_url = endpoint_override(image.aws_endpoint_url)
+    api = Api(identity.region, metadata.credentials, endpoint_url)
     cluster, endpoint, group = cluster_of_this_machine()
     machine = Machine(
         identity=identity, image=image, cluster=cluster, endpoint=endpoint, group=group
@@ -53,16 +65,20 @@ def on_this_machine() -> tuple[Machine, Api]:
 
 
 def snapshot(bucket: str, key: str) -> dict[str, Any]:
+    """Store a verified snapshot of this machine's etcd member in S3."""
     _, api = on_this_machine()
-    return Snapshots(Etcd(), api).take(bucket, key)
+    snapshots = Snapshots(Etcd(), api)
+    return snapshots.take(bucket, key)
 
 
 def upload_certificates(instance_arn: str) -> dict[str, Any]:
+    """Let the joining control plane `instance_arn` fetch the cluster's authorities."""
     machine, api = on_this_machine()
     return Certificates().upload(machine, api, instance_arn)
 
 
 def forget_certificates(instance_arn: str) -> dict[str, Any]:
+    """Delete what `upload_certificates` has left for this instance."""
     machine, api = on_this_machine()
     return Certificates().forget(machine, api, instance_arn)
 
@@ -89,18 +105,20 @@ ACTIONS = {
         (("INSTANCE_ARN", INSTANCE_ARN),),
     ),
     "forget-certificates": Action(
-        "take them back", forget_certificates, (("INSTANCE_ARN", INSTANCE_ARN),)
+        "delete that upload and its key", forget_certificates, (("INSTANCE_ARN", INSTANCE_ARN),)
     ),
 }
 
 
 def usage() -> str:
+    """Return the text for --help, with one line for each action."""
     lines = [
         "usage: etcd.py ACTION [ARGUMENT ...], as root on a control plane; prints one JSON object",
         "",
     ]
     for name, action in ACTIONS.items():
-        call = " ".join([name, *(argument for argument, _ in action.arguments)])
+        argument_names = [argument for argument, _ in action.arguments]
+        call = " ".join([name, *argument_names])
         lines.append(f"  {call:<34} {action.description}")
     return "\n".join(lines)
 
@@ -109,7 +127,8 @@ def parse(given: Sequence[str]) -> tuple[Action, list[str]]:
     """Return the action and its arguments.
 
     Empty arguments at the end do not count, because an SSM document always passes all its
-    parameters.
+    parameters. Raises NodeError for an unknown action, and for arguments of the wrong number or
+    form.
     """
     words = list(given)
     while words and not words[-1]:
@@ -119,7 +138,8 @@ def parse(given: Sequence[str]) -> tuple[Action, list[str]]:
     name, *arguments = words
     action = ACTIONS[name]
     if len(arguments) != len(action.arguments):
-        expected = " ".join(argument for argument, _ in action.arguments) or "no argument"
+        argument_names = [argument for argument, _ in action.arguments]
+        expected = " ".join(argument_names) or "no argument"
         raise NodeError(f"{name} takes {expected}, not {len(arguments)} arguments")
     for value, (argument, form) in zip(arguments, action.arguments):
         if not re.fullmatch(form, value, re.ASCII):
@@ -128,17 +148,23 @@ def parse(given: Sequence[str]) -> tuple[Action, list[str]]:
 
 
 def main(given: Sequence[str] | None = None) -> int:
+    """Run one action, print its result as JSON, and return the exit code.
+
+    A result that is too long for Run Command is reported as an error, although the action has run.
+    """
     words = list(sys.argv[1:] if given is None else given)
     if words in (["--help"], ["-h"]):
         print(usage())
         return 0
     try:
         action, arguments = parse(words)
-        result = json.dumps(action.run(*arguments))
+        answer = action.run(*arguments)
+        result = json.dumps(answer)
         if len(result) > LONGEST_ANSWER:
             raise NodeError(f"the answer has {len(result)} characters, more than Run Command keeps")
     except NodeError as problem:
-        print(json.dumps({"error": str(problem)[-2000:]}))
+        end_of_message = str(problem)[-2000:]
+        print(json.dumps({"error": end_of_message}))
         return 1
     print(result)
     return 0

@@ -47,7 +47,8 @@ _DOMAINS = {"cn": "amazonaws.com.cn", "eusc": "amazonaws.eu"}
 def endpoint_override(of_image: str | None) -> str | None:
     """Return the one address for all AWS services, if the environment or the image names one.
 
-    Otherwise, each service has AWS's own address.
+    AWS_ENDPOINT_URL in the environment wins over the image. With None, each service has AWS's own
+    address.
     """
     return os.environ.get("AWS_ENDPOINT_URL") or of_image
 
@@ -55,7 +56,9 @@ def endpoint_override(of_image: str | None) -> str | None:
 class Api:
     """Makes AWS calls with fresh credentials, and repeats each call a few times.
 
-    Raises AwsError if AWS refuses a call, and UnreachableError if there is no usable answer.
+    `credentials` is called for each attempt. With `endpoint_url`, all services are called at this
+    one address. The methods raise AwsError if AWS refuses a call, and UnreachableError if there is
+    no usable answer.
     """
 
     def __init__(
@@ -67,7 +70,8 @@ class Api:
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
         self._region = region
-        self._domain = _DOMAINS.get(region.partition("-")[0], "amazonaws.com")
+        region_prefix = region.partition("-")[0]
+        self._domain = _DOMAINS.get(region_prefix, "amazonaws.com")
         self._credentials = credentials
         self._endpoint_url = endpoint_url
         self._sleep = sleep
@@ -75,7 +79,8 @@ class Api:
     def parameter(self, name: str) -> str | None:
         """Return the decrypted value of a parameter, or None if it does not exist."""
         try:
-            answer = self._ssm("GetParameter", {"Name": name, "WithDecryption": True})
+            request = {"Name": name, "WithDecryption": True}
+            answer = self._ssm("GetParameter", request)
         except AwsError as refusal:
             if refusal.code == PARAMETER_NOT_FOUND:
                 return None
@@ -86,7 +91,11 @@ class Api:
     def publish(
         self, name: str, value: str, *, overwrite: bool = False, secret: bool = True
     ) -> bool:
-        """Write a parameter. Return False if another value is already there, which then stays."""
+        """Write a parameter. Return False if another value is already there, which then stays.
+
+        With `overwrite`, an existing value is replaced. With `secret`, the parameter is a
+        SecureString.
+        """
         parameter: dict[str, Any] = {"Name": name, "Value": value, "Overwrite": overwrite}
         if secret:
             # With a certificate authority of 3072 bits or more, an identity has more than the 4096
@@ -179,32 +188,37 @@ class Api:
                 },
             )
         except AwsError as refusal:
-            if refusal.code != "ValidationError" or NO_ACTIVE_ACTION not in str(refusal):
+            hook_is_over = refusal.code == "ValidationError" and NO_ACTIVE_ACTION in str(refusal)
+            if not hook_is_over:
                 raise
 
     def put_metrics(
         self, namespace: str, values: Mapping[str, float], dimensions: Mapping[str, str]
     ) -> None:
-        """Send the present value of each metric."""
+        """Send the present value of each metric to CloudWatch, all with the same dimensions."""
         query = {"Action": "PutMetricData", "Version": "2010-08-01", "Namespace": namespace}
         for number, (name, value) in enumerate(values.items(), start=1):
             metric = f"MetricData.member.{number}"
             query[f"{metric}.MetricName"] = name
             query[f"{metric}.Value"] = f"{value:.6g}"
-            for position, (key, dimension) in enumerate(dimensions.items(), start=1):
-                query[f"{metric}.Dimensions.member.{position}.Name"] = key
-                query[f"{metric}.Dimensions.member.{position}.Value"] = dimension
+            for position, (key, dimension_value) in enumerate(dimensions.items(), start=1):
+                dimension = f"{metric}.Dimensions.member.{position}"
+                query[f"{dimension}.Name"] = key
+                query[f"{dimension}.Value"] = dimension_value
         self._query("monitoring", query)
 
     def url(self, service: str) -> str:
         """Return the address of a service."""
-        url = self._endpoint_url or f"https://{service}.{self._region}.{self._domain}"
+        regional_url = f"https://{service}.{self._region}.{self._domain}"
+        url = self._endpoint_url or regional_url
         return url.rstrip("/")
 
     def store(self, bucket: str, key: str, file: Path) -> None:
         """Upload a file to a bucket, which encrypts it.
 
-        The signature covers the file's digest, so S3 accepts exactly these bytes.
+        The signature covers the file's digest, so S3 accepts exactly these bytes. The key must need
+        no escaping. At AWS's own address, the bucket is part of the host name. At any other
+        address, it is part of the path.
         """
         with file.open("rb") as content:
             digest = _sha256(content)
@@ -223,6 +237,7 @@ class Api:
         }
 
         def put() -> bytes:
+            """Send the file. Each attempt opens it again, to start at the first byte."""
             with file.open("rb") as content:
                 return self._send(
                     "PUT", "s3", "PutObject", url, path, headers, content, digest, _xml_refusal
@@ -231,15 +246,21 @@ class Api:
         self._with_retries(put)
 
     def _ssm(self, action: str, arguments: dict[str, Any]) -> dict[str, Any]:
+        """Call an action of Systems Manager, and return its parsed JSON answer."""
         headers = {
             "Content-Type": "application/x-amz-json-1.1",
             "X-Amz-Target": f"AmazonSSM.{action}",
         }
-        text = self._post("ssm", action, headers, json.dumps(arguments).encode(), _json_refusal)
+        body = json.dumps(arguments).encode()
+        text = self._post("ssm", action, headers, body, _json_refusal)
         answer: dict[str, Any] = json.loads(text)
         return answer
 
     def _query(self, service: str, arguments: dict[str, str]) -> bytes:
+        """Call a service that takes a form and answers in XML. Return the unparsed answer.
+
+        `arguments` must include `Action` and `Version`.
+        """
         headers = {"Content-Type": "application/x-www-form-urlencoded; charset=utf-8"}
         body = urllib.parse.urlencode(arguments).encode()
         return self._post(service, arguments["Action"], headers, body, _xml_refusal)
@@ -252,6 +273,11 @@ class Api:
         body: bytes,
         refusal_in: Callable[[str, bytes], AwsError],
     ) -> bytes:
+        """Send a signed POST request with retries, and return the content of the answer.
+
+        `action` only names the call in errors. `refusal_in` reads the error from an answer in the
+        format of this service.
+        """
         url = self.url(service)
         digest = hashlib.sha256(body).hexdigest()
         return self._with_retries(
@@ -259,6 +285,10 @@ class Api:
         )
 
     def _with_retries(self, send: Callable[[], bytes]) -> bytes:
+        """Call `send`, and call it again after each pause of `PAUSES_S`.
+
+        Only UnreachableError leads to another attempt. The error of the last attempt is raised.
+        """
         for pause_s in PAUSES_S:
             try:
                 return send()
@@ -295,7 +325,8 @@ class Api:
             method=method,
             path=path,
         )
-        request = urllib.request.Request(url + path, data=body, headers=signed, method=method)  # noqa: S310
+        full_url = url + path
+        request = urllib.request.Request(full_url, data=body, headers=signed, method=method)  # noqa: S310
         try:
             status, content = _send(request)
         except (OSError, http.client.HTTPException) as problem:
@@ -320,6 +351,7 @@ def _send(request: urllib.request.Request) -> tuple[int, bytes]:
 
 
 def _sha256(content: BinaryIO) -> str:
+    """Return the digest in hexadecimal. The file is read in chunks, up to its end."""
     digest = hashlib.sha256()
     while chunk := content.read(CHUNK_BYTES):
         digest.update(chunk)
@@ -327,21 +359,28 @@ def _sha256(content: BinaryIO) -> str:
 
 
 def _json_refusal(action: str, content: bytes) -> AwsError:
+    """Return the error in a JSON answer. Raise NodeError if the answer is not JSON.
+
+    The code is the part of `__type` after the last `#`, such as `ParameterNotFound`.
+    """
     try:
         document = json.loads(content)
     except ValueError as problem:
         raise NodeError(
             f"{action} was refused with something that is no JSON: {content[:200]!r}"
         ) from problem
-    code = str(document.get("__type", "unknown")).rpartition("#")[2]
+    error_type = str(document.get("__type", "unknown"))
+    code = error_type.rpartition("#")[2]
     message = document.get("message") or document.get("Message") or ""
     return AwsError(action, code, str(message))
 
 
 def _xml_refusal(action: str, content: bytes) -> AwsError:
+    """Return the error in an XML answer. Raise NodeError if the answer has no error code."""
     text = content.decode(errors="replace")
     code = re.search("<Code>(.*?)</Code>", text, re.DOTALL)
     message = re.search("<Message>(.*?)</Message>", text, re.DOTALL)
     if code is None:
         raise NodeError(f"{action} was refused without a code: {text[:200]!r}")
-    return AwsError(action, code[1], message[1].strip() if message else "")
+    reason = message[1].strip() if message else ""
+    return AwsError(action, code[1], reason)

@@ -22,19 +22,23 @@ from .machine import ADMIN_KUBECONFIG, SECRETS_FOLDER, Machine, run, write_secre
 # kubeadm needs an AES-256 key.
 KEY_BYTES = 32
 UPLOADED = "kubeadm-certs"
+"""The name of the Secret in which kubeadm keeps the encrypted certificates."""
 KUBECTL_S = 30.0
 KUBEADM_S = 60.0
 
 
 @dataclass(frozen=True)
 class Certificates:
-    """Uploads the cluster's authorities for one joining control plane, and deletes them again."""
+    """Uploads the cluster's authorities for one joining control plane, and deletes them again.
+
+    `secrets` is the folder for kubeadm's configuration, which contains the key during the upload.
+    """
 
     kubeconfig: Path = ADMIN_KUBECONFIG
     secrets: Path = SECRETS_FOLDER
 
     def upload(self, machine: Machine, api: Api, instance_arn: str) -> dict[str, Any]:
-        """Upload the certificates.
+        """Upload the certificates, and return when the upload expires, as `expires_at`.
 
         The old key is deleted first, so that a joining machine never finds a wrong key. An upload
         that was never removed is deleted too. Otherwise kubeadm would keep its old expiry.
@@ -51,12 +55,16 @@ class Certificates:
         """Delete the key, the Secret with the certificates, and the token that owns the Secret.
 
         It is no error if they are gone. A machine that has joined has deleted the key itself. A
-        machine that died has not.
+        machine that died has not. In the result, `forgotten` says whether the Secret still existed.
         """
         api.delete_parameter(_parameter(machine, instance_arn))
         return {"forgotten": self._delete_upload()}
 
     def _delete_upload(self) -> bool:
+        """Delete the Secret with the certificates, and the Secret of the token that owns it.
+
+        Return False if there was no upload.
+        """
         owner = self._owner()
         if owner is None:
             return False
@@ -65,7 +73,11 @@ class Certificates:
         return True
 
     def _upload(self, machine: Machine, key: str) -> None:
-        """Do not print kubeadm's output, because it contains the key."""
+        """Let kubeadm upload the certificates, encrypted with the key.
+
+        kubeadm's output is not printed, because it contains the key. The key is also removed from
+        the text of an error.
+        """
         cluster_configuration = self._kubectl(
             "get", "configmap", "kubeadm-config", "-o", "jsonpath={.data.ClusterConfiguration}"
         )
@@ -76,7 +88,8 @@ class Certificates:
         try:
             run([*phase, "--skip-certificate-key-print", *files], timeout_s=KUBEADM_S)
         except NodeError as problem:
-            raise NodeError(str(problem).replace(key, "(key)")) from None
+            without_key = str(problem).replace(key, "(key)")
+            raise NodeError(without_key) from None
         finally:
             configuration.unlink()
 
@@ -86,26 +99,39 @@ class Certificates:
         This is the Secret of a token. The result is "" if the upload has no owner, and None if
         there is no upload.
         """
+        # With the brackets, the output is empty only if the Secret does not exist.
         names = "jsonpath=[{.metadata.ownerReferences[*].name}]"
         text = self._kubectl("get", "secret", UPLOADED, "--ignore-not-found", "-o", names).strip()
-        return text.strip("[]").partition(" ")[0] if text else None
+        if not text:
+            return None
+        owners = text.strip("[]")
+        return owners.partition(" ")[0]
 
     def _expiry(self) -> str:
+        """Return when the upload expires, which is the expiration of the token that owns it.
+
+        Raises NodeError if the upload is gone, has no owner, or its owner has no expiration.
+        """
         owner = self._owner()
         if not owner:
             raise NodeError(
                 f"Secret {UPLOADED} is gone again, or is not tied to a token that expires"
             )
-        token = json.loads(self._kubectl("get", "secret", owner, "-o", "json"))
+        token_json = self._kubectl("get", "secret", owner, "-o", "json")
+        token = json.loads(token_json)
         try:
-            return base64.b64decode(token["data"]["expiration"]).decode()
+            encoded_expiration = token["data"]["expiration"]
+            return base64.b64decode(encoded_expiration).decode()
         except (KeyError, ValueError) as problem:
-            raise NodeError(f"Secret {owner} does not say when it ends") from problem
+            raise NodeError(f"Secret {owner} has no valid expiration") from problem
 
     def _kubectl(self, *arguments: str) -> str:
+        """Run kubectl as admin in the namespace kube-system, and return its output."""
         options = ["--namespace", "kube-system", "--kubeconfig", str(self.kubeconfig)]
         return run(["kubectl", *arguments, *options], timeout_s=KUBECTL_S)
 
 
 def _parameter(machine: Machine, instance_arn: str) -> str:
-    return machine.certificate_key_parameter(instance_arn.rpartition("/")[2])
+    """Return the name of the parameter with the key for the instance `instance_arn`."""
+    instance_id = instance_arn.rpartition("/")[2]
+    return machine.certificate_key_parameter(instance_id)

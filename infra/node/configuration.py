@@ -28,7 +28,12 @@ SKIPPED_PHASES = ["bootstrap-token", "show-join-command"]
 
 @dataclass(frozen=True)
 class Bundle:
-    """The data with which a machine joins: the cluster's address, its authority and a token."""
+    """The data with which a machine joins.
+
+    - `server` is the https URL of the Kubernetes API.
+    - `ca_data` is the certificate of the cluster's authority, as PEM in base64.
+    - `token` is the bootstrap token. It is left out of `repr`, because it is a secret.
+    """
 
     server: str
     ca_data: str
@@ -50,9 +55,8 @@ class Bundle:
             )
             is_complete = bundle.is_complete()
         except (ValueError, KeyError, TypeError, AttributeError) as problem:
-            raise NodeError(
-                f"{parameter} is no bundle to join with ({type(problem).__name__})"
-            ) from problem
+            error_type = type(problem).__name__
+            raise NodeError(f"{parameter} is no bundle to join with ({error_type})") from problem
         if not is_complete:
             raise NodeError(
                 f"{parameter} lacks an https server, a certificate authority or a token"
@@ -66,23 +70,31 @@ class Bundle:
 
     def is_complete(self) -> bool:
         """Return whether all values have the right form. Raise ValueError for invalid base64."""
-        if not self.server.startswith("https://") or not TOKEN.fullmatch(self.token):
+        if not self.server.startswith("https://"):
+            return False
+        if not TOKEN.fullmatch(self.token):
             return False
         authority = base64.b64decode(self.ca_data, validate=True)
         return authority.startswith(b"-----BEGIN CERTIFICATE-----")
 
 
 def node_registration(machine: Machine) -> dict[str, Any]:
+    """Return kubeadm's `nodeRegistration`: the Node's name, labels, taints and kubelet flags.
+
+    If the machine has a label with the same key as one of `labels_of`, the machine's label wins.
+    """
     labels = {**labels_of(machine.identity), **machine.labels}
+    label_pairs = [f"{key}={value}" for key, value in labels.items()]
     arguments = {
         "provider-id": machine.provider_id,
         "node-ip": machine.identity.address,
-        "node-labels": ",".join(f"{key}={value}" for key, value in labels.items()),
+        "node-labels": ",".join(label_pairs),
     }
+    kubelet_arguments = [{"name": name, "value": value} for name, value in arguments.items()]
     registration: dict[str, Any] = {
         "name": machine.node_name,
         "criSocket": machine.image.cri_socket,
-        "kubeletExtraArgs": [{"name": name, "value": value} for name, value in arguments.items()],
+        "kubeletExtraArgs": kubelet_arguments,
     }
     if machine.taints:
         registration["taints"] = [asdict(taint) for taint in machine.taints]
@@ -107,13 +119,15 @@ def labels_of(identity: Identity) -> dict[str, str]:
 
 
 def local_endpoint(machine: Machine) -> dict[str, Any]:
+    """Return kubeadm's `localAPIEndpoint`, the address of this machine's own API server."""
     return {"advertiseAddress": machine.identity.address, "bindPort": API_PORT}
 
 
 def init_configuration(machine: Machine) -> str:
     """Return the configuration for the first control plane.
 
-    It does not set the addresses of pods, because the network for pods does that.
+    It has three documents: for `kubeadm init` itself, for the cluster and for the kubelets. It does
+    not set the addresses of pods, because the network for pods does that.
     """
     host = machine.endpoint.rpartition(":")[0]
     names = sorted({host, machine.identity.address, machine.node_name})
@@ -152,6 +166,11 @@ def init_configuration(machine: Machine) -> str:
 
 
 def join_configuration(machine: Machine, bundle: Bundle, discovery_file: str) -> str:
+    """Return the configuration with which a worker joins.
+
+    `discovery_file` is the path of a file with the text of `discovery_kubeconfig`. The result
+    contains the token, so it is a secret.
+    """
     return _documents(
         {
             "apiVersion": KUBEADM,
@@ -245,4 +264,6 @@ def signing_configuration(machine: Machine, certificates: str, kubernetes_versio
 
 
 def _documents(*documents: dict[str, Any]) -> str:
-    return "\n---\n".join(json.dumps(document, indent=2) for document in documents) + "\n"
+    """Return the documents as one YAML file, separated by `---`."""
+    texts = [json.dumps(document, indent=2) for document in documents]
+    return "\n---\n".join(texts) + "\n"

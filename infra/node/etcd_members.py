@@ -1,6 +1,8 @@
 """The members of etcd as this machine's member knows them, and the few changes that are allowed.
 
-The quorum is checked here again, because a voter may have died since Regrow's own check.
+The quorum is checked here again, because a voter may have died since Regrow's own check. `refusal`
+has this rule, without I/O. `Etcd` runs etcdctl, and the functions at the end of this module read
+its JSON.
 """
 
 from __future__ import annotations
@@ -32,7 +34,12 @@ SPARE_BYTES = 256 << 20
 
 @dataclass(frozen=True)
 class Status:
-    """The status of a member, or its `error`."""
+    """The status of a member, or its `error`.
+
+    - `leader` is the id of the leader as this member sees it, or `NO_LEADER`.
+    - `db_size` is the size of the member's database, in bytes.
+    - `error` says why there is no status. The other fields then have only their defaults.
+    """
 
     leader: str = NO_LEADER
     raft_index: int = 0
@@ -42,6 +49,7 @@ class Status:
     error: str = ""
 
     def document(self) -> dict[str, Any]:
+        """Return the status as a JSON object for Regrow. After an error, it has only `error`."""
         if self.error:
             return {"error": self.error}
         return {
@@ -55,6 +63,13 @@ class Status:
 
 @dataclass(frozen=True)
 class Member:
+    """A member of etcd.
+
+    - `id` is in hexadecimal, as etcdctl accepts it.
+    - `name` and `client_urls` are empty if the member has never started.
+    - `learner` is true for a member that has no vote.
+    """
+
     id: str
     name: str
     peer_urls: tuple[str, ...]
@@ -64,9 +79,11 @@ class Member:
 
     @property
     def answers(self) -> bool:
+        """Whether the member has given its status. A member that was not asked counts as silent."""
         return not self.status.error
 
     def document(self) -> dict[str, Any]:
+        """Return the member as a JSON object for Regrow."""
         return {
             "id": self.id,
             "name": self.name,
@@ -79,9 +96,11 @@ class Member:
 
 @dataclass(frozen=True)
 class Membership:
-    """The members of etcd, as the member `own` has them.
+    """The members of etcd, as the member with the id `own` has them.
 
-    If `linearizable` is false, no quorum has confirmed them, and they may be out of date.
+    If `linearizable` is false, no quorum has confirmed the members, and they may be out of date.
+    The alarms are then unknown, so `alarms` is empty. Otherwise it has pairs of a member's id and
+    the type of its alarm, such as NOSPACE.
     """
 
     cluster_id: str
@@ -91,29 +110,44 @@ class Membership:
     linearizable: bool = True
 
     def member(self, id_: str) -> Member | None:
-        return next((member for member in self.members if member.id == id_), None)
+        """Return the member with this id, or None."""
+        matches = (member for member in self.members if member.id == id_)
+        return next(matches, None)
 
     @property
     def leader(self) -> Member | None:
-        """Return the leader, if the members that answer agree and it answers too."""
-        named = {member.status.leader for member in self.members if member.answers} - {NO_LEADER}
-        if len(named) != 1:
+        """Return the leader, if the members that answer agree and it answers too.
+
+        Members that know no leader are ignored. Return None if no leader is named, or several.
+        """
+        answering = [member for member in self.members if member.answers]
+        leader_ids = {member.status.leader for member in answering} - {NO_LEADER}
+        if len(leader_ids) != 1:
             return None
-        leader = self.member(named.pop())
-        return leader if leader and leader.answers else None
+        leader = self.member(leader_ids.pop())
+        if leader is None or not leader.answers:
+            return None
+        return leader
 
     def healthy(self, member: Member) -> bool:
+        """Return whether the member answers and has no alarm."""
         with_alarm = {member_id for member_id, _ in self.alarms}
         return member.answers and member.id not in with_alarm
 
     def document(self) -> dict[str, Any]:
+        """Return the answer of the action `members`.
+
+        `asked` is the name of this machine's own member. It is empty if the list lacks that member.
+        """
         own = self.member(self.own)
+        members = [member.document() for member in self.members]
+        alarms = [{"member": member, "type": kind} for member, kind in self.alarms]
         return {
             "cluster_id": self.cluster_id,
             "asked": own.name if own else "",
             "linearizable": self.linearizable,
-            "members": [member.document() for member in self.members],
-            "alarms": [{"member": member, "type": kind} for member, kind in self.alarms],
+            "members": members,
+            "alarms": alarms,
         }
 
 
@@ -123,13 +157,17 @@ def refusal(membership: Membership, victim: Member, peer_url: str) -> str | None
     The removal needs a quorum of the present voters, and must leave a quorum of the others. If the
     victim answers, it counts only for the first. A learner has no vote, so its removal only needs a
     leader.
+
+    `peer_url` is where the caller expects the victim. The removal is refused if the victim has
+    another address. No voter is removed while a member is still joining.
     """
     if not membership.linearizable:
         return "no quorum confirms who the members are"
     if victim.id == membership.own:
         return "it is the member of the machine that was asked"
     if peer_url not in victim.peer_urls:
-        return f"its peer URL is {', '.join(victim.peer_urls)}"
+        actual_urls = ", ".join(victim.peer_urls)
+        return f"its peer URL is {actual_urls}"
     if membership.leader is None:
         return "no member that answers leads"
     if victim.learner:
@@ -137,16 +175,21 @@ def refusal(membership: Membership, victim: Member, peer_url: str) -> str | None
     voters = [member for member in membership.members if not member.learner]
     if len(voters) == 1:
         return "it is the last voter"
-    unsettled = [member.id for member in membership.members if member.learner or not member.name]
-    if unsettled:
-        return f"{', '.join(unsettled)} is still joining"
-    remaining = sum(membership.healthy(voter) for voter in voters if voter.id != victim.id)
-    present = remaining + membership.healthy(victim)
-    missing_now = _missing_quorum(present, len(voters), "now")
-    return missing_now or _missing_quorum(remaining, len(voters) - 1, "afterwards")
+    # A member is still joining as long as it is a learner, or has never started.
+    joining = [member.id for member in membership.members if member.learner or not member.name]
+    if joining:
+        return f"{', '.join(joining)} is still joining"
+    other_voters = [voter for voter in voters if voter.id != victim.id]
+    healthy_afterwards = sum(membership.healthy(voter) for voter in other_voters)
+    healthy_now = healthy_afterwards + membership.healthy(victim)
+    missing_now = _missing_quorum(healthy_now, len(voters), "now")
+    if missing_now:
+        return missing_now
+    return _missing_quorum(healthy_afterwards, len(voters) - 1, "afterwards")
 
 
 def _missing_quorum(healthy: int, voters: int, when: str) -> str | None:
+    """Return why the healthy voters are no quorum, or None. `when` is a word for the message."""
     needed = quorum(voters)
     if healthy >= needed:
         return None
@@ -154,21 +197,27 @@ def _missing_quorum(healthy: int, voters: int, when: str) -> str | None:
 
 
 def quorum(voters: int) -> int:
+    """Return the smallest majority of the voters, such as 2 of 3, or 3 of 4."""
     return voters // 2 + 1
 
 
 @dataclass(frozen=True)
 class Etcd:
-    """Runs etcdctl with the certificate that kubeadm made for its own health check."""
+    """Runs etcdctl with the certificate that kubeadm made for its own health check.
+
+    `endpoint` is this machine's own member, and `pki` is the folder with the certificate. Other
+    members are reached at the client URLs that the member list names.
+    """
 
     endpoint: str = LOCAL
     pki: Path = PKI
 
     def members(self, *, unasked: str = "") -> Membership:
-        """Return the members with their statuses, except for the `unasked` one.
+        """Return the members with their statuses. The member with the id `unasked` is not asked.
 
         Without a quorum, this is what the local member remembers. All members are asked at the same
-        time as the quorum, so that dead members cost no extra time.
+        time as the quorum, so that dead members cost no extra time. Raises NodeError if even the
+        local member does not answer.
         """
         local = self._list("s")
 
@@ -177,24 +226,32 @@ class Etcd:
                 return Status(error="it was not asked")
             return self._status(member)
 
-        with ThreadPoolExecutor(max_workers=len(local.members) + 1) as pool:
+        # Each member gets a thread, and so does the request to the quorum.
+        threads = len(local.members) + 1
+        with ThreadPoolExecutor(max_workers=threads) as pool:
             confirmation = pool.submit(self._confirmed)
-            statuses = dict(zip(local.members, pool.map(status, local.members)))
+            answers = pool.map(status, local.members)
+            statuses = dict(zip(local.members, answers))
         try:
             membership = confirmation.result()
         except NodeError:
             membership = replace(local, linearizable=False)
-        members = tuple(
-            replace(member, status=statuses.get(member) or status(member))
-            for member in membership.members
-        )
-        return replace(membership, members=members)
+        members = []
+        for member in membership.members:
+            # If the quorum knows a member differently than the local list, ask that member now.
+            member_status = statuses.get(member) or status(member)
+            members.append(replace(member, status=member_status))
+        return replace(membership, members=tuple(members))
 
     def remove(self, member_id: str, peer_url: str) -> dict[str, Any]:
         """Remove a member, unless that would risk the quorum.
 
         The member is usually dead, and to find this out takes seconds. So it is asked only if the
-        others are not enough for a quorum.
+        removal would be refused without its answer. The result is one of these:
+
+        - `{"removed": True}`, with a `reason` if etcdctl failed but the member is gone
+        - `{"removed": False, "reason": ...}` if a quorum confirms that the member was already gone
+        - `{"refused": ...}` with the reason why nothing was changed
         """
         membership = self.members(unasked=member_id)
         victim = membership.member(member_id)
@@ -211,27 +268,35 @@ class Etcd:
         try:
             self._run(["member", "remove", member_id])
         except NodeError as problem:
-            if self._list("l").member(member_id) is not None:
+            after_attempt = self._list("l")
+            if after_attempt.member(member_id) is not None:
                 raise
+            complaint = _last_line(problem)
             return {
                 "removed": True,
-                "reason": f"it is gone, although etcdctl says {_last_line(problem)}",
+                "reason": f"it is gone, although etcdctl says {complaint}",
             }
         return {"removed": True}
 
     def move_leader(self, member_id: str) -> dict[str, Any]:
-        """Let this voter lead. Only the present leader can hand over the leadership."""
+        """Let this voter lead. Only the present leader can hand over the leadership.
+
+        In the result, `moved` says whether the leader has changed, and `leader` is the id of the
+        leader afterwards. If nothing has changed, `reason` says why.
+        """
         membership = self.members()
         leader = membership.leader
         successor = membership.member(member_id)
-        unmoved = {"moved": False, "leader": leader.id if leader else NO_LEADER}
+        leader_id = leader.id if leader else NO_LEADER
+        unmoved = {"moved": False, "leader": leader_id}
         if leader is None or not leader.client_urls:
             return {**unmoved, "reason": "no member that answers leads"}
         if leader.id == member_id:
             return {**unmoved, "reason": "it leads already"}
         if successor is None or successor.learner or not membership.healthy(successor):
             return {**unmoved, "reason": f"{member_id} is no healthy voter"}
-        self._run(["move-leader", member_id], endpoint=leader.client_urls[0])
+        leader_url = leader.client_urls[0]
+        self._run(["move-leader", member_id], endpoint=leader_url)
         return {"moved": True, "leader": member_id}
 
     def save(self, file: Path, *, timeout_s: float) -> None:
@@ -239,22 +304,34 @@ class Etcd:
 
         The member must answer a short request first, because etcdctl would wait for a silent one
         until the timeout. The snapshot is as large as the database. It must not fill the disk,
-        because etcd stops when it cannot write.
+        because etcd stops when it cannot write. So NodeError is raised unless `SPARE_BYTES` stay
+        free.
         """
-        status = _status(self._query(["endpoint", "status"], timeout_s=STATUS_S))
+        answer = self._query(["endpoint", "status"], timeout_s=STATUS_S)
+        status = _status(answer)
         if status.error:
             raise NodeError(status.error)
         free_bytes = shutil.disk_usage(file.parent).free
-        if free_bytes < status.db_size + SPARE_BYTES:
+        needed_bytes = status.db_size + SPARE_BYTES
+        if free_bytes < needed_bytes:
+            size_mib = status.db_size >> 20
+            spare_mib = SPARE_BYTES >> 20
+            free_mib = free_bytes >> 20
             raise NodeError(
-                f"a snapshot needs {status.db_size >> 20} MiB and must leave "
-                f"{SPARE_BYTES >> 20} MiB, but {file.parent} has {free_bytes >> 20} MiB left"
+                f"a snapshot needs {size_mib} MiB and must leave "
+                f"{spare_mib} MiB, but {file.parent} has {free_mib} MiB left"
             )
         self._run(["snapshot", "save", str(file)], timeout_s=timeout_s)
 
     def _list(self, consistency: str) -> Membership:
+        """Return the members, without their statuses and alarms.
+
+        With the `consistency` "s" (serializable), the local member answers alone. With "l"
+        (linearizable), a quorum must confirm the answer.
+        """
         try:
-            return _membership(self._query(["member", "list", f"--consistency={consistency}"]))
+            answer = self._query(["member", "list", f"--consistency={consistency}"])
+            return _membership(answer)
         except NodeError as problem:
             if "unknown flag: --consistency" not in str(problem):
                 raise
@@ -264,11 +341,20 @@ class Etcd:
             ) from problem
 
     def _confirmed(self) -> Membership:
-        """Return the members and the alarms, as a quorum confirms them."""
+        """Return the members and the alarms, as a quorum confirms them.
+
+        Raises NodeError if there is no quorum.
+        """
         membership = self._list("l")
-        return replace(membership, alarms=_alarms(self._query(["alarm", "list"])))
+        alarm_list = self._query(["alarm", "list"])
+        return replace(membership, alarms=_alarms(alarm_list))
 
     def _status(self, member: Member) -> Status:
+        """Ask a member for its status, at its own client URL.
+
+        A failure is returned as the `error` of the status, so that the other members are still
+        listed.
+        """
         if not member.client_urls:
             return Status(error="it has never started")
         endpoint = member.client_urls[0]
@@ -281,47 +367,67 @@ class Etcd:
     def _query(
         self, command: Sequence[str], *, endpoint: str = "", timeout_s: float = CALL_S
     ) -> Any:
-        text = self._run([*command, "--write-out=json"], endpoint=endpoint, timeout_s=timeout_s)
+        """Run an etcdctl command as `_run` does, and return its parsed JSON output."""
+        json_command = [*command, "--write-out=json"]
+        text = self._run(json_command, endpoint=endpoint, timeout_s=timeout_s)
         try:
             return json.loads(text)
         except ValueError as problem:
-            raise NodeError(
-                f"etcdctl {' '.join(command[:2])} answered with something that is no JSON"
-            ) from problem
+            name = " ".join(command[:2])
+            raise NodeError(f"etcdctl {name} answered with something that is no JSON") from problem
 
     def _run(self, command: Sequence[str], *, endpoint: str = "", timeout_s: float = CALL_S) -> str:
+        """Run an etcdctl command, and return its output. Raise NodeError if it fails.
+
+        An empty `endpoint` means this machine's own member. `timeout_s` limits etcdctl's request.
+        The process itself gets `STARTING_S` longer.
+        """
+        authority = self.pki / "ca.crt"
+        certificate = self.pki / "healthcheck-client.crt"
+        key = self.pki / "healthcheck-client.key"
+        target = endpoint or self.endpoint
         flags = [
-            f"--endpoints={endpoint or self.endpoint}",
-            f"--cacert={self.pki / 'ca.crt'}",
-            f"--cert={self.pki / 'healthcheck-client.crt'}",
-            f"--key={self.pki / 'healthcheck-client.key'}",
+            f"--endpoints={target}",
+            f"--cacert={authority}",
+            f"--cert={certificate}",
+            f"--key={key}",
             f"--dial-timeout={STATUS_S:.0f}s",
             f"--command-timeout={timeout_s:.0f}s",
         ]
-        return run(["etcdctl", *command, *flags], timeout_s=timeout_s + STARTING_S)
+        process_timeout_s = timeout_s + STARTING_S
+        return run(["etcdctl", *command, *flags], timeout_s=process_timeout_s)
 
 
 def _membership(answer: Any) -> Membership:
-    """Read etcdctl's member list, which has ids as decimal numbers and leaves out empty values."""
+    """Read etcdctl's member list, which has ids as decimal numbers and leaves out empty values.
+
+    Raises NodeError if the answer has another form.
+    """
     try:
-        members = tuple(
-            Member(
-                id=_hex(member["ID"]),
-                name=member.get("name", ""),
-                peer_urls=tuple(member.get("peerURLs", ())),
-                client_urls=tuple(member.get("clientURLs", ())),
-                learner=member.get("isLearner", False),
+        members = []
+        for listed in answer["members"]:
+            member = Member(
+                id=_hex(listed["ID"]),
+                name=listed.get("name", ""),
+                peer_urls=tuple(listed.get("peerURLs", ())),
+                client_urls=tuple(listed.get("clientURLs", ())),
+                learner=listed.get("isLearner", False),
             )
-            for member in answer["members"]
-        )
+            members.append(member)
         header = answer["header"]
-        return Membership(_hex(header["cluster_id"]), _hex(header["member_id"]), members)
+        cluster_id = _hex(header["cluster_id"])
+        own_id = _hex(header["member_id"])
+        return Membership(cluster_id, own_id, tuple(members))
     except (KeyError, TypeError, ValueError, AttributeError) as problem:
-        raise NodeError(f"etcdctl's member list lacks something ({problem!r})") from problem
+        raise NodeError(f"etcdctl's member list has an unexpected form ({problem!r})") from problem
 
 
 def _status(answer: Any, member_id: str = "") -> Status:
-    """Return the status of a member, or an error if another one than `member_id` answers there."""
+    """Read etcdctl's endpoint status.
+
+    The result is an error if the answer has another form. If `member_id` is given, an answer from
+    any other member is an error too.
+    """
     try:
         status = answer[0]["Status"]
         answering = _hex(status["header"]["member_id"])
@@ -335,16 +441,25 @@ def _status(answer: Any, member_id: str = "") -> Status:
             version=str(status.get("version", "")),
         )
     except (KeyError, IndexError, TypeError, ValueError, AttributeError) as problem:
-        return Status(error=f"etcdctl's endpoint status lacks something ({problem!r})")
+        return Status(error=f"etcdctl's endpoint status has an unexpected form ({problem!r})")
 
 
 def _alarms(answer: Any) -> tuple[tuple[str, str], ...]:
-    """Return the members with an alarm, each with the type of the alarm."""
+    """Read etcdctl's alarm list, as pairs of a member's id and the type of its alarm.
+
+    A type that `ALARMS` lacks is named by its number, as in `alarm 3`. Raises NodeError if the
+    answer has another form.
+    """
     try:
-        raised = [(alarm["memberID"], alarm["alarm"]) for alarm in answer.get("alarms") or ()]
-        return tuple((_hex(member), ALARMS.get(kind, f"alarm {kind}")) for member, kind in raised)
+        listed = answer.get("alarms") or ()
+        raised = [(alarm["memberID"], alarm["alarm"]) for alarm in listed]
+        alarms = []
+        for member_id, kind in raised:
+            alarm_name = ALARMS.get(kind, f"alarm {kind}")
+            alarms.append((_hex(member_id), alarm_name))
+        return tuple(alarms)
     except (KeyError, TypeError, ValueError, AttributeError) as problem:
-        raise NodeError(f"etcdctl's alarm list lacks something ({problem!r})") from problem
+        raise NodeError(f"etcdctl's alarm list has an unexpected form ({problem!r})") from problem
 
 
 def _hex(number: int) -> str:
@@ -356,5 +471,6 @@ def _hex(number: int) -> str:
 
 
 def _last_line(problem: NodeError) -> str:
+    """Return the last line of an error, cut to its last `LONGEST_REASON` characters."""
     lines = str(problem).strip().splitlines()
     return lines[-1][-LONGEST_REASON:]

@@ -50,6 +50,8 @@ COMMAND_S = 60.0
 
 @dataclass(frozen=True)
 class Validity:
+    """How long an identity is valid, and the age at which it is renewed."""
+
     valid: timedelta
     renewed_after: timedelta
 
@@ -63,7 +65,12 @@ LIVES = {
 
 @dataclass(frozen=True)
 class Issuer:
-    """The files on this disk that are needed to make an identity."""
+    """The files on this disk that are needed to make an identity.
+
+    - `certificates` is the folder with the cluster's authority.
+    - `admin` is the kubeconfig with which tokens are requested.
+    - `secrets` is the folder for temporary files, one of which contains the new key.
+    """
 
     certificates: Path = CLUSTER_CA.parent
     admin: Path = ADMIN_KUBECONFIG
@@ -74,18 +81,27 @@ class Issuer:
         return self.certificates / CLUSTER_CA.name
 
     def ca_data(self) -> str:
+        """Return the certificate of the cluster's authority in base64, as a kubeconfig has it."""
         return base64.b64encode(self.authority.read_bytes()).decode()
 
     def authority_since(self) -> datetime:
-        return datetime.fromtimestamp(self.authority.stat().st_mtime, timezone.utc)
+        """Return when the file of the authority was last written on this disk."""
+        modified_s = self.authority.stat().st_mtime
+        return datetime.fromtimestamp(modified_s, timezone.utc)
 
     def certificate(self, machine: Machine, identity: str, valid: timedelta) -> dict[str, str]:
-        """Return a new client certificate and its key, signed with the authority on this disk."""
+        """Return a new client certificate and its key, signed with the authority on this disk.
+
+        The certificate is for the user `regrow:IDENTITY`, in the group that `FUNCTION_GROUPS`
+        names. kubeadm prints a kubeconfig in YAML. kubectl converts it to JSON, because the
+        standard library cannot read YAML.
+        """
         version = run(["kubeadm", "version", "--output", "short"], timeout_s=COMMAND_S).strip()
         text = signing_configuration(machine, str(self.certificates), version)
         configuration = write_secret("signing.json", text, self.secrets)
         user = ["--client-name", f"regrow:{identity}", "--org", FUNCTION_GROUPS[identity]]
-        life = ["--validity-period", f"{valid.total_seconds():.0f}s"]
+        valid_s = valid.total_seconds()
+        life = ["--validity-period", f"{valid_s:.0f}s"]
         command = ["kubeadm", "kubeconfig", "user", "--config", str(configuration), *user, *life]
         try:
             output = run(command, timeout_s=COMMAND_S)
@@ -97,17 +113,25 @@ class Issuer:
             as_json = run([*view, "--kubeconfig", str(kubeconfig)], timeout_s=COMMAND_S)
         finally:
             kubeconfig.unlink(missing_ok=True)
-        credentials = json.loads(as_json)["users"][0]["user"]
+        users = json.loads(as_json)["users"]
+        credentials = users[0]["user"]
         return {
             "client_certificate_data": credentials["client-certificate-data"],
             "client_key_data": credentials["client-key-data"],
         }
 
     def token(self, _: Machine, identity: str, valid: timedelta) -> dict[str, str]:
+        """Return a new token of the ServiceAccount `identity`. This needs a working API server.
+
+        The machine is not used. It is a parameter so that `token` and `certificate` are called
+        alike.
+        """
         account = ["create", "token", identity, "--namespace", ACCOUNTS_NAMESPACE]
-        life = ["--duration", f"{valid.total_seconds():.0f}s"]
+        valid_s = valid.total_seconds()
+        life = ["--duration", f"{valid_s:.0f}s"]
         command = ["kubectl", *account, *life, "--kubeconfig", str(self.admin)]
-        return {"token": run(command, timeout_s=COMMAND_S).strip()}
+        token = run(command, timeout_s=COMMAND_S).strip()
+        return {"token": token}
 
 
 def renew_if_due(
@@ -119,7 +143,10 @@ def renew_if_due(
     Nothing is renewed before the cluster is published. If an identity cannot be renewed, the others
     are still renewed. After that, NodeError is raised.
     """
-    if not issuer.admin.exists() or api.parameter(machine.initialised_parameter) is None:
+    if not issuer.admin.exists():
+        return []
+    cluster_creator = api.parameter(machine.initialised_parameter)
+    if cluster_creator is None:
         return []
     return renew(machine, api, now=now, issuer=issuer)
 
@@ -133,10 +160,13 @@ def renew(
     only: Sequence[str] = tuple(FUNCTION_GROUPS),
     way: str | None = None,
 ) -> list[str]:
-    """Renew the identities that are due.
+    """Renew the identities in `only` that are due, and return a line for each renewal.
 
     With a `way`, CERTIFICATE or TOKEN, renew all identities in `only`, and use this way from now
-    on.
+    on. Otherwise each identity keeps its way.
+
+    If one identity fails, the others are still renewed. NodeError is raised at the end, and its
+    text lists both the failures and the renewals.
     """
     done = []
     failed = []
@@ -147,7 +177,8 @@ def renew(
             reason = f"a {way} is asked for" if way else renewal_reason(published, issuer, now)
             if reason:
                 others = published.get("others", {})
-                issue(machine, api, issuer, identity, way or way_of(published), now, others)
+                chosen_way = way or way_of(published)
+                issue(machine, api, issuer, identity, chosen_way, now, others)
                 done.append(f"published {name}: {reason}")
         except NodeError as problem:
             failed.append(f"{name} is not renewed: {problem}")
@@ -169,7 +200,11 @@ def issue(
     now: datetime,
     others: dict[str, Any],
 ) -> None:
-    """Make a new identity and publish it for its function."""
+    """Make a new identity and publish it for its function.
+
+    `way` is CERTIFICATE or TOKEN. `others` has the dates that `report_lifetimes` wrote into the old
+    identity. They are copied, because the new identity replaces the whole parameter.
+    """
     valid = LIVES[way].valid
     create = issuer.token if way == TOKEN else issuer.certificate
     credentials = create(machine, identity, valid)
@@ -182,7 +217,8 @@ def issue(
         "others": others,
         **credentials,
     }
-    api.publish(machine.kubeconfig_parameter(identity), json.dumps(document), overwrite=True)
+    parameter = machine.kubeconfig_parameter(identity)
+    api.publish(parameter, json.dumps(document), overwrite=True)
 
 
 def report_lifetimes(machine: Machine, api: Api) -> None:
@@ -194,18 +230,23 @@ def report_lifetimes(machine: Machine, api: Api) -> None:
     for identity in FUNCTION_GROUPS:
         if identity == OF_THE_SWEEP:
             continue
-        published = _read(api.parameter(machine.kubeconfig_parameter(identity)))
+        parameter = machine.kubeconfig_parameter(identity)
+        published = _read(api.parameter(parameter))
         if "issued_at" in published and "expires_at" in published:
             lifetimes[identity] = [published["issued_at"], published["expires_at"]]
     name = machine.kubeconfig_parameter(OF_THE_SWEEP)
     sweep = _read(api.parameter(name))
     others = {**sweep.get("others", {}), **lifetimes}
     if sweep and others != sweep.get("others"):
-        api.publish(name, json.dumps({**sweep, "others": others}), overwrite=True)
+        updated = {**sweep, "others": others}
+        api.publish(name, json.dumps(updated), overwrite=True)
 
 
 def renewal_reason(published: dict[str, Any], issuer: Issuer, now: datetime) -> str | None:
     """Return why to issue an identity again, or None while it is good.
+
+    `published` is the content of the identity's parameter, and is empty if there is none. An
+    identity is due when it has reached the age that `LIVES` gives for its way.
 
     If two control planes have different authorities, the newer one is right. The other has not
     received it yet, or it is left from an earlier cluster of the same name.
@@ -221,16 +262,20 @@ def renewal_reason(published: dict[str, Any], issuer: Issuer, now: datetime) -> 
     if not same_authority:
         is_newer = issuer.authority_since() > issued_at
         return "the cluster has a new certificate authority" if is_newer else None
-    if age >= LIVES[way_of(published)].renewed_after:
-        return f"it was {age.total_seconds() / 3600:.0f} hours old"
+    validity = LIVES[way_of(published)]
+    if age >= validity.renewed_after:
+        age_hours = age.total_seconds() / 3600
+        return f"it was {age_hours:.0f} hours old"
     return None
 
 
 def way_of(published: dict[str, Any]) -> str:
+    """Return TOKEN or CERTIFICATE for a published identity. A missing one means CERTIFICATE."""
     return TOKEN if "token" in published else CERTIFICATE
 
 
 def _read(value: str | None) -> dict[str, Any]:
+    """Parse the value of a parameter. The result is empty if it is missing or no JSON object."""
     try:
         document = json.loads(value or "{}")
     except ValueError:
@@ -239,6 +284,7 @@ def _read(value: str | None) -> dict[str, Any]:
 
 
 def main() -> int:
+    """Issue the identities that the command line names, and return the exit code."""
     parser = argparse.ArgumentParser(
         prog="identities",
         description="Issue identities of Regrow's functions again, on a control plane, as root.",
@@ -257,12 +303,14 @@ def main() -> int:
     options = parser.parse_args()
     unknown = sorted(set(options.identity) - set(FUNCTION_GROUPS))
     if unknown:
-        parser.error(f"there is no {', '.join(unknown)}")
+        unknown_names = ", ".join(unknown)
+        parser.error(f"there is no {unknown_names}")
     try:
         machine, api = on_this_machine()
         only = options.identity or tuple(FUNCTION_GROUPS)
-        for done in renew(machine, api, now=datetime.now(timezone.utc), only=only, way=options.way):
-            log(done)
+        now = datetime.now(timezone.utc)
+        for renewal in renew(machine, api, now=now, only=only, way=options.way):
+            log(renewal)
     except NodeError as problem:
         log(f"failed: {problem}")
         return 1

@@ -39,6 +39,7 @@ JOINING_GROUPS = (
     "system:bootstrappers:regrow:control-plane",
 )
 MINTING_POLICY = "ValidatingAdmissionPolicy 'regrow-mint'"
+"""This text in a refusal proves that the policy for `mint` is in effect."""
 LAUNCH_HOOK = "regrow-launch"
 INIT_S = 900.0
 INIT_ATTEMPTS = 3
@@ -60,6 +61,8 @@ def init_cluster(machine: Machine, api: Api, target_group_arn: str, group: str |
 
     That needs a network for pods, which the operator may have to install. Until then no other
     machine joins, and none is given up. No launch hook holds this machine, so none can time out.
+
+    `group` is this machine's Auto Scaling group. Without a group, no launch hook is completed.
     """
     refuse_what_is_not_ours()
     retry_until(lambda: api.register_target(target_group_arn, machine.node_name, API_PORT))
@@ -106,6 +109,9 @@ def claim_init(
     the cluster and the others wait. Two clusters with one name would break each other. Another
     machine takes over only if EC2 proves that the first has ended before it published anything. The
     machines decide this alone, because there is no cluster yet.
+
+    Raises NodeError if no cluster exists after `INITIALISED_WITHIN_S`. It is also raised if this
+    machine once created the cluster, but has been reset since.
     """
     if initialised.exists():
         return True
@@ -114,6 +120,7 @@ def claim_init(
     unknown_since_s: dict[str, float] = {}
 
     def has_ended(founder: str) -> bool:
+        """Return whether EC2 reports the founder as terminated, or has long stopped listing it."""
         states = api.states(founder, machine.node_name)
         # If EC2 does not know this machine either, its answer proves nothing.
         if founder in states or machine.node_name not in states:
@@ -140,7 +147,8 @@ def claim_init(
                 "reset"
             )
         if creator is not None:
-            log(f"cluster {machine.cluster} was made by {creator}; {reset_failed_init(machine)}")
+            advice = reset_failed_init(machine)
+            log(f"cluster {machine.cluster} was made by {creator}; {advice}")
             return False
         if reason != logged_reason:
             log(f"waiting: {reason}")
@@ -157,7 +165,8 @@ def claim(machine: Machine, api: Api, has_ended: Callable[[str], bool]) -> str:
     """Return the machine that may create the cluster.
 
     This machine may do so if no machine has claimed it, or if the last one has ended. Parameters
-    are only created, never changed or deleted. So only one of several machines succeeds.
+    are only created, never changed or deleted. So only one of several machines succeeds. If another
+    machine has just won, the result is the text "another machine".
     """
     founder = None
     number = 1
@@ -171,12 +180,14 @@ def claim(machine: Machine, api: Api, has_ended: Callable[[str], bool]) -> str:
         # missed.
         if api.parameter(machine.initialised_parameter) is not None:
             return founder
-    if api.publish(machine.founder_parameter(number), machine.node_name, secret=False):
+    next_claim = machine.founder_parameter(number)
+    if api.publish(next_claim, machine.node_name, secret=False):
         return machine.node_name
     return "another machine"
 
 
 def reset_failed_init(machine: Machine) -> str:
+    """Return the advice on how to start over. This function itself resets nothing."""
     return (
         f"to start over, delete the parameters under /regrow/{machine.cluster}/ once the old "
         "cluster is gone"
@@ -184,6 +195,7 @@ def reset_failed_init(machine: Machine) -> str:
 
 
 def refuse_what_is_not_ours() -> None:
+    """Raise NodeError if the machine has an admin kubeconfig, but Regrow never ran init here."""
     if ADMIN_KUBECONFIG.exists() and not STARTED.exists():
         raise NodeError(
             f"{ADMIN_KUBECONFIG} is there but Regrow did not make it, so this machine belongs to "
@@ -195,6 +207,8 @@ def initialise(machine: Machine, configuration: Path) -> None:
     """Run `kubeadm init` until it succeeds, a few times. No other machine runs it at the same time.
 
     kubeadm uses its own API server through the load balancer, which needs minutes for a new target.
+    Two files record the progress across boots. After `STARTED`, the machine is reset before the
+    next attempt. After `INITIALISED`, nothing is done again.
     """
     if INITIALISED.exists():
         log("this machine is initialised")
@@ -225,7 +239,8 @@ def initialise(machine: Machine, configuration: Path) -> None:
 
 def apply_manifests() -> None:
     """Apply the rights of functions and of joining machines to the cluster."""
-    retry_until(lambda: run([*KUBECTL, "apply", "-f", str(MANIFESTS)], timeout_s=60))
+    command = [*KUBECTL, "apply", "-f", str(MANIFESTS)]
+    retry_until(lambda: run(command, timeout_s=60))
     log("the rights of functions and of joining machines are in the cluster")
 
 
@@ -264,9 +279,11 @@ def _approval_review(group: str) -> dict[str, Any]:
 
 
 def query(review: dict[str, Any]) -> dict[str, Any]:
+    """Send a SubjectAccessReview to the API server, and return it with its `status`."""
     path = "/apis/authorization.k8s.io/v1/subjectaccessreviews"
     command = [*KUBECTL, "create", "--raw", path, "-f", "-"]
-    answer: dict[str, Any] = json.loads(run(command, given=json.dumps(review), timeout_s=60))
+    output = run(command, given=json.dumps(review), timeout_s=60)
+    answer: dict[str, Any] = json.loads(output)
     return answer
 
 
@@ -284,6 +301,7 @@ def wait_until_minting_is_confined(within_s: float = SETTLED_WITHIN_S) -> None:
     attempt = [*KUBECTL, "create", "--dry-run=server", *minter, "-f", "-"]
 
     def refused() -> None:
+        """Return if the minting policy refuses a dry run. Raise NodeError for any other outcome."""
         try:
             run(attempt, given=json.dumps(secret), timeout_s=60)
         except NodeError as refusal:
@@ -350,7 +368,8 @@ def publish_that_it_exists(machine: Machine, api: Api) -> None:
     The name of the machine that created it is no secret.
     """
     parameter = machine.initialised_parameter
-    if not retry_until(lambda: api.publish(parameter, machine.node_name, secret=False)):
+    is_published = retry_until(lambda: api.publish(parameter, machine.node_name, secret=False))
+    if not is_published:
         raise NodeError(
             f"{parameter} now names another machine, so that machine has created the cluster"
         )

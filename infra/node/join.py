@@ -77,21 +77,28 @@ class Kubeadm:
         return self.certificate.exists()
 
     def join(self, machine: Machine, bundle: Bundle) -> None:
+        """Run `kubeadm join` once, as a worker. Raise NodeError if it fails."""
         self._join(bundle, lambda discovery: join_configuration(machine, bundle, discovery))
 
     def reset(self, machine: Machine) -> None:
+        """Undo a failed join with `kubeadm reset`."""
         run_loudly(
             ["kubeadm", "reset", "--force", "--cri-socket", machine.image.cri_socket],
             timeout_s=RESET_S,
         )
 
     def _join(self, bundle: Bundle, configure: Callable[[str], str]) -> None:
-        """Run `kubeadm join`. `configure` makes its configuration from the discovery file."""
+        """Run `kubeadm join`. `configure` makes its configuration from the discovery file's path.
+
+        Both files contain the token. So they are deleted afterwards, even if the join fails.
+        """
         discovery = write_secret("discovery.json", discovery_kubeconfig(bundle), self.secrets)
         try:
-            configuration = write_secret("join.json", configure(str(discovery)), self.secrets)
+            text = configure(str(discovery))
+            configuration = write_secret("join.json", text, self.secrets)
             try:
-                run_loudly(["kubeadm", "join", "--config", str(configuration)], timeout_s=JOIN_S)
+                command = ["kubeadm", "join", "--config", str(configuration)]
+                run_loudly(command, timeout_s=JOIN_S)
             finally:
                 configuration.unlink()
         finally:
@@ -120,6 +127,10 @@ class ControlPlaneKubeadm(Kubeadm):
         return self.etcd.exists()
 
     def join_with(self, machine: Machine, bundle: Bundle, key: str) -> None:
+        """Run `kubeadm join` once, as a control plane, and record a success in the file `joined`.
+
+        `key` decrypts the cluster's authorities. Raises NodeError if the join fails.
+        """
         self._join(
             bundle,
             lambda discovery: control_plane_join_configuration(machine, bundle, discovery, key),
@@ -141,9 +152,11 @@ def worker(
     clock: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], None] = time.sleep,
 ) -> None:
-    """Join the cluster, with as many attempts as it takes.
+    """Join the cluster as a worker, with as many attempts as it takes.
 
-    Each attempt fetches the bundle again, because its token may have been replaced.
+    Each attempt fetches the bundle again, because its token may have been replaced. After a failed
+    attempt, the machine is reset, unless its kubelet already has a certificate. Raises NodeError if
+    there is no valid bundle once `GIVE_UP_AFTER_S` has passed.
     """
     kubeadm = kubeadm or Kubeadm()
     if kubeadm.has_joined():
@@ -164,7 +177,7 @@ def worker(
                 remove_bundle(machine, kubeadm)
                 sleep(pause_s)
                 continue
-            log(f"it has its certificate, so it goes on with that although {problem}")
+            log(f"the kubelet has its certificate, so the boot continues although {problem}")
         log(f"joined as {machine.node_name}")
         delete_join_files(machine.bundle_parameter, api)
         return
@@ -180,6 +193,7 @@ def control_plane(
 ) -> None:
     """Join as a further control plane, with as many attempts as it takes.
 
+    Each attempt fetches the key and the bundle again. After a success, both parameters are deleted.
     If etcd has started here and the join still fails, raise NodeError.
     """
     kubeadm = kubeadm or ControlPlaneKubeadm()
@@ -260,6 +274,9 @@ def wait_for(
 ) -> Value:
     """Return what `read` makes of a parameter, as soon as the parameter exists and is valid.
 
+    `read` raises NodeError for an invalid value, and the wait then goes on. `what` names the value
+    in the log. Raises NodeError once `clock` has reached the `deadline`.
+
     A parameter that does not exist has no tag. So a machine that may read only its own parameters
     gets the same answer as for a forbidden one.
     """
@@ -288,6 +305,10 @@ def wait_for(
 
 
 def remove_bundle(machine: Machine, kubeadm: Kubeadm) -> None:
+    """Reset the machine after a failed join. A failure of the reset is only logged.
+
+    The parameter with the bundle stays, because the next attempt reads it again.
+    """
     try:
         kubeadm.reset(machine)
     except NodeError as problem:
@@ -295,7 +316,10 @@ def remove_bundle(machine: Machine, kubeadm: Kubeadm) -> None:
 
 
 def delete_join_files(name: str, api: Api) -> None:
-    """Delete the parameter now, so that no program on this machine can read it again."""
+    """Delete the parameter now, so that no program on this machine can read it again.
+
+    A failure is only logged, because the machine has already joined.
+    """
     try:
         api.delete_parameter(name)
     except NodeError as problem:

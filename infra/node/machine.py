@@ -35,7 +35,13 @@ TOKEN = re.compile(r"\b[a-z0-9]{6}\.[a-z0-9]{16}\b")
 class Image:
     """The settings that this machine image needs beside kubeadm's defaults.
 
-    A stock image needs none.
+    A stock image needs none. The fields are the keys of /etc/regrow/image.json:
+
+    - `kubernetes_version` is the version of a cluster that this machine creates.
+    - `kubelet_config` is added to the KubeletConfiguration of that cluster.
+    - `skip_phases` are further phases that `kubeadm init` leaves out.
+    - `image_pull_policy` and `ignore_preflight_errors` go to kubeadm at init and at join.
+    - `aws_endpoint_url` is one address that replaces those of all AWS services.
     """
 
     kubernetes_version: str | None = None
@@ -57,7 +63,7 @@ class Taint:
 
     @classmethod
     def parse(cls, text: str) -> Taint:
-        """Read KEY=VALUE:EFFECT."""
+        """Read KEY=VALUE:EFFECT. In KEY:EFFECT, the value is empty."""
         key_and_value, _, effect = text.rpartition(":")
         key, _, value = key_and_value.partition("=")
         return cls(key, value, effect)
@@ -81,10 +87,12 @@ class Machine:
 
     @property
     def node_name(self) -> str:
+        """The name of the machine's Node, which is its instance ID."""
         return self.identity.instance_id
 
     @property
     def provider_id(self) -> str:
+        """The Node's provider ID, such as `aws:///us-east-1a/i-0abc`."""
         return f"aws:///{self.identity.zone}/{self.identity.instance_id}"
 
     @property
@@ -115,58 +123,71 @@ class Machine:
         return f"/regrow/{self.cluster}/certificate-key/{instance_id}"
 
     def kubeconfig_parameter(self, identity: str) -> str:
+        """The parameter with the credentials of one of Regrow's functions, such as `mint`."""
         return f"/regrow/{self.cluster}/kubeconfig/{identity}"
 
 
 def read_image(path: Path = IMAGE_FILE) -> Image:
+    """Return the settings of this image, or the defaults if the file does not exist.
+
+    Raises NodeError if the file is not JSON, or has a key that `Image` does not know.
+    """
     if not path.exists():
         return Image()
     try:
         settings = json.loads(path.read_text())
     except ValueError as problem:
         raise NodeError(f"{path} is no JSON: {problem}") from problem
-    unknown = sorted(set(settings) - {field.name for field in fields(Image)})
+    known = {field.name for field in fields(Image)}
+    unknown = sorted(set(settings) - known)
     if unknown:
-        raise NodeError(f"{path} has {', '.join(unknown)}, which this version does not know")
+        unknown_keys = ", ".join(unknown)
+        raise NodeError(f"{path} has {unknown_keys}, which this version does not know")
     return Image(**settings)
 
 
 def remember_cluster(name: str, endpoint: str, group: str = "", path: Path = CLUSTER_FILE) -> None:
     """Store the cluster's data for programs that run later, without the arguments of the boot."""
     path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    replace_file(path, json.dumps({"cluster": name, "endpoint": endpoint, "group": group}))
+    remembered = {"cluster": name, "endpoint": endpoint, "group": group}
+    replace_file(path, json.dumps(remembered))
 
 
 def cluster_of_this_machine(path: Path = CLUSTER_FILE) -> tuple[str, str, str]:
     """Return the cluster's name, the address of its Kubernetes API, and this machine's group.
 
-    The group is empty if it is not known.
+    The group is empty if it is not known. Raises NodeError if `remember_cluster` has not stored
+    these values.
     """
     try:
         remembered = json.loads(path.read_text())
         return remembered["cluster"], remembered["endpoint"], remembered.get("group", "")
     except (OSError, ValueError, KeyError) as problem:
         raise NodeError(
-            f"{path} does not say whose machine this is ({problem}); boot.py writes it"
+            f"{path} does not name this machine's cluster ({problem}); boot.py writes it"
         ) from problem
 
 
 def log(text: str) -> None:
     """Log one line, with the seconds since the machine started."""
-    say(f"[{seconds_since_boot():8.2f}] regrow: {text}")
+    uptime_s = seconds_since_boot()
+    say(f"[{uptime_s:8.2f}] regrow: {text}")
 
 
 def say(line: str, console: Path = CONSOLE) -> None:
     """Print a line, also on the machine's console.
 
-    EC2 keeps the console's output, so it can be read when the machine does not answer.
+    EC2 keeps the console's output, so it can be read when the machine does not answer. Bootstrap
+    tokens in the line are replaced by `(token)`.
     """
     line = TOKEN.sub("(token)", line)
     print(line, flush=True)
     try:
-        descriptor = os.open(console, os.O_WRONLY | os.O_NOCTTY | os.O_NONBLOCK)
+        flags = os.O_WRONLY | os.O_NOCTTY | os.O_NONBLOCK
+        descriptor = os.open(console, flags)
         try:
-            os.write(descriptor, f"{line}\r\n".encode())
+            console_line = f"{line}\r\n"
+            os.write(descriptor, console_line.encode())
         finally:
             os.close(descriptor)
     except OSError:
@@ -180,28 +201,36 @@ def seconds_since_boot() -> float:
     On a container-like machine, this is later than the start of the kernel.
     """
     since_kernel_s = time.clock_gettime(time.CLOCK_BOOTTIME)
-    first_process = Path("/proc/1/stat").read_text().rpartition(")")[2].split()
-    started_s = int(first_process[19]) / os.sysconf("SC_CLK_TCK")
+    first_process = Path("/proc/1/stat").read_text()
+    # The program's name is in parentheses, and may itself contain spaces.
+    fields_after_name = first_process.rpartition(")")[2].split()
+    started_ticks = int(fields_after_name[19])
+    started_s = started_ticks / os.sysconf("SC_CLK_TCK")
     return since_kernel_s - started_s
 
 
 def name_in_hosts(name: str, address: str, path: Path = HOSTS_FILE) -> None:
     """Make the Node's name resolve on this machine.
 
-    kubeadm looks the name up. Without an answer, it would wait until DNS times out.
+    kubeadm looks the name up. Without an answer, it would wait until DNS times out. If the file
+    already has the name, it stays as it is, even with another address.
     """
     text = path.read_text() if path.exists() else ""
     for line in text.splitlines():
         entry = line.partition("#")[0].split()
         if name in entry[1:]:
             return
-    separator = "" if not text or text.endswith("\n") else "\n"
+    lacks_final_newline = bool(text) and not text.endswith("\n")
+    separator = "\n" if lacks_final_newline else ""
     with path.open("a") as hosts:
         hosts.write(f"{separator}{address} {name}\n")
 
 
 def wait_for_runtime(cri_socket: str, wait_s: float = 120.0) -> None:
-    """Wait until the container runtime accepts connections, because kubeadm would fail at once."""
+    """Wait until the container runtime accepts connections, because kubeadm would fail at once.
+
+    Raises NodeError if the runtime is still not there after `wait_s` seconds.
+    """
     path = cri_socket.removeprefix("unix://")
     deadline = time.monotonic() + wait_s
     has_logged = False
@@ -227,7 +256,8 @@ def search_path() -> str:
 
     sudo on Amazon Linux leaves out /usr/local/bin, which has etcd's tools.
     """
-    return f"{os.environ.get('PATH', os.defpath)}:/usr/local/bin"
+    inherited = os.environ.get("PATH", os.defpath)
+    return f"{inherited}:/usr/local/bin"
 
 
 def run(
@@ -239,11 +269,13 @@ def run(
 ) -> str:
     """Run a program and return its standard output.
 
-    `given` is its input, and `variables` are added to its environment. If the program fails,
-    raise a NodeError with the end of its error output.
+    `given` is its input, and `variables` are added to its environment. If the program fails, raise
+    a NodeError with the end of its error output. NodeError is also raised if the program is
+    missing, or if it is killed after `timeout_s`.
     """
     name = " ".join(command[:3])
     try:
+        environment = {**os.environ, "PATH": search_path(), **(variables or {})}
         done = subprocess.run(
             command,
             input=given,
@@ -251,7 +283,7 @@ def run(
             text=True,
             timeout=timeout_s,
             check=False,
-            env={**os.environ, "PATH": search_path(), **(variables or {})},
+            env=environment,
         )
     except FileNotFoundError as problem:
         raise NodeError(f"{command[0]} is not in this image") from problem
@@ -261,12 +293,17 @@ def run(
         raise NodeError(f"{name} did not end within {timeout_s:.0f} s") from problem
     if done.returncode:
         output = done.stderr.strip() or done.stdout.strip()
-        raise NodeError(f"{name} ended with {done.returncode}: {output[-2000:]}")
+        end_of_output = output[-2000:]
+        raise NodeError(f"{name} ended with {done.returncode}: {end_of_output}")
     return done.stdout
 
 
 def run_loudly(command: list[str], *, timeout_s: float) -> None:
-    """Run a long program and copy its output to the log."""
+    """Run a long program and copy its output to the log.
+
+    The program is killed after `timeout_s`. Raises NodeError if it is missing, fails or is killed.
+    Unlike with `run`, the error does not contain the output.
+    """
     try:
         process = subprocess.Popen(
             command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace"
@@ -291,16 +328,19 @@ def run_loudly(command: list[str], *, timeout_s: float) -> None:
 def replace_file(path: Path, content: str | bytes, mode: int = 0o644) -> None:
     """Write a file that outlasts a loss of power.
 
-    Until it is complete, the old file stays. So no later program reads a part of it.
+    Until it is complete, the old file stays. So no later program reads a part of it. Missing
+    folders are created. The file gets exactly this `mode`, whatever the umask is.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
     new = path.with_name(f".{path.name}.new")
     with new.open("wb") as file:
-        file.write(content.encode() if isinstance(content, str) else content)
+        data = content.encode() if isinstance(content, str) else content
+        file.write(data)
         file.flush()
         os.fchmod(file.fileno(), mode)
         os.fsync(file.fileno())
     new.replace(path)
+    # The new name is on the disk only when the folder is synced too.
     folder = os.open(path.parent, os.O_RDONLY)
     try:
         os.fsync(folder)
@@ -309,14 +349,16 @@ def replace_file(path: Path, content: str | bytes, mode: int = 0o644) -> None:
 
 
 def write_secret(name: str, text: str, folder: Path = SECRETS_FOLDER) -> Path:
-    """Write a file in memory that only root can read.
+    """Write a file in memory that only root can read, and return its path.
 
-    The file never has wider permissions, not even for a moment.
+    The file never has wider permissions, not even for a moment. An earlier file of this name is
+    replaced. The caller deletes the file after use.
     """
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     path = folder / name
     path.unlink(missing_ok=True)
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    create_new = os.O_WRONLY | os.O_CREAT | os.O_EXCL
+    descriptor = os.open(path, create_new, 0o600)
     with os.fdopen(descriptor, "w") as secret:
         secret.write(text)
     return path

@@ -23,7 +23,10 @@ DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 @dataclass(frozen=True)
 class Identity:
-    """This machine, as its instance identity document describes it."""
+    """This machine, as its instance identity document describes it.
+
+    `zone` is its Availability Zone, and `address` is its private IP address.
+    """
 
     instance_id: str
     zone: str
@@ -35,7 +38,8 @@ class Identity:
 class Metadata:
     """A client that only uses IMDSv2.
 
-    Each call sends a session token, which the client renews in time.
+    Each call sends a session token, which the client renews in time. `service` is the URL of the
+    metadata service. If it is empty, AWS_EC2_METADATA_SERVICE_ENDPOINT or else `SERVICE` is used.
     """
 
     def __init__(
@@ -55,6 +59,7 @@ class Metadata:
         self._token_until = 0.0
 
     def identity(self) -> Identity:
+        """Read the instance identity document."""
         document = json.loads(self.get("/latest/dynamic/instance-identity/document"))
         return Identity(
             instance_id=document["instanceId"],
@@ -65,13 +70,18 @@ class Metadata:
         )
 
     def credentials(self) -> Credentials:
-        """Return the role's credentials. They are read for each use, so they are always valid."""
+        """Return the role's credentials. They are read for each use, so they are always valid.
+
+        Raises UnreachableError if the service has no credentials yet, and NodeError if it names no
+        role.
+        """
         role = self.get(ROLES).strip()
         if not role:
             raise NodeError(
                 "this machine has no instance profile; its launch template must name one"
             )
-        document = json.loads(self.get(f"{ROLES}{role}"))
+        answer = self.get(f"{ROLES}{role}")
+        document = json.loads(answer)
         try:
             return Credentials(
                 document["AccessKeyId"], document["SecretAccessKey"], document["Token"]
@@ -89,13 +99,15 @@ class Metadata:
         deadline = self._clock() + self._wait_s
         while True:
             try:
-                return self._request("GET", path, {"X-aws-ec2-metadata-token": self._session()})
+                headers = {"X-aws-ec2-metadata-token": self._session()}
+                return self._request("GET", path, headers)
             except UnreachableError:
                 if self._clock() >= deadline:
                     raise
                 self._sleep(1.0)
 
     def _session(self) -> str:
+        """Return the session token. A new token is fetched after half of its lifetime."""
         if self._clock() >= self._token_until:
             self._token = self._request(
                 "PUT",
@@ -106,7 +118,13 @@ class Metadata:
         return self._token
 
     def _request(self, method: str, path: str, headers: dict[str, str]) -> str:
-        request = urllib.request.Request(self._service + path, method=method, headers=headers)  # noqa: S310
+        """Send one request, and return the text of the answer.
+
+        Raises UnreachableError if another attempt may succeed, and NodeError for all other
+        refusals.
+        """
+        url = self._service + path
+        request = urllib.request.Request(url, method=method, headers=headers)  # noqa: S310
         try:
             with DIRECT.open(request, timeout=5) as answer:
                 text: str = answer.read().decode()

@@ -1,6 +1,8 @@
 """The packages that a machine needs, with their names in Debian and Ubuntu.
 
-`rpm` has those of Amazon Linux. `requirements` says what a requirement is.
+`rpm` has those of Amazon Linux. `requirements` says what a requirement is. This module also has the
+other requirements that prepare.py can correct on any system. These are files, enabled services,
+etcd's tools, container images and Regrow's own programs.
 """
 
 from __future__ import annotations
@@ -29,6 +31,7 @@ DOWNLOAD_PAUSES_S = (1.0, 4.0, 16.0)
 UNLOCKED_WITHIN_S = 300.0
 LOCKED_PAUSE_S = 2.0
 FIXED_BY_PREPARE = "prepare.py does it without --check"
+"""The advice for the operator about a requirement that prepare.py can correct."""
 APT = ["apt-get", "--quiet", "--yes", "--option=DPkg::Lock::Timeout=300"]
 APT_VARIABLES = {"LC_ALL": "C", "DEBIAN_FRONTEND": "noninteractive"}
 LOCKED = re.compile("Could not get lock|locked by another process")
@@ -36,7 +39,10 @@ LOCKED = re.compile("Could not get lock|locked by another process")
 
 
 def fetch(url: str) -> bytes:
-    """Download a file, with a few attempts, because no program repeats a first boot that fails."""
+    """Download a file, with a few attempts, because no program repeats a first boot that fails.
+
+    Raises NodeError if the last attempt fails too.
+    """
     for pause_s in DOWNLOAD_PAUSES_S:
         try:
             return _fetch_once(url)
@@ -47,7 +53,8 @@ def fetch(url: str) -> bytes:
 
 def _fetch_once(url: str) -> bytes:
     try:
-        with urllib.request.urlopen(url, timeout=DOWNLOAD_S) as answer:  # noqa: S310 - a person's or our own address
+        # S310: the address comes from the operator or from Regrow itself.
+        with urllib.request.urlopen(url, timeout=DOWNLOAD_S) as answer:  # noqa: S310
             content: bytes = answer.read()
             return content
     except (OSError, http.client.HTTPException) as problem:
@@ -56,7 +63,7 @@ def _fetch_once(url: str) -> bytes:
 
 @dataclass(frozen=True)
 class File:
-    """A file, and with `then` the command that makes it effective.
+    """A file with exactly this text, and with `then` the command that makes it effective.
 
     If the command fails, the file is deleted, so that the next run does both again.
     """
@@ -78,6 +85,7 @@ class File:
         return None
 
     def fix_it(self) -> None:
+        """Write the file, and run the command `then` if there is one."""
         replace_file(self.path, self.text)
         try:
             if self.then:
@@ -89,6 +97,8 @@ class File:
 
 @dataclass(frozen=True)
 class Download:
+    """A file that is downloaded from `url`. The check only asks whether the file exists."""
+
     path: Path
     url: str
     fix: str = FIXED_BY_PREPARE
@@ -112,9 +122,14 @@ class Package:
     version: str = ""
 
     def is_right(self, version: str) -> bool:
+        """Return whether this version is the wanted one, or more specific.
+
+        For example, 1.36.3 and 1.36.3-1.1 are right for 1.36, but 1.360 is not.
+        """
         if not self.version or version == self.version:
             return True
-        return version.startswith((f"{self.version}.", f"{self.version}-"))
+        prefixes = (f"{self.version}.", f"{self.version}-")
+        return version.startswith(prefixes)
 
 
 @dataclass(frozen=True)
@@ -130,17 +145,28 @@ class Packages:
     fix: str = FIXED_BY_PREPARE
 
     def problem(self) -> str | None:
-        return "; ".join(filter(None, map(self._problem_with, self.packages))) or None
+        """Return the problems of all packages in one text, or None."""
+        problems = map(self._problem_with, self.packages)
+        found = [problem for problem in problems if problem]
+        return "; ".join(found) or None
 
     def _problem_with(self, package: Package) -> str | None:
+        """Return why the package is not installed and held in the right version, or None."""
         wanted, installed, version = _state(package.name)
         if installed != "i":
             return f"{package.name} is not installed"
         if not package.is_right(version):
             return f"{package.name} is {version}, not {package.version}"
-        return None if wanted == "h" else f"{package.name} is not held"
+        if wanted != "h":
+            return f"{package.name} is not held"
+        return None
 
     def fix_it(self) -> None:
+        """Install the packages with apt, and hold them.
+
+        A package with a version gets the newest one that is right for it, even if that is a
+        downgrade. Existing configuration files are kept.
+        """
         # Keys expire. Their owners then publish them again, with a later end.
         for key in self.keys:
             key.fix_it()
@@ -150,10 +176,13 @@ class Packages:
             run_unlocked(["dpkg", "--force-confold", "--configure", "-a"])
         run_unlocked([*APT, "update"])
         names = [package.name for package in self.packages]
-        versions = [
-            f"{package.name}={_newest(package)}" if package.version else package.name
-            for package in self.packages
-        ]
+        versions = []
+        for package in self.packages:
+            if package.version:
+                newest = _newest(package)
+                versions.append(f"{package.name}={newest}")
+            else:
+                versions.append(package.name)
         options = [
             "--no-install-recommends",
             "--allow-change-held-packages",
@@ -168,7 +197,8 @@ def run_unlocked(command: list[str]) -> None:
     """Run a program of apt or dpkg as soon as no other program holds its lock.
 
     A machine that has just started also looks for updates by itself. Only `apt-get install` waits
-    for that. So this function repeats the command.
+    for that. So this function repeats the command, for up to `UNLOCKED_WITHIN_S`. Any other failure
+    raises NodeError at once.
     """
     deadline = time.monotonic() + UNLOCKED_WITHIN_S
     while True:
@@ -176,7 +206,8 @@ def run_unlocked(command: list[str]) -> None:
             run(command, timeout_s=INSTALL_S, variables=APT_VARIABLES)
             return
         except NodeError as problem:
-            if not LOCKED.search(str(problem)) or time.monotonic() >= deadline:
+            is_locked = LOCKED.search(str(problem)) is not None
+            if not is_locked or time.monotonic() >= deadline:
                 raise
         time.sleep(LOCKED_PAUSE_S)
 
@@ -184,7 +215,8 @@ def run_unlocked(command: list[str]) -> None:
 def _state(name: str) -> tuple[str, str, str]:
     """Return the wanted state, the current state and the version of a package.
 
-    Each state is a letter of dpkg.
+    Each state is a letter of dpkg, such as `h` for held and `i` for installed. All three values are
+    empty if dpkg does not know the package.
     """
     form = "--showformat=${db:Status-Abbrev}|${Version}"
     try:
@@ -197,13 +229,20 @@ def _state(name: str) -> tuple[str, str, str]:
 
 
 def _newest(package: Package) -> str:
-    """Return the newest version in the sources. apt lists it first."""
-    lines = run(["apt-cache", "madison", package.name], timeout_s=COMMAND_S).splitlines()
-    versions = [line.split("|")[1].strip() for line in lines]
+    """Return the newest right version in the sources. apt lists it first.
+
+    If no version is right, raise a NodeError that names some of the available versions.
+    """
+    output = run(["apt-cache", "madison", package.name], timeout_s=COMMAND_S)
+    rows = [line.split("|") for line in output.splitlines()]
+    versions = [row[1].strip() for row in rows]
     for version in versions:
         if package.is_right(version):
             return version
-    available = f"there are {', '.join(versions[:5])}" if versions else "there is none"
+    available = "there is none"
+    if versions:
+        newest_versions = ", ".join(versions[:5])
+        available = f"there are {newest_versions}"
     raise NodeError(f"no source of apt has {package.name} {package.version}: {available}")
 
 
@@ -236,7 +275,9 @@ class Enabled:
 class EtcdTools:
     """etcd's tools from its own release, checked against the digest beside them.
 
-    The etcd image that kubeadm runs does not contain etcdutl.
+    The etcd image that kubeadm runs does not contain etcdutl. `version` has no leading `v`.
+    `source` is the URL that has a folder for each release, and `folder` is where the tools are
+    installed.
     """
 
     version: str
@@ -247,35 +288,45 @@ class EtcdTools:
     fix: str = FIXED_BY_PREPARE
 
     def problem(self) -> str | None:
+        """Return which tool is missing or has another version, or None."""
         for program in ETCD_PROGRAMS:
             if not shutil.which(program, path=search_path()):
                 return f"{program} is not installed"
-            first_line = run([program, "version"], timeout_s=COMMAND_S).split("\n")[0]
-            if first_line.rpartition(" ")[2] != self.version:
+            output = run([program, "version"], timeout_s=COMMAND_S)
+            first_line = output.split("\n")[0]
+            installed_version = first_line.rpartition(" ")[2]
+            if installed_version != self.version:
                 return f"{program} says {first_line}, not {self.version}"
         return None
 
     def fix_it(self) -> None:
+        """Download the release, check its digest, and install the tools from it."""
         folder = f"{self.source}/v{self.version}"
         stem = f"etcd-v{self.version}-linux-{self.architecture}"
-        archive = fetch(f"{folder}/{stem}.tar.gz")
-        digests = fetch(f"{folder}/SHA256SUMS").decode().splitlines()
+        archive_url = f"{folder}/{stem}.tar.gz"
+        archive = fetch(archive_url)
+        digest_file = fetch(f"{folder}/SHA256SUMS")
+        digests = digest_file.decode().splitlines()
         digest = hashlib.sha256(archive).hexdigest()
-        if f"{digest}  {stem}.tar.gz" not in digests:
-            raise NodeError(
-                f"{folder}/{stem}.tar.gz has another digest than SHA256SUMS beside it says"
-            )
+        expected_line = f"{digest}  {stem}.tar.gz"
+        if expected_line not in digests:
+            raise NodeError(f"{archive_url} has another digest than SHA256SUMS beside it says")
         with tarfile.open(fileobj=io.BytesIO(archive)) as members:
             for program in ETCD_PROGRAMS:
                 content = members.extractfile(f"{stem}/{program}")
                 if content is None:
                     raise NodeError(f"{stem}.tar.gz has no {program}")
-                replace_file(self.folder / program, content.read(), 0o755)
+                target = self.folder / program
+                replace_file(target, content.read(), 0o755)
 
 
 @dataclass(frozen=True)
 class Images:
-    """The container images that kubeadm will need, so that no boot waits for a registry."""
+    """The container images that kubeadm will need, so that no boot waits for a registry.
+
+    The check looks for `names` in containerd. The correction lets kubeadm pull all images of
+    `kubernetes_version`, so both fields must describe the same version.
+    """
 
     names: tuple[str, ...]
     kubernetes_version: str
@@ -283,10 +334,13 @@ class Images:
     fix: str = FIXED_BY_PREPARE
 
     def problem(self) -> str | None:
+        """Return which images containerd does not have, or None."""
         command = ["ctr", "--namespace", "k8s.io", "images", "list", "--quiet"]
         present = run(command, timeout_s=COMMAND_S).split()
         missing = sorted(set(self.names) - set(present))
-        return f"{', '.join(missing)} not pulled" if missing else None
+        if not missing:
+            return None
+        return f"{', '.join(missing)} not pulled"
 
     def fix_it(self) -> None:
         command = ["kubeadm", "config", "images", "pull"]
@@ -310,20 +364,31 @@ class InitialVersion:
         return f"kubernetes_version in {self.path}"
 
     def _settings(self) -> dict[str, object]:
-        return json.loads(self.path.read_text()) if self.path.exists() else {}
+        """Return the content of the image's file, which is empty if the file does not exist."""
+        if not self.path.exists():
+            return {}
+        settings: dict[str, object] = json.loads(self.path.read_text())
+        return settings
 
     def problem(self) -> str | None:
         version = self._settings().get("kubernetes_version")
-        return None if version == self.kubernetes_version else f"is {version or 'not set'}"
+        if version == self.kubernetes_version:
+            return None
+        return f"is {version or 'not set'}"
 
     def fix_it(self) -> None:
+        """Write the version into the image's file, and keep all other settings."""
         settings = {**self._settings(), "kubernetes_version": self.kubernetes_version}
-        replace_file(self.path, json.dumps(settings, indent=1) + "\n")
+        text = json.dumps(settings, indent=1) + "\n"
+        replace_file(self.path, text)
 
 
 @dataclass(frozen=True)
 class OwnFiles:
-    """Regrow's programs and manifests. Programs are compiled, so that no boot waits for that."""
+    """Regrow's programs and manifests. Programs are compiled, so that no boot waits for that.
+
+    Each of the `folders` below `target` must be an exact copy of the same folder below `source`.
+    """
 
     source: Path
     target: Path
@@ -335,26 +400,31 @@ class OwnFiles:
         return str(self.target)
 
     def problem(self) -> str | None:
+        """Return how many files are missing, changed or surplus in the target, or None."""
         installed = self._files(self.target)
         wanted = self._files(self.source)
         paths = installed.keys() | wanted.keys()
-        changed = sorted(str(path) for path in paths if installed.get(path) != wanted.get(path))
-        return f"has {len(changed)} files that differ, such as {changed[0]}" if changed else None
+        differing = [path for path in paths if installed.get(path) != wanted.get(path)]
+        if not differing:
+            return None
+        example = min(map(str, differing))
+        return f"has {len(differing)} files that differ, such as {example}"
 
     def _files(self, top: Path) -> dict[Path, bytes]:
-        paths = (path for folder in self.folders for path in (top / folder).rglob("*"))
-        return {
-            path.relative_to(top): path.read_bytes()
-            for path in paths
-            if path.is_file() and path.parent.name != "__pycache__"
-        }
+        """Return the content of each file by its path below `top`, without compiled programs."""
+        contents = {}
+        for folder in self.folders:
+            for path in (top / folder).rglob("*"):
+                is_compiled = path.parent.name == "__pycache__"
+                if path.is_file() and not is_compiled:
+                    contents[path.relative_to(top)] = path.read_bytes()
+        return contents
 
     def fix_it(self) -> None:
+        """Delete the folders in the target, copy them from the source, and compile the programs."""
         for folder in self.folders:
-            shutil.rmtree(self.target / folder, ignore_errors=True)
-            shutil.copytree(
-                self.source / folder,
-                self.target / folder,
-                ignore=shutil.ignore_patterns("__pycache__"),
-            )
+            source = self.source / folder
+            target = self.target / folder
+            shutil.rmtree(target, ignore_errors=True)
+            shutil.copytree(source, target, ignore=shutil.ignore_patterns("__pycache__"))
         compileall.compile_dir(self.target / "node", quiet=1)

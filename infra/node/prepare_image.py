@@ -2,6 +2,12 @@
 
 The system is Debian, Ubuntu or Amazon Linux 2023. Each requirement is checked, corrected if it is
 wrong, and checked again. So a second run changes nothing, and an interrupted run can be repeated.
+
+The requirements come in three steps, and their order matters:
+
+1. `of_the_machine` has the kernel's settings, the SSM Agent and Regrow's own files.
+2. `packages` has the sources, then the packages, then their services.
+3. `decided_by` has everything for which the installed kubeadm must be asked.
 """
 
 from __future__ import annotations
@@ -112,11 +118,20 @@ class Kubeadm:
     images: tuple[str, ...]
 
     def image(self, name: str) -> str:
-        return next(image for image in self.images if f"/{name}:" in image)
+        """Return the full name of the image that is called `name`, such as `etcd`, with its tag."""
+        matches = (image for image in self.images if f"/{name}:" in image)
+        return next(matches)
 
 
 @dataclass(frozen=True)
 class Finding:
+    """The result of checking one requirement.
+
+    - `state` is FIT if the requirement was met, MENDED if it was corrected, and otherwise AMISS.
+    - `found` is the problem that was corrected, or the problem that remains.
+    - `fix` says what the operator can do. It is only set for AMISS.
+    """
+
     name: str
     state: str
     found: str = ""
@@ -124,7 +139,9 @@ class Finding:
 
 
 def packages(wanted: Versions, system: System) -> tuple[Requirement, ...]:
-    minor = ".".join(wanted.kubernetes.split(".")[:2])
+    """Return the requirements for the packages: their sources, themselves and their services."""
+    major_and_minor = wanted.kubernetes.split(".")[:2]
+    minor = ".".join(major_and_minor)
     url = f"https://pkgs.k8s.io/core:/stable:/v{minor}"
     if system.distribution == AMAZON_LINUX:
         installed = by_dnf(wanted, url)
@@ -136,63 +153,70 @@ def packages(wanted: Versions, system: System) -> tuple[Requirement, ...]:
 def by_dnf(wanted: Versions, kubernetes: str) -> tuple[Requirement, ...]:
     """Return the sources and packages for dnf.
 
-    containerd is Amazon's own, in the version of the system's release.
+    `kubernetes` is the URL of the usual source for this minor version. By default, containerd is
+    Amazon's own, in the version of the system's release.
     """
     sources = {
         "kubernetes": wanted.kubernetes_source or f"{kubernetes}/rpm/",
         "containerd": wanted.containerd_source,
     }
-    return (
-        *(repository(name, url) for name, url in sources.items() if url),
-        RpmPackages(
-            (
-                Package("containerd", wanted.containerd),
-                *(Package(name, wanted.kubernetes) for name in KUBERNETES_PACKAGES),
-                Package("cri-tools"),
-            )
-        ),
-    )
+    repositories = [repository(name, url) for name, url in sources.items() if url]
+    kubernetes_packages = [Package(name, wanted.kubernetes) for name in KUBERNETES_PACKAGES]
+    containerd = Package("containerd", wanted.containerd)
+    to_install = (containerd, *kubernetes_packages, Package("cri-tools"))
+    return (*repositories, RpmPackages(to_install))
 
 
 def by_apt(wanted: Versions, system: System, kubernetes: str) -> tuple[Requirement, ...]:
+    """Return the sources, their keys and the packages for apt.
+
+    `kubernetes` is the URL of the usual source for this minor version. By default, containerd comes
+    from Docker's source.
+    """
     docker = f"https://download.docker.com/linux/{system.distribution} {system.codename} stable"
+    kubernetes_entry = wanted.kubernetes_source or f"{kubernetes}/deb/ /"
+    containerd_entry = wanted.containerd_source or docker
     sources = (
-        *source("kubernetes", wanted.kubernetes_source or f"{kubernetes}/deb/ /", "Release.key"),
-        *source("containerd", wanted.containerd_source or docker, "gpg"),
+        *source("kubernetes", kubernetes_entry, "Release.key"),
+        *source("containerd", containerd_entry, "gpg"),
     )
-    return (
-        *sources,
-        Packages(
-            (
-                Package("containerd.io", wanted.containerd),
-                *(Package(name, wanted.kubernetes) for name in KUBERNETES_PACKAGES),
-                Package("cri-tools"),
-                Package("conntrack"),
-            ),
-            keys=tuple(part for part in sources if isinstance(part, Download)),
-        ),
-    )
+    keys = tuple(part for part in sources if isinstance(part, Download))
+    kubernetes_packages = [Package(name, wanted.kubernetes) for name in KUBERNETES_PACKAGES]
+    containerd = Package("containerd.io", wanted.containerd)
+    to_install = (containerd, *kubernetes_packages, Package("cri-tools"), Package("conntrack"))
+    return (*sources, Packages(to_install, keys=keys))
 
 
 def source(name: str, entry: str, key: str) -> tuple[Requirement, ...]:
     """Return apt's file for this source, and the key that signs its packages.
 
-    The key is beside the packages.
+    `entry` is a line of sources.list without `deb`. `key` is the name of the key's file, which is
+    beside the packages. A source on this machine's own disk is trusted without a key.
     """
     file = Path(f"/etc/apt/sources.list.d/regrow-{name}.list")
     url = entry.split()[0]
     if url.startswith("file:"):
         return (File(file, f"deb [trusted=yes] {entry}\n"),)
     keyring = Path(f"/etc/apt/keyrings/regrow-{name}.asc")
+    key_url = f"{url.rstrip('/')}/{key}"
+    signed_entry = f"deb [signed-by={keyring}] {entry}\n"
     return (
-        Download(keyring, f"{url.rstrip('/')}/{key}"),
-        File(file, f"deb [signed-by={keyring}] {entry}\n"),
+        Download(keyring, key_url),
+        File(file, signed_entry),
     )
 
 
 def of_the_machine(image: Image) -> tuple[Requirement, ...]:
-    modules = "".join(f"{module}\n" for module in MODULES)
-    settings = "".join(f"{setting.name} = {setting.value}\n" for setting in (IP_FORWARD, *BRIDGED))
+    """Return the requirements that are the same for all versions of Kubernetes.
+
+    Kernel settings appear twice: for the running kernel, and in a file for later boots.
+    """
+    module_lines = [f"{module}\n" for module in MODULES]
+    modules = "".join(module_lines)
+    kernel_settings = (IP_FORWARD, *BRIDGED)
+    setting_lines = [f"{setting.name} = {setting.value}\n" for setting in kernel_settings]
+    settings = "".join(setting_lines)
+    own_source = Path(__file__).resolve().parents[1]
     return (
         *of_the_kernel(image),
         File(Path("/etc/modules-load.d/regrow.conf"), modules),
@@ -200,13 +224,17 @@ def of_the_machine(image: Image) -> tuple[Requirement, ...]:
         File(Path("/etc/systemd/networkd.conf.d/regrow.conf"), NETWORKD),
         *BRIDGED,
         SSM_AGENT,
-        OwnFiles(Path(__file__).resolve().parents[1], OWN_FOLDER),
+        OwnFiles(own_source, OWN_FOLDER),
     )
 
 
 def decided_by(kubeadm: Kubeadm, wanted: Versions, system: System) -> tuple[Requirement, ...]:
-    """Return the requirements that depend on the installed kubeadm, such as its images."""
-    etcd_tag = kubeadm.image("etcd").rpartition(":")[2]
+    """Return the requirements that depend on the installed kubeadm, such as its images.
+
+    etcd's tools get the version of kubeadm's etcd image. For example, the tag 3.6.5-0 means 3.6.5.
+    """
+    etcd_image = kubeadm.image("etcd")
+    etcd_tag = etcd_image.rpartition(":")[2]
     etcd_version = etcd_tag.partition("-")[0].lstrip("v")
     return (
         File(
@@ -224,20 +252,25 @@ def decided_by(kubeadm: Kubeadm, wanted: Versions, system: System) -> tuple[Requ
 
 
 def this_system() -> System:
-    lines = re.findall(r"^(\w+)=(.*)$", SYSTEM_FILE.read_text(), re.MULTILINE)
+    """Read the operating system from /etc/os-release. Raise NodeError if it is not supported."""
+    text = SYSTEM_FILE.read_text()
+    lines = re.findall(r"^(\w+)=(.*)$", text, re.MULTILINE)
     release = {name: value.strip('"') for name, value in lines}
     distribution = release.get("ID", "")
-    is_amazon_linux = (distribution, release.get("VERSION_ID")) == (AMAZON_LINUX, "2023")
+    version = release.get("VERSION_ID")
+    is_amazon_linux = (distribution, version) == (AMAZON_LINUX, "2023")
     if distribution not in ("debian", "ubuntu") and not is_amazon_linux:
         name = release.get("PRETTY_NAME", "no known system")
         raise NodeError(
             f"this is {name}; only Debian, Ubuntu and Amazon Linux 2023 can be prepared"
         )
-    architecture = ARCHITECTURES.get(platform.machine(), platform.machine())
+    processor = platform.machine()
+    architecture = ARCHITECTURES.get(processor, processor)
     return System(distribution, release.get("VERSION_CODENAME", ""), architecture)
 
 
 def this_kubeadm() -> Kubeadm:
+    """Ask the installed kubeadm for its version, and for the images of that version."""
     version = run(["kubeadm", "version", "--output", "short"], timeout_s=COMMAND_S).strip()
     command = ["kubeadm", "config", "images", "list", "--kubernetes-version", version]
     images = run(command, timeout_s=COMMAND_S).split()
@@ -245,12 +278,14 @@ def this_kubeadm() -> Kubeadm:
 
 
 def prepare(wanted: Versions, *, fix: bool = True) -> list[Finding]:
-    """Check the machine, and with `fix` correct it.
+    """Check the machine, and with `fix` correct it. Return a finding for each requirement.
 
-    The requirements of kubeadm itself are checked once it is installed.
+    The requirements of kubeadm itself are checked once it is installed. If one requirement stays
+    unmet, the others are still checked.
     """
     system = this_system()
-    requirements = (*of_the_machine(read_image()), *packages(wanted, system))
+    image = read_image()
+    requirements = (*of_the_machine(image), *packages(wanted, system))
     findings = [check(requirement, fix=fix) for requirement in requirements]
     if shutil.which("kubeadm"):
         requirements = decided_by(this_kubeadm(), wanted, system)
@@ -280,6 +315,7 @@ def check(requirement: Requirement, *, fix: bool) -> Finding:
 
 
 def _problem(requirement: Requirement) -> str | None:
+    """Return the requirement's problem, or None. If the check fails, its error is the problem."""
     try:
         return requirement.problem()
     except (NodeError, OSError) as problem:
@@ -291,7 +327,8 @@ def apply(arguments: list[str]) -> None:
 
     Raises NodeError if something is still wrong.
     """
-    findings = prepare(wanted_by(parse(arguments)))
+    wanted = wanted_by(parse(arguments))
+    findings = prepare(wanted)
     for finding in findings:
         if finding.state != FIT:
             log(line(finding))
@@ -302,14 +339,18 @@ def apply(arguments: list[str]) -> None:
 
 
 def line(finding: Finding) -> str:
+    """Return a finding as one line: its state, its name, the problem and any advice."""
     text = f"{finding.state:<7} {finding.name}"
     if finding.state == FIT:
         return text
     text += f": {finding.found}"
-    return f"{text}; {finding.fix}" if finding.state == AMISS else text
+    if finding.state == AMISS:
+        text += f"; {finding.fix}"
+    return text
 
 
 def summary(findings: Iterable[Finding]) -> str:
+    """Return the last line of the output, which counts the findings with the worst state."""
     states = [finding.state for finding in findings]
     if AMISS in states:
         return f"{states.count(AMISS)} amiss: this machine cannot be a Node yet"
@@ -319,6 +360,10 @@ def summary(findings: Iterable[Finding]) -> str:
 
 
 def parse(arguments: list[str] | None = None) -> argparse.Namespace:
+    """Parse the command line of prepare.py, and exit if the Kubernetes version is unusable.
+
+    Without --kubernetes, the version comes from the image's settings. A leading `v` is removed.
+    """
     defaults = Versions("")
     parser = argparse.ArgumentParser(
         prog="prepare.py", description="Prepare this machine as a Node. Run it as root."
@@ -360,21 +405,25 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     )
     add("--output", choices=("text", "json"), default="text")
     options = parser.parse_args(arguments)
-    options.kubernetes = (options.kubernetes or read_image().kubernetes_version or "").lstrip("v")
+    given_version = options.kubernetes or read_image().kubernetes_version or ""
+    options.kubernetes = given_version.lstrip("v")
     if not re.fullmatch(r"\d+\.\d+(\.\d+)?", options.kubernetes):
         parser.error("--kubernetes takes a version such as 1.36.3")
-    if tuple(map(int, options.kubernetes.split(".")))[:2] < OLDEST:
+    version_numbers = tuple(map(int, options.kubernetes.split(".")))
+    if version_numbers[:2] < OLDEST:
         oldest = ".".join(map(str, OLDEST))
         parser.error(f"--kubernetes is {options.kubernetes}; Regrow needs {oldest} or newer")
     return options
 
 
 def wanted_by(options: argparse.Namespace) -> Versions:
+    """Return the versions and sources that the command line asks for."""
     sources = (options.kubernetes_source, options.containerd_source, options.etcd_source)
     return Versions(options.kubernetes, options.containerd, *sources)
 
 
 def main() -> int:
+    """Prepare or check the machine, and print the findings. Return 0 if the machine is fit."""
     options = parse()
     try:
         findings = prepare(wanted_by(options), fix=not options.check)
@@ -384,9 +433,11 @@ def main() -> int:
     fit = all(finding.state != AMISS for finding in findings)
     if options.output == "json":
         requirements = [asdict(finding) for finding in findings]
-        print(json.dumps({"fit": fit, "requirements": requirements}, indent=1))
+        report = {"fit": fit, "requirements": requirements}
+        print(json.dumps(report, indent=1))
     else:
-        print("\n".join([*map(line, findings), summary(findings)]))
+        lines = [*map(line, findings), summary(findings)]
+        print("\n".join(lines))
     return 0 if fit else 1
 
 

@@ -24,6 +24,12 @@ COMMAND_S = 60.0
 
 
 class Requirement(Protocol):
+    """Something that a machine needs, with a check and a correction.
+
+    Messages put `name` and the result of `problem` together, as in "kubeadm is not installed". So a
+    problem usually begins with a verb.
+    """
+
     @property
     def name(self) -> str: ...
 
@@ -57,11 +63,15 @@ class Given:
 
 @dataclass(frozen=True)
 class Program:
+    """A program that must be installed. This requirement only checks, and cannot install it."""
+
     name: str
     fix: str = "run prepare.py on this machine, or make its image with it"
 
     def problem(self) -> str | None:
-        return None if shutil.which(self.name, path=search_path()) else "is not installed"
+        if shutil.which(self.name, path=search_path()):
+            return None
+        return "is not installed"
 
     def fix_it(self) -> None:
         raise NodeError(self.fix)
@@ -81,7 +91,9 @@ class KernelSetting:
 
     @property
     def path(self) -> Path:
-        return PROC / "sys" / self.name.replace(".", "/")
+        """The setting's file, such as /proc/sys/net/ipv4/ip_forward."""
+        relative_path = self.name.replace(".", "/")
+        return PROC / "sys" / relative_path
 
     def problem(self) -> str | None:
         try:
@@ -90,9 +102,12 @@ class KernelSetting:
             if self.module:
                 return f"is unknown to the kernel without its module {self.module}"
             return "is unknown"
-        return None if value == self.value else f"is {value}"
+        if value == self.value:
+            return None
+        return f"is {value}"
 
     def fix_it(self) -> None:
+        """Load the module if needed, and set the value in the running kernel only."""
         if self.module and not self.path.exists():
             run(["modprobe", self.module], timeout_s=COMMAND_S)
         try:
@@ -103,6 +118,8 @@ class KernelSetting:
 
 @dataclass(frozen=True)
 class NoSwap:
+    """Swap must be off, unless the image lets the kubelet run with it."""
+
     name: str = "swap"
     fix: str = (
         "swapoff --all, and remove swap from /etc/fstab; or failSwapOn: false in kubelet_config "
@@ -110,21 +127,28 @@ class NoSwap:
     )
 
     def problem(self) -> str | None:
-        areas = (PROC / "swaps").read_text().splitlines()[1:]
-        names = ", ".join(area.split()[0] for area in areas)
+        lines = (PROC / "swaps").read_text().splitlines()
+        # The first line is a heading.
+        areas = [line.split()[0] for line in lines[1:]]
+        names = ", ".join(areas)
         return f"is on: {names}" if names else None
 
     def fix_it(self) -> None:
+        """Turn swap off now, and comment it out in /etc/fstab for later boots."""
         run(["swapoff", "--all"], timeout_s=COMMAND_S)
         if FSTAB.exists():
             lines = map(_without_swap, FSTAB.read_text().splitlines())
-            replace_file(FSTAB, "\n".join([*lines, ""]))
+            text = "\n".join([*lines, ""])
+            replace_file(FSTAB, text)
 
 
 def _without_swap(line: str) -> str:
     """Return the line of /etc/fstab, as a comment if it mounts swap."""
-    is_swap = line.split()[2:3] == ["swap"]
-    return f"# {line}" if is_swap and line[0] != "#" else line
+    columns = line.split()
+    is_swap = columns[2:3] == ["swap"]
+    if is_swap and not line.startswith("#"):
+        return f"# {line}"
+    return line
 
 
 CGROUP_V2 = Given(
@@ -136,14 +160,16 @@ IP_FORWARD = KernelSetting("net.ipv4.ip_forward", "1")
 
 
 def at_boot(role: str, image: Image) -> tuple[Requirement, ...]:
+    """Return the requirements that each boot checks. A control plane also needs etcd's tools."""
     programs = PROGRAMS + (ETCD_PROGRAMS if role == "control-plane" else ())
-    return (*map(Program, programs), *of_the_kernel(image))
+    required_programs = map(Program, programs)
+    return (*required_programs, *of_the_kernel(image))
 
 
 def of_the_kernel(image: Image) -> tuple[Requirement, ...]:
     """Return the requirements of the kernel.
 
-    Swap is allowed if the image lets the kubelet run with it.
+    Swap is allowed if the image lets the kubelet run with it. The same holds for cgroup v1.
     """
     requirements: list[Requirement] = [IP_FORWARD]
     if image.kubelet_config.get("failSwapOn", True):
@@ -154,11 +180,14 @@ def of_the_kernel(image: Image) -> tuple[Requirement, ...]:
 
 
 def require_all(requirements: Iterable[Requirement]) -> None:
-    """Raise a NodeError that names everything that is wrong, each with its fix."""
-    wrong = [
-        f"{requirement.name} {state} ({requirement.fix})"
-        for requirement in requirements
-        if (state := requirement.problem())
-    ]
+    """Raise a NodeError that names everything that is wrong, each with its fix.
+
+    This only checks. It corrects nothing.
+    """
+    wrong = []
+    for requirement in requirements:
+        problem = requirement.problem()
+        if problem:
+            wrong.append(f"{requirement.name} {problem} ({requirement.fix})")
     if wrong:
         raise NodeError(f"this machine cannot become a Node: {'; '.join(wrong)}")

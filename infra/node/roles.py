@@ -37,6 +37,7 @@ AS_UNIT = (
 
 
 def parse(arguments: list[str] | None = None) -> argparse.Namespace:
+    """Parse the command line of boot.py, and exit if a control plane has no target group."""
     parser = argparse.ArgumentParser(
         prog="boot.py", description="Make this machine a node of a kubeadm cluster."
     )
@@ -76,7 +77,11 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
 
 
 def boot(options: argparse.Namespace) -> None:
-    """Do everything that the role needs. A second run on the same machine changes nothing."""
+    """Do everything that the role needs. A second run on the same machine changes nothing.
+
+    A worker joins the cluster. A control plane creates the cluster if it wins the claim, and
+    otherwise joins. Both then start the agent.
+    """
     if options.prepare:
         # This import is late, so that other boots do not wait for it.
         from .prepare_image import apply
@@ -86,14 +91,16 @@ def boot(options: argparse.Namespace) -> None:
     requirements.require_all(requirements.at_boot(options.role, image))
     metadata = Metadata()
     identity = metadata.identity()
+    labels = dict(label.split("=", 1) for label in _split(options.labels))
+    taints = tuple(map(Taint.parse, _split(options.taints)))
     machine = Machine(
         identity=identity,
         image=image,
         cluster=options.cluster,
         endpoint=options.endpoint,
         group=options.group or "",
-        labels=dict(label.split("=", 1) for label in _split(options.labels)),
-        taints=tuple(map(Taint.parse, _split(options.taints))),
+        labels=labels,
+        taints=taints,
     )
     log(
         f"{identity.instance_id} in {identity.zone} at {identity.address}: {options.role} of "
@@ -102,7 +109,8 @@ def boot(options: argparse.Namespace) -> None:
     remember_cluster(options.cluster, options.endpoint, options.group or "")
     name_in_hosts(machine.node_name, identity.address)
     wait_for_runtime(image.cri_socket)
-    api = Api(identity.region, metadata.credentials, endpoint_override(image.aws_endpoint_url))
+    endpoint_url = endpoint_override(image.aws_endpoint_url)
+    api = Api(identity.region, metadata.credentials, endpoint_url)
     if options.role == "worker":
         join.worker(machine, api)
     elif init_cluster.claim_init(machine, api):
@@ -120,8 +128,10 @@ def go_on_at_next_start(arguments: Sequence[str], script: Path = EACH_BOOT) -> N
     as a systemd unit of its own. Otherwise cloud-init would wait for it, and so would everything
     that waits for cloud-init.
     """
-    command = f"python3 {shlex.quote(str(BOOT))} {shlex.join(arguments)}"
-    replace_file(script, f"#!/bin/sh\nexec {' '.join(AS_UNIT)} {command}\n", 0o700)
+    program = shlex.quote(str(BOOT))
+    command = f"python3 {program} {shlex.join(arguments)}"
+    as_unit = " ".join(AS_UNIT)
+    replace_file(script, f"#!/bin/sh\nexec {as_unit} {command}\n", 0o700)
 
 
 def begin_watching() -> None:
@@ -137,10 +147,16 @@ def begin_watching() -> None:
 
 
 def _split(text: str) -> list[str]:
+    """Split a list at its commas. An empty text gives an empty list."""
     return [part for part in text.split(",") if part]
 
 
 def main() -> int:
+    """Boot the machine, and return the exit code.
+
+    The script for the next start is written first, and is deleted only after a success. So a boot
+    that fails or is interrupted runs again when the machine restarts.
+    """
     options = parse()
     try:
         go_on_at_next_start(sys.argv[1:])

@@ -17,13 +17,15 @@ def repository(name: str, url: str) -> File:
     """Return dnf's file for a source.
 
     Only Regrow enables the source, so that no upgrade of the system changes its packages.
+    Signatures are checked, unless the source is on this machine's own disk (file:).
     """
     url = url.rstrip("/")
     signature = f"gpgcheck=1\ngpgkey={url}/repodata/repomd.xml.key"
     if url.startswith("file:"):
         signature = "gpgcheck=0"
     text = f"[regrow-{name}]\nname=regrow-{name}\nbaseurl={url}/\nenabled=0\n{signature}\n"
-    return File(Path(f"/etc/yum.repos.d/regrow-{name}.repo"), text)
+    path = Path(f"/etc/yum.repos.d/regrow-{name}.repo")
+    return File(path, text)
 
 
 @dataclass(frozen=True)
@@ -35,14 +37,19 @@ class RpmPackages:
     fix: str = FIXED_BY_PREPARE
 
     def problem(self) -> str | None:
-        return "; ".join(filter(None, map(_problem_with, self.packages))) or None
+        """Return the problems of all packages in one text, or None."""
+        problems = map(_problem_with, self.packages)
+        found = [problem for problem in problems if problem]
+        return "; ".join(found) or None
 
     def fix_it(self) -> None:
         """Install the packages. An exact version is installed even if a newer one is there."""
-        run([*DNF, "install", *map(_dnf_name, self.packages)], timeout_s=INSTALL_S)
+        names = map(_dnf_name, self.packages)
+        run([*DNF, "install", *names], timeout_s=INSTALL_S)
 
 
 def _problem_with(package: Package) -> str | None:
+    """Return why the package is not installed in the right version, or None."""
     command = ["rpm", "--query", "--queryformat", "%{VERSION}", package.name]
     try:
         version = run(command, timeout_s=COMMAND_S)
@@ -54,8 +61,12 @@ def _problem_with(package: Package) -> str | None:
 
 
 def _dnf_name(package: Package) -> str:
-    """Return the package in dnf's form, NAME-VERSION-RELEASE."""
+    """Return the package in dnf's form, NAME-VERSION-RELEASE.
+
+    For example, kubelet 1.36.3 becomes `kubelet-1.36.3-*`, and 1.36 becomes `kubelet-1.36.*`.
+    """
     if not package.version:
         return package.name
     is_exact = package.version.count(".") == 2
-    return f"{package.name}-{package.version}{'-' if is_exact else '.'}*"
+    separator = "-" if is_exact else "."
+    return f"{package.name}-{package.version}{separator}*"

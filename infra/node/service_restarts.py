@@ -26,7 +26,9 @@ UNITS = {"restart-kubelet": KUBELET, "restart-runtime": RUNTIME}
 IN_ORDER_S = 15.0
 """systemd waits for 90 s before it kills a service that does not stop (systemd-system.conf)."""
 ONCE_ENDED_S = 20.0
+"""The time limit for the second restart, after the service was killed."""
 KEPT = 50
+"""The number of restarts that the log keeps."""
 
 Run = Callable[..., str]
 
@@ -46,8 +48,13 @@ class RestartLog:
     path: Path = SECRETS_FOLDER / "restarts.json"
 
     def read(self) -> tuple[Restart, ...]:
+        """Return the last `KEPT` restarts, the oldest first.
+
+        The result is empty if the file cannot be read, or is not JSON.
+        """
         try:
-            return tuple(Restart(part, at_s) for part, at_s in json.loads(self.path.read_text()))
+            entries = json.loads(self.path.read_text())
+            return tuple(Restart(part, at_s) for part, at_s in entries)
         except (OSError, ValueError):
             return ()
 
@@ -55,15 +62,21 @@ class RestartLog:
     def alone(self) -> Iterator[None]:
         """Hold the lock, so that no other call restarts anything meanwhile."""
         self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with self.path.with_suffix(".lock").open("w") as lock:
+        lock_file = self.path.with_suffix(".lock")
+        with lock_file.open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             yield
 
     def add(self, part: str, at_s: float, *, to: Sequence[Restart] | None = None) -> None:
-        """Add a restart to the log. If `to` is given, it replaces the earlier entries."""
+        """Add a restart to the log. If `to` is given, it replaces the earlier entries.
+
+        The caller holds the lock of `alone`. Readers need no lock, because the file is replaced as
+        a whole.
+        """
         before = self.read() if to is None else to
         earlier = [(restart.part, restart.at_s) for restart in before]
-        newest = [*earlier, (part, at_s)][-KEPT:]
+        entries = [*earlier, (part, at_s)]
+        newest = entries[-KEPT:]
         file = self.path.with_suffix(".new")
         file.write_text(json.dumps(newest))
         file.replace(self.path)
@@ -79,7 +92,8 @@ def restart(part: str, run: Run = run, ledger: RestartLog | None = None) -> None
     requested_s = time.monotonic()
     with ledger.alone():
         before = ledger.read()
-        if any(other.part == part and other.at_s >= requested_s for other in before):
+        restart_times_s = [other.at_s for other in before if other.part == part]
+        if any(at_s >= requested_s for at_s in restart_times_s):
             return
         # The log fails if the memory is full. The hanging service must be restarted all the same.
         with suppress(OSError):
@@ -94,6 +108,7 @@ def restart(part: str, run: Run = run, ledger: RestartLog | None = None) -> None
 
 
 def _restart_unit(unit: str, run: Run) -> None:
+    """Restart a systemd unit. If that fails or takes too long, kill the unit and try once more."""
     try:
         run(["systemctl", "restart", unit], timeout_s=IN_ORDER_S)
     except NodeError:
@@ -111,14 +126,17 @@ def _restart_unit(unit: str, run: Run) -> None:
 def main(
     given: Sequence[str] | None = None, run: Run = run, ledger: RestartLog | None = None
 ) -> int:
+    """Restart the service that the one argument names, print JSON, and return the exit code."""
     arguments = list(sys.argv[1:] if given is None else given)
     try:
         if len(arguments) != 1 or arguments[0] not in UNITS:
-            raise NodeError(f"no such action; there are {', '.join(UNITS)}, without arguments")
+            actions = ", ".join(UNITS)
+            raise NodeError(f"no such action; there are {actions}, without arguments")
         unit = UNITS[arguments[0]]
         restart(unit, run, ledger)
     except NodeError as problem:
-        print(json.dumps({"error": str(problem)[-2000:]}))
+        end_of_message = str(problem)[-2000:]
+        print(json.dumps({"error": end_of_message}))
         return 1
     print(json.dumps({"restarted": unit}))
     return 0

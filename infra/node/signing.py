@@ -15,6 +15,8 @@ ALGORITHM = "AWS4-HMAC-SHA256"
 
 @dataclass(frozen=True)
 class Credentials:
+    """The temporary credentials of a role. `repr` leaves out the secret parts."""
+
     access_key: str
     secret_key: str = field(repr=False)
     session_token: str = field(repr=False)
@@ -34,25 +36,33 @@ def sign(
 ) -> dict[str, str]:
     """Return all headers of the request, including the given ones.
 
-    `body_sha256` is in hexadecimal, and `now` is in UTC.
+    `body_sha256` is in hexadecimal, and `now` is in UTC. `service` is the name under which the
+    service signs, such as `ssm`. The names in the result are in lower case. The signature covers
+    every given header, so the caller must send their values unchanged.
     """
     timestamp = time.strftime("%Y%m%dT%H%M%SZ", now)
-    scope = f"{timestamp[:8]}/{region}/{service}/aws4_request"
+    date = timestamp[:8]
+    scope = f"{date}/{region}/{service}/aws4_request"
     signed = {name.lower(): value for name, value in headers.items()}
     signed["host"] = host
     signed["x-amz-date"] = timestamp
     signed["x-amz-security-token"] = credentials.session_token
-    names = ";".join(sorted(signed))
-    header_lines = [f"{name}:{signed[name].strip()}" for name in sorted(signed)]
-    canonical = "\n".join([method, path, "", *header_lines, "", names, body_sha256])
-    digest = hashlib.sha256(canonical.encode()).hexdigest()
-    text = "\n".join([ALGORITHM, timestamp, scope, digest])
+    sorted_names = sorted(signed)
+    names = ";".join(sorted_names)
+    header_lines = [f"{name}:{signed[name].strip()}" for name in sorted_names]
+    query_string = ""
+    canonical_request = "\n".join(
+        [method, path, query_string, *header_lines, "", names, body_sha256]
+    )
+    digest = hashlib.sha256(canonical_request.encode()).hexdigest()
+    text_to_sign = "\n".join([ALGORITHM, timestamp, scope, digest])
+    # The signing key is derived from the secret key, with one step for each part of the scope.
     key = f"AWS4{credentials.secret_key}".encode()
     for part in scope.split("/"):
         key = hmac.new(key, part.encode(), hashlib.sha256).digest()
-    signature = hmac.new(key, text.encode(), hashlib.sha256).hexdigest()
+    signature = hmac.new(key, text_to_sign.encode(), hashlib.sha256).hexdigest()
+    credential = f"{credentials.access_key}/{scope}"
     signed["authorization"] = (
-        f"{ALGORITHM} Credential={credentials.access_key}/{scope}, SignedHeaders={names}, "
-        f"Signature={signature}"
+        f"{ALGORITHM} Credential={credential}, SignedHeaders={names}, Signature={signature}"
     )
     return signed

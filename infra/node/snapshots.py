@@ -24,12 +24,16 @@ LARGEST_BYTES = 5 * 1024**3
 
 @dataclass(frozen=True)
 class Snapshots:
+    """Takes snapshots of this machine's etcd member. `folder` holds the temporary file."""
+
     etcd: Etcd
     api: Api
     folder: Path = STATE_FOLDER
 
     def take(self, bucket: str, key: str) -> dict[str, Any]:
         """Take a snapshot and store it in the bucket.
+
+        The result has `bucket`, `key`, the size as `bytes`, and the values of `verified`.
 
         The file is on disk, because a database may be larger than the free memory. Run Command
         kills a call that takes too long. So the next call first deletes what is left, because it
@@ -45,7 +49,9 @@ class Snapshots:
             content = verified(file)
             size_bytes = file.stat().st_size
             if size_bytes > LARGEST_BYTES:
-                raise NodeError(f"the snapshot has {size_bytes} bytes, more than S3 takes at once")
+                raise NodeError(
+                    f"the snapshot has {size_bytes} bytes, more than S3 accepts in one upload"
+                )
             self.api.store(bucket, key, file)
         finally:
             shutil.rmtree(folder)
@@ -53,13 +59,15 @@ class Snapshots:
 
 
 def verified(file: Path) -> dict[str, Any]:
-    """Return what etcdutl reads from the snapshot.
+    """Return the snapshot's `hash`, its `revision` and its number of `keys`.
 
-    etcdutl reads the whole database, and fails if it is damaged.
+    etcdutl reads the whole database, and fails if it is damaged. Raises NodeError then, and also if
+    the snapshot is empty.
     """
     command = ["etcdutl", "snapshot", "status", str(file), "-w", "json"]
     try:
-        status = json.loads(run(command, timeout_s=VERIFY_S))
+        output = run(command, timeout_s=VERIFY_S)
+        status = json.loads(output)
         keys = int(status["totalKey"])
         hash_of_all = f"{status['hash']:x}"
         revision = int(status["revision"])
