@@ -30,21 +30,29 @@ class CgroupError(Exception):
 
 @dataclass(frozen=True)
 class Hierarchy:
+    """One tree of control groups, and the directory where it is mounted."""
+
     mount: Path
     controllers: str
     """The controllers as the kernel lists them, such as `cpu,cpuacct`. Empty in version 2."""
 
     @property
     def unified(self) -> bool:
+        """Whether this is the single tree of version 2."""
         return not self.controllers
 
 
 def hierarchies() -> tuple[Hierarchy, ...]:
-    """Return the trees under /sys/fs/cgroup: one of version 2, or all of version 1."""
+    """Return the trees under /sys/fs/cgroup: one of version 2, or all of version 1.
+
+    Raises CgroupError if no tree is mounted.
+    """
+    # Each line has the form ID:CONTROLLERS:PATH.
     own_groups = Path("/proc/self/cgroup").read_text().splitlines()
     names = [line.split(":", 2)[1] for line in own_groups]
     trees: dict[str, Hierarchy] = {}
-    for line in Path("/proc/self/mountinfo").read_text().splitlines():
+    mounts = Path("/proc/self/mountinfo").read_text().splitlines()
+    for line in mounts:
         mount_fields, _, file_system = line.partition(" - ")
         mount = Path(mount_fields.split()[4])
         kind, _, options = file_system.split()
@@ -72,15 +80,26 @@ class Cgroup:
 
     @classmethod
     def of(cls, *names: str) -> Cgroup:
-        return cls("/".join((TOP, *names)), hierarchies())
+        """Return the group with these names below `TOP`, without creating it.
+
+        For example, `Cgroup.of("world", "i-0abc")` is the group `regrow/world/i-0abc`.
+        """
+        path = "/".join((TOP, *names))
+        return cls(path, hierarchies())
 
     def _directories(self) -> Iterator[tuple[Hierarchy, Path]]:
+        """Yield each tree with this group's directory in it."""
         for tree in self.trees:
             yield tree, tree.mount / self.name
 
     def create(self) -> None:
+        """Create the group and its parents in every tree. They may already exist.
+
+        In version 2, each parent also passes its controllers on, so that the group can use them.
+        """
         for tree, directory in self._directories():
-            for parent in reversed(directory.relative_to(tree.mount).parents):
+            relative_path = directory.relative_to(tree.mount)
+            for parent in reversed(relative_path.parents):
                 _make(tree, tree.mount / parent)
                 if tree.unified:
                     hand_on_controllers(tree.mount / parent)
@@ -107,14 +126,16 @@ class Cgroup:
         """
         commands = []
         for tree, directory in self._directories():
-            group = directory / LEAF if settled and tree.unified else directory
+            needs_leaf = settled and tree.unified
+            group = directory / LEAF if needs_leaf else directory
             commands.append(f"echo 0 > '{group}/cgroup.procs';")
         return " ".join(commands)
 
     def freeze(self, within_s: float = 30.0) -> None:
         """Stop all processes in the group, which do not notice it. Return when all have stopped.
 
-        A process that waits for a disk stops only when the disk has answered.
+        A process that waits for a disk stops only when the disk has answered. If that takes longer
+        than `within_s`, the group is thawed again and CgroupError is raised.
         """
         self._switch("FROZEN", "1")
         deadline = time.monotonic() + within_s
@@ -127,6 +148,7 @@ class Cgroup:
             time.sleep(0.01)
 
     def thaw(self) -> None:
+        """Let the processes of a frozen group continue."""
         self._switch("THAWED", "0")
 
     def thaw_all(self) -> None:
@@ -140,6 +162,11 @@ class Cgroup:
                 Cgroup(name, (tree,)).thaw()
 
     def _switch(self, version_1: str, version_2: str) -> None:
+        """Freeze or thaw the group. A group that is gone is skipped.
+
+        `version_1` is the text for `freezer.state`, and `version_2` is the text for
+        `cgroup.freeze`.
+        """
         for tree, directory in self._directories():
             if tree.unified:
                 _write_if_exists(directory / "cgroup.freeze", version_2)
@@ -147,11 +174,14 @@ class Cgroup:
                 _write_if_exists(directory / "freezer.state", version_1)
 
     def is_frozen(self) -> bool:
+        """Return whether freezing has finished. Raise CgroupError if the host has no freezer."""
         for tree, directory in self._directories():
             if tree.unified:
-                return "frozen 1" in (directory / "cgroup.events").read_text()
+                events = (directory / "cgroup.events").read_text()
+                return "frozen 1" in events
             if tree.controllers == "freezer":
-                return (directory / "freezer.state").read_text().strip() == "FROZEN"
+                state = (directory / "freezer.state").read_text()
+                return state.strip() == "FROZEN"
         raise CgroupError("The host has no freezer control group, so a machine cannot be frozen.")
 
     def pids(self) -> frozenset[int]:
@@ -166,7 +196,11 @@ class Cgroup:
         return frozenset(pids - {0})
 
     def kill(self, within_s: float = 10.0) -> None:
-        """Send SIGKILL to every process of the group until none is left."""
+        """Send SIGKILL to every process of the group until none is left.
+
+        Frozen processes are thawed, so that the signal reaches them. Raises CgroupError if a
+        process still exists after `within_s`.
+        """
         deadline = time.monotonic() + within_s
         while pids := self.pids():
             for pid in pids:
@@ -182,7 +216,8 @@ class Cgroup:
     def remove(self, within_s: float = 5.0) -> None:
         """Remove the directories of the group, the deepest first.
 
-        Retry for a while, because a killed process can keep its group busy for a moment.
+        Retry for a while, because a killed process can keep its group busy for a moment. Raises
+        CgroupError if a directory is still in use after `within_s`.
         """
         deadline = time.monotonic() + within_s
         for _, directory in self._directories():
@@ -195,7 +230,10 @@ class Cgroup:
 def groups_of_worlds() -> frozenset[str]:
     """Return the names of the groups of all worlds, whether these run or not."""
     tops = [tree.mount / TOP for tree in hierarchies()]
-    entries = [entry for top in tops if top.is_dir() for entry in top.iterdir()]
+    entries: list[Path] = []
+    for top in tops:
+        if top.is_dir():
+            entries.extend(top.iterdir())
     return frozenset(entry.name for entry in entries if entry.is_dir())
 
 
@@ -210,12 +248,19 @@ def remove_top_if_empty() -> None:
 
 
 def hand_on_controllers(directory: Path) -> None:
-    """Pass the controllers that a kubelet needs on to the children of a group (version 2)."""
+    """Pass the controllers that a kubelet needs on to the children of a group (version 2).
+
+    Controllers that the group itself lacks are left out. Raises CgroupError if the group holds
+    processes.
+    """
     available = (directory / "cgroup.controllers").read_text().split()
     passed_on = directory / "cgroup.subtree_control"
-    missing = _FOR_KUBELETS.intersection(available).difference(passed_on.read_text().split())
+    needed = _FOR_KUBELETS.intersection(available)
+    already_passed_on = passed_on.read_text().split()
+    missing = needed.difference(already_passed_on)
     try:
-        passed_on.write_text(" ".join(f"+{name}" for name in sorted(missing)))
+        additions = " ".join(f"+{name}" for name in sorted(missing))
+        passed_on.write_text(additions)
     except OSError as error:
         if error.errno != errno.EBUSY:
             raise
@@ -226,25 +271,31 @@ def hand_on_controllers(directory: Path) -> None:
 
 
 def _make(tree: Hierarchy, directory: Path) -> None:
+    """Create one group in one tree, ready for processes to enter."""
     directory.mkdir(exist_ok=True)
-    if directory == tree.mount or "cpuset" not in tree.controllers.split(","):
+    has_cpuset = "cpuset" in tree.controllers.split(",")
+    if directory == tree.mount or not has_cpuset:
         return
     # These files are empty in a new group, and then no process can enter it. Copy them from the
     # parent group.
     for name in ("cpuset.cpus", "cpuset.mems"):
         setting = directory / name
         if not setting.read_text().strip():
-            setting.write_text((directory.parent / name).read_text())
+            inherited = (directory.parent / name).read_text()
+            setting.write_text(inherited)
 
 
 def _deepest_first(directory: Path) -> Iterator[Path]:
+    """Yield a group's directory and all below it, each child before its parent."""
     for path, _, _ in os.walk(directory, topdown=False):
         yield Path(path)
 
 
 def _pids_in(group: Path) -> list[int]:
+    """Return the processes directly in a group. A group that is gone has none."""
     try:
-        return [int(pid) for pid in (group / "cgroup.procs").read_text().split()]
+        listed = (group / "cgroup.procs").read_text()
+        return [int(pid) for pid in listed.split()]
     except OSError as error:
         if error.errno not in (errno.ENOENT, errno.ENODEV, errno.EOPNOTSUPP):
             raise
@@ -252,7 +303,7 @@ def _pids_in(group: Path) -> list[int]:
 
 
 def _try_remove(directory: Path) -> bool:
-    """Return False if a process still keeps the group busy."""
+    """Remove an empty group. Return False if a process or a child group still keeps it busy."""
     try:
         directory.rmdir()
     except FileNotFoundError:
@@ -265,6 +316,7 @@ def _try_remove(directory: Path) -> bool:
 
 
 def _write_if_exists(path: Path, text: str) -> None:
+    """Write to a file of a group. It is no error if the group is gone."""
     try:
         path.write_text(text)
     except OSError as error:
@@ -273,6 +325,7 @@ def _write_if_exists(path: Path, text: str) -> None:
 
 
 def _kill(pid: int) -> None:
+    """Send SIGKILL. It is no error if the process has already ended."""
     try:
         os.kill(pid, signal.SIGKILL)
     except ProcessLookupError:

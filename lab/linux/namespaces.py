@@ -1,6 +1,8 @@
 """Work with the namespaces of Linux.
 
-The functions call the kernel where Python cannot, or return commands for `unshare` and `nsenter`.
+The functions call the kernel where Python cannot, or return commands for `unshare` and `nsenter`. A
+world has its own processes, mounts and network. Each machine has further namespaces inside those of
+its world. So a command for a machine must first enter the world.
 """
 
 from __future__ import annotations
@@ -9,20 +11,35 @@ import ctypes
 import os
 from pathlib import Path
 
-MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_REMOUNT = 1, 2, 4, 8, 32
-MS_BIND, MS_REC, MS_SHARED = 4096, 16384, 1 << 20
+# The flags of mount(2).
+MS_RDONLY = 1
+MS_NOSUID = 2
+MS_NODEV = 4
+MS_NOEXEC = 8
+MS_REMOUNT = 32
+MS_BIND = 4096
+MS_REC = 16384
+MS_SHARED = 1 << 20
+# The flag of umount2(2).
 MNT_DETACH = 2
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def _check(result: int, failure: str) -> None:
+    """Raise OSError if a call of the C library has failed. `failure` begins the message."""
     if result != 0:
         error = ctypes.get_errno()
-        raise OSError(error, f"{failure}: {os.strerror(error)}")
+        reason = os.strerror(error)
+        raise OSError(error, f"{failure}: {reason}")
 
 
 def mount(source: str, target: Path, kind: str, flags: int = 0, options: str = "") -> None:
+    """Mount a file system as mount(2) does. Raise OSError if that fails.
+
+    `kind` is the type, such as `tmpfs`. It is empty for a bind mount, or to change an existing
+    mount. `flags` combines the `MS_` constants, and `options` is a text such as `mode=755`.
+    """
     result = _libc.mount(
         source.encode(),
         os.fsencode(target),
@@ -34,7 +51,10 @@ def mount(source: str, target: Path, kind: str, flags: int = 0, options: str = "
 
 
 def bind(source: Path, target: Path, *, read_only: bool = False) -> None:
-    """Make `source` visible at `target` too. `read_only` applies only to `target`."""
+    """Make `source` visible at `target` too. `read_only` applies only to `target`.
+
+    `target` must already exist. Mounts below `source` are included.
+    """
     mount(str(source), target, "", MS_BIND | MS_REC)
     if read_only:
         mount("none", target, "", MS_BIND | MS_REMOUNT | MS_RDONLY)
@@ -53,8 +73,10 @@ def make_root(root: Path) -> None:
     os.chdir(root)
     # Both arguments may be the same directory. The old root is then mounted on top of the new one,
     # and the next call unmounts it.
-    _check(_libc.pivot_root(b".", b"."), f"cannot make {root} the root")
-    _check(_libc.umount2(b".", MNT_DETACH), "cannot leave the host's root")
+    result = _libc.pivot_root(b".", b".")
+    _check(result, f"cannot make {root} the root")
+    result = _libc.umount2(b".", MNT_DETACH)
+    _check(result, "cannot leave the host's root")
     os.chdir("/")
 
 
@@ -62,7 +84,8 @@ def enter(path: Path) -> None:
     """Move the calling thread into the namespace of a /proc/PID/ns file. Other threads stay."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        _check(_libc.setns(descriptor, 0), f"cannot enter {path}")
+        result = _libc.setns(descriptor, 0)
+        _check(result, f"cannot enter {path}")
     finally:
         os.close(descriptor)
 
@@ -73,7 +96,8 @@ def first_child(pid: int) -> int | None:
     This process has the ID 1 in its new namespace. The result is its ID in the caller's namespace.
     """
     try:
-        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+        children_file = Path(f"/proc/{pid}/task/{pid}/children")
+        children = children_file.read_text().split()
     except FileNotFoundError:
         return None
     return int(children[0]) if children else None
@@ -106,11 +130,14 @@ def new_machine(enter_cgroup: str, argv: list[str]) -> list[str]:
     """
     inside = f'{enter_cgroup} exec unshare --cgroup -- "$@"'
     separate = ["--pid", "--mount", "--net", "--uts", "--ipc"]
-    return ["unshare", "--fork", "--kill-child", *separate, "--", "sh", "-ec", inside, "sh", *argv]
+    shell = ["sh", "-ec", inside, "sh", *argv]
+    return ["unshare", "--fork", "--kill-child", *separate, "--", *shell]
 
 
 def in_world(pid: int, argv: list[str]) -> list[str]:
-    return ["nsenter", "--target", str(pid), "--mount", "--net", "--pid", "--", *argv]
+    """Return the command that runs `argv` in the namespaces of the world's process `pid`."""
+    spaces = ["--mount", "--net", "--pid"]
+    return ["nsenter", "--target", str(pid), *spaces, "--", *argv]
 
 
 def in_machine(pid: int, enter_cgroup: str, argv: list[str]) -> list[str]:
@@ -120,5 +147,6 @@ def in_machine(pid: int, enter_cgroup: str, argv: list[str]) -> list[str]:
     machine's control group, so that `argv` is frozen and killed together with the machine.
     """
     spaces = ["--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root", "--wd"]
-    inside = f'{enter_cgroup} exec nsenter --target {pid} {" ".join(spaces)} -- "$@"'
+    options = " ".join(spaces)
+    inside = f'{enter_cgroup} exec nsenter --target {pid} {options} -- "$@"'
     return ["sh", "-ec", inside, "sh", *argv]

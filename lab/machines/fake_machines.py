@@ -17,7 +17,8 @@ ON_PAPER_TAG = "regrow-local:on-paper"
 class FakeMachines:
     """Hardware that only remembers the state of fake machines.
 
-    Calls for other machines go to the real hardware.
+    Calls for other machines go to the real hardware. `Hardware` describes the methods. A fake
+    machine switches off at once, has no console output, and ignores a reboot.
     """
 
     def __init__(self, real: Hardware) -> None:
@@ -77,7 +78,8 @@ class FakeMachines:
 
     def reachable(self) -> frozenset[str]:
         with self._lock:
-            return self._real.reachable() | (self._on - self._cut)
+            connected_fakes = self._on - self._cut
+            return self._real.reachable() | connected_fakes
 
     def _switch_off(self, instance_id: str) -> bool:
         """Switch a fake machine off. Return False if the machine is not fake."""

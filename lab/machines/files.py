@@ -43,6 +43,8 @@ _KUBELET: Mapping[str, Any] = {
 
 @dataclass(frozen=True)
 class Identity:
+    """The values of one machine that go into its files."""
+
     instance_id: str
     hostname: str
     address: IPv4Address
@@ -57,16 +59,19 @@ def files(machine: Identity, *, may_raise_limits: bool) -> dict[str, str]:
     """
     names = f"{machine.hostname} {machine.instance_id}"
     machine_id = hashlib.md5(machine.instance_id.encode(), usedforsecurity=False).hexdigest()
+    variables = [f"{name}={value}\n" for name, value in ENVIRONMENT.items()]
+    image_json = json.dumps(image_settings(machine.kubernetes), indent=1)
+    network_json = json.dumps(pod_network(machine.address), indent=1)
     return {
         "etc/hostname": f"{machine.hostname}\n",
         "etc/hosts": f"127.0.0.1 localhost\n{machine.address} {names}\n",
         # There is no name server, so that requests for unknown names fail at once.
         "etc/resolv.conf": "options timeout:1 attempts:1\n",
         "etc/machine-id": f"{machine_id}\n",
-        "etc/environment": "".join(f"{name}={value}\n" for name, value in ENVIRONMENT.items()),
-        "etc/regrow/image.json": json.dumps(image_settings(machine.kubernetes), indent=1) + "\n",
+        "etc/environment": "".join(variables),
+        "etc/regrow/image.json": image_json + "\n",
         "etc/containerd/config.toml": containerd_settings(may_raise_limits=may_raise_limits),
-        "etc/cni/net.d/10-pods.conflist": json.dumps(pod_network(machine.address), indent=1) + "\n",
+        "etc/cni/net.d/10-pods.conflist": network_json + "\n",
     }
 
 
@@ -89,6 +94,11 @@ def image_settings(kubernetes: str) -> dict[str, Any]:
 def containerd_settings(
     *, may_raise_limits: bool, root: str = "/var/lib/containerd", run: str = "/run/containerd"
 ) -> str:
+    """Return the text of containerd's config.toml.
+
+    `root` is the directory for its store, and `run` is the directory for its state and its socket.
+    Without `may_raise_limits`, `restrict_oom_score_adj` is turned on.
+    """
     restrict = "false" if may_raise_limits else "true"
     unused = [
         "snapshotter.v1.btrfs",
@@ -129,9 +139,10 @@ def pod_network(address: IPv4Address) -> dict[str, Any]:
 
     Pods need no masquerading, because the whole network of the world has routes to them.
     """
+    subnet = str(pod_subnet(address))
     ipam = {
         "type": "host-local",
-        "ranges": [[{"subnet": str(pod_subnet(address))}]],
+        "ranges": [[{"subnet": subnet}]],
         "routes": [{"dst": "0.0.0.0/0"}],
     }
     bridge = {"type": "bridge", "bridge": "cni0", "isGateway": True, "ipMasq": False, "ipam": ipam}

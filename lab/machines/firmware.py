@@ -23,11 +23,16 @@ from lab.paths import MachinePaths
 
 
 def main(settings_path: str) -> None:
+    """Build the machine's root file system, wait for the network, and become the init process.
+
+    `settings_path` is the JSON file that `Machines` has written. This function does not return.
+    """
     settings = json.loads(Path(settings_path).read_text())
     _say("here")
     paths = MachinePaths(Path(settings_path).parent)
     paths.log.mkdir(parents=True, exist_ok=True)
-    boot_log = os.open(paths.console, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
+    append = os.O_WRONLY | os.O_CREAT | os.O_APPEND
+    boot_log = os.open(paths.console, append, 0o644)
     machine = Identity(
         instance_id=settings["instance_id"],
         hostname=settings["hostname"],
@@ -35,10 +40,12 @@ def main(settings_path: str) -> None:
         kubernetes=settings["kubernetes"],
     )
     python, prefix = root.interpreter()
+    etc_files = files(machine, may_raise_limits=root.may_raise_limits())
+    shown = {target: Path(source) for target, source in settings["shown"].items()}
     root.build(
         paths,
-        files=files(machine, may_raise_limits=root.may_raise_limits()),
-        shown={target: Path(source) for target, source in settings["shown"].items()},
+        files=etc_files,
+        shown=shown,
         state=Path(settings["state"]),
         python=python,
         prefix=prefix,
@@ -46,13 +53,16 @@ def main(settings_path: str) -> None:
     socket.sethostname(machine.hostname)
     if sys.stdin.readline() != "plugged\n":
         raise RuntimeError("the network cable was not plugged in")
-    os.dup2(os.open("/dev/null", os.O_RDONLY), 0)
+    # Standard output stays connected to `Machines.start`, because init must write `started`.
+    no_input = os.open("/dev/null", os.O_RDONLY)
+    os.dup2(no_input, 0)
     os.dup2(boot_log, 2)
     init = [str(python), "-I", "-S", f"{IMAGE}/init.py"]
     os.execve(init[0], init, dict(ENVIRONMENT))  # noqa: S606
 
 
 def _say(word: str) -> None:
+    """Send a word to `Machines.start`."""
     print(word, flush=True)
 
 

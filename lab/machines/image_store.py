@@ -32,10 +32,12 @@ class ImageStoreError(Exception):
 def store_of(programs: Path, state: Path) -> Path | None:
     """Return the directory of the store, which may not exist yet.
 
-    Return None if the programs do not include containerd and the images.
+    The name depends on the path, size and time of the image archive. So a new archive gets a new
+    store. Return None if the programs do not include containerd and the images.
     """
     archive = programs / "image.tar"
-    if not archive.exists() or not (programs / "containerd").exists():
+    containerd = programs / "containerd"
+    if not archive.exists() or not containerd.exists():
         return None
     status = archive.stat()
     version = f"{archive} {status.st_size} {status.st_mtime_ns}"
@@ -44,12 +46,17 @@ def store_of(programs: Path, state: Path) -> Path | None:
 
 
 def ensure(store: Path, programs: Path, state: Path, progress: Callable[[str], None]) -> None:
-    """Import the images into the store, unless it already exists."""
+    """Import the images into the store, unless it already exists.
+
+    Only one process imports at a time. It first removes the stores that no world uses. Raises
+    ImageStoreError if the import fails, or if another process does not finish in time.
+    """
     stores = store.parent
-    lock = take_lock(stores / "lock", within_s=UNPACKED_WITHIN_S)
+    lock_file = stores / "lock"
+    lock = take_lock(lock_file, within_s=UNPACKED_WITHIN_S)
     if lock is None:
         raise ImageStoreError(
-            f"Another process holds {stores / 'lock'} and does not finish: end that process."
+            f"Another process holds {lock_file} and does not finish: end that process."
         )
     try:
         if not store.is_dir():
@@ -61,7 +68,10 @@ def ensure(store: Path, programs: Path, state: Path, progress: Callable[[str], N
 
 
 def copy(store: Path, target: Path) -> None:
-    """Copy the store to a machine's disk, unless the disk has a store since an earlier boot."""
+    """Copy the store to a machine's disk, unless the disk has a store since an earlier boot.
+
+    The copy gets its final name only when it is complete. So an interrupted copy is made again.
+    """
     if target.exists() and any(target.iterdir()):
         return
     partial = target.with_name(f"{target.name}.new")
@@ -72,7 +82,9 @@ def copy(store: Path, target: Path) -> None:
 
 
 def _link_or_copy(source: str, target: str) -> str:
-    if source.endswith(".db") or Path(source).is_symlink():
+    """Copy databases and symbolic links. Make a hard link for any other file."""
+    is_database = source.endswith(".db")
+    if is_database or Path(source).is_symlink():
         shutil.copy2(source, target, follow_symlinks=False)
     else:
         os.link(source, target)
@@ -82,7 +94,8 @@ def _link_or_copy(source: str, target: str) -> str:
 def _make(store: Path, programs: Path, workplace: Path) -> None:
     """Make the store with containerd itself.
 
-    It runs in its own namespaces. So the kernel removes its processes and mounts afterwards.
+    It runs in its own namespaces. So the kernel removes its processes and mounts afterwards. The
+    store is built in `workplace`, and is moved to `store` only when it is complete.
     """
     workplace.mkdir(parents=True)
     archive = programs / "image.tar"
@@ -91,24 +104,28 @@ def _make(store: Path, programs: Path, workplace: Path) -> None:
     run = workplace / "run"
     socket = run / "containerd.sock"
     log = workplace / "containerd.log"
-    config.write_text(containerd_settings(may_raise_limits=True, root=str(root), run=str(run)))
+    settings = containerd_settings(may_raise_limits=True, root=str(root), run=str(run))
+    config.write_text(settings)
     alone = ["unshare", "--fork", "--kill-child", "--pid", "--mount", "--mount-proc", "--net", "--"]
-    environment = {"PATH": f"{programs}:{os.environ.get('PATH', os.defpath)}"}
+    inherited_path = os.environ.get("PATH", os.defpath)
+    environment = {"PATH": f"{programs}:{inherited_path}"}
+    containerd = [str(programs / "containerd"), "--config", str(config)]
     with log.open("wb") as output:
         daemon = subprocess.Popen(
-            [*alone, str(programs / "containerd"), "--config", str(config)],
+            [*alone, *containerd],
             stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=environment,
             start_new_session=True,
         )  # fmt: skip
     try:
         _wait_for_socket(socket, daemon, log)
-        command = [str(programs / "ctr"), "--address", str(socket), "--namespace", "k8s.io"]
+        ctr = [str(programs / "ctr"), "--address", str(socket), "--namespace", "k8s.io"]
+        command = [*ctr, "images", "import", "--snapshotter", "overlayfs", str(archive)]
         imported = subprocess.run(
-            [*command, "images", "import", "--snapshotter", "overlayfs", str(archive)],
-            capture_output=True, text=True, env=environment, check=False,
-        )  # fmt: skip
+            command, capture_output=True, text=True, env=environment, check=False
+        )
         if imported.returncode != 0:
-            raise ImageStoreError(f"containerd does not take {archive}: {imported.stderr.strip()}")
+            reason = imported.stderr.strip()
+            raise ImageStoreError(f"containerd cannot import {archive}: {reason}")
         _end(daemon)
         root.rename(store)
     finally:
@@ -131,10 +148,16 @@ def _end(daemon: subprocess.Popen[bytes]) -> None:
 
 
 def _wait_for_socket(socket: Path, daemon: subprocess.Popen[bytes], log: Path) -> None:
+    """Wait until containerd has made its socket.
+
+    If containerd ends or takes too long, raise an ImageStoreError with the last line of its log.
+    """
     deadline = time.monotonic() + READY_WITHIN_S
     while not socket.exists():
-        if daemon.poll() is not None or time.monotonic() > deadline:
-            last_line = log.read_text(errors="replace").strip().rpartition("\n")[2]
+        has_ended = daemon.poll() is not None
+        if has_ended or time.monotonic() > deadline:
+            output = log.read_text(errors="replace").strip()
+            last_line = output.rpartition("\n")[2]
             raise ImageStoreError(f"containerd does not start: {last_line}")
         time.sleep(0.02)
 
@@ -142,20 +165,24 @@ def _wait_for_socket(socket: Path, daemon: subprocess.Popen[bytes], log: Path) -
 def remove_unused(state: Path) -> None:
     """Remove the stores of earlier versions and of interrupted imports.
 
-    The stores of running worlds stay.
+    The stores of running worlds stay. The caller must hold the lock of the stores, because an
+    import in progress would be removed too.
     """
     used = set(_used_by_worlds(state))
-    for entry in (state / "image-stores").iterdir():
+    stores = state / "image-stores"
+    for entry in stores.iterdir():
         if entry.is_dir() and str(entry) not in used:
             shutil.rmtree(entry)
 
 
 def _used_by_worlds(state: Path) -> Iterator[str]:
+    """Yield the store of each running world. A world runs if another process holds its lock."""
     for world in WorldPaths.every(state):
         if not world.settings.exists():
             continue
         lock = take_lock(world.lock)
         if lock is None:
-            yield json.loads(world.settings.read_text())["image_store"]
+            settings = json.loads(world.settings.read_text())
+            yield settings["image_store"]
         else:
             os.close(lock)

@@ -52,6 +52,14 @@ class MachineError(Exception):
 
 @dataclass
 class _Running:
+    """A machine that was started, with everything that must be undone when it ends.
+
+    - `pid` is the machine's first process, by its ID in the world.
+    - `lock` is the file descriptor that holds the machine's lock file.
+    - `has_network` is false while the network is cut, so that a reboot keeps it cut.
+    - `switched_off` is held during the clean-up, so that only one thread does it.
+    """
+
     spec: MachineSpec
     process: subprocess.Popen[str]
     """The `unshare` process that started the machine. Both always end together."""
@@ -66,6 +74,10 @@ class Machines:
     """The machines of a world.
 
     Several threads can use this object. Calls for different machines do not wait for each other.
+
+    `programs` is the host's directory with the machines' programs, and `store` has the imported
+    container images. Both are None in a world without them. Both are defaults, which a
+    `MachineSpec` can replace.
     """
 
     def __init__(self, world: WorldPaths, programs: Path | None, store: Path | None) -> None:
@@ -81,6 +93,7 @@ class Machines:
 
     @classmethod
     def of_world(cls, name: str) -> Machines:
+        """Return the machines for the world with this name, from the world's settings file."""
         world = WorldPaths.of(name)
         settings = json.loads(world.settings.read_text())
         programs = settings["programs"]
@@ -88,15 +101,23 @@ class Machines:
         return cls(world, programs and Path(programs), store and Path(store))
 
     def start(self, spec: MachineSpec) -> None:
-        """Start a machine with its old disk, if any. Return when its init process runs."""
+        """Start a machine with its old disk, if any. Return when its init process runs.
+
+        cloud-init and the user data run only after that. Raises MachineError if the start fails.
+        """
         self._start(spec, has_network=True)
 
     def _start(self, spec: MachineSpec, *, has_network: bool) -> None:
+        """Start a machine, with its network connected or cut.
+
+        Raises MachineError if the address is unusable, if the machine already runs, or if the start
+        fails. A failed start is undone first.
+        """
         paths = self._world.machine(spec.instance_id)
         try:
             pod_subnet(spec.address)
         except AddressError as error:
-            raise MachineError(f"{spec.instance_id} cannot be: {error}") from error
+            raise MachineError(f"{spec.instance_id} has an unusable address: {error}") from error
         self._forget_if_ended(spec.instance_id)
         lock = take_lock(paths.lock, within_s=RELEASED_WITHIN_S)
         if lock is None:
@@ -118,9 +139,8 @@ class Machines:
                 raise
             raise MachineError(f"{spec.instance_id} does not start: {error}") from error
         with self._changing:
-            self._running[spec.instance_id] = _Running(
-                spec, process, pid, cgroup, lock, has_network
-            )
+            machine = _Running(spec, process, pid, cgroup, lock, has_network)
+            self._running[spec.instance_id] = machine
 
     def kill(self, instance_id: str) -> None:
         """Kill all processes of the machine at once, as a power failure does."""
@@ -128,7 +148,11 @@ class Machines:
             self._switch_off(machine)
 
     def shutdown(self, instance_id: str, grace_s: float) -> None:
-        """Shut the machine down in order. Kill it if that takes longer than `grace_s` seconds."""
+        """Shut the machine down in order. Kill it if that takes longer than `grace_s` seconds.
+
+        The init process gets SIGTERM, and ends the services itself. It is no error if the machine
+        does not run.
+        """
         machine = self._find(instance_id)
         if machine is None:
             return
@@ -138,6 +162,10 @@ class Machines:
         self._switch_off(machine)
 
     def reboot(self, instance_id: str, grace_s: float) -> None:
+        """Shut the machine down, and start it again with the same disk.
+
+        A network that was cut stays cut. Raises MachineError if the machine does not run.
+        """
         machine = self._find(instance_id)
         if machine is None:
             raise MachineError(f"{instance_id} does not run and cannot be rebooted.")
@@ -166,6 +194,7 @@ class Machines:
         machine.has_network = False
 
     def mend(self, instance_id: str) -> None:
+        """Connect the machine's network again after `cut`."""
         machine = self._must_run(instance_id)
         bridge.set_cable(instance_id, up=True)
         machine.has_network = True
@@ -175,9 +204,11 @@ class Machines:
         self._must_run(instance_id).cgroup.freeze()
 
     def thaw(self, instance_id: str) -> None:
+        """Let the processes of a frozen machine continue."""
         self._must_run(instance_id).cgroup.thaw()
 
     def console(self, instance_id: str, most_bytes: int) -> bytes:
+        """Return the last `most_bytes` of the console output. It is empty before the first boot."""
         log = self._world.machine(instance_id).console
         if not log.exists():
             return b""
@@ -187,12 +218,14 @@ class Machines:
             return file.read(most_bytes)
 
     def running(self) -> frozenset[str]:
+        """Return the IDs of the running machines, and clean up after those that have ended."""
         for instance_id in list(self._running):
             self._forget_if_ended(instance_id)
         with self._changing:
             return frozenset(self._running)
 
     def reachable(self) -> frozenset[str]:
+        """Return the IDs of the running machines whose network is connected."""
         running = self.running()
         with self._changing:
             connected = {name for name, machine in self._running.items() if machine.has_network}
@@ -207,10 +240,12 @@ class Machines:
         return into_machine(machine.cgroup, machine.pid, argv)
 
     def _find(self, instance_id: str) -> _Running | None:
+        """Return the record of a machine, or None. The machine may have ended by itself."""
         with self._changing:
             return self._running.get(instance_id)
 
     def _must_run(self, instance_id: str) -> _Running:
+        """Return the record of a machine. Raise MachineError if the machine does not run."""
         machine = self._find(instance_id)
         if machine is None or machine.process.poll() is not None:
             raise MachineError(f"{instance_id} does not run.")
@@ -223,25 +258,33 @@ class Machines:
             self._switch_off(machine)
 
     def _write_settings(self, paths: MachinePaths, spec: MachineSpec) -> None:
+        """Write the JSON file from which the firmware builds the machine."""
         shown = {name: str(path) for name, path in self._shown.items()}
+        kubernetes = spec.kubernetes or chosen().version
         settings = {
             "instance_id": spec.instance_id,
             "hostname": spec.hostname,
             "address": str(spec.address),
             "role": spec.role_hint,
-            "kubernetes": spec.kubernetes or chosen().version,
+            "kubernetes": kubernetes,
             "started_at": time.time(),
             "state": str(self._world.state),
             "shown": shown | _own_programs(spec),
         }
-        paths.settings.write_text(json.dumps(settings, indent=1) + "\n")
+        text = json.dumps(settings, indent=1) + "\n"
+        paths.settings.write_text(text)
 
     def _store_of(self, spec: MachineSpec) -> Path | None:
+        """Return the image store for the machine's own programs, or else that of the world."""
         if spec.programs:
             return image_store.store_of(Path(spec.programs), self._world.state)
         return self._store
 
     def _switch_on(self, paths: MachinePaths, cgroup: Cgroup, lock: int) -> subprocess.Popen[str]:
+        """Start the firmware in new namespaces, and return the `unshare` process.
+
+        The process inherits `lock`. Its standard input and output are pipes, which `_boot` uses.
+        """
         firmware = [sys.executable, "-S", "-m", "lab.machines.firmware", str(paths.settings)]
         environment = {
             "PATH": os.environ["PATH"],
@@ -263,6 +306,11 @@ class Machines:
             )
 
     def _switch_off(self, machine: _Running) -> None:
+        """Kill the machine, clean up, and forget it.
+
+        If another thread is already doing this, wait for it. A newer start of the same instance is
+        left alone.
+        """
         with machine.switched_off:
             spec = machine.spec
             with self._changing:
@@ -280,22 +328,30 @@ class Machines:
         lock: int,
         pid: int | None = None,
     ) -> None:
-        """Undo a start, even if it was not complete. Release the lock last."""
+        """Undo a start, even if it was not complete. Release the lock last.
+
+        `process` is None if the firmware was never started. Without a `pid`, the machine's first
+        process is looked up.
+        """
         if process is not None:
-            _signal(pid or namespaces.first_child(process.pid), signal.SIGKILL)
+            first_pid = pid or namespaces.first_child(process.pid)
+            _signal(first_pid, signal.SIGKILL)
             process.kill()
             cgroup.kill()
             process.wait()
             bridge.unplug(spec.instance_id, spec.address)
         cgroup.remove()
-        self._world.machine(spec.instance_id).pid.unlink(missing_ok=True)
+        paths = self._world.machine(spec.instance_id)
+        paths.pid.unlink(missing_ok=True)
         os.close(lock)
 
 
 def _boot(process: subprocess.Popen[str], spec: MachineSpec, *, has_network: bool) -> int:
     """Connect the network while the machine boots, and return the ID of its first process.
 
-    lab/machines/firmware.py describes the words that are exchanged.
+    lab/machines/firmware.py describes the words that are exchanged. Without `has_network`, the
+    cable is plugged in but stays down. Raises MachineError if the boot takes longer than
+    `START_WITHIN_S`.
     """
     deadline = time.monotonic() + START_WITHIN_S
     _expect(process, "here", deadline)
@@ -315,10 +371,16 @@ def _boot(process: subprocess.Popen[str], spec: MachineSpec, *, has_network: boo
 
 
 def _expect(process: subprocess.Popen[str], word: str, deadline_s: float) -> None:
+    """Read one line from the firmware, and raise MachineError unless it is `word`.
+
+    The line must come before `deadline_s`, which is monotonic time.
+    """
     answer = "nothing in time"
     remaining_s = max(0.0, deadline_s - time.monotonic())
-    if process.stdout and select.select([process.stdout], [], [], remaining_s)[0]:
-        answer = process.stdout.readline().strip()
+    if process.stdout:
+        readable, _, _ = select.select([process.stdout], [], [], remaining_s)
+        if readable:
+            answer = process.stdout.readline().strip()
     if answer != word:
         raise MachineError(
             f"its firmware did not come as far as {word!r} (it said {answer!r}); see its log "
@@ -329,15 +391,18 @@ def _expect(process: subprocess.Popen[str], word: str, deadline_s: float) -> Non
 def _own_programs(spec: MachineSpec) -> dict[str, str]:
     """Return the program directories that replace the defaults of the world.
 
-    Only an image with another version of Regrow or Kubernetes has such directories.
+    The result maps directories in the machine to directories of the host. Only an image with
+    another version of Regrow or Kubernetes has such directories.
     """
     own = {PROGRAMS: spec.programs} if spec.programs else {}
     if spec.code:
-        own |= {name: f"{spec.code}/{path}" for name, path in _SHOWN_FROM_CHECKOUT.items()}
+        for name, path in _SHOWN_FROM_CHECKOUT.items():
+            own[name] = f"{spec.code}/{path}"
     return own
 
 
 def _signal(pid: int | None, number: signal.Signals) -> None:
+    """Send a signal. It is no error if `pid` is None, or if the process has ended."""
     if pid is None:
         return
     try:

@@ -30,6 +30,7 @@ KERNEL_SETTINGS: Mapping[str, str] = {
     "kernel/keys/root_maxbytes": "25000000",
 }
 _OWN_DIRECTORIES = {"containerd": 0o711, "kubelet": 0o750, "etcd": 0o700, "regrow": 0o755}
+"""The directories below /var/lib that are directly on the machine's disk, with their modes."""
 _STORAGE = "opt/regrow/storage"
 # These directories are empty in a new machine, even if the host itself runs Kubernetes.
 _HIDDEN = [
@@ -54,8 +55,12 @@ def build(
 ) -> None:
     """Build the machine's root file system at `paths.root`, and make it the root of this process.
 
-    `shown` maps directories in the machine to directories of the host, which are read-only there.
-    `python` becomes the machine's `python3`. This interpreter is installed under `prefix`.
+    The caller must be in the machine's own mount namespace.
+
+    - `files` has the text of each file to write, by its path below /.
+    - `shown` maps directories in the machine to directories of the host, which are read-only there.
+    - `state` is the host's directory with the state of all worlds, which is hidden.
+    - `python` becomes the machine's `python3`. This interpreter is installed under `prefix`.
     """
     root = paths.root
     _mount_disk(paths, root)
@@ -63,9 +68,11 @@ def build(
         _write(root / path, text)
     _hide_homes_and_state(root, state)
     for target, source in shown.items():
-        _show(source, root / target.lstrip("/"))
+        mount_point = root / target.lstrip("/")
+        _show(source, mount_point)
     if _is_hidden(prefix, root):
-        _show(prefix, root / prefix.relative_to("/"))
+        installation = root / prefix.relative_to("/")
+        _show(prefix, installation)
     link = root / "usr/local/bin/python3"
     link.unlink(missing_ok=True)
     link.symlink_to(python)
@@ -77,11 +84,17 @@ def build(
 
 
 def _mount_disk(paths: MachinePaths, root: Path) -> None:
+    """Mount the overlay at `root`, and the directories that are kept outside the overlay.
+
+    The machine's changes go to `paths.written`, so they outlast a stop. At the first boot, the
+    directories in `_HIDDEN` are emptied. That changes only the overlay, not the host.
+    """
     first_boot = not paths.written.exists()
     work = paths.disk / "work"
     for directory in (paths.written, work, root, paths.log):
         directory.mkdir(parents=True, exist_ok=True)
-    mount("overlay", root, "overlay", 0, f"lowerdir=/,upperdir={paths.written},workdir={work}")
+    layers = f"lowerdir=/,upperdir={paths.written},workdir={work}"
+    mount("overlay", root, "overlay", 0, layers)
     if first_boot:
         for name in _HIDDEN:
             directory = root / name
@@ -97,12 +110,14 @@ def _mount_disk(paths: MachinePaths, root: Path) -> None:
         target.mkdir(parents=True, exist_ok=True)
         bind(source, target)
     bind(paths.log, root / "var/log")
-    for directory in (paths.storage, root / _STORAGE):
+    storage = root / _STORAGE
+    for directory in (paths.storage, storage):
         directory.mkdir(parents=True, exist_ok=True)
-    bind(paths.storage, root / _STORAGE)
+    bind(paths.storage, storage)
 
 
 def _write(path: Path, text: str) -> None:
+    """Write a file into the machine, and create its directory if needed."""
     path.parent.mkdir(parents=True, exist_ok=True)
     # The file can be a symbolic link, as resolv.conf often is. Replace the link, not its target.
     path.unlink(missing_ok=True)
@@ -110,15 +125,22 @@ def _write(path: Path, text: str) -> None:
 
 
 def _hide_homes_and_state(root: Path, state: Path) -> None:
+    """Cover the host's home directories and the state of worlds with empty file systems.
+
+    /var/lib/regrow needs no cover, because the machine has its own directory mounted there.
+    """
+    restricted = MS_NOSUID | MS_NODEV
     for name in ("root", "home"):
-        if (root / name).is_dir():
-            mount("tmpfs", root / name, "tmpfs", MS_NOSUID | MS_NODEV, "mode=755")
+        homes = root / name
+        if homes.is_dir():
+            mount("tmpfs", homes, "tmpfs", restricted, "mode=755")
     hidden = root / state.relative_to("/")
     if state != Path("/var/lib/regrow") and hidden.is_dir():
-        mount("tmpfs", hidden, "tmpfs", MS_NOSUID | MS_NODEV, "mode=755")
+        mount("tmpfs", hidden, "tmpfs", restricted, "mode=755")
 
 
 def _show(source: Path, target: Path) -> None:
+    """Make a directory of the host visible at `target`, read-only."""
     target.mkdir(parents=True, exist_ok=True)
     bind(source.resolve(), target, read_only=True)
 
@@ -128,29 +150,38 @@ def _is_hidden(prefix: Path, root: Path) -> bool:
 
     That is so in a home directory, and on another file system than /, which the overlay omits.
     """
-    return not (root / prefix.relative_to("/") / "lib").is_dir()
+    installation = root / prefix.relative_to("/")
+    return not (installation / "lib").is_dir()
 
 
 def _mount_system(root: Path) -> None:
+    """Mount /proc, /sys, /run, /tmp and /dev for the machine.
+
+    /sys is read-only. /run and /tmp are empty at each boot. Of the host's devices, /dev has only
+    those in `_DEVICES`.
+    """
     restricted = MS_NOSUID | MS_NODEV | MS_NOEXEC
     read_only = namespaces.MS_REMOUNT | namespaces.MS_BIND | namespaces.MS_RDONLY
     mount("proc", root / "proc", "proc", restricted)
     mount("sysfs", root / "sys", "sysfs", restricted)
     mount("none", root / "sys", "", read_only | restricted)
-    mount("tmpfs", root / "run", "tmpfs", MS_NOSUID | MS_NODEV, "mode=755")
-    mount("tmpfs", root / "tmp", "tmpfs", MS_NOSUID | MS_NODEV, "mode=1777")
+    scratch_flags = MS_NOSUID | MS_NODEV
+    mount("tmpfs", root / "run", "tmpfs", scratch_flags, "mode=755")
+    mount("tmpfs", root / "tmp", "tmpfs", scratch_flags, "mode=1777")
     devices = root / "dev"
     mount("tmpfs", devices, "tmpfs", MS_NOSUID, "mode=755")
     for name in _DEVICES:
-        (devices / name).touch()
-        bind(Path("/dev") / name, devices / name)
+        device = devices / name
+        device.touch()
+        bind(Path("/dev") / name, device)
     for name, kind, options in (
         ("pts", "devpts", "newinstance,ptmxmode=0666,mode=620"),
         ("shm", "tmpfs", "mode=1777"),
         ("mqueue", "mqueue", ""),
     ):
-        (devices / name).mkdir()
-        mount(kind, devices / name, kind, MS_NOSUID | MS_NOEXEC, options)
+        directory = devices / name
+        directory.mkdir()
+        mount(kind, directory, kind, MS_NOSUID | MS_NOEXEC, options)
     links = {
         "ptmx": "pts/ptmx",
         "fd": "/proc/self/fd",
@@ -159,7 +190,8 @@ def _mount_system(root: Path) -> None:
         "stderr": "fd/2",
     }
     for name, target in links.items():
-        (devices / name).symlink_to(target)
+        link = devices / name
+        link.symlink_to(target)
 
 
 def _fix_kernel_settings(root: Path) -> None:
@@ -171,19 +203,27 @@ def _fix_kernel_settings(root: Path) -> None:
     network = settings / "net"
     bind(settings, settings, read_only=True)
     bind(network, network)
-    mount("none", network, "", namespaces.MS_BIND | namespaces.MS_REMOUNT)
-    values = {**KERNEL_SETTINGS, "kernel/random/boot_id": str(uuid.uuid4())}
+    writable = namespaces.MS_BIND | namespaces.MS_REMOUNT
+    mount("none", network, "", writable)
+    boot_id = str(uuid.uuid4())
+    values = {**KERNEL_SETTINGS, "kernel/random/boot_id": boot_id}
     directory = root / "run/kernel-settings"
     directory.mkdir()
     for name, value in values.items():
-        file = directory / name.replace("/", ".")
+        file_name = name.replace("/", ".")
+        file = directory / file_name
         file.write_text(f"{value}\n")
         bind(file, settings / name, read_only=True)
     (network / "ipv4/ip_forward").write_text("1")
 
 
 def _mount_cgroups(root: Path) -> None:
-    """Mount the control groups. The machine sees its own group as the root of each tree."""
+    """Mount the control groups. The machine sees its own group as the root of each tree.
+
+    In version 2, this process moves to the child group `LEAF`. Only then can the machine's group
+    pass its controllers on to the groups of pods. In version 1, a tree such as `cpu,cpuacct` also
+    gets a link for each of its controllers.
+    """
     restricted = MS_NOSUID | MS_NODEV | MS_NOEXEC
     top = root / "sys/fs/cgroup"
     trees = cgroups.hierarchies()
@@ -199,18 +239,25 @@ def _mount_cgroups(root: Path) -> None:
         name = tree.controllers.removeprefix("name=")
         has_controllers = name == tree.controllers
         options = name if has_controllers else f"none,{tree.controllers}"
-        (top / name).mkdir()
-        mount("cgroup", top / name, "cgroup", restricted, options)
+        directory = top / name
+        directory.mkdir()
+        mount("cgroup", directory, "cgroup", restricted, options)
         if "," in name:
             for controller in name.split(","):
                 (top / controller).symlink_to(name)
 
 
 def may_raise_limits() -> bool:
-    """Return whether this process has CAP_SYS_RESOURCE."""
+    """Return whether this process has CAP_SYS_RESOURCE.
+
+    containerd's settings depend on this (see `files.containerd_settings`).
+    """
     status = Path("/proc/self/status").read_text()
-    effective = status.partition("CapEff:")[2].split()[0]
-    return bool(int(effective, 16) >> 24 & 1)
+    after_label = status.partition("CapEff:")[2]
+    effective_hex = after_label.split()[0]
+    capabilities = int(effective_hex, 16)
+    cap_sys_resource = 1 << 24
+    return bool(capabilities & cap_sys_resource)
 
 
 def interpreter() -> tuple[Path, Path]:
@@ -218,4 +265,5 @@ def interpreter() -> tuple[Path, Path]:
 
     This is the interpreter behind the virtual environment.
     """
-    return Path(sys.executable).resolve(), Path(sys.base_prefix)
+    python = Path(sys.executable).resolve()
+    return python, Path(sys.base_prefix)

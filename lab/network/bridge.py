@@ -35,9 +35,14 @@ def cable(instance_id: str) -> str:
 
 
 def build() -> None:
-    """Make the bridge with its addresses, in the network namespace of the caller."""
+    """Make the bridge with its addresses, in the network namespace of the caller.
+
+    The bridge has the addresses of the router, the AWS endpoint, the API load balancer and the
+    metadata service. Forwarding is turned on, so that packets are routed to the pods.
+    """
     with IPRoute() as ip:
-        ip.link("set", index=_index(ip, "lo"), state="up")
+        loopback = _index(ip, "lo")
+        ip.link("set", index=loopback, state="up")
         # Give the bridge a fixed MAC address. Otherwise the address changes whenever a machine is
         # connected or disconnected.
         ip.link("add", ifname=BRIDGE, kind="bridge", address=_BRIDGE_MAC)
@@ -53,20 +58,26 @@ def build() -> None:
 def plug(instance_id: str, address: IPv4Address, pid: int) -> None:
     """Connect a machine to the bridge, and route the addresses of its pods to it.
 
-    `pid` is a process in the network namespace of the machine.
+    `pid` is a process in the network namespace of the machine. There, the other end of the cable is
+    `eth0`. It gets `address`, and a default route to the world's router.
     """
     name = cable(instance_id)
     with IPRoute() as ip:
         peer = {"ifname": "eth0", "net_ns_pid": pid, "address": mac(address)}
         ip.link("add", ifname=name, kind="veth", peer=peer)
-        ip.link("set", index=_index(ip, name), master=_index(ip, BRIDGE), state="up")
-        ip.route("replace", dst=str(pod_subnet(address)), gateway=str(address))
+        cable_index = _index(ip, name)
+        bridge_index = _index(ip, BRIDGE)
+        ip.link("set", index=cable_index, master=bridge_index, state="up")
+        pods = pod_subnet(address)
+        ip.route("replace", dst=str(pods), gateway=str(address))
     _run_in_network(pid, lambda: _configure(address))
 
 
 def _configure(address: IPv4Address) -> None:
+    """Set up a machine's interfaces and default route. The caller must be in its network."""
     with IPRoute() as ip:
-        ip.link("set", index=_index(ip, "lo"), state="up")
+        loopback = _index(ip, "lo")
+        ip.link("set", index=loopback, state="up")
         card = _index(ip, "eth0")
         ip.addr("add", index=card, address=str(address), prefixlen=VPC.prefixlen)
         ip.link("set", index=card, state="up")
@@ -77,7 +88,8 @@ def unplug(instance_id: str, address: IPv4Address) -> None:
     """Remove the machine's cable and route, if they exist."""
     subnet = str(pod_subnet(address))
     with IPRoute() as ip:
-        for index in ip.link_lookup(ifname=cable(instance_id)):
+        name = cable(instance_id)
+        for index in ip.link_lookup(ifname=name):
             ip.link("del", index=index)
         if ip.get_routes(family=socket.AF_INET, dst=subnet):
             ip.route("del", dst=subnet)
@@ -86,10 +98,13 @@ def unplug(instance_id: str, address: IPv4Address) -> None:
 def set_cable(instance_id: str, *, up: bool) -> None:
     """Connect or disconnect the machine. A disconnected machine can neither send nor receive."""
     with IPRoute() as ip:
-        ip.link("set", index=_index(ip, cable(instance_id)), state="up" if up else "down")
+        cable_index = _index(ip, cable(instance_id))
+        state = "up" if up else "down"
+        ip.link("set", index=cable_index, state=state)
 
 
 def _index(ip: Any, name: str) -> int:
+    """Return the index of a network interface. Raise NetworkError if it does not exist."""
     indexes = list(ip.link_lookup(ifname=name))
     if not indexes:
         raise NetworkError(f"There is no network interface {name}.")
@@ -99,13 +114,15 @@ def _index(ip: Any, name: str) -> int:
 def _run_in_network(pid: int, work: Callable[[], None]) -> None:
     """Run `work` in the network namespace of process `pid`.
 
-    A new thread does it, because a thread stays in the namespace that it has entered.
+    A new thread does it, because a thread stays in the namespace that it has entered. The caller
+    waits for this thread, and gets any error that `work` raises.
     """
     failures: list[BaseException] = []
 
     def run() -> None:
         try:
-            namespaces.enter(Path(f"/proc/{pid}/ns/net"))
+            namespace = Path(f"/proc/{pid}/ns/net")
+            namespaces.enter(namespace)
             work()
         except BaseException as error:
             failures.append(error)

@@ -18,7 +18,8 @@ class AddressError(ValueError):
 def pod_subnet(address: IPv4Address) -> IPv4Network:
     """Return the subnet of a machine's pods.
 
-    The pods of machine 10.77.x.y have addresses in 10.(200+x).y.0/24.
+    The pods of machine 10.77.x.y have addresses in 10.(200+x).y.0/24. Raises AddressError for a
+    machine outside 10.77.0.0 to 10.77.3.255.
     """
     if address not in VPC:
         raise AddressError(f"{address} is not in the world's network {VPC}.")
@@ -35,4 +36,5 @@ def mac(address: IPv4Address) -> str:
 
     It is always the same, so that the ARP caches of other machines stay right when one restarts.
     """
-    return "02:00:" + ":".join(f"{byte:02x}" for byte in address.packed)
+    octets = [f"{byte:02x}" for byte in address.packed]
+    return "02:00:" + ":".join(octets)

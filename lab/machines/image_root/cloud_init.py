@@ -22,17 +22,20 @@ GIVE_UP_AFTER_S = 120.0
 
 
 def say(text: str) -> None:
-    print(f"{time.strftime('%H:%M:%S')} cloud-init: {text}", flush=True)
+    """Print a line with the time to the machine's console."""
+    now = time.strftime("%H:%M:%S")
+    print(f"{now} cloud-init: {text}", flush=True)
 
 
 def request(method: str, path: str, headers: dict[str, str]) -> bytes | None:
     """Call the metadata service, and return its answer. Return None for status 404.
 
-    Retry for a while if the service does not answer.
+    All other failures are retried. After `GIVE_UP_AFTER_S`, the program exits with the last error.
     """
     url = f"{METADATA}/{path}"
     deadline = time.monotonic() + GIVE_UP_AFTER_S
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    no_proxy = urllib.request.ProxyHandler({})
+    opener = urllib.request.build_opener(no_proxy)
     while True:
         try:
             call = urllib.request.Request(url, method=method, headers=headers)  # noqa: S310
@@ -54,7 +57,8 @@ def request(method: str, path: str, headers: dict[str, str]) -> bytes | None:
 def run(file: Path) -> int:
     """Run a script, and return its exit code.
 
-    Its output goes to cloud-init's log and to the console of the machine.
+    Its output goes to cloud-init's log and to the console of the machine. The call returns only
+    when the output is closed. So a background process that inherits the output delays the return.
     """
     read_end, write_end = os.pipe()
     # Do not end at SIGTERM, because the script may still write something during a shutdown. Without
@@ -62,7 +66,8 @@ def run(file: Path) -> int:
     signal.signal(signal.SIGTERM, lambda *_: None)
     process = subprocess.Popen([str(file)], cwd="/", stdout=write_end, stderr=write_end)
     os.close(write_end)
-    with Path("/var/log/cloud-init-output.log").open("ab", buffering=0) as log:
+    log_file = Path("/var/log/cloud-init-output.log")
+    with log_file.open("ab", buffering=0) as log:
         while chunk := os.read(read_end, 65536):
             log.write(chunk)
             os.write(sys.stdout.fileno(), chunk)
@@ -70,8 +75,13 @@ def run(file: Path) -> int:
 
 
 def main() -> None:
+    """Run the scripts of each boot. Then run the user data, if this is the first boot.
+
+    A directory with the instance's ID records that the user data has started.
+    """
     for boot_script in sorted(EACH_BOOT.glob("*")):
-        say(f"{boot_script.name} ended with exit code {run(boot_script)}")
+        exit_code = run(boot_script)
+        say(f"{boot_script.name} ended with exit code {exit_code}")
     token = request("PUT", "api/token", {"X-aws-ec2-metadata-token-ttl-seconds": "600"})
     if token is None:
         raise SystemExit("cloud-init: the metadata service gives no tokens (IMDSv2).")
@@ -93,7 +103,8 @@ def main() -> None:
     file.chmod(0o700)
     started_s = time.monotonic()
     code = run(file)
-    say(f"user data ended with exit code {code} after {time.monotonic() - started_s:.1f} s")
+    took_s = time.monotonic() - started_s
+    say(f"user data ended with exit code {code} after {took_s:.1f} s")
 
 
 if __name__ == "__main__":

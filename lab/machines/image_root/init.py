@@ -44,11 +44,21 @@ CHECK_EVERY_S = 0.25
 
 
 def say(text: str) -> None:
-    print(f"{time.strftime('%H:%M:%S')} init: {text}", flush=True)
+    """Print a line with the time to the machine's console."""
+    now = time.strftime("%H:%M:%S")
+    print(f"{now} init: {text}", flush=True)
 
 
 @dataclass
 class Service:
+    """A service that the init process keeps running.
+
+    - `command` is called at each start, because the kubelet's flags may have changed.
+    - `wanted` is false after `systemctl stop`. The service is then not restarted.
+    - `process` is None while the service does not run.
+    - `not_before_s` is the monotonic time before which the service is not restarted.
+    """
+
     name: str
     command: Callable[[], list[str]]
     needs: Path
@@ -65,10 +75,15 @@ class Service:
         return "activating" if self.wanted else "inactive"
 
     def start_if_due(self) -> None:
+        """Start the service if it is wanted, its pause is over, and the file `needs` exists.
+
+        A service that runs is left alone. The output goes to /var/log/NAME.log.
+        """
         is_due = self.wanted and time.monotonic() >= self.not_before_s
         if self.process or not is_due or not self.needs.exists():
             return
-        with Path(f"/var/log/{self.name}.log").open("ab") as log:
+        log_file = Path(f"/var/log/{self.name}.log")
+        with log_file.open("ab") as log:
             self.process = subprocess.Popen(
                 self.command(),
                 stdin=subprocess.DEVNULL,
@@ -79,24 +94,34 @@ class Service:
         say(f"{self.name} started, pid {self.process.pid}")
 
     def ended(self, status: int) -> None:
+        """Note that the process has ended, and delay its restart. `status` is from `waitpid`."""
         how = "signal" if os.WIFSIGNALED(status) else "exit"
-        say(f"{self.name} ended: {how} {abs(os.waitstatus_to_exitcode(status))}")
+        number = abs(os.waitstatus_to_exitcode(status))
+        say(f"{self.name} ended: {how} {number}")
         self.process = None
         self.not_before_s = time.monotonic() + RESTART_AFTER_S
 
 
 def containerd() -> list[str]:
+    """Return the command line of containerd."""
     return ["containerd", "--config", str(CONTAINERD_CONFIG)]
 
 
 def kubelet() -> list[str]:
-    """Return the same command line as the unit file that kubeadm's package installs."""
+    """Return the same command line as the unit file that kubeadm's package installs.
+
+    It includes the flags that kubeadm has written to `KUBEADM_FLAGS`, if that file exists.
+    """
     kubeadm_flags: list[str] = []
-    lines = KUBEADM_FLAGS.read_text().splitlines() if KUBEADM_FLAGS.exists() else []
+    lines: list[str] = []
+    if KUBEADM_FLAGS.exists():
+        lines = KUBEADM_FLAGS.read_text().splitlines()
     for line in lines:
         if line.startswith("KUBELET_KUBEADM_ARGS="):
+            # The value is one quoted word, which contains all flags.
             quoted = line.partition("=")[2]
-            kubeadm_flags = shlex.split(shlex.split(quoted)[0])
+            unquoted = shlex.split(quoted)[0]
+            kubeadm_flags = shlex.split(unquoted)
     return [
         "kubelet",
         "--bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf",
@@ -107,14 +132,23 @@ def kubelet() -> list[str]:
 
 
 def ssm_agent() -> list[str]:
+    """Return the command line of the replacement for the SSM Agent."""
     return [sys.executable, "-I", "-S", str(SSM_AGENT)]
 
 
 def watch() -> list[str]:
+    """Return the command line of Regrow's agent."""
     return [sys.executable, "-I", "-S", str(WATCH)]
 
 
 class Init:
+    """The services of the machine, and the loop that keeps them running.
+
+    containerd and the kubelet are services only if their programs are installed. The loop sleeps on
+    two sockets. `control` receives the requests of `systemctl`. `wake` becomes readable at a
+    signal, so that the loop notices an ended process at once.
+    """
+
     def __init__(self) -> None:
         services = [Service("amazon-ssm-agent", ssm_agent, SSM_AGENT)]
         if shutil.which("containerd"):
@@ -138,15 +172,18 @@ class Init:
         signal.signal(signal.SIGTERM, self._end)
 
     def _end(self, *_: object) -> None:
+        """Handle SIGTERM: let the loop end, which shuts the machine down."""
         self.ending = True
 
     def run(self) -> None:
+        """Keep the services running and answer `systemctl`, until SIGTERM or `poweroff`."""
         while not self.ending:
             for service in self.services.values():
                 service.start_if_due()
             self._start_cloud_init_once()
             timeout_s = CHECK_EVERY_S if self.cloud_init else 0.02
-            readable, _, _ = select.select([self.control, self.wake], [], [], timeout_s)
+            sockets = [self.control, self.wake]
+            readable, _, _ = select.select(sockets, [], [], timeout_s)
             if self.wake in readable:
                 self.wake.recv(4096)
             self._reap()
@@ -155,18 +192,28 @@ class Init:
         self._shut_down()
 
     def _start_cloud_init_once(self) -> None:
+        """Start cloud-init once per boot, as soon as containerd accepts connections.
+
+        On a machine without containerd, cloud-init starts at once.
+        """
         if self.cloud_init:
             return
         if "containerd" in self.services and not _accepts(CONTAINERD_SOCKET):
             return
-        say(f"ready for cloud-init {time.monotonic() - self.booted_s:.2f} s after the start")
-        command = [sys.executable, "-I", "-S", str(HERE / "cloud_init.py")]
+        waited_s = time.monotonic() - self.booted_s
+        say(f"ready for cloud-init {waited_s:.2f} s after the start")
+        script = HERE / "cloud_init.py"
+        command = [sys.executable, "-I", "-S", str(script)]
         self.cloud_init = subprocess.Popen(
             command, stdin=subprocess.DEVNULL, start_new_session=True
         )
 
     def _reap(self) -> None:
-        """Collect all ended processes. The kernel makes this process the parent of all orphans."""
+        """Collect all ended processes. The kernel makes this process the parent of all orphans.
+
+        This bypasses `Popen.wait`. So `returncode` is set here, and an ended service is marked for
+        its restart.
+        """
         while True:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)
@@ -182,17 +229,24 @@ class Init:
                 self.cloud_init.returncode = status
 
     def _answer(self) -> None:
+        """Answer one request of `systemctl`. A request is a line such as `restart kubelet`."""
         connection, _ = self.control.accept()
         with connection:
             connection.settimeout(1.0)
             try:
-                verb, _, name = connection.recv(4096).decode().strip().partition(" ")
-                connection.sendall(self._do(verb, name).encode())
+                request = connection.recv(4096).decode().strip()
+                verb, _, name = request.partition(" ")
+                answer = self._do(verb, name)
+                connection.sendall(answer.encode())
             except OSError as error:
                 say(f"a request was not answered: {error}")
 
     def _do(self, verb: str, name: str) -> str:
-        """Carry out a request of `systemctl`. Return its exit code and its output in one text."""
+        """Carry out a request of `systemctl`. Return its exit code and its output in one text.
+
+        A space separates them, as in `3 inactive`. The code is 4 for an unknown service. `status`
+        and `is-active` give 3 for a service that does not run.
+        """
         if verb == "poweroff":
             self.ending = True
             return "0 "
@@ -212,9 +266,14 @@ class Init:
         if verb == "is-active":
             return f"{code} {service.state}\n"
         loaded = "     Loaded: loaded (init; enabled)"
-        return f"{code} {name}.service\n{loaded}\n     Active: {service.state}\n"
+        active = f"     Active: {service.state}"
+        return f"{code} {name}.service\n{loaded}\n{active}\n"
 
     def _stop(self, service: Service) -> None:
+        """End the service's process, and wait for that. Kill it after `STOP_WITHIN_S`.
+
+        The loop starts the service again, unless the caller clears `wanted`.
+        """
         deadline = time.monotonic() + STOP_WITHIN_S
         if service.process:
             os.kill(service.process.pid, signal.SIGTERM)
@@ -248,10 +307,13 @@ class Init:
 
 
 def _others_run() -> bool:
-    return any(entry.name.isdigit() and entry.name != "1" for entry in Path("/proc").iterdir())
+    """Return whether the machine has any process besides this one."""
+    names = (entry.name for entry in Path("/proc").iterdir())
+    return any(name.isdigit() and name != "1" for name in names)
 
 
 def _accepts(path: str) -> bool:
+    """Return whether the Unix socket at `path` accepts a connection."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         return connection.connect_ex(path) == 0
 

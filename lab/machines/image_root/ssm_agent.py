@@ -68,7 +68,9 @@ class RefusedError(Exception):
 
 
 def say(text: str) -> None:
-    print(f"{time.strftime('%H:%M:%S')} ssm-agent: {text}", flush=True)
+    """Print a line with the time to the agent's log."""
+    now = time.strftime("%H:%M:%S")
+    print(f"{now} ssm-agent: {text}", flush=True)
 
 
 class Service:
@@ -88,7 +90,8 @@ class Service:
         NodeError if there are no credentials.
         """
         region = self.identity.region
-        url = os.environ.get("AWS_ENDPOINT_URL") or f"https://{service}.{region}.amazonaws.com"
+        regional_url = f"https://{service}.{region}.amazonaws.com"
+        url = os.environ.get("AWS_ENDPOINT_URL") or regional_url
         body = json.dumps(arguments).encode()
         headers = {"Content-Type": "application/x-amz-json-1.1", "X-Amz-Target": target}
         signed = sign(
@@ -105,17 +108,21 @@ class Service:
         )
         try:
             with urllib.request.urlopen(request, timeout=ANSWER_WITHIN_S) as answer:  # noqa: S310
-                content: dict[str, Any] = json.loads(answer.read() or b"{}")
+                text = answer.read() or b"{}"
+                content: dict[str, Any] = json.loads(text)
                 return content
         except urllib.error.HTTPError as error:
             if error.code >= 500:
                 raise
-            raise RefusedError(error.read().decode(errors="replace")) from error
+            refusal = error.read().decode(errors="replace")
+            raise RefusedError(refusal) from error
 
     def message(self, operation: str, **arguments: Any) -> dict[str, Any]:
+        """Call an operation of the message delivery service, such as `GetMessages`."""
         return self.call("ec2messages", f"EC2WindowsMessageDeliveryService.{operation}", arguments)
 
     def register(self) -> None:
+        """Report this machine to Systems Manager. The agent repeats this as its heartbeat."""
         information = {
             **AGENT,
             "InstanceId": self.identity.instance_id,
@@ -130,7 +137,11 @@ class Service:
 
 @dataclass
 class Run:
-    """One script that was received. It can be cancelled before it starts."""
+    """One script that was received. It can be cancelled before it starts.
+
+    `process` is None until the script starts. The lock keeps the start and a cancellation apart, so
+    that a cancelled script is never started.
+    """
 
     message_id: str
     process: subprocess.Popen[bytes] | None = None
@@ -138,6 +149,7 @@ class Run:
     lock: threading.Lock = field(default_factory=threading.Lock)
 
     def cancel(self) -> None:
+        """Kill the script, or keep it from starting."""
         with self.lock:
             self.cancelled = True
             if self.process is not None:
@@ -145,13 +157,22 @@ class Run:
 
 
 class Agent:
+    """Receives commands, runs each in its own thread, and replies with the results.
+
+    At most `AT_ONCE` scripts run at the same time. Further scripts wait in their threads.
+    """
+
     def __init__(self, service: Service) -> None:
         self._service = service
         self._runs: dict[str, Run] = {}
         self._free = threading.Semaphore(AT_ONCE)
 
     def work(self) -> None:
-        """Register the agent and handle messages, without end."""
+        """Register the agent and handle messages, without end.
+
+        The agent registers again after each `HEARTBEAT_S`. After a refusal, a network failure or a
+        lack of credentials, it pauses and tries again.
+        """
         registered_s = -HEARTBEAT_S
         refusals = 0
         while True:
@@ -175,6 +196,10 @@ class Agent:
                 time.sleep(AFTER_REFUSAL_S)
 
     def _receive(self) -> None:
+        """Fetch the waiting messages once. Start or cancel a script for each.
+
+        Each message is acknowledged first. If the service refuses that, the message is skipped.
+        """
         answer = self._service.message(
             "GetMessages",
             Destination=self._service.identity.instance_id,
@@ -195,9 +220,11 @@ class Agent:
                 continue
             run = Run(message_id)
             self._runs[message_id] = run
-            threading.Thread(target=self._perform, args=(run, payload), daemon=True).start()
+            thread = threading.Thread(target=self._perform, args=(run, payload), daemon=True)
+            thread.start()
 
     def _perform(self, run: Run, payload: dict[str, Any]) -> None:
+        """Run the first step of the command's document, and reply with the result."""
         say(f"{run.message_id} begins: {payload['DocumentName']}")
         step = payload["DocumentContent"]["mainSteps"][0]
         instance_id = self._service.identity.instance_id
@@ -212,12 +239,15 @@ class Agent:
                     "standardOutput": "",
                     "standardError": repr(error),
                 }
-        say(f"{run.message_id} ended: {outcome['status']}, exit code {outcome['code']}")
-        reply = {"documentStatus": outcome["status"], "runtimeStatus": {step["name"]: outcome}}
+        status = outcome["status"]
+        code = outcome["code"]
+        say(f"{run.message_id} ended: {status}, exit code {code}")
+        reply = {"documentStatus": status, "runtimeStatus": {step["name"]: outcome}}
         self._reply(run.message_id, json.dumps(reply))
         del self._runs[run.message_id]
 
     def _reply(self, message_id: str, payload: str) -> None:
+        """Send the result of a command. Try again until the service accepts or refuses it."""
         reply_id = str(uuid4())
         while True:
             try:
@@ -225,7 +255,7 @@ class Agent:
                     "SendReply", MessageId=message_id, Payload=payload, ReplyId=reply_id
                 )
             except RefusedError as error:
-                say(f"nobody waits for {message_id}: {error}")
+                say(f"the service refused the reply to {message_id}: {error}")
                 return
             except (OSError, ValueError, NodeError) as error:
                 say(f"the reply to {message_id} is not delivered yet: {error}")
@@ -237,8 +267,14 @@ class Agent:
 def execute(
     run: Run, inputs: dict[str, Any], parameters: dict[str, Any], instance_id: str
 ) -> dict[str, Any]:
-    """Run the script of a command and return its result. Kill the script if it takes too long."""
-    within_s = float(filled(str(inputs.get("timeoutSeconds", 3600)), parameters))
+    """Run the script of a command and return its result. Kill the script if it takes too long.
+
+    `inputs` belongs to the document's step, and has `runCommand` and perhaps `timeoutSeconds`. The
+    result has the exit `code`, the beginning of both outputs, and a `status`. The status is
+    Success, Failed, TimedOut or Cancelled.
+    """
+    timeout = str(inputs.get("timeoutSeconds", 3600))
+    within_s = float(filled(timeout, parameters))
     STATE.mkdir(parents=True, exist_ok=True)
     with tempfile.TemporaryDirectory(dir=STATE) as directory:
         script = Path(directory) / "_script.sh"
@@ -289,13 +325,16 @@ def script_lines(run_command: list[str] | str, parameters: dict[str, Any]) -> li
         return [filled(line, parameters) for line in run_command]
     reference = _REFERENCE.fullmatch(run_command.strip())
     value = parameters.get(reference[1]) if reference else None
-    return value if isinstance(value, list) else [filled(run_command, parameters)]
+    if isinstance(value, list):
+        return value
+    return [filled(run_command, parameters)]
 
 
 def filled(text: str, parameters: dict[str, Any]) -> str:
     """Replace each reference, such as `{{ name }}`, by the value of the parameter.
 
-    References inside a value are not replaced.
+    A list is written as JSON. A reference to an unknown parameter stays as it is. References inside
+    a value are not replaced.
     """
 
     def value_of(reference: re.Match[str]) -> str:
@@ -313,7 +352,8 @@ def beginning(file: Path, characters: int) -> str:
     if not file.exists():
         return ""
     with file.open("rb") as content:
-        return content.read(4 * characters).decode(errors="replace")[:characters]
+        first_bytes = content.read(4 * characters)
+        return first_bytes.decode(errors="replace")[:characters]
 
 
 def end(process: subprocess.Popen[bytes]) -> None:
@@ -327,11 +367,12 @@ def end(process: subprocess.Popen[bytes]) -> None:
 
 
 def main() -> None:
+    """Wait until the metadata service identifies this machine, then work without end."""
     while True:
         try:
             service = Service(Metadata())
         except NodeError as error:
-            say(f"this machine does not know who it is: {error}")
+            say(f"cannot read this machine's identity: {error}")
             time.sleep(AFTER_REFUSAL_S)
         else:
             Agent(service).work()
