@@ -39,6 +39,7 @@ class AutoScalingClient:
         self._client = client
 
     def groups(self, cluster: str) -> tuple[Group, ...]:
+        """Return the groups that have the cluster's tag."""
         return self._groups(
             cluster,
             Filters=[{"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster]}],
@@ -54,6 +55,10 @@ class AutoScalingClient:
         return tuple(groups)
 
     def _groups(self, cluster: str, **selection: Any) -> tuple[Group, ...]:
+        """Return the groups, each with the instances of its warm pool.
+
+        `selection` has the arguments for DescribeAutoScalingGroups, such as a filter or names.
+        """
         groups = self._read_pages("describe_auto_scaling_groups", "AutoScalingGroups", **selection)
         return tuple(_group(group, cluster, self._warm_pool(group)) for group in groups)
 
@@ -76,9 +81,11 @@ class AutoScalingClient:
         return completed
 
     def holds(self, instance: InstanceId, group: str, transition: Transition) -> bool:
+        """Return whether a lifecycle hook of Regrow may hold the instance now."""
         return bool(self._hooks_that_hold(instance, group, transition))
 
     def heartbeat(self, instance: InstanceId, group: str, transition: Transition) -> None:
+        """Send a lifecycle heartbeat for each of Regrow's hooks that may hold the instance now."""
         for hook in self._hooks_that_hold(instance, group, transition):
             with (
                 translate_errors("Auto Scaling", "RecordLifecycleActionHeartbeat"),
@@ -100,11 +107,13 @@ class AutoScalingClient:
         return True
 
     def is_refreshing(self, group: str) -> bool:
+        """Return whether an instance refresh of the group is running."""
         with translate_errors("Auto Scaling", "DescribeInstanceRefreshes"):
             latest = self._client.describe_instance_refreshes(
                 AutoScalingGroupName=group, MaxRecords=1
             )
-        return any(refresh["Status"] in _REFRESHING for refresh in latest["InstanceRefreshes"])
+        refreshes = latest["InstanceRefreshes"]
+        return any(refresh["Status"] in _REFRESHING for refresh in refreshes)
 
     def suspend_launch(self, group: str, reason: str, *, until: datetime) -> None:
         """Suspend launches in the group, after tagging it with the end of the suspension.
@@ -128,14 +137,17 @@ class AutoScalingClient:
             )
 
     def resume_launch(self, group: str) -> None:
+        """Resume the process Launch, then delete the tags of the suspension.
+
+        If the first call fails, the tags stay, so that the next sweep tries again.
+        """
         with translate_errors("Auto Scaling", "ResumeProcesses"):
             self._client.resume_processes(
                 AutoScalingGroupName=group, ScalingProcesses=[LAUNCH_PROCESS]
             )
+        tags = [_tag(group, key) for key in (SUSPENDED_UNTIL_TAG, SUSPENDED_BECAUSE_TAG)]
         with translate_errors("Auto Scaling", "DeleteTags"):
-            self._client.delete_tags(
-                Tags=[_tag(group, key) for key in (SUSPENDED_UNTIL_TAG, SUSPENDED_BECAUSE_TAG)]
-            )
+            self._client.delete_tags(Tags=tags)
 
     def _warm_pool(self, group: dict[str, Any]) -> list[dict[str, Any]]:
         """Return the instances in the warm pool, because the group itself does not list them.
@@ -203,29 +215,32 @@ def _no_action_is_success() -> Iterator[None]:
 
 
 def tag_text(text: str) -> str:
-    """Return the text as a valid tag value: 256 characters at most, and only those that AWS allows
-    (EC2 user guide, tags).
+    """Return the text as a valid tag value of at most 256 characters.
+
+    Characters that AWS does not allow become spaces (EC2 user guide, tags).
     """
     return re.sub(r"[^A-Za-z0-9 +\-=._:/@]", " ", text)[:256]
 
 
 def _tag(group: str, key: str) -> dict[str, str]:
+    """Return the fields that identify one tag of a group in a request."""
     return {"ResourceId": group, "ResourceType": "auto-scaling-group", "Key": key}
 
 
 def _group(raw: dict[str, Any], cluster: str, warm_pool: list[dict[str, Any]]) -> Group:
+    """Convert a group. Its `members` include the instances of its warm pool."""
     tags = read_tags(raw)
+    instances = [*raw["Instances"], *warm_pool]
+    suspensions = raw.get("SuspendedProcesses", [])
     return Group(
         name=raw["AutoScalingGroupName"],
         cluster=cluster,
         role=role_of(tags),
         desired=raw["DesiredCapacity"],
-        members=tuple(_group_instance(member) for member in [*raw["Instances"], *warm_pool]),
+        members=tuple(_group_instance(member) for member in instances),
         target_groups=tuple(raw.get("TargetGroupARNs", [])),
         classic_load_balancers=tuple(raw.get("LoadBalancerNames", [])),
-        suspended_processes=frozenset(
-            process["ProcessName"] for process in raw.get("SuspendedProcesses", [])
-        ),
+        suspended_processes=frozenset(process["ProcessName"] for process in suspensions),
         launch_suspended_until=parse_timestamp(tags.get(SUSPENDED_UNTIL_TAG)),
         api_target_group=tags.get(API_TARGET_GROUP_TAG),
         tags=tags,
@@ -233,6 +248,7 @@ def _group(raw: dict[str, Any], cluster: str, warm_pool: list[dict[str, Any]]) -
 
 
 def _group_instance(raw: dict[str, Any]) -> GroupInstance:
+    """Convert an instance of a group. Without a weighted capacity, its weight is 1."""
     return GroupInstance(
         InstanceId(raw["InstanceId"]),
         raw["LifecycleState"],

@@ -46,6 +46,7 @@ class LazyClient:
         self._client: Any = None
 
     def __getattr__(self, operation: str) -> Any:
+        """Return a method of the boto3 client. The first call creates that client."""
         with self._making:
             if self._client is None:
                 import boto3
@@ -72,19 +73,27 @@ _CONFIGURATION_ERRORS = frozenset(
 
 
 def error_code(error: ClientError) -> str:
-    """Return the error code that the AWS service gave."""
-    return str(error.response.get("Error", {}).get("Code", ""))
+    """Return the error code that the AWS service gave, or an empty text if it gave none."""
+    details = error.response.get("Error", {})
+    return str(details.get("Code", ""))
 
 
 @contextmanager
 def translate_errors(service: str, what: str) -> Iterator[None]:
-    """Turn botocore's errors into Regrow's own. The message names the service and the call."""
+    """Turn botocore's errors into Regrow's own. The message names the service and the call.
+
+    The codes in _CONFIGURATION_ERRORS, such as AccessDenied, raise ConfigurationError. All other
+    errors of botocore raise RetryableError. To accept a certain code, catch ClientError inside the
+    `with` block.
+    """
     try:
         yield
     except ClientError as error:
-        text = error.response.get("Error", {}).get("Message", "")
-        message = f"{service} {what}: {error_code(error)}: {text}"
-        if error_code(error) in _CONFIGURATION_ERRORS:
+        code = error_code(error)
+        details = error.response.get("Error", {})
+        text = details.get("Message", "")
+        message = f"{service} {what}: {code}: {text}"
+        if code in _CONFIGURATION_ERRORS:
             raise ConfigurationError(message) from error
         raise RetryableError(message) from error
     except (BotoCoreError, ResponseParserError) as error:
@@ -98,12 +107,14 @@ def read_pages(
 
     `operation` is the name of the client's method, such as describe_instances.
     """
-    with translate_errors(service, operation.title().replace("_", "")):
+    api_name = operation.title().replace("_", "")
+    with translate_errors(service, api_name):
         for page in client.get_paginator(operation).paginate(**arguments):
             yield from page[field]
 
 
 def read_tags(resource: dict[str, Any]) -> dict[str, str]:
+    """Return the tags of an AWS resource as a dict from key to value."""
     return {tag["Key"]: tag["Value"] for tag in resource.get("Tags", [])}
 
 

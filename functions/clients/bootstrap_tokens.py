@@ -42,6 +42,7 @@ class BootstrapTokensClient:
         return self._api.version()
 
     def api_server(self) -> ApiServer:
+        """Return the address and the certificate authority of the API server that `mint` calls."""
         credentials = self._api.credentials()
         return ApiServer(credentials.server, credentials.ca)
 
@@ -89,11 +90,9 @@ class BootstrapTokensClient:
         except NotFoundError:
             return ()
         keys = published.get("data") or {}
-        return tuple(
-            sorted(
-                key.removeprefix(_SIGNATURE_KEY) for key in keys if key.startswith(_SIGNATURE_KEY)
-            )
-        )
+        signatures = [key for key in keys if key.startswith(_SIGNATURE_KEY)]
+        token_ids = [key.removeprefix(_SIGNATURE_KEY) for key in signatures]
+        return tuple(sorted(token_ids))
 
     def create_token(self, token: BootstrapToken) -> str:
         """Create the token's Secret and return its uid.
@@ -122,6 +121,10 @@ class BootstrapTokensClient:
         return uid
 
     def delete_token(self, token_id: str, uid: str | None) -> None:
+        """Delete the token's Secret. It is no error if the Secret is gone.
+
+        With a `uid`, a newer Secret of the same name stays. With None, the name alone decides.
+        """
         body = {"preconditions": {"uid": uid}} if uid else {}
         try:
             self._api.ask(
@@ -138,4 +141,5 @@ class BootstrapTokensClient:
 
 
 def _name(token_id: str) -> str:
+    """Return the name of the token's Secret."""
     return f"bootstrap-token-{token_id}"

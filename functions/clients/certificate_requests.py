@@ -19,6 +19,11 @@ _DECIDED = frozenset({"Approved", "Denied", "Failed"})
 
 
 class CertificateRequestsClient:
+    """Calls one API server with the identity of `approve`.
+
+    `timeout_s` holds the timeouts for the connection and for the answer.
+    """
+
     def __init__(
         self,
         credentials: Callable[[], Credentials],
@@ -37,7 +42,8 @@ class CertificateRequestsClient:
         requests = self._api.list(
             "list CertificateSigningRequests", _API, "list_certificate_signing_request"
         )
-        return tuple(_request(raw) for raw in requests if _certificate(raw) or not _is_decided(raw))
+        pending_or_issued = (raw for raw in requests if _certificate(raw) or not _is_decided(raw))
+        return tuple(_request(raw) for raw in pending_or_issued)
 
     def version(self) -> str:
         return self._api.version()
@@ -45,9 +51,11 @@ class CertificateRequestsClient:
     def approve(
         self, request: CertificateRequest, *, reason: str, message: str, at: datetime
     ) -> None:
+        """Add the condition Approved. Raises ConflictError if the request has changed."""
         self._decide(request, "Approved", reason, message, at)
 
     def deny(self, request: CertificateRequest, *, reason: str, message: str, at: datetime) -> None:
+        """Add the condition Denied. Raises ConflictError if the request has changed."""
         self._decide(request, "Denied", reason, message, at)
 
     def node(self, name: str) -> Node | Absent:
@@ -68,12 +76,13 @@ class CertificateRequestsClient:
             "message": message,
             "lastUpdateTime": f"{at:%Y-%m-%dT%H:%M:%SZ}",
         }
+        conditions = [*status.get("conditions", []), condition]
         body = {
             **request.raw,
             # The items of a list lack `apiVersion` and `kind`.
             "apiVersion": "certificates.k8s.io/v1",
             "kind": "CertificateSigningRequest",
-            "status": {**status, "conditions": [*status.get("conditions", []), condition]},
+            "status": {**status, "conditions": conditions},
         }
         self._api.ask(
             f"put {decision} on CertificateSigningRequest {request.name}",
@@ -85,17 +94,23 @@ class CertificateRequestsClient:
 
 
 def _is_decided(raw: Mapping[str, Any]) -> bool:
-    conditions = raw.get("status", {}).get("conditions", [])
+    """Return whether the request is approved, denied or failed."""
+    status = raw.get("status", {})
+    conditions = status.get("conditions", [])
     return any(condition["type"] in _DECIDED for condition in conditions)
 
 
 def _certificate(raw: Mapping[str, Any]) -> str | None:
-    return raw.get("status", {}).get("certificate") or None
+    """Return the issued certificate, or None if the request has none."""
+    status = raw.get("status", {})
+    return status.get("certificate") or None
 
 
 def _request(raw: Mapping[str, Any]) -> CertificateRequest:
+    """Convert a request. It keeps the whole object in `raw`, because `_decide` sends it back."""
     metadata = raw["metadata"]
     spec = raw["spec"]
+    extra = spec.get("extra", {})
     return CertificateRequest(
         name=metadata["name"],
         uid=metadata["uid"],
@@ -104,7 +119,7 @@ def _request(raw: Mapping[str, Any]) -> CertificateRequest:
         username=spec.get("username", ""),
         user_uid=spec.get("uid", ""),
         groups=tuple(spec.get("groups", [])),
-        extra={key: tuple(values) for key, values in spec.get("extra", {}).items()},
+        extra={key: tuple(values) for key, values in extra.items()},
         usages=tuple(spec.get("usages", [])),
         expiration_s=spec.get("expirationSeconds"),
         request=spec["request"],

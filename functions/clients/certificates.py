@@ -50,8 +50,9 @@ def key_problem(der: bytes, key_info: bytes) -> str | None:
             case rsa.RSAPublicKey():
                 if not _SMALLEST_RSA <= key.key_size <= _LARGEST_RSA:
                     return f"its RSA key has {key.key_size} bits"
-                if key.public_numbers().e != _RSA_EXPONENT:
-                    return f"the exponent of its RSA key is {key.public_numbers().e}"
+                exponent = key.public_numbers().e
+                if exponent != _RSA_EXPONENT:
+                    return f"the exponent of its RSA key is {exponent}"
             case _:
                 return "its key is neither RSA nor of the curves P-256 or P-384"
         if key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo) != key_info:
@@ -81,13 +82,15 @@ def read_certificate(issued: str) -> Certificate | str:
         uses = extensions.get(x509.ExtendedKeyUsage.oid, ())
         constraints = extensions.get(x509.BasicConstraints.oid)
         key = certificate.public_key()
+        der = certificate.public_bytes(Encoding.DER)
+        is_authority = isinstance(constraints, x509.BasicConstraints) and constraints.ca
         return Certificate(
-            sha256=sha256(certificate.public_bytes(Encoding.DER)).hexdigest(),
+            sha256=sha256(der).hexdigest(),
             subject=certificate.subject.public_bytes(),
             key=key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo),
             names=frozenset(_general_name(name) for name in names),
             uses=frozenset(use.dotted_string for use in uses),
-            authority=isinstance(constraints, x509.BasicConstraints) and constraints.ca,
+            authority=is_authority,
             not_before=certificate.not_valid_before_utc,
             not_after=certificate.not_valid_after_utc,
         )
@@ -102,6 +105,7 @@ def read_certificate(issued: str) -> Certificate | str:
 
 
 def _general_name(name: object) -> tuple[int, bytes]:
+    """Return the kind and the bytes of a subject alternative name."""
     from cryptography import x509
 
     match name:

@@ -25,19 +25,28 @@ _LARGEST_NUMBER = 2**63 - 1
 
 
 def read_error(answer: Answer) -> str:
+    """Return the error that a program reports, cut to LONGEST_REASON characters."""
     return _text(answer, "error")[:LONGEST_REASON]
 
 
 def read_etcd(answer: Answer) -> Etcd:
+    """Convert the answer to the action `members`.
+
+    The answer must list at least one member, and each member only once. An alarm of an unlisted
+    member goes into `stray_alarms`.
+    """
     members = [_object(member) for member in _list(answer, "members")]
     statuses = {_hex(member, "id"): _status(member) for member in members}
-    if not statuses or len(statuses) != len(members):
+    has_duplicates = len(statuses) != len(members)
+    if not statuses or has_duplicates:
         raise ValueError("it lists no member, or one twice")
     leaders = _leaders(statuses)
     alarms: defaultdict[str, list[str]] = defaultdict(list)
-    for alarm in map(_object, _list(answer, "alarms")):
+    for entry in _list(answer, "alarms"):
+        alarm = _object(entry)
         member_id = _hex(alarm, "member")
-        alarms[member_id].append(_text(alarm, "type"))
+        kind = _text(alarm, "type")
+        alarms[member_id].append(kind)
     stray_alarms: list[str] = []
     for member_id, kinds in alarms.items():
         if member_id not in statuses:
@@ -52,7 +61,10 @@ def read_etcd(answer: Answer) -> Etcd:
 
 
 def read_removal(answer: Answer) -> str | None:
-    """Return why the machine refused to remove the member, or None if the member is gone."""
+    """Return why the machine refused to remove the member, or None if the member is gone.
+
+    The answer has `refused` with the reason, or else the flag `removed`.
+    """
     if "refused" in answer:
         return _text(answer, "refused", least=1)[:LONGEST_REASON]
     if not _flag(answer, "removed"):
@@ -69,6 +81,7 @@ def read_leader(answer: Answer) -> tuple[str, str]:
 
 
 def read_snapshot(answer: Answer) -> Snapshot:
+    """Convert the answer to the action `snapshot`. An empty snapshot is not valid."""
     return Snapshot(
         key=_text(answer, "key", least=1, most=1024),
         size_bytes=_number(answer, "bytes", least=1),
@@ -78,17 +91,21 @@ def read_snapshot(answer: Answer) -> Snapshot:
 
 
 def read_expiry(answer: Answer) -> datetime:
-    expires_at = datetime.fromisoformat(_text(answer, "expires_at", least=1))
+    """Return when the uploaded certificates expire. The time must have a time zone."""
+    timestamp = _text(answer, "expires_at", least=1)
+    expires_at = datetime.fromisoformat(timestamp)
     if expires_at.tzinfo is None:
         raise ValueError("its expires_at has no time zone")
     return expires_at
 
 
 def read_restart(answer: Answer) -> str:
+    """Return what the machine has restarted."""
     return _text(answer, "restarted", least=1)
 
 
 def read_deletion(answer: Answer) -> bool:
+    """Return the flag `forgotten` of the answer to the action `forget-certificates`."""
     return _flag(answer, "forgotten")
 
 
@@ -98,6 +115,11 @@ def _member(
     leaders: frozenset[str],
     alarms: Mapping[str, list[str]],
 ) -> EtcdMember:
+    """Convert one member of etcd. `statuses` and `alarms` have member ids as their keys.
+
+    A member that did not answer has no status. Its raft index and its size are then 0, and its
+    version is empty.
+    """
     member_id = _hex(member, "id")
     status = statuses[member_id]
     return EtcdMember(
@@ -136,12 +158,14 @@ def _leaders(statuses: Mapping[str, Answer | None]) -> frozenset[str]:
 
 
 def _object(value: object) -> Answer:
+    """Return the value, which must be a JSON object."""
     if not isinstance(value, dict):
         raise ValueError("an object is missing")
     return value
 
 
 def _list(answer: Answer, name: str) -> list[Any]:
+    """Return the field `name`, which must be a list of at most _LONGEST_LIST elements."""
     value = answer.get(name)
     if not isinstance(value, list) or len(value) > _LONGEST_LIST:
         raise ValueError(f"its {name} are no list of at most {_LONGEST_LIST}")
@@ -149,6 +173,7 @@ def _list(answer: Answer, name: str) -> list[Any]:
 
 
 def _text(answer: Answer, name: str, *, least: int = 0, most: int = _LONGEST_TEXT) -> str:
+    """Return the field `name`, which must be a text of `least` to `most` characters."""
     value = answer.get(name)
     if not isinstance(value, str) or not least <= len(value) <= most:
         raise ValueError(f"its {name} is no text of {least} to {most} characters")
@@ -156,10 +181,13 @@ def _text(answer: Answer, name: str, *, least: int = 0, most: int = _LONGEST_TEX
 
 
 def _texts(answer: Answer, name: str) -> tuple[str, ...]:
-    return tuple(_text({name: text}, name, least=1) for text in _list(answer, name))
+    """Return the field `name`, which must be a list of texts. Each text must have content."""
+    texts = _list(answer, name)
+    return tuple(_text({name: text}, name, least=1) for text in texts)
 
 
 def _hex(answer: Answer, name: str) -> str:
+    """Return the field `name`, which must be an id of 1 to 16 hexadecimal digits in lower case."""
     value = _text(answer, name)
     if not _HEX.fullmatch(value):
         raise ValueError(f"its {name} is no hexadecimal number of 64 bits")
@@ -167,6 +195,10 @@ def _hex(answer: Answer, name: str) -> str:
 
 
 def _number(answer: Answer, name: str, *, least: int = 0) -> int:
+    """Return the field `name`, which must be a whole number from `least` to _LARGEST_NUMBER.
+
+    The check uses `type`, because `isinstance` would accept true and false as numbers.
+    """
     value = answer.get(name)
     if type(value) is not int or not least <= value <= _LARGEST_NUMBER:
         raise ValueError(f"its {name} is no number from {least}")
@@ -174,6 +206,7 @@ def _number(answer: Answer, name: str, *, least: int = 0) -> int:
 
 
 def _flag(answer: Answer, name: str) -> bool:
+    """Return the field `name`, which must be true or false."""
     value = answer.get(name)
     if not isinstance(value, bool):
         raise ValueError(f"its {name} is neither true nor false")

@@ -30,9 +30,15 @@ class DeadLettersClient:
         self._inbox_url = inbox_url
 
     def receive(self) -> tuple[DeadLetter, ...]:
+        """Return the messages of both dead-letter queues, and hide them from other readers.
+
+        They stay hidden for _HELD_S seconds, or until `release`. The reading of a queue stops after
+        _MOST messages.
+        """
         return tuple(letter for source in Source for letter in self._receive(source))
 
     def release(self, letters: Sequence[DeadLetter]) -> None:
+        """Make received messages visible again at once."""
         for letter in letters:
             with translate_errors("SQS", "ChangeMessageVisibility"):
                 self._client.change_message_visibility(
@@ -48,6 +54,7 @@ class DeadLettersClient:
             )
 
     def send_to_inbox(self, body: str) -> None:
+        """Send the body of a message to the inbox queue again, unchanged."""
         with translate_errors("SQS", "SendMessage"):
             self._client.send_message(QueueUrl=self._inbox_url, MessageBody=body)
 
@@ -74,12 +81,14 @@ class DeadLettersClient:
 
 
 def _letter(source: Source, message: dict[str, Any]) -> DeadLetter:
+    """Convert a message of SQS."""
     attributes = message["Attributes"]
+    sent_at_ms = int(attributes["SentTimestamp"])
     return DeadLetter(
         source=source,
         id=message["MessageId"],
         body=message["Body"],
-        sent_at=datetime.fromtimestamp(int(attributes["SentTimestamp"]) / 1000, UTC),
+        sent_at=datetime.fromtimestamp(sent_at_ms / 1000, UTC),
         received=int(attributes["ApproximateReceiveCount"]),
         receipt=message["ReceiptHandle"],
     )

@@ -56,6 +56,7 @@ class Ec2Client:
         self._client = client
 
     def instance(self, instance: InstanceId) -> Instance | Absent:
+        """Return the instance, or Absent if EC2 does not know its id."""
         with translate_errors("EC2", "DescribeInstances"):
             try:
                 answer = self._client.describe_instances(InstanceIds=[instance])
@@ -63,9 +64,11 @@ class Ec2Client:
                 if error_code(error) == "InvalidInstanceID.NotFound":
                     return Absent()
                 raise
-        return next(_instances(answer["Reservations"]), Absent())
+        found = _instances(answer["Reservations"])
+        return next(found, Absent())
 
     def instances(self, cluster: str) -> tuple[Instance, ...]:
+        """Return every instance with the cluster's tag, in any state."""
         return self._filtered(f"tag:{CLUSTER_TAG}", [cluster])
 
     def listed(self, instances: Sequence[InstanceId]) -> tuple[Instance, ...]:
@@ -73,25 +76,33 @@ class Ec2Client:
         return self._filtered("instance-id", list(instances))
 
     def at_addresses(self, addresses: Iterable[str]) -> tuple[Instance, ...]:
+        """Return the instances that have one of these private IPv4 or IPv6 addresses.
+
+        The search covers all VPCs. An instance appears twice if both kinds of address match.
+        """
         by_version: dict[int, list[str]] = {4: [], 6: []}
         for address in addresses:
             # A Node's addresses include its host names, which are not IP addresses.
             with suppress(ValueError):
-                by_version[ip_address(address).version].append(address)
-        return (
-            *self._filtered("private-ip-address", by_version[4]),
-            *self._filtered("network-interface.ipv6-addresses.ipv6-address", by_version[6]),
-        )
+                version = ip_address(address).version
+                by_version[version].append(address)
+        with_ipv4 = self._filtered("private-ip-address", by_version[4])
+        with_ipv6 = self._filtered("network-interface.ipv6-addresses.ipv6-address", by_version[6])
+        return (*with_ipv4, *with_ipv6)
 
     def _filtered(self, name: str, values: list[str]) -> tuple[Instance, ...]:
+        """Return the instances for which the filter `name` has one of these values.
+
+        Without values, this makes no call. More than _MOST_VALUES values take several calls.
+        """
         if not values:
             return ()
         if len(values) > _MOST_VALUES:
             first = self._filtered(name, values[:_MOST_VALUES])
-            return (*first, *self._filtered(name, values[_MOST_VALUES:]))
-        reservations = self._read_pages(
-            "describe_instances", "Reservations", Filters=[{"Name": name, "Values": values}]
-        )
+            rest = self._filtered(name, values[_MOST_VALUES:])
+            return (*first, *rest)
+        filters = [{"Name": name, "Values": values}]
+        reservations = self._read_pages("describe_instances", "Reservations", Filters=filters)
         return tuple(_instances(reservations))
 
     def _read_pages(self, operation: str, field: str, **arguments: Any) -> Iterator[dict[str, Any]]:
@@ -103,6 +114,7 @@ class Ec2Client:
         return read_pages(self._client, "EC2", operation, field, PaginationConfig=size, **arguments)
 
     def scheduled_events(self, instance: InstanceId) -> tuple[ScheduledEvent, ...]:
+        """Return the scheduled events of the instance. An instance unknown to EC2 has none."""
         with translate_errors("EC2", "DescribeInstanceStatus"):
             try:
                 answer = self._client.describe_instance_status(
@@ -112,9 +124,11 @@ class Ec2Client:
                 if error_code(error) == "InvalidInstanceID.NotFound":
                     return ()
                 raise
-        return tuple(event for status in answer["InstanceStatuses"] for event in _events(status))
+        statuses = answer["InstanceStatuses"]
+        return tuple(event for status in statuses for event in _events(status))
 
     def all_scheduled_events(self) -> Mapping[InstanceId, tuple[ScheduledEvent, ...]]:
+        """Return the scheduled events of all instances of the account that have any."""
         statuses = self._read_pages(
             "describe_instance_status",
             "InstanceStatuses",
@@ -173,6 +187,7 @@ class Ec2Client:
         }
 
     def reboot(self, instance: InstanceId) -> None:
+        """Ask EC2 to reboot the instance. This does not wait for the reboot."""
         with translate_errors("EC2", "RebootInstances"):
             self._client.reboot_instances(InstanceIds=[instance])
 
@@ -193,6 +208,7 @@ class Ec2Client:
         return str(answer.get("Output", ""))
 
     def image_tags(self, image: str) -> dict[str, str] | Absent:
+        """Return the tags of an image, or Absent if EC2 does not have the image."""
         with translate_errors("EC2", "DescribeImages"):
             try:
                 answer = self._client.describe_images(ImageIds=[image])
@@ -210,10 +226,11 @@ class Ec2Client:
 
 
 def _events(status: dict[str, Any]) -> tuple[ScheduledEvent, ...]:
+    """Return the scheduled events in an instance's status, except those without a start time."""
+    events = [event for event in status.get("Events", []) if "NotBefore" in event]
     return tuple(
         ScheduledEvent(event["Code"], event["NotBefore"], event.get("Description", ""))
-        for event in status.get("Events", [])
-        if "NotBefore" in event
+        for event in events
     )
 
 
@@ -221,46 +238,64 @@ def _failed_checks(status: dict[str, Any]) -> tuple[FailedStatusCheck, ...]:
     """Return the failed checks.
 
     A check that is initialising or has too little data does not count as failed.
+
+    The checks are named `system`, `instance` and `ebs`.
     """
     checks = (
         ("system", "SystemStatus"),
         ("instance", "InstanceStatus"),
         ("ebs", "AttachedEbsStatus"),
     )
-    return tuple(
-        FailedStatusCheck(check, _since(status[key]))
-        for check, key in checks
-        if status.get(key, {}).get("Status") == "impaired"
-    )
+    failed: list[FailedStatusCheck] = []
+    for check, key in checks:
+        result = status.get(key, {})
+        if result.get("Status") == "impaired":
+            failed.append(FailedStatusCheck(check, _since(result)))
+    return tuple(failed)
 
 
 def _since(check: dict[str, Any]) -> datetime | None:
+    """Return since when a status check has failed, or None if EC2 does not report that."""
     details = check.get("Details", [])
     times = [detail["ImpairedSince"] for detail in details if "ImpairedSince" in detail]
     return min(times, default=None)
 
 
 def _interruption(request: dict[str, Any], now: datetime) -> Notice:
+    """Return the notice for a Spot request that AWS has marked for interruption.
+
+    The notice begins with the last update of the request's status. If that is missing, it begins
+    `now`.
+    """
     since = request["Status"].get("UpdateTime", now)
     action = request.get("InstanceInterruptionBehavior", "terminate")
     return Notice(Cause.SPOT, action, since, since + SPOT_NOTICE)
 
 
 def _instances(reservations: Iterable[dict[str, Any]]) -> Iterator[Instance]:
+    """Yield the instances of all reservations in an answer of DescribeInstances."""
     for reservation in reservations:
         yield from map(_instance, reservation["Instances"])
 
 
 def _instance(raw: dict[str, Any]) -> Instance:
+    """Convert an instance. Raises RetryableError if Regrow does not know its state.
+
+    If EC2 reports no metadata options, the least safe ones count: optional tokens and the highest
+    hop limit.
+    """
+    state_name = raw["State"]["Name"]
     try:
-        state = InstanceState(raw["State"]["Name"])
+        state = InstanceState(state_name)
     except ValueError as error:
         raise RetryableError(
-            f"EC2 reports a state that Regrow does not know: {raw['State']['Name']!r}"
+            f"EC2 reports a state that Regrow does not know: {state_name!r}"
         ) from error
     metadata = raw.get("MetadataOptions", {})
     interfaces = raw.get("NetworkInterfaces", [])
     ipv6_addresses = [interface.get("Ipv6Addresses") for interface in interfaces]
+    placement = raw.get("Placement", {})
+    profile = raw.get("IamInstanceProfile", {})
     return Instance(
         id=InstanceId(raw["InstanceId"]),
         state=state,
@@ -268,7 +303,7 @@ def _instance(raw: dict[str, Any]) -> Instance:
         launched_at=raw["LaunchTime"].replace(microsecond=0),
         tags=read_tags(raw),
         is_spot=raw.get("InstanceLifecycle") in _INTERRUPTIBLE,
-        zone=raw.get("Placement", {}).get("AvailabilityZone", ""),
+        zone=placement.get("AvailabilityZone", ""),
         image=raw.get("ImageId", ""),
         private_addresses=tuple(
             address["PrivateIpAddress"]
@@ -282,7 +317,7 @@ def _instance(raw: dict[str, Any]) -> Instance:
         public_address=raw.get("PublicIpAddress") or None,
         private_dns_name=raw.get("PrivateDnsName") or None,
         public_dns_name=raw.get("PublicDnsName") or None,
-        profile=raw.get("IamInstanceProfile", {}).get("Arn", ""),
+        profile=profile.get("Arn", ""),
         vpc=raw.get("VpcId", ""),
         subnet=raw.get("SubnetId", ""),
         metadata_tokens=metadata.get("HttpTokens", "optional"),

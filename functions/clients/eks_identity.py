@@ -39,16 +39,22 @@ class EksIdentity:
     def token(self) -> str:
         """Return a token that is valid for at least five minutes."""
         now_s = self._clock()
-        if not self._token or now_s - self._signed_at_s >= _KEPT_S:
+        age_s = now_s - self._signed_at_s
+        if not self._token or age_s >= _KEPT_S:
             self._token = self._sign()
             self._signed_at_s = now_s
         return self._token
 
     def _sign(self) -> str:
+        """Return a new token: the signed URL of GetCallerIdentity in base64, after a prefix.
+
+        The URL is only signed here. This method sends no request to STS.
+        """
         from botocore.auth import SigV4QueryAuth
         from botocore.awsrequest import AWSRequest
 
-        domain = _DOMAINS.get(self._region.partition("-")[0], "amazonaws.com")
+        region_prefix = self._region.partition("-")[0]
+        domain = _DOMAINS.get(region_prefix, "amazonaws.com")
         request = AWSRequest(
             "GET",
             f"https://sts.{self._region}.{domain}/",
@@ -57,7 +63,8 @@ class EksIdentity:
         )
         signer = SigV4QueryAuth(self._credentials(), "sts", self._region, expires=_SIGNED_FOR_S)
         signer.add_auth(request)
-        encoded = base64.urlsafe_b64encode(request.url.encode()).rstrip(b"=")
+        signed_url = request.url.encode()
+        encoded = base64.urlsafe_b64encode(signed_url).rstrip(b"=")
         return f"k8s-aws-v1.{encoded.decode()}"
 
 

@@ -1,5 +1,6 @@
-"""Evict pods through the eviction API, and interpret its answers (Kubernetes, API-initiated
-eviction; pod/storage/eviction.go).
+"""Evict pods through the eviction API, and interpret its answers.
+
+The sources are Kubernetes, "API-initiated eviction", and pod/storage/eviction.go.
 
 Kubernetes checks disruption budgets before it compares the pod's uid. So a refusal may be about a
 new pod with the same name.
@@ -49,13 +50,16 @@ class RateLimit:
         clock: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
+        """`within_s` is how many seconds from now requests may start."""
         self._clock = clock
         self._sleep = sleep
         self._end = clock() + within_s
         self._resume_at = 0.0
 
     def pause(self, seconds: float) -> None:
-        self._resume_at = max(self._resume_at, self._clock() + seconds)
+        """Delay all further requests by this time. A longer pause that has begun stays."""
+        pause_ends_at = self._clock() + seconds
+        self._resume_at = max(self._resume_at, pause_ends_at)
 
     def blocker(self) -> str | None:
         """Wait until the pause is over and return None.
@@ -95,7 +99,8 @@ def evict(
     `start_rate_limit` is called right before the first eviction, because the time begins then. If
     an eviction fails, the function still tries all others before it raises RetryableError.
     """
-    groups = group_by_budget(pods, _namespaces_with_budgets(api, pods))
+    with_budgets = _namespaces_with_budgets(api, pods)
+    groups = group_by_budget(pods, with_budgets)
     rate_limit = start_rate_limit()
     with ThreadPoolExecutor(max_workers=PARALLEL) as pool:
         evictions = [
@@ -127,7 +132,8 @@ def _namespaces_with_budgets(api: KubernetesApi, pods: Iterable[Pod]) -> frozens
     not matter otherwise. If the request fails, assume that all the pods' namespaces have budgets.
     """
     pods_of_controllers = Counter(pod.owner for pod in pods if pod.owner)
-    if max(pods_of_controllers.values(), default=0) < 2:
+    most_pods = max(pods_of_controllers.values(), default=0)
+    if most_pods < 2:
         return frozenset()
     try:
         return frozenset(budget["metadata"]["namespace"] for budget in _budgets(api))
@@ -140,7 +146,8 @@ def _name_budgets(api: KubernetesApi, blocked: Sequence[BlockedPod]) -> tuple[Bl
 
     If the budgets cannot be read, the reasons stay as they are.
     """
-    if not any(_SEVERAL_BUDGETS in pod.reason for pod in blocked):
+    has_several_budgets = any(_SEVERAL_BUDGETS in pod.reason for pod in blocked)
+    if not has_several_budgets:
         return tuple(blocked)
     try:
         budgets = list(_budgets(api))
@@ -150,26 +157,32 @@ def _name_budgets(api: KubernetesApi, blocked: Sequence[BlockedPod]) -> tuple[Bl
 
 
 def _with_budget_names(blocked: BlockedPod, budgets: Iterable[dict[str, Any]]) -> BlockedPod:
+    """Add the names of the pod's budgets to the reason, if several budgets block the pod."""
     if _SEVERAL_BUDGETS not in blocked.reason:
         return blocked
     names = _budgets_of(blocked.pod, budgets)
     if not names:
         return blocked
-    return replace(blocked, reason=f"{blocked.reason}: {', '.join(names)}")
+    listed = ", ".join(names)
+    return replace(blocked, reason=f"{blocked.reason}: {listed}")
 
 
 def _budgets(api: KubernetesApi) -> Iterator[dict[str, Any]]:
+    """Return the disruption budgets of all namespaces. They are read during the iteration."""
     return api.list(
         "list PodDisruptionBudgets", "PolicyV1Api", "list_pod_disruption_budget_for_all_namespaces"
     )
 
 
 def _budgets_of(pod: Pod, budgets: Iterable[dict[str, Any]]) -> list[str]:
+    """Return the names of the disruption budgets that select the pod."""
+    in_namespace = (
+        budget for budget in budgets if budget["metadata"]["namespace"] == pod.namespace
+    )
     return [
         budget["metadata"]["name"]
-        for budget in budgets
-        if budget["metadata"]["namespace"] == pod.namespace
-        and _selects(budget["spec"].get("selector"), pod.labels)
+        for budget in in_namespace
+        if _selects(budget["spec"].get("selector"), pod.labels)
     ]
 
 
@@ -181,13 +194,18 @@ def _selects(selector: dict[str, Any] | None, labels: Mapping[str, str]) -> bool
     if selector is None:
         return False
     pairs = selector.get("matchLabels", {})
-    if any(labels.get(key) != value for key, value in pairs.items()):
+    lacks_label = any(labels.get(key) != value for key, value in pairs.items())
+    if lacks_label:
         return False
     expressions = selector.get("matchExpressions", [])
     return all(_matches(expression, labels) for expression in expressions)
 
 
 def _matches(expression: dict[str, Any], labels: Mapping[str, str]) -> bool:
+    """Return whether the labels meet one entry of a selector's `matchExpressions`.
+
+    An unknown operator matches no pod.
+    """
     operator: str = expression["operator"]
     label = labels.get(expression["key"])
     values = expression.get("values", [])
@@ -205,6 +223,10 @@ def _matches(expression: dict[str, Any], labels: Mapping[str, str]) -> bool:
 def _evict_in_turn(
     api: KubernetesApi, pods: Sequence[Pod], rate_limit: RateLimit, grace_s: int | None
 ) -> tuple[BlockedPod, ...]:
+    """Evict the pods one after another, and return those that stay for now.
+
+    After a RetryableError, the other pods are still tried. The first error is raised at the end.
+    """
     blocked: list[BlockedPod] = []
     first_error: RetryableError | None = None
     for pod in pods:
@@ -221,7 +243,12 @@ def _evict_in_turn(
 def _evict(
     api: KubernetesApi, pod: Pod, rate_limit: RateLimit, grace_s: int | None
 ) -> BlockedPod | None:
-    while not (too_late := rate_limit.blocker()):
+    """Request the eviction of one pod. Return None if it is accepted or no longer needed.
+
+    Return a BlockedPod if a budget or a webhook refuses, or if the time is up. Any other answer 429
+    pauses all parallel requests, and this request is then repeated. All other errors are raised.
+    """
+    while not (blocker := rate_limit.blocker()):
         try:
             _request_eviction(api, pod, grace_s)
         except NotFoundError:
@@ -236,10 +263,11 @@ def _evict(
             rate_limit.pause(_pause_s(error))
         else:
             return None
-    return BlockedPod(pod, too_late)
+    return BlockedPod(pod, blocker)
 
 
 def _request_eviction(api: KubernetesApi, pod: Pod, grace_s: int | None) -> None:
+    """Send one eviction request for exactly this pod. A refusal raises ApiError."""
     eviction = {
         "apiVersion": "policy/v1",
         "kind": "Eviction",
@@ -292,4 +320,5 @@ def _pause_s(error: ApiError) -> float:
     API Priority and Fairness gives whole seconds (flow control, Retry-After).
     """
     seconds = error.headers.get("Retry-After", "")
-    return float(seconds) if seconds.isascii() and seconds.isdigit() else _PAUSE_S
+    is_whole_number = seconds.isascii() and seconds.isdigit()
+    return float(seconds) if is_whole_number else _PAUSE_S

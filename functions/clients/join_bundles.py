@@ -35,13 +35,18 @@ class JoinBundlesClient:
         self._instances_arn = instance_arn(beside_arn)
 
     def put(self, bundle: JoinBundle) -> None:
+        """Store the bundle, so that only its machine can read it.
+
+        Raises ConflictError if the machine has a bundle already. That bundle stays as it is.
+        """
         machine = bundle.token.machine
         arn = f"{self._instances_arn}{machine}"
         tags = {"InstanceArn": arn, CLUSTER_TAG: self._cluster, ID_TAG: bundle.token.id}
-        with translate_errors("SSM", f"PutParameter {self._name(machine)}"):
+        name = self._name(machine)
+        with translate_errors("SSM", f"PutParameter {name}"):
             try:
                 self._client.put_parameter(
-                    Name=self._name(machine),
+                    Name=name,
                     Type="SecureString",
                     # Do not use the account's default tier, because the function may encrypt only
                     # parameters of the standard tier.
@@ -52,9 +57,7 @@ class JoinBundlesClient:
                 )
             except ClientError as error:
                 if error_code(error) == "ParameterAlreadyExists":
-                    raise ConflictError(
-                        f"there is a parameter {self._name(machine)} already"
-                    ) from error
+                    raise ConflictError(f"there is a parameter {name} already") from error
                 raise
 
     def exists(self, machine: InstanceId, token_id: str) -> bool:
@@ -75,9 +78,11 @@ class JoinBundlesClient:
         return {"Key": ID_TAG, "Value": token_id} in tags
 
     def delete(self, machine: InstanceId) -> bool:
-        with translate_errors("SSM", f"DeleteParameter {self._name(machine)}"):
+        """Delete the machine's bundle. Return whether it existed."""
+        name = self._name(machine)
+        with translate_errors("SSM", f"DeleteParameter {name}"):
             try:
-                self._client.delete_parameter(Name=self._name(machine))
+                self._client.delete_parameter(Name=name)
             except ClientError as error:
                 if error_code(error) == "ParameterNotFound":
                     return False
@@ -85,4 +90,5 @@ class JoinBundlesClient:
         return True
 
     def _name(self, machine: InstanceId) -> str:
+        """Return the name of the parameter that holds the machine's bundle."""
         return f"/regrow/{self._cluster}/join/{machine}"

@@ -26,14 +26,22 @@ class JoinFunctionsClient:
         self._approve = approve
 
     def mint(self, instance: InstanceId) -> JoinResult:
+        """Let `mint` create or delete the machine's join token and its bundle."""
         return self._call(self._mint, {"machine": instance})
 
     def approve(self, instance: InstanceId | None) -> JoinResult:
-        return self._call(self._approve, {"machine": instance} if instance else {})
+        """Let `approve` decide the certificate requests of one machine. None means all machines."""
+        request: dict[str, str] = {"machine": instance} if instance else {}
+        return self._call(self._approve, request)
 
     def _call(self, function: str, request: dict[str, str]) -> JoinResult:
+        """Call a function and return its answer.
+
+        Raises RetryableError if the function fails, or if its answer lacks `did` or `reason`.
+        """
         with translate_errors("Lambda", f"Invoke {function}"):
-            answer = self._invoke(function, json.dumps(request).encode())
+            payload = json.dumps(request).encode()
+            answer = self._invoke(function, payload)
             text = answer["Payload"].read()
         if error := answer.get("FunctionError"):
             raise RetryableError(f"{function} failed ({error}): {text[:300]!r}")
@@ -46,8 +54,9 @@ class JoinFunctionsClient:
             ) from problem
 
     def _invoke(self, function: str, payload: bytes) -> Any:
-        """Repeat the call once if the connection was closed, because it may have been idle for
-        minutes.
+        """Invoke the function, and repeat the call once if the connection was closed.
+
+        The connection may have been idle for minutes.
         """
         try:
             return self._client.invoke(FunctionName=function, Payload=payload)

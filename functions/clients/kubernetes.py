@@ -101,6 +101,7 @@ class KubernetesClient:
         return self._credentials().lifetime_left(now)
 
     def node(self, name: str) -> Node | Absent:
+        """Return the Node with this name, or Absent if the API server says that there is none."""
         return self._api.node(name)
 
     def nodes(self) -> tuple[Node, ...]:
@@ -112,6 +113,7 @@ class KubernetesClient:
         return tuple(map(node_of, nodes))
 
     def pods_on(self, node_name: str) -> tuple[Pod, ...]:
+        """Return the pods of all namespaces that are bound to this Node, in any phase."""
         pods = self._api.list(
             "list Pods",
             "CoreV1Api",
@@ -131,7 +133,8 @@ class KubernetesClient:
             "list_pod_for_all_namespaces",
             field_selector="status.phase=Pending",
         )
-        times = [pod["metadata"]["creationTimestamp"] for pod in islice(pods, _MAX_PENDING)]
+        first_pods = islice(pods, _MAX_PENDING)
+        times = [pod["metadata"]["creationTimestamp"] for pod in first_pods]
         return sum(datetime.fromisoformat(created_at) <= since for created_at in times)
 
     def publish_metrics(self, figures: Mapping[str, float], *, at: datetime) -> None:
@@ -151,6 +154,10 @@ class KubernetesClient:
         )
 
     def attachments_of(self, node_name: str) -> tuple[str, ...]:
+        """Return the names of the VolumeAttachments that name this Node.
+
+        This reads all VolumeAttachments of the cluster, and filters them here.
+        """
         attachments = self._api.list(
             "list VolumeAttachments", "StorageV1Api", "list_volume_attachment"
         )
@@ -161,6 +168,10 @@ class KubernetesClient:
         )
 
     def lease_renewed_at(self, node_name: str) -> datetime | Absent:
+        """Return when the kubelet last renewed the Lease of its Node.
+
+        Return Absent if the Lease is missing, or if it has no valid time.
+        """
         try:
             lease = self._api.ask(
                 "get Lease", "CoordinationV1Api", "read_namespaced_lease", node_name, _NODE_LEASES
@@ -170,6 +181,10 @@ class KubernetesClient:
         return _renewed_at(lease)
 
     def lease_renewals(self) -> dict[str, datetime]:
+        """Return when each kubelet last renewed its Lease, by the name of its Node.
+
+        Leases without a valid time are left out.
+        """
         leases = self._api.list(
             "list Leases", "CoordinationV1Api", "list_namespaced_lease", namespace=_NODE_LEASES
         )
@@ -185,12 +200,16 @@ class KubernetesClient:
             namespace="kube-system",
             label_selector=_STATIC_PODS,
         )
-        return tuple(pod for pod in map(_static_pod, pods) if pod)
+        converted = map(_static_pod, pods)
+        return tuple(pod for pod in converted if pod)
 
     def cordon(self, node: Node, notice: Notice | None, *, drains: bool, at: datetime) -> None:
         """Cordon the Node. For a drain, also exclude it from external load balancers.
 
         The Node's annotations keep the notice of AWS and the time when the drain began.
+
+        A drain that has begun keeps its start time. The label is set, and marked as Regrow's, only
+        if the Node lacks it.
         """
         annotations = _cordon_annotation(node, at)
         if notice:
@@ -205,17 +224,24 @@ class KubernetesClient:
         self._patch(node, {"spec": {"unschedulable": True}, "metadata": metadata})
 
     def annotate_notice(self, node: Node, notice: Notice) -> None:
-        self._patch(node, {"metadata": {"annotations": {NOTICE_ANNOTATION: notice.to_json()}}})
+        """Write the notice of AWS into an annotation of the Node. Change nothing else."""
+        annotations = {NOTICE_ANNOTATION: notice.to_json()}
+        self._patch(node, {"metadata": {"annotations": annotations}})
 
     def fence(self, node: Node, *, at: datetime) -> None:
-        """Cordon the Node and taint it as out of service, so that Kubernetes detaches volumes."""
+        """Cordon the Node and taint it as out of service, so that Kubernetes detaches volumes.
+
+        A cordon or a taint that the Node has already is not marked as Regrow's. So `remove_marks`
+        leaves it in place.
+        """
         annotations = _cordon_annotation(node, at)
         taints = list(node.taints)
         if not node.out_of_service:
             annotations[FENCED_ANNOTATION] = at.isoformat()
             taints.append(_OUT_OF_SERVICE)
         spec = {"unschedulable": True, "taints": _raw_taints(taints)}
-        self._patch(node, {"spec": spec, "metadata": _annotations_patch(annotations)})
+        metadata = _annotations_patch(annotations)
+        self._patch(node, {"spec": spec, "metadata": metadata})
 
     def remove_marks(self, node: Node) -> None:
         """Undo what Regrow changed on the Node, and keep the changes of others."""
@@ -225,18 +251,29 @@ class KubernetesClient:
         spec: dict[str, Any] = {"taints": _raw_taints(taints)}
         if node.cordoned_by_regrow:
             spec["unschedulable"] = None
-        metadata: dict[str, Any] = {"annotations": dict.fromkeys(sorted(REGROW_ANNOTATIONS))}
+        # In a patch, the value None deletes a key.
+        deleted_annotations = dict.fromkeys(sorted(REGROW_ANNOTATIONS))
+        metadata: dict[str, Any] = {"annotations": deleted_annotations}
         if EXCLUDED_ANNOTATION in node.annotations:
             metadata["labels"] = {EXCLUDED_LABEL: None}
         self._patch(node, {"spec": spec, "metadata": metadata})
 
     def delete_pods(self, pods: Iterable[Pod], *, grace_s: int | None) -> None:
+        """Delete the pods in parallel, each by its uid. None keeps each pod's own grace period.
+
+        If a deletion fails, the others are still sent before its error is raised.
+        """
         with ThreadPoolExecutor(max_workers=PARALLEL) as pool:
             deletions = [pool.submit(self._delete_pod, pod, grace_s) for pod in pods]
             for deletion in deletions:
                 deletion.result()
 
     def evict(self, pods: Iterable[Pod], *, grace_s: int | None = None) -> tuple[BlockedPod, ...]:
+        """Request the eviction of the pods, and return those that stay for now.
+
+        No new request starts after `evictions.ASK_WITHIN_S` seconds. Pods whose turn has not come
+        by then count as blocked.
+        """
         return evictions.evict(
             self._api,
             tuple(pods),
@@ -249,14 +286,16 @@ class KubernetesClient:
 
         The timeouts are short, because a lost Event does no harm.
         """
+        note_bytes = event.note.encode()[:_LONGEST_NOTE]
+        at_utc = at.astimezone(UTC)
         body = {
             "metadata": {"generateName": f"{node.name}-"},
             "regarding": {"apiVersion": "v1", "kind": "Node", "name": node.name, "uid": node.uid},
             "type": "Warning" if event.is_warning else "Normal",
             "reason": event.reason,
             "action": event.reason,
-            "note": event.note.encode()[:_LONGEST_NOTE].decode(errors="ignore"),
-            "eventTime": f"{at.astimezone(UTC):%Y-%m-%dT%H:%M:%S.%fZ}",
+            "note": note_bytes.decode(errors="ignore"),
+            "eventTime": f"{at_utc:%Y-%m-%dT%H:%M:%S.%fZ}",
             "reportingController": _REPORTER,
             "reportingInstance": _REPORTER,
         }
@@ -270,6 +309,10 @@ class KubernetesClient:
         )
 
     def delete_node(self, name: str, uid: str) -> None:
+        """Delete the Node if it still has this uid. A Node that is gone is success.
+
+        Raises ConflictError if another Node has the name by now.
+        """
         try:
             self._api.ask(
                 "delete Node",
@@ -282,6 +325,7 @@ class KubernetesClient:
             return
 
     def _delete_pod(self, pod: Pod, grace_s: int | None) -> None:
+        """Delete one pod by its uid. A pod that is gone or was replaced is success."""
         body = evictions.delete_options(pod, grace_s)
         try:
             self._api.ask(
@@ -300,6 +344,8 @@ class KubernetesClient:
         """Change the Node only if it has not changed since it was read.
 
         Otherwise, the patch could remove new taints, because it replaces the whole list of taints.
+
+        Raises ConflictError if the Node has changed. A Node that is gone is success.
         """
         body["metadata"] |= {"uid": node.uid, "resourceVersion": node.resource_version}
         try:
@@ -317,6 +363,7 @@ def _cordon_annotation(node: Node, at: datetime) -> dict[str, str]:
 
 
 def _annotations_patch(annotations: Mapping[str, str]) -> dict[str, Any]:
+    """Return the part of a patch's metadata that sets these annotations, empty without any."""
     return {"annotations": annotations} if annotations else {}
 
 
@@ -325,6 +372,7 @@ def _raw_taints(taints: Iterable[Taint]) -> list[dict[str, str]]:
 
 
 def _raw_taint(taint: Taint) -> dict[str, str]:
+    """Convert a taint for the API, and leave out the fields that it does not have."""
     raw = {"key": taint.key, "effect": taint.effect}
     if taint.value is not None:
         raw["value"] = taint.value
@@ -348,7 +396,8 @@ def _static_pod(raw: dict[str, Any]) -> StaticPod | None:
     """Convert a static pod. Return None if it is another kind of pod, or has no Node."""
     metadata = raw["metadata"]
     annotations = metadata.get("annotations", {})
-    node_name = raw.get("spec", {}).get("nodeName")
+    spec = raw.get("spec", {})
+    node_name = spec.get("nodeName")
     if _MIRROR_ANNOTATION not in annotations or not node_name:
         return None
     return StaticPod(
@@ -361,27 +410,32 @@ def _static_pod(raw: dict[str, Any]) -> StaticPod | None:
 
 
 def _pod(raw: dict[str, Any]) -> Pod:
-    """Convert a pod. Its deletionTimestamp is the time of the delete request plus the grace period
+    """Convert a pod.
+
+    Its deletionTimestamp is the time of the delete request plus the grace period
     (rest.BeforeDelete).
     """
     metadata = raw["metadata"]
     spec = raw.get("spec", {})
     annotations = metadata.get("annotations", {})
     owners = metadata.get("ownerReferences", [])
-    controller: dict[str, Any] = next((owner for owner in owners if owner.get("controller")), {})
+    controllers = (owner for owner in owners if owner.get("controller"))
+    controller: dict[str, Any] = next(controllers, {})
     opt_outs = [f"{key}={value}" for key, value in _OPT_OUTS if annotations.get(key) == value]
+    status = raw.get("status", {})
+    volumes = spec.get("volumes", [])
     return Pod(
         namespace=metadata["namespace"],
         name=metadata["name"],
         uid=metadata["uid"],
-        finished=raw.get("status", {}).get("phase") in _FINISHED_PHASES,
+        finished=status.get("phase") in _FINISHED_PHASES,
         is_terminating="deletionTimestamp" in metadata,
         is_static=_MIRROR_ANNOTATION in annotations,
         is_daemonset=controller.get("kind") == "DaemonSet",
         owner=controller.get("uid"),
         labels=metadata.get("labels", {}),
         priority=spec.get("priority", 0),
-        local_data=any("emptyDir" in volume for volume in spec.get("volumes", [])),
+        local_data=any("emptyDir" in volume for volume in volumes),
         opt_out_annotation=opt_outs[0] if opt_outs else None,
         deletion_deadline=parse_timestamp(metadata.get("deletionTimestamp")),
         created_at=parse_timestamp(metadata.get("creationTimestamp")),
@@ -389,7 +443,9 @@ def _pod(raw: dict[str, Any]) -> Pod:
 
 
 def _ready(raw: dict[str, Any]) -> bool:
-    conditions = raw.get("status", {}).get("conditions", [])
+    """Return whether the pod's condition Ready is true."""
+    status = raw.get("status", {})
+    conditions = status.get("conditions", [])
     return any(
         condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions
     )

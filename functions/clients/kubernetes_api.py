@@ -65,7 +65,10 @@ class Credentials:
 
         Return None if it is unknown.
         """
-        shares = [max(timedelta(0), ends - now) / (ends - begins) for begins, ends in self.lifetime]
+        shares: list[float] = []
+        for begins, ends in self.lifetime:
+            time_left = max(timedelta(0), ends - now)
+            shares.append(time_left / (ends - begins))
         return min(shares, default=None)
 
     @classmethod
@@ -76,6 +79,15 @@ class Credentials:
 
         If they are incomplete, the ConfigurationError names `source`. A given `server` replaces the
         one in the text.
+
+        The text is a JSON object with these fields:
+
+        - `server` and `ca_data`: the API server and its certificate authority.
+        - `token`, or else `client_certificate_data` and `client_key_data`: the identity.
+        - `issued_at` and `expires_at`: its lifetime, if that is known.
+        - `others`: the start and the end of other functions' identities, if there are any.
+
+        The fields that end with `_data` are in base64.
         """
         try:
             content = json.loads(text)
@@ -83,9 +95,11 @@ class Credentials:
                 content |= {"server": server, "ca_data": ca_data}
             server = content["server"]
             ca = base64.b64decode(content["ca_data"])
-            lifetimes = list(content.get("others", {}).values())
+            others = content.get("others", {})
+            lifetimes = list(others.values())
             if "expires_at" in content:
-                lifetimes.insert(0, (content["issued_at"], content["expires_at"]))
+                own_lifetime = (content["issued_at"], content["expires_at"])
+                lifetimes.insert(0, own_lifetime)
             lifetime = tuple(
                 (datetime.fromisoformat(begins), datetime.fromisoformat(ends))
                 for begins, ends in lifetimes
@@ -122,6 +136,7 @@ class ApiError(RetryableError):
 
     @property
     def api_message(self) -> str:
+        """Return the message of the Status object, or an empty text if there is none."""
         return str(self.status.get("message", ""))
 
     def causes(self, reason: str) -> list[str]:
@@ -130,9 +145,8 @@ class ApiError(RetryableError):
         if not isinstance(details, Mapping):
             return []
         causes = details.get("causes") or []
-        return [
-            str(cause.get("message", reason)) for cause in causes if cause.get("reason") == reason
-        ]
+        matching = (cause for cause in causes if cause.get("reason") == reason)
+        return [str(cause.get("message", reason)) for cause in matching]
 
 
 class NotFoundError(ApiError):
@@ -196,6 +210,13 @@ class KubernetesApi:
 
         For example, ask("get Node", "CoreV1Api", "read_node", name) returns a Node. Error messages
         contain `what`.
+
+        A failed request raises one of these errors, which are all RetryableErrors:
+
+        - NotFoundError: the object does not exist.
+        - ResourceVersionConflictError: the API server answered 409.
+        - ApiError: the API server answered with another error.
+        - RetryableError itself: there was no answer, or it cannot be read.
         """
         return self._call(what, ("metadata", dict), api, method, *arguments, **options)
 
@@ -223,13 +244,16 @@ class KubernetesApi:
         """Call a method of the library and return the answer.
 
         `required` has the name and the type of a field. An answer without this field is an error.
+
+        If the credentials are refused, the call is repeated once, but only with newer credentials.
         """
         from kubernetes import client
 
         options.setdefault("_request_timeout", self._timeout_s)
 
         def send(connection: _Connection) -> dict[str, Any]:
-            call = getattr(getattr(client, api)(connection.client), method)
+            api_group = getattr(client, api)(connection.client)
+            call = getattr(api_group, method)
             with _translate_errors(what):
                 answer = call(*arguments, **options, _preload_content=False)
                 return _parse_object(answer.data, *required)
@@ -253,6 +277,9 @@ class KubernetesApi:
         """Yield the objects of a list, page by page.
 
         To save memory, each page is released before the next one is requested.
+
+        `most_a_page` lowers the size of a page for large objects. `query` has further arguments of
+        the method, such as a selector. The first request is sent when the iteration begins.
         """
         limit = min(self._page_size, most_a_page or self._page_size)
         while True:
@@ -267,17 +294,24 @@ class KubernetesApi:
             del page
 
     def node(self, name: str) -> Node | Absent:
+        """Return the Node with this name, or Absent if the API server says that there is none."""
         try:
             return node_of(self.ask("get Node", "CoreV1Api", "read_node", name))
         except NotFoundError:
             return Absent()
 
     def _connection(self) -> _Connection:
+        """Return the connection for the next request. The first call reads the credentials.
+
+        Open sockets are dropped if the last request got no answer, or began more than _KEPT_IDLE_S
+        ago.
+        """
         with self._lock:
             if self._current is None:
                 self._current = self._connect_with(self._credentials())
             now_s = self._clock()
-            if self._last_request_s is None or now_s - self._last_request_s > _KEPT_IDLE_S:
+            is_stale = self._last_request_s is None or now_s - self._last_request_s > _KEPT_IDLE_S
+            if is_stale:
                 # Requests that are still running get their answers.
                 self._current.client.rest_client.pool_manager.clear()
             self._last_request_s = now_s
@@ -293,7 +327,9 @@ class KubernetesApi:
             if self._current is not refused and self._current is not None:
                 # Another thread has already renewed the connection.
                 return self._current
-            if self._reread_at_s is not None and now_s - self._reread_at_s < _CREDENTIALS_AGAIN_S:
+            reread_at_s = self._reread_at_s
+            was_just_read = reread_at_s is not None and now_s - reread_at_s < _CREDENTIALS_AGAIN_S
+            if was_just_read:
                 return refused
             self._reread_at_s = now_s
             credentials = self._credentials()
@@ -315,6 +351,10 @@ def _parse_object(text: bytes, field_name: str, kind: type) -> dict[str, Any]:
 
 
 def node_of(raw: dict[str, Any]) -> Node:
+    """Convert a Node of the API into Regrow's own small type.
+
+    A providerID of k3s or RKE2 becomes empty, because it does not name the EC2 instance.
+    """
     metadata = raw["metadata"]
     spec = raw.get("spec", {})
     status = raw.get("status", {})
@@ -322,20 +362,23 @@ def node_of(raw: dict[str, Any]) -> Node:
     provider_id = spec.get("providerID", "")
     if provider_id.startswith(_NAMES_AS_PROVIDER_IDS):
         provider_id = ""
+    addresses = status.get("addresses", [])
+    is_ready = any(
+        condition.type == "Ready" and condition.status == "True" for condition in conditions
+    )
+    taints = tuple(
+        Taint(taint["key"], taint["effect"], taint.get("value"), taint.get("timeAdded"))
+        for taint in spec.get("taints", [])
+    )
     return Node(
         name=metadata["name"],
         uid=metadata["uid"],
         resource_version=metadata["resourceVersion"],
         provider_id=provider_id,
-        addresses=tuple(address["address"] for address in status.get("addresses", [])),
-        ready=any(
-            condition.type == "Ready" and condition.status == "True" for condition in conditions
-        ),
+        addresses=tuple(address["address"] for address in addresses),
+        ready=is_ready,
         unschedulable=spec.get("unschedulable", False),
-        taints=tuple(
-            Taint(taint["key"], taint["effect"], taint.get("value"), taint.get("timeAdded"))
-            for taint in spec.get("taints", [])
-        ),
+        taints=taints,
         labels=metadata.get("labels", {}),
         annotations=metadata.get("annotations", {}),
         created_at=datetime.fromisoformat(metadata["creationTimestamp"]),
@@ -348,10 +391,12 @@ def _condition(raw: dict[str, Any]) -> Condition:
 
     The other messages are the same on thousands of Nodes.
     """
-    healthy_status = "True" if raw["type"].endswith("Ready") else "False"
+    is_good_if_true = raw["type"].endswith("Ready")
+    healthy_status = "True" if is_good_if_true else "False"
     message = ""
     if raw["status"] != healthy_status:
-        message = printable(raw.get("message", "")[:_LONGEST_MESSAGE])
+        full_message = raw.get("message", "")
+        message = printable(full_message[:_LONGEST_MESSAGE])
     return Condition(
         type=raw["type"],
         status=raw["status"],
@@ -395,7 +440,8 @@ def _translate_errors(what: str) -> Iterator[None]:
         reason: Exception = error
         if isinstance(error, MaxRetryError) and error.reason:
             reason = error.reason
-        raise RetryableError(f"Kubernetes {what}: {type(reason).__name__}: {reason}") from error
+        kind = type(reason).__name__
+        raise RetryableError(f"Kubernetes {what}: {kind}: {reason}") from error
     except ValueError as error:
         raise RetryableError(f"Kubernetes {what}: the answer cannot be read: {error}") from error
 
@@ -421,6 +467,11 @@ def _says_not_found(status: Mapping[str, Any]) -> bool:
 
 
 def _connect(credentials: Credentials) -> Any:
+    """Return a client of the `kubernetes` library that uses these credentials.
+
+    It authenticates with the first of these that is set: `new_token`, `token`, the client
+    certificate.
+    """
     from kubernetes import client
     from urllib3 import Retry
 

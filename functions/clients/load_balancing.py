@@ -40,6 +40,7 @@ class LoadBalancingClient:
         self._classic = classic
 
     def targets(self, instance: InstanceId, load_balancers: Iterable[str]) -> tuple[Target, ...]:
+        """Return a target for each of these load balancers that still lists the instance."""
         targets = [self._target(instance, balancer) for balancer in load_balancers]
         return tuple(target for target in targets if target)
 
@@ -57,6 +58,10 @@ class LoadBalancingClient:
                 raise
 
     def _register(self, instance: InstanceId, load_balancer: str) -> None:
+        """Register the instance. It is success if the load balancer is gone.
+
+        Raises ConfigurationError if a target group does not accept instances as targets.
+        """
         if _is_classic(load_balancer):
             with (
                 translate_errors("Elastic Load Balancing", "RegisterInstancesWithLoadBalancer"),
@@ -68,7 +73,8 @@ class LoadBalancingClient:
             return
         # A draining target may have its own port. Register it again with that port.
         registered = self._registrations(instance, load_balancer)
-        targets = [registration["Target"] for registration in registered] or [{"Id": instance}]
+        known_targets = [registration["Target"] for registration in registered]
+        targets = known_targets or [{"Id": instance}]
         with translate_errors("Elastic Load Balancing", "RegisterTargets"), _is_success(_DELETED):
             try:
                 self._client.register_targets(TargetGroupArn=load_balancer, Targets=targets)
@@ -78,6 +84,10 @@ class LoadBalancingClient:
                 raise
 
     def deregister(self, instance: InstanceId, load_balancer: str) -> None:
+        """Deregister the instance. It is success if it is unregistered or the balancer is gone.
+
+        In a target group, this covers each port of the instance that is not draining yet.
+        """
         if _is_classic(load_balancer):
             with (
                 translate_errors("Elastic Load Balancing", "DeregisterInstancesFromLoadBalancer"),
@@ -87,9 +97,10 @@ class LoadBalancingClient:
                     LoadBalancerName=load_balancer, Instances=[{"InstanceId": instance}]
                 )
             return
+        registrations = self._registrations(instance, load_balancer)
         registered = [
             registration["Target"]
-            for registration in self._registrations(instance, load_balancer)
+            for registration in registrations
             if registration["TargetHealth"]["State"] != "draining"
         ]
         if registered:
@@ -100,6 +111,10 @@ class LoadBalancingClient:
                 self._client.deregister_targets(TargetGroupArn=load_balancer, Targets=registered)
 
     def health(self, target_group: str) -> dict[InstanceId, str]:
+        """Return the state of each registered instance, such as `healthy` or `draining`.
+
+        Raises ConfigurationError if the target group has a target that is not an instance.
+        """
         with translate_errors("Elastic Load Balancing", "DescribeTargetHealth"):
             registrations = self._all_registrations(target_group)
         states = {
@@ -116,7 +131,10 @@ class LoadBalancingClient:
             return self._classic_target(instance, load_balancer)
         registrations = self._registrations(instance, load_balancer)
         states = {registration["TargetHealth"]["State"] for registration in registrations}
-        return Target(load_balancer, draining=states == {"draining"}) if states else None
+        if not states:
+            return None
+        all_ports_drain = states == {"draining"}
+        return Target(load_balancer, draining=all_ports_drain)
 
     def _registrations(self, instance: InstanceId, target_group: str) -> list[dict[str, Any]]:
         """Return the health of the instance for each port with which it is registered.
@@ -138,6 +156,7 @@ class LoadBalancingClient:
         ]
 
     def _all_registrations(self, target_group: str) -> list[dict[str, Any]]:
+        """Return the health of all targets. The caller must translate botocore's errors."""
         answer = self._client.describe_target_health(TargetGroupArn=target_group)
         return list(answer["TargetHealthDescriptions"])
 
@@ -157,8 +176,9 @@ class LoadBalancingClient:
                     return None
                 raise
         for state in answer["InstanceStates"]:
-            if _CLASSIC_NOT_REGISTERED not in state["Description"]:
-                return Target(name, draining=_CLASSIC_DRAINING in state["Description"])
+            description = state["Description"]
+            if _CLASSIC_NOT_REGISTERED not in description:
+                return Target(name, draining=_CLASSIC_DRAINING in description)
         return None
 
 

@@ -22,9 +22,11 @@ class Log:
         self._metrics.set_default_dimensions(cluster=cluster)
 
     def info(self, what: str, **fields: object) -> None:
+        """Write one log entry. `what` is a short fixed name, and the fields have the details."""
         self._logger.info(what, extra=fields)
 
     def count(self, what: str) -> None:
+        """Record the value 1 for this metric."""
         self.gauge(what, 1)
 
     def gauge(self, what: str, value: float) -> None:
@@ -32,6 +34,7 @@ class Log:
         self._metrics.add_metric(name=what, unit=MetricUnit.Count, value=value)
 
     def flush(self) -> None:
+        """Write the metrics that were recorded since the last flush."""
         # Powertools logs a warning if there are no metrics to flush.
         if self._metrics.metric_set:
             self._metrics.flush_metrics()

@@ -27,7 +27,8 @@ _RENEWED_BELOW = 2 / 3
 
 def create_token(api: KubernetesApi, account: str) -> tuple[str, str]:
     """Return a new token of the account, and the time when it expires."""
-    body = {"spec": {"expirationSeconds": int(TOKEN_LIFETIME.total_seconds())}}
+    lifetime_s = int(TOKEN_LIFETIME.total_seconds())
+    body = {"spec": {"expirationSeconds": lifetime_s}}
     made = api.ask(
         f"create a token of {account}",
         "CoreV1Api",
@@ -36,7 +37,8 @@ def create_token(api: KubernetesApi, account: str) -> tuple[str, str]:
         NAMESPACE,
         body,
     )
-    return made["status"]["token"], made["status"]["expirationTimestamp"]
+    status = made["status"]
+    return status["token"], status["expirationTimestamp"]
 
 
 def token_document(token: str, *, issued_at: datetime, expires_at: str) -> str:

@@ -17,7 +17,8 @@ def read_credentials(
 ) -> Credentials:
     """Read the credentials of a function. `client` is a boto3 SSM client."""
     with translate_errors("SSM", f"GetParameter {parameter}"):
-        value = client.get_parameter(Name=parameter, WithDecryption=True)["Parameter"]["Value"]
+        answer = client.get_parameter(Name=parameter, WithDecryption=True)
+        value = answer["Parameter"]["Value"]
     source = f"the parameter {parameter}"
     return Credentials.from_json(value, source=source, server=server, ca_data=ca_data)
 
@@ -30,7 +31,8 @@ def read_first_control_plane(client: Any, cluster: str) -> InstanceId | None:
     name = f"/regrow/{cluster}/initialised-by"
     with translate_errors("SSM", f"GetParameter {name}"):
         try:
-            value = client.get_parameter(Name=name)["Parameter"]["Value"]
+            answer = client.get_parameter(Name=name)
+            value = answer["Parameter"]["Value"]
         except ClientError as error:
             if error_code(error) == "ParameterNotFound":
                 return None

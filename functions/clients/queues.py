@@ -36,7 +36,8 @@ class QueuesClient:
         unique = list(reversed(by_id.values()))
         errors: list[str] = []
         for start in range(0, len(unique), _BATCH):
-            errors += self._send(unique[start : start + _BATCH])
+            batch = unique[start : start + _BATCH]
+            errors += self._send(batch)
         if errors:
             raise RetryableError(
                 f"SQS has not taken {len(errors)} of {len(unique)} requests: {errors[0]}"
@@ -60,10 +61,8 @@ class QueuesClient:
                 )
         except RetryableError as error:
             return [str(error)] * len(batch)
-        return [
-            f"{failure.get('Code')}: {failure.get('Message')}"
-            for failure in answer.get("Failed", [])
-        ]
+        failures = answer.get("Failed", [])
+        return [f"{failure.get('Code')}: {failure.get('Message')}" for failure in failures]
 
     def enqueue_later(self, request: ReconcileRequest, *, now: datetime, after: timedelta) -> None:
         """Send a request that stays in the inbox until its tick.
@@ -71,8 +70,10 @@ class QueuesClient:
         Requests for the same machine and tick later become a single one.
         """
         tick = next_tick(now, after)
-        body = replace(request, due_s=int(tick.timestamp())).to_json()
-        delay_s = math.ceil((tick - now).total_seconds())
+        due_s = int(tick.timestamp())
+        body = replace(request, due_s=due_s).to_json()
+        delay = tick - now
+        delay_s = math.ceil(delay.total_seconds())
         with translate_errors("SQS", "SendMessage"):
             self._client.send_message(
                 QueueUrl=self._inbox_queue_url, MessageBody=body, DelaySeconds=delay_s

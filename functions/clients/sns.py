@@ -35,7 +35,8 @@ class AlertsClient:
 
         `name` identifies the kind of alert. It stays the same when the wording changes.
         """
-        sns_subject = re.sub("[^ -~]", "?", subject.strip()[:_LONGEST_SUBJECT])
+        short_subject = subject.strip()[:_LONGEST_SUBJECT]
+        sns_subject = re.sub("[^ -~]", "?", short_subject)
         attributes = {
             "alert": name,
             "cluster": self._cluster,
@@ -73,7 +74,8 @@ class AlertsClient:
                 "https": chat_notification,
             }
         )
-        if len(message) + len(alert_json) > _LARGEST_MESSAGE and len(text) > 1000:
+        size = len(message) + len(alert_json)
+        if size > _LARGEST_MESSAGE and len(text) > 1000:
             half = text[: len(text) // 2]
             # Keep whole lines, because a command at the end of a line must not lose its end.
             kept = half.rpartition("\n")[0] or half
@@ -93,6 +95,7 @@ class AlertsClient:
             )
 
     def _next_step(self, about: AlertAttributes) -> str:
+        """Return the last line of an alert, which names the command that shows more."""
         instance = instance_id(about.machine)
         command = f"regrow explain {instance}" if instance else "regrow status"
         return f"To see more: {command} --cluster {self._cluster}"

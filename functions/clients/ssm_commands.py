@@ -93,28 +93,45 @@ class SsmCommandsClient:
         self._sleep = sleep
 
     def restart(self, instance: InstanceId, service: str) -> None:
+        """Restart the `kubelet` or the container `runtime` on the machine.
+
+        Raises RetryableError if the machine does not confirm the restart in time.
+        """
         self._run(read_restart, instance, f"restart-{service}")
 
     def etcd(self, instance: InstanceId) -> Etcd:
+        """Return the members of etcd, as this control plane sees them."""
         return self._run(read_etcd, instance, "members")
 
     def remove_member(self, instance: InstanceId, member: EtcdMember) -> str | None:
+        """Let the machine remove the member. Return None if it is gone, else why it refuses.
+
+        The machine identifies the member by its id and its first peer URL. A member without a peer
+        URL raises PermanentError.
+        """
         if not member.peer_urls:
             raise PermanentError(
-                f"etcd member {member.id} has no peer URL by which to know it again"
+                f"etcd member {member.id} has no peer URL by which Regrow could identify it"
             )
         return self._run(read_removal, instance, "remove", member.id, member.peer_urls[0])
 
     def move_leader(self, instance: InstanceId, new_leader: EtcdMember) -> None:
+        """Let the machine make this member the leader. Raises RetryableError if another leads."""
         leader, reason = self._run(read_leader, instance, "move-leader", new_leader.id)
         if leader != new_leader.id:
             reason = reason or f"{leader} does"
             raise RetryableError(f"{instance} did not let etcd member {new_leader} lead: {reason}")
 
     def start_snapshot(self, instance: InstanceId, *, bucket: str, key: str) -> str:
+        """Start a snapshot of etcd without waiting for it. Return the id of the command."""
         return self._send(instance, "snapshot", bucket, key)
 
     def snapshot(self, running: RunningSnapshot, *, wait: bool) -> Snapshot | None:
+        """Return the stored snapshot, or None while its command is running.
+
+        With `wait`, wait for some seconds first. Raises PermanentError if the command has failed,
+        if its answer is not valid, or if the snapshot has another key.
+        """
         if wait:
             end = self._clock() + WITHIN_S["snapshot"]
             invocation = self._wait(running.command, running.instance, "snapshot", end)
@@ -133,17 +150,23 @@ class SsmCommandsClient:
         return snapshot
 
     def upload_certificates(self, instance: InstanceId, *, for_instance: InstanceId) -> datetime:
+        """Let `instance` upload the certificates for another machine. Return when they expire."""
         arn = f"{self._instances_arn}{for_instance}"
         return self._run(read_expiry, instance, "upload-certificates", arn)
 
     def delete_certificates(self, instance: InstanceId, *, for_instance: InstanceId) -> None:
+        """Let `instance` delete the certificates that were uploaded for another machine."""
         arn = f"{self._instances_arn}{for_instance}"
         self._run(read_deletion, instance, "forget-certificates", arn)
 
     def _run(
         self, read: Callable[[Answer], Result], instance: InstanceId, action: str, *arguments: str
     ) -> Result:
-        """Run one action on a machine, and return its answer as converted by `read`."""
+        """Run one action on a machine, and return its answer as converted by `read`.
+
+        Raises RetryableError if the command fails, or has not ended within the action's time in
+        WITHIN_S.
+        """
         timeout_s = WITHIN_S[action]
         end = self._clock() + timeout_s
         command = self._send(instance, action, *arguments)
@@ -156,12 +179,16 @@ class SsmCommandsClient:
         return _parse_answer(read, invocation, instance, action)
 
     def _send(self, instance: InstanceId, action: str, *arguments: str) -> str:
-        """Send a command and return its id."""
-        document = f"regrow-{self._cluster}-{_DOCUMENTS.get(action, 'control-plane')}"
+        """Send a command and return its id.
+
+        Raises PermanentError before any call if an argument does not match _ARGUMENT.
+        """
+        document_kind = _DOCUMENTS.get(action, "control-plane")
+        document = f"regrow-{self._cluster}-{document_kind}"
         for argument in arguments:
             if not _ARGUMENT.fullmatch(argument):
                 raise PermanentError(
-                    f"{action} on {instance}: {document} takes no such argument as {argument!r}"
+                    f"{action} on {instance}: {document} does not accept the argument {argument!r}"
                 )
         parameters: dict[str, list[str]] = {}
         # The document that only reads etcd has no parameters.
@@ -182,7 +209,11 @@ class SsmCommandsClient:
         return command
 
     def _wait(self, command: str, instance: InstanceId, action: str, end: float) -> Invocation:
-        """Wait until the command has ended or the time is `end`, and return the command's state."""
+        """Wait until the command has ended or the time is `end`, and return the command's state.
+
+        `end` is a time of the client's clock, in seconds. The pauses between two polls grow up to
+        _LONGEST_POLL_S. After a timeout, the state is that of a running command.
+        """
         invocation: Invocation = {"Status": "Pending"}
         pause = _FIRST_POLL_AFTER_S
         while self._clock() + pause <= end and invocation["Status"] in _RUNNING_STATES:
@@ -257,4 +288,7 @@ def _last_line(text: str) -> str:
     lines = [line.strip() for line in text.splitlines() if line.strip()]
     program_lines = [line for line in lines if not line.startswith(_AGENT_ERROR)]
     lines = program_lines or lines
-    return lines[-1][-LONGEST_REASON:] if lines else ""
+    if not lines:
+        return ""
+    last_line = lines[-1]
+    return last_line[-LONGEST_REASON:]

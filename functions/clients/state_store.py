@@ -105,7 +105,12 @@ class StateStore:
         self._table = Table(client, table)
 
     def load_instance_state(self, instance: InstanceId, *, now: datetime) -> StoredState:
-        """Return what the table has about one machine."""
+        """Return what the table has about one machine.
+
+        The pauses and the used slots are those of the whole cluster. Pauses that have ended and an
+        expired repair record are left out. Approvals and failed launches are read only if they may
+        matter.
+        """
         cases = {case.instance: case for case in self.cases()}
         record = self._record_of(instance)
         joins = self.joins_of(instance)
@@ -130,11 +135,14 @@ class StateStore:
         )
 
     def joins(self) -> tuple[JoinRecord, ...]:
-        return tuple(map(join_record_of, self._table.query("join")))
+        """Return the join records of all machines, including joins that have ended."""
+        items = self._table.query("join")
+        return tuple(map(join_record_of, items))
 
     def joins_of(self, instance: InstanceId) -> tuple[JoinRecord, ...]:
         """Return the join records of all launches of an instance, the latest last."""
-        return tuple(map(join_record_of, self._table.query("join", f"{instance}#")))
+        items = self._table.query("join", f"{instance}#")
+        return tuple(map(join_record_of, items))
 
     def write_join(
         self, record: JoinRecord, *, instead_of: JoinRecord | None, keep_until: datetime | None
@@ -143,8 +151,11 @@ class StateStore:
 
         Raise ConflictError if the record has changed since it was read. DynamoDB may delete the
         record after `keep_until`.
+
+        `instead_of` is the record that was read. None means that no record may exist yet.
         """
-        item = {"pk": "join", "sk": record.launch, **without_none(join_attributes(record))}
+        attributes = without_none(join_attributes(record))
+        item = {"pk": "join", "sk": record.launch, **attributes}
         if keep_until:
             item["expires_at"] = epoch_seconds(keep_until)
         expected = join_attributes(instead_of) if instead_of else {}
@@ -154,11 +165,14 @@ class StateStore:
             )
 
     def invitation(self, instance: InstanceId) -> Invitation | Absent:
+        """Return the operator's permission for this machine to join. It may have expired."""
         item = self._table.get("invitation", instance)
         return invitation_of(item) if item else Absent()
 
     def invitations(self) -> tuple[Invitation, ...]:
-        return tuple(map(invitation_of, self._table.query("invitation")))
+        """Return all permissions to join, including expired ones that are still stored."""
+        items = self._table.query("invitation")
+        return tuple(map(invitation_of, items))
 
     def save_invitation(self, invitation: Invitation) -> None:
         """Store the permission. It replaces an earlier permission of the same machine."""
@@ -173,6 +187,7 @@ class StateStore:
         )
 
     def admission(self) -> Admission | Absent:
+        """Return the admission that all control planes share. Its deadline may have passed."""
         item = self._table.get(_CONTROL_PLANE, "admission")
         return admission_of(item) if item else Absent()
 
@@ -202,7 +217,8 @@ class StateStore:
             "until_s": epoch_seconds(admission.deadline),
         }
         values = {":now": epoch_seconds(now), ":instance": admission.instance}
-        return self._table.put(item, condition=("until_s <= :now OR instance = :instance", values))
+        free_or_own = ("until_s <= :now OR instance = :instance", values)
+        return self._table.put(item, condition=free_or_own)
 
     def end_admission(self, instance: InstanceId) -> None:
         """End the machine's admission, so that the next control plane may join.
@@ -224,24 +240,32 @@ class StateStore:
             "expires_at": epoch_seconds(until),
         }
         values = {":now": epoch_seconds(now), ":holder": holder}
-        return self._table.put(item, condition=("until_s <= :now OR holder = :holder", values))
+        free_or_own = ("until_s <= :now OR holder = :holder", values)
+        return self._table.put(item, condition=free_or_own)
 
     def release_lease(self, holder: str) -> None:
+        """Release the lock on etcd's membership. If another holder has it by now, it stays."""
         same = ("holder = :holder", {":holder": holder})
         self._table.delete(_CONTROL_PLANE, "lease", condition=same)
 
     def last_control_plane_pass(self) -> datetime | None:
+        """Return when the last complete pass over all control planes began, or None."""
         item = self._table.get(_CONTROL_PLANE, "seen")
         return datetime.fromisoformat(item["at"]) if item else None
 
     def set_last_control_plane_pass(self, at: datetime) -> None:
+        """Store when a complete pass over all control planes began."""
         self._table.put({"pk": _CONTROL_PLANE, "sk": "seen", "at": at.isoformat()})
 
     def stored_snapshot(self) -> StoredSnapshot | None:
+        """Return the last snapshot of etcd that was verified and stored, or None."""
         item = self._table.get(_CONTROL_PLANE, "snapshot")
-        return StoredSnapshot(item["key"], datetime.fromisoformat(item["at"])) if item else None
+        if not item:
+            return None
+        return StoredSnapshot(item["key"], datetime.fromisoformat(item["at"]))
 
     def save_snapshot(self, snapshot: Snapshot, *, at: datetime) -> None:
+        """Record a verified snapshot of etcd. It replaces the record of the previous one."""
         self._table.put(
             {
                 "pk": _CONTROL_PLANE,
@@ -255,6 +279,11 @@ class StateStore:
         )
 
     def snapshot_begun(self) -> RunningSnapshot | Absent:
+        """Return the snapshot that has begun and has no result yet.
+
+        The caller must check its age, because the record may have expired. Its `command` is empty
+        until the second call of `begin_snapshot`.
+        """
         item = self._table.get(_CONTROL_PLANE, "snapshot-begun")
         if item is None:
             return Absent()
@@ -291,7 +320,9 @@ class StateStore:
         self._table.delete(_CONTROL_PLANE, "snapshot-begun", condition=same)
 
     def approvals_of(self, instance: InstanceId) -> tuple[Approval, ...]:
-        return tuple(map(approval_of, self._table.query("approval", f"{instance}#")))
+        """Return the approvals of all launches of an instance, the latest last."""
+        items = self._table.query("approval", f"{instance}#")
+        return tuple(map(approval_of, items))
 
     def write_approval(
         self, approval: Approval, *, instead_of: Approval | None, keep_until: datetime
@@ -310,6 +341,7 @@ class StateStore:
             )
 
     def launch_by_key(self, key_sha256: str) -> str | None:
+        """Return the launch that this client key belongs to, or None."""
         item = self._table.get("key", key_sha256)
         return str(item["launch"]) if item else None
 
@@ -324,18 +356,22 @@ class StateStore:
             "launch": launch,
             "expires_at": epoch_seconds(keep_until),
         }
-        if not self._table.put(item, condition=("launch = :launch", {":launch": launch})):
+        same_launch = ("launch = :launch", {":launch": launch})
+        if not self._table.put(item, condition=same_launch):
             raise ConflictError(f"the key {key_sha256[:12]} is of another launch than {launch}")
 
     def _unexpired(self, pk: str, now: datetime) -> Iterator[Item]:
         """Yield the items that have not expired. DynamoDB deletes expired items late."""
-        return (item for item in self._table.query(pk) if not has_expired(item, now))
+        items = self._table.query(pk)
+        return (item for item in items if not has_expired(item, now))
 
     def failed_launches(self, *, now: datetime) -> tuple[FailedLaunch, ...]:
         """Return the failed launches of all groups."""
-        return tuple(map(failed_launch_of, self._unexpired("abandoned", now)))
+        items = self._unexpired("abandoned", now)
+        return tuple(map(failed_launch_of, items))
 
     def record_failed_launch(self, launch: FailedLaunch, *, at: datetime) -> None:
+        """Store a failed launch for FAILED_LAUNCHES_KEPT. The same instance counts only once."""
         self._table.put(
             {
                 "pk": "abandoned",
@@ -345,16 +381,22 @@ class StateStore:
         )
 
     def reset_failed_launches(self, group: str) -> None:
-        for item in list(self._table.query("abandoned", f"{group}#")):
+        """Delete the failed launches of this group."""
+        items = list(self._table.query("abandoned", f"{group}#"))
+        for item in items:
             # The prefix also fits other groups, such as `web#2`.
             if failed_launch_of(item).group == group:
                 self._table.delete("abandoned", item["sk"])
 
     def cases(self) -> tuple[Case, ...]:
-        return tuple(map(case_of, self._table.query("case")))
+        """Return all open cases of the cluster."""
+        items = self._table.query("case")
+        return tuple(map(case_of, items))
 
     def pauses(self) -> tuple[Pause, ...]:
-        return tuple(map(pause_of, self._table.query("pause")))
+        """Return all stored pauses. The caller must check `until`, because some may have ended."""
+        items = self._table.query("pause")
+        return tuple(map(pause_of, items))
 
     def archive_instance(self, instance: InstanceId, *, at: datetime) -> None:
         """Archive the record of a terminated machine after its cleanup.
@@ -369,29 +411,37 @@ class StateStore:
     def ended_instances(self, *, since: datetime) -> tuple[tuple[InstanceRecord, datetime], ...]:
         """Return the archived records since this time, each with its time, oldest first."""
         kept_s = round(TERMINATED_INSTANCES_KEPT.total_seconds())
-        ended = [
-            (instance_record_of(item), datetime.fromtimestamp(item["expires_at"] - kept_s, UTC))
-            for item in self._table.query("ended")
-        ]
+        ended: list[tuple[InstanceRecord, datetime]] = []
+        for item in self._table.query("ended"):
+            record = instance_record_of(item)
+            # The item has only its expiry time, which is `kept_s` after it was archived.
+            archived_at = datetime.fromtimestamp(item["expires_at"] - kept_s, UTC)
+            ended.append((record, archived_at))
         recent = [(record, at) for record, at in ended if at >= since]
         return tuple(sorted(recent, key=lambda entry: entry[1]))
 
     def _record_of(self, instance: InstanceId) -> Item | None:
+        """Return the machine's current record, or else its archived record, or None."""
         return self._table.get("machine", instance) or self._table.get("ended", instance)
 
     def records(self) -> tuple[InstanceRecord, ...]:
         """Return the records of all machines that were healthy once, without archived records."""
-        return tuple(map(instance_record_of, self._table.query("machine")))
+        items = self._table.query("machine")
+        return tuple(map(instance_record_of, items))
 
     def open_case(self, case: Case, *, max_in_flight: int) -> None:
         """Write the case and take a slot for it in one transaction.
 
         The slots limit how many machines are cleaned up at the same time. Two passes can count the
         same cases, but only one of them can get a slot. All control planes share one slot.
+
+        It is success if the machine has a case already. Raises RefusedError if every slot is in
+        use.
         """
         if self._table.get("case", case.instance):
             return
-        holders = {item["sk"]: item["machine"] for item in self._table.query("flight")}
+        used_slot_items = self._table.query("flight")
+        holders = {item["sk"]: item["machine"] for item in used_slot_items}
         if case.role is Role.CONTROL_PLANE:
             slots = [_CONTROL_PLANE]
         else:
@@ -407,9 +457,11 @@ class StateStore:
             # Another pass has opened the case in the meantime, with the last slot.
             return
         machines = sorted(machine for slot, machine in holders.items() if slot in slots)
-        raise RefusedError(f"all {len(slots)} slots for clean-ups are taken: {', '.join(machines)}")
+        names = ", ".join(machines)
+        raise RefusedError(f"all {len(slots)} slots for clean-ups are taken: {names}")
 
     def _write_with_slot(self, case: Case, slot: str) -> bool:
+        """Write the case and its slot together. Return False if either of them exists already."""
         slot_item = {"pk": "flight", "sk": slot, "machine": case.instance}
         case_item = {
             "pk": "case",
@@ -421,14 +473,17 @@ class StateStore:
             "group": case.group or None,
             "node_name": case.node_name or None,
         }
-        new = "attribute_not_exists(pk)"
-        return self._table.transact(
-            {"Put": {"Item": to_item(slot_item), "ConditionExpression": new}},
-            {"Put": {"Item": to_item(without_none(case_item)), "ConditionExpression": new}},
-        )
+        is_new = "attribute_not_exists(pk)"
+        put_slot = {"Item": to_item(slot_item), "ConditionExpression": is_new}
+        put_case = {"Item": to_item(without_none(case_item)), "ConditionExpression": is_new}
+        return self._table.transact({"Put": put_slot}, {"Put": put_case})
 
     def _release_repair_slots(self, instance: InstanceId, holders: Mapping[str, str]) -> None:
-        """Release the slot for repairs of a machine that now counts as dead."""
+        """Release the slot for repairs of a machine that now counts as dead.
+
+        `holders` has the machine of each used slot, by the name of the slot. A slot that another
+        machine has taken since then stays.
+        """
         same = ("machine = :machine", {":machine": instance})
         for slot, machine in holders.items():
             if machine == instance and slot.startswith(_REPAIR):
@@ -441,13 +496,17 @@ class StateStore:
 
         Two passes can count the same machines, but only one of them can get a slot. Dead machines
         have other slots, so they do not wait for repairs.
+
+        The slot is free again at `until`. Raises RefusedError if every slot is in use.
         """
-        holders = {item["sk"]: item["machine"] for item in self._table.query("flight", _REPAIR)}
+        used_slot_items = self._table.query("flight", _REPAIR)
+        holders = {item["sk"]: item["machine"] for item in used_slot_items}
         slots = [f"{_REPAIR}{slot}" for slot in range(max_in_flight)]
         values = {":now": epoch_seconds(now), ":machine": instance}
         free = ("until_s <= :now OR machine = :machine", values)
         # Try the slot that the machine already has first.
-        for slot in sorted(slots, key=lambda slot: holders.get(slot) != instance):
+        own_slot_first = sorted(slots, key=lambda slot: holders.get(slot) != instance)
+        for slot in own_slot_first:
             item = {
                 "pk": "flight",
                 "sk": slot,
@@ -478,10 +537,15 @@ class StateStore:
         self._change_case(instance, {"Update": update}, _slot_release(case))
 
     def close_case(self, instance: InstanceId) -> None:
+        """Delete the case, and release its slot in the same transaction if it still has one.
+
+        It is success if the case is closed already. The attribute `place` has the name of the slot.
+        """
         case = self._table.get("case", instance)
         if not case:
             return
-        delete: dict[str, Any] = {"Key": to_item({"pk": "case", "sk": instance})}
+        key = to_item({"pk": "case", "sk": instance})
+        delete: dict[str, Any] = {"Key": key}
         if "place" in case:
             delete["ConditionExpression"] = "place = :place"
             delete["ExpressionAttributeValues"] = to_item({":place": case["place"]})
@@ -491,6 +555,7 @@ class StateStore:
             self._change_case(instance, {"Delete": delete})
 
     def _change_case(self, instance: InstanceId, *writes: dict[str, Any]) -> None:
+        """Do all writes or none. Raises ConflictError if one of their conditions is not met."""
         if not self._table.transact(*writes):
             raise ConflictError(
                 f"another pass has changed the case of {instance} since it was read"
@@ -507,7 +572,8 @@ class StateStore:
             "node_uid": record.node_uid,
             "first_seen": record.first_seen.isoformat(),
         }
-        self._table.put(item, condition=("node_name = :name", {":name": record.node_name}))
+        same_name = ("node_name = :name", {":name": record.node_name})
+        self._table.put(item, condition=same_name)
 
     def pause(self, pause: Pause) -> None:
         """Store a pause. It replaces an earlier pause of the same subject."""
@@ -522,6 +588,7 @@ class StateStore:
         )
 
     def resume(self, subject: str) -> None:
+        """Delete the stored pause of a cluster, a group or a machine, if there is one."""
         self._table.delete("pause", subject)
 
     def acquire_once(self, key: str, *, now: datetime, within: timedelta) -> bool:
@@ -568,7 +635,9 @@ class StateStore:
         )
 
     def pending_alerts(self) -> tuple[PendingAlert, ...]:
-        return tuple(map(pending_alert_of, self._table.query("aside")))
+        """Return the alerts that wait for the sweep to send them."""
+        items = self._table.query("aside")
+        return tuple(map(pending_alert_of, items))
 
     def delete_pending_alerts(self, alerts: Iterable[PendingAlert]) -> None:
         for alert in alerts:
@@ -576,9 +645,14 @@ class StateStore:
 
     def repair_records(self, *, now: datetime) -> tuple[RepairRecord, ...]:
         """Return the repair records of all machines."""
-        return tuple(map(repair_record_of, self._unexpired("doubt", now)))
+        items = self._unexpired("doubt", now)
+        return tuple(map(repair_record_of, items))
 
     def save_repair_record(self, record: RepairRecord, *, at: datetime) -> None:
+        """Store the record, or replace the machine's earlier one.
+
+        It expires REPAIR_RECORDS_KEPT after `at`.
+        """
         item = {
             "pk": "doubt",
             "sk": record.instance,
@@ -591,10 +665,12 @@ class StateStore:
         self._table.delete("doubt", instance)
 
     def breakers(self, *, now: datetime) -> tuple[CircuitBreaker, ...]:
+        """Return the circuit breakers that are still open."""
         breakers = map(breaker_of, self._table.query("brake"))
         return tuple(breaker for breaker in breakers if breaker.until > now)
 
     def save_open_breaker(self, breaker: CircuitBreaker) -> None:
+        """Store an open circuit breaker. It replaces an earlier one of the same scope."""
         self._table.put(
             {
                 "pk": "brake",
@@ -606,9 +682,12 @@ class StateStore:
         )
 
     def observations(self) -> tuple[Observation, ...]:
-        return tuple(map(observation_of, self._table.query("observed")))
+        """Return what Regrow would have done in groups that it only observes."""
+        items = self._table.query("observed")
+        return tuple(map(observation_of, items))
 
     def save_observation(self, observation: Observation) -> None:
+        """Store an observation. It replaces one with the same machine and the same start."""
         until = observation.until
         item = {
             "pk": "observed",
@@ -623,6 +702,10 @@ class StateStore:
         self._table.put(without_none(item))
 
     def write_history(self, instance: InstanceId, at: datetime, entry: dict[str, object]) -> None:
+        """Add an entry to the machine's history, and keep it for HISTORY_KEPT.
+
+        The time is the key of the entry. So a second entry with the same time replaces the first.
+        """
         self._table.put(
             {
                 "pk": f"history#{instance}",
@@ -634,10 +717,8 @@ class StateStore:
 
     def history(self, instance: InstanceId) -> tuple[dict[str, Any], ...]:
         """Return the history of one machine, oldest first. `at` is when the pass ended."""
-        return tuple(
-            {"at": item["sk"], **json.loads(item["entry"])}
-            for item in self._table.query(f"history#{instance}")
-        )
+        items = self._table.query(f"history#{instance}")
+        return tuple({"at": item["sk"], **json.loads(item["entry"])} for item in items)
 
 
 def _slot_release(case: Item) -> dict[str, Any]:

@@ -30,13 +30,20 @@ class Table:
         self._name = name
 
     def get(self, pk: str, sk: str) -> Item | None:
+        """Return the item with this key, or None. The item may have expired."""
         key = to_item({"pk": pk, "sk": sk})
         with translate_errors("DynamoDB", "GetItem"):
             answer = self._client.get_item(TableName=self._name, Key=key, ConsistentRead=True)
-        return _from_item(answer["Item"]) if "Item" in answer else None
+        if "Item" not in answer:
+            return None
+        return _from_item(answer["Item"])
 
     def query(self, pk: str, prefix: str = "") -> Iterator[Item]:
-        """Yield the items with this `pk` whose `sk` begins with `prefix`."""
+        """Yield the items with this `pk` whose `sk` begins with `prefix`.
+
+        The pages are read during the iteration, so errors are raised only then. Expired items are
+        included until DynamoDB deletes them.
+        """
         condition = "pk = :pk"
         values = {":pk": pk}
         if prefix:
@@ -99,7 +106,11 @@ class Table:
                     raise
 
     def transact(self, *writes: dict[str, Any]) -> bool:
-        """Write all items or none. Return False if a condition was not met."""
+        """Write all items or none. Return False if a condition was not met.
+
+        Each write is one entry of TransactItems, such as {"Put": {"Item": …}}. This method adds the
+        name of the table to each write.
+        """
         for write in writes:
             for action in write.values():
                 action["TableName"] = self._name
@@ -108,7 +119,8 @@ class Table:
                 self._client.transact_write_items(TransactItems=list(writes))
             except ClientError as error:
                 reasons = error.response.get("CancellationReasons", [])
-                if any(reason.get("Code") == "ConditionalCheckFailed" for reason in reasons):
+                codes = [reason.get("Code") for reason in reasons]
+                if "ConditionalCheckFailed" in codes:
                     return False
                 raise
         return True
@@ -118,6 +130,8 @@ def _has_attributes(attributes: Item) -> dict[str, Any]:
     """Return the condition that an item has these attributes. None means that it lacks one.
 
     The names need placeholders, because some of them are reserved words of DynamoDB.
+
+    For example, {"state": "issued", "vpc": None} gives "#0 = :0 AND attribute_not_exists(#1)".
     """
     names = {}
     values = {}
@@ -137,17 +151,27 @@ def _has_attributes(attributes: Item) -> dict[str, Any]:
 
 
 def to_item(item: Item) -> dict[str, dict[str, str]]:
-    """Convert an item for DynamoDB."""
+    """Convert an item for DynamoDB.
+
+    For example, {"pk": "case", "until_s": 5} becomes {"pk": {"S": "case"}, "until_s": {"N": "5"}}.
+    """
     return {name: _typed(value) for name, value in item.items()}
 
 
 def _typed(value: str | int) -> dict[str, str]:
-    return {"N": str(value)} if isinstance(value, int) else {"S": value}
+    """Return the value with its DynamoDB type: N for a number, S for a string."""
+    if isinstance(value, int):
+        return {"N": str(value)}
+    return {"S": value}
 
 
 def _from_item(item: dict[str, dict[str, str]]) -> Item:
+    """Convert an item from DynamoDB into plain values. This is the reverse of `to_item`."""
     return {name: _plain(value) for name, value in item.items()}
 
 
 def _plain(value: dict[str, str]) -> str | int:
-    return int(value["N"]) if "N" in value else value["S"]
+    """Return a value of DynamoDB without its type."""
+    if "N" in value:
+        return int(value["N"])
+    return value["S"]

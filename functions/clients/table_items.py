@@ -1,4 +1,12 @@
-"""Turn the table's items into Regrow's records, and records into the attributes of items. Pure."""
+"""Turn the table's items into Regrow's records, and records into the attributes of items. Pure.
+
+A function `…_of` reads an item, and a function `…_attributes` does the reverse. The docstring of
+state_store.py lists the items and their keys.
+
+Times are ISO 8601 texts, but `expires_at` is in seconds since the epoch. A list is one text with
+spaces between its elements. An attribute with the value None must not be written; see
+`without_none`.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +26,7 @@ ADMISSION_KEPT = timedelta(days=2)
 
 
 def epoch_seconds(at: datetime) -> int:
+    """Return the time in whole seconds since the epoch, rounded down."""
     return int(at.timestamp())
 
 
@@ -27,6 +36,7 @@ def has_expired(item: Item, now: datetime) -> bool:
 
 
 def flag(key: str, now: datetime, within: timedelta) -> Item:
+    """Return the item which records that `key` was used now. It expires after `within`."""
     return {
         "pk": "said",
         "sk": key,
@@ -36,21 +46,25 @@ def flag(key: str, now: datetime, within: timedelta) -> Item:
 
 
 def case_of(item: Item) -> Case:
+    """Read a case. A case without a stored role is about a worker."""
+    role_name = item.get("role", Role.WORKER.value)
     return Case(
         instance=InstanceId(item["sk"]),
         opened_at=_time(item, "opened_at"),
         phase=Phase(item["phase"]),
         group=item.get("group"),
         node_name=item.get("node_name"),
-        role=Role(item.get("role", Role.WORKER.value)),
+        role=Role(role_name),
     )
 
 
 def pause_of(item: Item) -> Pause:
+    """Read a pause. Its sort key is the cluster, the group or the machine that is paused."""
     return Pause(item["sk"], _time(item, "until"), item["reason"])
 
 
 def breaker_of(item: Item) -> CircuitBreaker:
+    """Read a circuit breaker. Its sort key is its scope."""
     return CircuitBreaker(item["sk"], item["reason"], _time(item, "until"))
 
 
@@ -66,27 +80,32 @@ def pending_alert_of(item: Item) -> PendingAlert:
 
 
 def failed_launch_of(item: Item) -> FailedLaunch:
+    """Read a failed launch from its sort key, GROUP#INSTANCE."""
     # The name of a group may contain #, but an instance id never does.
     group, _, instance = item["sk"].rpartition("#")
     return FailedLaunch(group, InstanceId(instance))
 
 
 def repair_record_of(item: Item) -> RepairRecord:
+    """Read a repair record. `tried` has the attempts, and `calm_since` is `healthy_since`."""
+    attempts = item.get("tried", "").split()
     return RepairRecord(
         instance=InstanceId(item["sk"]),
         group=item["group"],
         since=_time(item, "since"),
-        attempts=tuple(_repair_attempt(text) for text in item.get("tried", "").split()),
+        attempts=tuple(_repair_attempt(text) for text in attempts),
         healthy_since=_time_or_none(item, "calm_since"),
     )
 
 
 def _repair_attempt(text: str) -> RepairAttempt:
+    """Read one attempt, which is stored as ACTION@TIME."""
     action, _, at = text.partition("@")
     return RepairAttempt(RepairAction(action), datetime.fromisoformat(at))
 
 
 def repair_record_attributes(record: RepairRecord) -> Item:
+    """Return the attributes of a repair record, without its key and its expiry time."""
     attempts = [f"{attempt.action.value}@{attempt.at.isoformat()}" for attempt in record.attempts]
     return {
         "group": record.group,
@@ -97,6 +116,7 @@ def repair_record_attributes(record: RepairRecord) -> Item:
 
 
 def observation_of(item: Item) -> Observation:
+    """Read an observation. Its sort key is INSTANCE#TIME, with the time when the problem began."""
     instance, _, since = item["sk"].partition("#")
     return Observation(
         instance=InstanceId(instance),
@@ -110,6 +130,7 @@ def observation_of(item: Item) -> Observation:
 
 
 def admission_of(item: Item) -> Admission:
+    """Read the admission of a worker or of a control plane."""
     return Admission(
         instance=InstanceId(item["instance"]),
         deadline=_time(item, "until"),
@@ -118,6 +139,7 @@ def admission_of(item: Item) -> Admission:
 
 
 def admission_attributes(admission: Admission) -> Item:
+    """Return the attributes of an admission. It expires ADMISSION_KEPT after its deadline."""
     return {
         "instance": admission.instance,
         "until": admission.deadline.isoformat(),
@@ -135,6 +157,7 @@ def invitation_of(item: Item) -> Invitation:
 
 
 def instance_record_of(item: Item) -> InstanceRecord:
+    """Read the record of a machine. An archived record is that of a terminated machine."""
     return InstanceRecord(
         instance=InstanceId(item["sk"]),
         group=item["group"],
@@ -147,7 +170,9 @@ def instance_record_of(item: Item) -> InstanceRecord:
 
 
 def join_record_of(item: Item) -> JoinRecord:
+    """Read a join record. Its `keep_until` is the item's time-to-live, or None without one."""
     expires_at = item.get("expires_at")
+    keep_until = None if expires_at is None else datetime.fromtimestamp(expires_at, UTC)
     return JoinRecord(
         instance=InstanceId(item["instance"]),
         launched_at=_time(item, "launched_at"),
@@ -163,7 +188,7 @@ def join_record_of(item: Item) -> JoinRecord:
         busy_until=_time(item, "busy_until"),
         secret_uid=item.get("secret_uid"),
         end_reason=item.get("ended_because"),
-        keep_until=None if expires_at is None else datetime.fromtimestamp(expires_at, UTC),
+        keep_until=keep_until,
         profile=item.get("profile", ""),
         vpc=item.get("vpc", ""),
         subnet=item.get("subnet", ""),
@@ -198,6 +223,9 @@ def join_attributes(record: JoinRecord) -> Item:
 
 
 def approval_of(item: Item) -> Approval:
+    """Read the approvals of one launch. Only the instance and its launch time are required."""
+    earlier_keys = item.get("earlier_client_keys", "").split()
+    certificates = item.get("certificates", "").split()
     return Approval(
         instance=InstanceId(item["instance"]),
         launched_at=_time(item, "launched_at"),
@@ -208,14 +236,18 @@ def approval_of(item: Item) -> Approval:
         serving_key_sha256=item.get("serving_key_sha256"),
         serving_approved_at=_time_or_none(item, "serving_at"),
         denial_reason=item.get("denied"),
-        earlier_client_keys=tuple(item.get("earlier_client_keys", "").split()),
-        certificates=tuple(item.get("certificates", "").split()),
+        earlier_client_keys=tuple(earlier_keys),
+        certificates=tuple(certificates),
         certified_at=_time_or_none(item, "certified_at"),
         certified_until=_time_or_none(item, "certified_until"),
     )
 
 
 def approval_attributes(approval: Approval) -> Item:
+    """Return all attributes of an approval, with None for those that it does not have.
+
+    A conditional write needs these None values, to check that the stored item lacks them too.
+    """
     return {
         "instance": approval.instance,
         "launched_at": approval.launched_at.isoformat(),
@@ -238,6 +270,7 @@ def _time(item: Item, name: str) -> datetime:
 
 
 def _time_or_none(item: Item, name: str) -> datetime | None:
+    """Return the time in an attribute, or None if the attribute is missing or empty."""
     return _time(item, name) if item.get(name) else None
 
 
@@ -246,4 +279,5 @@ def _text_or_none(at: datetime | None) -> str | None:
 
 
 def without_none(attributes: Item) -> Item:
+    """Leave out attributes that are None, because `Table` stores only texts and numbers."""
     return {name: value for name, value in attributes.items() if value is not None}

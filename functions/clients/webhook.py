@@ -21,7 +21,8 @@ def read_webhook_url(client: Any, cluster: str) -> str:
     """Return the webhook's URL, which a deployment has stored. `client` is a boto3 SSM client."""
     name = f"/regrow/{cluster}/slack-webhook"
     with translate_errors("SSM", f"GetParameter {name}"):
-        return str(client.get_parameter(Name=name, WithDecryption=True)["Parameter"]["Value"])
+        answer = client.get_parameter(Name=name, WithDecryption=True)
+        return str(answer["Parameter"]["Value"])
 
 
 def post(url: str, payload: Mapping[str, str]) -> None:
