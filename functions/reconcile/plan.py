@@ -1,4 +1,14 @@
-"""The steps of a plan. Each step says what it changes and why."""
+"""The steps of a plan. Each step says what it changes and why.
+
+A plan passes through these modules:
+
+1. `planner.py` and `plans/` make it, without any call.
+2. `guards.py` may refuse it.
+3. `execute.py` runs its steps, with the code in `steps/`.
+
+Each step has a `reason`, which goes into the log and the history. A step with a `node_uid` changes
+only the Node with that uid, never a newer one of that name.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +30,11 @@ LATER = timedelta(seconds=10)
 
 @dataclass(frozen=True)
 class OpenCase:
-    """Open a case for the dead machine, and take one of the cluster's slots for clean-ups."""
+    """Open a case for the dead machine, and take one of the cluster's slots for clean-ups.
+
+    `group` and `node_name` are None if the machine has no group or no Node. The `role` decides
+    about the slot, because all control planes share one slot of their own.
+    """
 
     instance: InstanceId
     group: str | None
@@ -194,7 +208,11 @@ class AlertDrainTimedOut:
 
 @dataclass(frozen=True)
 class ExtendJoinDeadline:
-    """Store until when the machine may join, and when a pass last saw it joining."""
+    """Store until when the machine may join, and when a pass last saw it joining.
+
+    The `role` says where it is stored. A worker has its own admission, and control planes share
+    one.
+    """
 
     admission: Admission
     role: Role
@@ -255,7 +273,10 @@ class AdmitToEtcd:
 
 @dataclass(frozen=True)
 class UploadJoinCertificates:
-    """Let a healthy control plane upload the cluster's certificates for one admitted machine."""
+    """Let a healthy control plane upload the cluster's certificates for one admitted machine.
+
+    `instance` is the machine that joins, and `asked` is the control plane that uploads them.
+    """
 
     instance: InstanceId
     asked: InstanceId
@@ -267,6 +288,9 @@ class DeleteJoinCertificates:
     """Delete the uploaded certificates, and let the next machine be admitted.
 
     If this fails, a later pass repeats it. The other steps do not wait for it.
+
+    `instance` is the machine that was admitted, and `asked` is the control plane that deletes the
+    certificates. If `asked` is None, the certificates and the admission stay for now.
     """
 
     instance: InstanceId
@@ -305,6 +329,8 @@ class RemoveEtcdMember:
     """Let another control plane, the `executor`, remove this member from etcd.
 
     It refuses if the quorum does not hold at that moment.
+
+    `dead` means that the member's machine is dead or missing, or that the member does not answer.
     """
 
     member: EtcdMember
@@ -318,6 +344,8 @@ class BlockedByEtcd:
     """Wait, because the members of etcd must not change now.
 
     `sends_alert` is false if the wait will probably be over in a moment.
+
+    `subject` is the machine or the etcd member that has to wait.
     """
 
     subject: str
@@ -412,6 +440,8 @@ class RestartService:
     """Let the machine restart its kubelet or its container runtime.
 
     The attempt counts even if the machine cannot be reached.
+
+    `service` is `kubelet` or `runtime`. `record` is the repair record without this attempt.
     """
 
     record: RepairRecord
@@ -451,7 +481,11 @@ class AlertUnrepairable:
 
 @dataclass(frozen=True)
 class Requeue:
-    """End the pass here, and order the next one. Nothing else can be done now."""
+    """End the pass here, and order the next one. Nothing else can be done now.
+
+    `after` is the time until the next pass, such as IMMEDIATELY, SOON or LATER. Steps after a
+    Requeue never run.
+    """
 
     after: timedelta
     reason: str
@@ -541,6 +575,8 @@ def name_of(step: Step) -> str:
     """Return the name of the step in histories, answers and logs.
 
     Programs read these names, so they never change.
+
+    Many of them differ from the name of the class. For example, TaintOutOfService is `Fence`.
     """
     return _NAMES.get(type(step), type(step).__name__)
 
@@ -592,8 +628,8 @@ class Plan:
     @property
     def only_writes_records(self) -> bool:
         """Return whether the plan changes nothing except repair records."""
-        notes = RecordUnhealthy | DeleteRepairRecord | Requeue | SendHeartbeat | BlockedByEtcd
-        return all(isinstance(step, notes) for step in self.steps)
+        harmless = RecordUnhealthy | DeleteRepairRecord | Requeue | SendHeartbeat | BlockedByEtcd
+        return all(isinstance(step, harmless) for step in self.steps)
 
     @property
     def only_revokes_token(self) -> bool:
@@ -602,6 +638,7 @@ class Plan:
 
     @property
     def sends_heartbeats(self) -> bool:
+        """Return whether the plan extends a lifecycle hook."""
         return any(isinstance(step, SendHeartbeat) for step in self.steps)
 
     @property

@@ -44,7 +44,11 @@ from functions.reconcile.plans.unhealthy import plan_recovery, plan_repair
 
 
 def make_plan(verdict: Verdict, facts: Facts, policy: Policy) -> Plan:
-    """Return the steps that the verdict requires, given what is left of the machine."""
+    """Return the steps that the verdict requires, given what is left of the machine.
+
+    The plan may be empty. The guards have not checked it yet. Steps that concern etcd are added in
+    plans/control_plane.py.
+    """
     match verdict.kind:
         case VerdictKind.DEAD:
             return plan_cleanup(verdict, facts)
@@ -66,9 +70,13 @@ def make_plan(verdict: Verdict, facts: Facts, policy: Policy) -> Plan:
 
 
 def _plan_worker_join(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[Step, ...]:
-    """Plan the join of a worker.
+    """Plan the join of a worker. Its deadline is the first of these that applies:
 
-    Its time to join begins with the first pass that could admit it.
+    1. The end of the operator's invitation, if the machine has one.
+    2. The deadline of its stored admission, extended by time in which no pass could work.
+    3. `policy.join_deadline` from now. So its time begins with the first pass that could admit it.
+
+    In a group that Regrow only observes, the third counts from the launch instead.
     """
     if isinstance(facts.invitation, Invitation):
         return plan_join(verdict, facts, facts.invitation.until)
@@ -98,9 +106,11 @@ def plan_heartbeats(verdict: Verdict, facts: Facts) -> Plan:
 
 
 def _plan_undecided(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
-    """Call `mint` again for a machine that is still joining. It decides about the token.
+    """Return the steps for a machine without a verdict.
 
-    For a control plane, only the pass over all control planes does this, because it sees etcd.
+    If a retry may help, only order the next pass. Otherwise call `mint` again for a machine that is
+    still joining, because `mint` decides about the token. For a control plane, only the pass over
+    all control planes does this, because it sees etcd.
     """
     again = Requeue(LATER, verdict.reason)
     if verdict.retry_may_help:
@@ -149,11 +159,15 @@ def _plan_recovered(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
     """Put a machine back into service that was dead or leaving, and now stays.
 
     Register it with its load balancers, remove Regrow's marks from its Node and close its case.
+
+    A machine that was healthy all along needs none of these steps. It may still wait for its
+    serving certificate.
     """
     node = facts.node
     steps: list[Step] = []
     in_service = verdict.member is not None and verdict.member.in_service
-    if isinstance(node, Node) and (facts.case or facts.is_user_provisioned or in_service):
+    belongs_in_service = facts.case or facts.is_user_provisioned or in_service
+    if isinstance(node, Node) and belongs_in_service:
         reason = "the instance runs and stays in service"
         if is_last_schedulable(facts):
             reason = "AWS only recommends to leave it, and no other worker accepts pods"
@@ -182,7 +196,9 @@ def _register_again(
     replaced.
     """
     group = verdict.group
-    if group is None or not group.load_balancers or REGISTER_PROCESS in group.suspended_processes:
+    if group is None or not group.load_balancers:
+        return ()
+    if REGISTER_PROCESS in group.suspended_processes:
         return ()
     marks = {FENCED_ANNOTATION, DRAINING_ANNOTATION}
     if facts.case is None and marks.isdisjoint(node.annotations):
@@ -193,7 +209,8 @@ def _register_again(
 def _await_serving_certificate(facts: Facts) -> tuple[Step, ...]:
     """Wait until the kubelet asks for its serving certificate.
 
-    It may do so when its machine is already in service.
+    It may do so when its machine is already in service. The wait ends SERVING_CERTIFICATE_WITHIN
+    after the approval of the client certificate.
     """
     if not isinstance(facts.instance, Instance):
         return ()
@@ -204,7 +221,8 @@ def _await_serving_certificate(facts: Facts) -> tuple[Step, ...]:
     if approval is None or approval.client_approved_at is None:
         return ()
     is_decided = approval.serving_approved_at or approval.denial_reason
-    if is_decided or facts.observed_at > approval.client_approved_at + SERVING_CERTIFICATE_WITHIN:
+    waits_until = approval.client_approved_at + SERVING_CERTIFICATE_WITHIN
+    if is_decided or facts.observed_at > waits_until:
         return ()
     reason = "it has not asked for its serving certificate"
     return (ApproveCertificates(facts.instance_id, reason), Requeue(SOON, reason))

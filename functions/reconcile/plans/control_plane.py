@@ -89,6 +89,9 @@ def plan_control_plane(
     """Return the steps for one control plane, none if it is healthy.
 
     If the state of etcd is unknown, a dead, leaving or joining machine only gets heartbeats.
+
+    `snapshot_every` is the interval of etcd's snapshots. Before a member is removed, the plan takes
+    a snapshot if one is due.
     """
     changes_members = verdict.kind in (
         VerdictKind.DEAD,
@@ -115,11 +118,11 @@ def plan_orphan(orphan: EtcdMember, state: ControlPlaneState, snapshot_every: ti
     """Remove a member that belongs to no machine, unless a joining machine could own it."""
     if state.joining:
         joining = ", ".join(sorted(state.joining))
-        return Plan((Requeue(LATER, f"{orphan} may belong to {joining}, which is joining"),))
+        wait = Requeue(LATER, f"{orphan} may belong to {joining}, which is joining")
+        return Plan((wait,))
     because = "it belongs to no machine"
-    return Plan(
-        _remove_member(orphan, state, because, snapshot_every, subject=str(orphan), dead=True)
-    )
+    removal = _remove_member(orphan, state, because, snapshot_every, subject=str(orphan), dead=True)
+    return Plan(removal)
 
 
 def urgency(verdict: Verdict, facts: Facts) -> int:
@@ -139,7 +142,9 @@ def urgency(verdict: Verdict, facts: Facts) -> int:
         VerdictKind.UNMANAGED,
     )
     is_started = facts.case is not None or has_open_join(facts)
-    return 2 * order.index(verdict.kind) + (0 if is_started else 1)
+    # Each kind has two ranks: the first for started work, and the second for new work.
+    rank_of_kind = 2 * order.index(verdict.kind)
+    return rank_of_kind if is_started else rank_of_kind + 1
 
 
 def needs_pass(
@@ -149,6 +154,9 @@ def needs_pass(
 
     `state` is None if etcd was not read. A dead machine then always counts, because it may still
     have an etcd member.
+
+    An open case, an open join, conflicting data or an admission to end always count. So do leaving
+    and joining machines. Any other machine counts only if there is something left to do for it.
     """
     if facts.case or has_open_join(facts) or verdict.has_conflicting_data:
         return True
@@ -177,7 +185,8 @@ def admission_of(facts: Facts, state: ControlPlaneState) -> Admission | None:
     admission = state.admission
     if not isinstance(admission, Admission):
         return None
-    return admission if admission.matches(facts.instance_id, _launched_at(facts)) else None
+    launched_at = _launched_at(facts)
+    return admission if admission.matches(facts.instance_id, launched_at) else None
 
 
 def _launched_at(facts: Facts) -> datetime:
@@ -202,14 +211,23 @@ def release_admission(facts: Facts, state: ControlPlaneState) -> tuple[Step, ...
 def _plan_dead(
     verdict: Verdict, facts: Facts, state: ControlPlaneState, snapshot_every: timedelta
 ) -> tuple[Step, ...]:
-    """Clean up a dead control plane, and remove its etcd member before its Node."""
+    """Clean up a dead control plane, and remove its etcd member before its Node.
+
+    The plan is that of a dead worker, with these changes:
+
+    - The case gets the role of a control plane, so that it takes their shared slot.
+    - The machine leaves its load balancers first, and its admission ends.
+    - Its etcd member is removed if its data is lost. A stopped machine normally keeps its member.
+    - If etcd blocks the removal, all later steps wait.
+    """
     machine = facts.instance_id
     member = state.member_by_instance.get(machine)
     steps = plan_cleanup(verdict, facts).steps
     # A stopped machine that waits in a lifecycle hook ends with the hook. Its data is lost then, so
     # its member goes too.
     waits_in_hook = verdict.member is not None and verdict.member.waits_in_any_hook
-    if member and (verdict.terminated or (facts.stopped and waits_in_hook)):
+    loses_data = verdict.terminated or (facts.stopped and waits_in_hook)
+    if member and loses_data:
         if not facts.case and not _contains(steps, OpenCase):
             group = verdict.group.name if verdict.group else None
             opening = OpenCase(machine, group, member.name or None, verdict.reason)
@@ -228,19 +246,24 @@ def _plan_dead(
             # Remove a dead learner without a case, because it never had a vote. The control plane
             # that has the slot may wait for this.
             return (*removal, Requeue(SOON, "a dead learner is removed first"))
-        steps = _insert_before(
-            steps,
-            (WaitForDetach, DeleteNode, CompleteLifecycleAction, FreeCleanupSlot, Requeue),
-            removal,
+        after_removal = (
+            WaitForDetach,
+            DeleteNode,
+            CompleteLifecycleAction,
+            FreeCleanupSlot,
+            Requeue,
         )
+        steps = _insert_before(steps, after_removal, removal)
     elif facts.case and facts.case.phase is Phase.CLEANING and verdict.terminated:
         because = "etcd has no member of it, so the next control plane can join"
         steps = (FreeCleanupSlot(machine, because), *steps)
-    cases = [replace(step, role=Role.CONTROL_PLANE) for step in steps if isinstance(step, OpenCase)]
+    openings = [step for step in steps if isinstance(step, OpenCase)]
+    cases = [replace(step, role=Role.CONTROL_PLANE) for step in openings]
     # Deregister the machine first, so that no API request reaches it.
     deregistration = [step for step in steps if isinstance(step, DeregisterTargets)]
     others = [step for step in steps if not isinstance(step, OpenCase | DeregisterTargets)]
-    return _cut_after_block((*cases, *deregistration, *release_admission(facts, state), *others))
+    release = release_admission(facts, state)
+    return _cut_after_block((*cases, *deregistration, *release, *others))
 
 
 def _plan_leaving(
@@ -258,6 +281,11 @@ def _plan_leaving(
 
     The machine does not end before another API server is healthy, and before an earlier machine is
     replaced. If AWS interrupts it, Regrow cannot wait.
+
+    The member is removed right before the terminate hook is completed. A hook may be missing,
+    because AWS interrupts the machine or its group retains it. The member is then removed when the
+    drain is through. While EC2 stops the machine, its member stays for the plan of the dead
+    machine.
     """
     machine = facts.instance_id
     is_balanced = verdict.group is not None and bool(verdict.group.load_balancers)
@@ -291,20 +319,22 @@ def _plan_leaving(
             return (*heartbeats(verdict, facts), *revocation, wait)
         targets = deregister(verdict, facts) if _contains(removal, RemoveEtcdMember) else ()
         others = [step for step in steps if not isinstance(step, DeregisterTargets)]
-        return _cut_after_block(
-            _insert_before(others, (CompleteLifecycleAction,), (*targets, *removal))
-        )
+        with_removal = _insert_before(others, (CompleteLifecycleAction,), (*targets, *removal))
+        return _cut_after_block(with_removal)
     if facts.draining_since is None:
         return steps
     is_retained = verdict.member is not None and verdict.member.retained
-    pods_end = any(isinstance(step, Requeue) and step.after == SOON for step in steps)
-    if (is_interrupted and not pods_end) or (is_retained and _is_empty(facts) and not blocker):
-        return _cut_after_block(_insert_before(steps, (Requeue,), removal))
+    pods_are_ending = any(isinstance(step, Requeue) and step.after == SOON for step in steps)
+    is_drained_for_interruption = is_interrupted and not pods_are_ending
+    is_retained_and_may_leave = is_retained and _is_empty(facts) and not blocker
+    if is_drained_for_interruption or is_retained_and_may_leave:
+        with_removal = _insert_before(steps, (Requeue,), removal)
+        return _cut_after_block(with_removal)
     return steps
 
 
 def _is_empty(facts: Facts) -> bool:
-    """Return whether no pod is left that a drain waits for."""
+    """Return whether no pod is left that a drain waits for. Unread pods count as still there."""
     if isinstance(facts.pods, Unknown):
         return False
     return not any(pod.blocks_drain for pod in facts.pods)
@@ -316,7 +346,8 @@ def _plan_joining(
     """Let the machine join when it is its turn, and give up its launch at its deadline.
 
     It goes into service when its Node is Ready, its etcd member votes and its API server is
-    healthy.
+    healthy. The deadline begins with its admission. So a machine that waits for its turn has no
+    deadline.
     """
     member = state.member_by_instance.get(facts.instance_id)
     stored = admission_of(facts, state)
@@ -338,7 +369,8 @@ def _plan_joining(
     # A Ready Node is not enough. The machine must give up its turn at the deadline, because no
     # other one can join until then.
     if missing and facts.observed_at >= deadline:
-        steps = (*heartbeats(verdict, facts), *plan_failed_launch(verdict, facts, missing))
+        giving_up = plan_failed_launch(verdict, facts, missing)
+        steps = (*heartbeats(verdict, facts), *giving_up)
     if _contains(steps, AlertLaunchFailed):
         return _give_up_launch(steps, member, verdict, facts, state, snapshot_every)
     if _ends_join(steps) and missing:
@@ -352,11 +384,13 @@ def _plan_joining(
     if _ends_join(steps):
         return _delete_certificates(steps, facts, state)
     if _contains(steps, IssueJoinToken, ApproveCertificates):
-        steps = _insert_before(steps, (Requeue,), _register(verdict, facts, state))
+        registration = _register(verdict, facts, state)
+        steps = _insert_before(steps, (Requeue,), registration)
     return steps
 
 
 def _wait_to_join(facts: Facts, state: ControlPlaneState, blocker: str) -> Step:
+    """Return the step with which a machine waits to join. A long wait may cause an alert."""
     others = _joining_before(facts, state)
     admission = state.admission
     if others and isinstance(admission, Admission) and facts.observed_at < admission.deadline:
@@ -409,7 +443,11 @@ def _give_up_launch(
     state: ControlPlaneState,
     snapshot_every: timedelta,
 ) -> tuple[Step, ...]:
-    """Add the removal of the machine from the load balancer and from etcd."""
+    """Add the removal of the machine from the load balancer and from etcd.
+
+    `steps` is the plan that gives up the launch. The machine is deregistered first, and its member
+    is removed before its launch is abandoned. If etcd blocks that removal, all later steps wait.
+    """
     machine = facts.instance_id
     group = verdict.group
     if isinstance(facts.node, Node) and not _contains(steps, CompleteLifecycleAction):
@@ -419,7 +457,8 @@ def _give_up_launch(
     targets = state.registered_targets
     may_be_registered = isinstance(targets, Unknown) or machine in targets
     if group and group.load_balancers and may_be_registered:
-        steps = (DeregisterTargets(machine, group.load_balancers, "it is given up"), *steps)
+        deregistration = DeregisterTargets(machine, group.load_balancers, "it is given up")
+        steps = (deregistration, *steps)
     if member:
         because = "its launch is given up"
         removal = _remove_member(
@@ -432,16 +471,21 @@ def _give_up_launch(
 def _plan_unhealthy(
     verdict: Verdict, facts: Facts, state: ControlPlaneState, policy: Policy
 ) -> tuple[Step, ...]:
-    """Repair an unhealthy machine. Reboot or replace it only if etcd and the API do not need it."""
+    """Repair an unhealthy machine. Reboot or replace it only if etcd and the API do not need it.
+
+    If they need it, the steps end before the reboot or the replacement, and the operator gets an
+    alert. A restart of the kubelet or of the runtime does not wait.
+    """
     machine = facts.instance_id
     silenced_by = _silenced_by(verdict, facts, state)
     steps = plan_repair(verdict, facts, policy.repair, silenced_by=silenced_by)
-    first = _index_of(steps, (RebootInstance, ReplaceInstance))
-    reason = downtime_blocker(facts, state) if first < len(steps) else None
+    first_downtime = _index_of(steps, (RebootInstance, ReplaceInstance))
+    causes_downtime = first_downtime < len(steps)
+    reason = downtime_blocker(facts, state) if causes_downtime else None
     if reason is None:
         return steps
     text = f"{machine} is unhealthy, but cannot be replaced now: {reason}"
-    return (*steps[:first], BlockedByEtcd(machine, text))
+    return (*steps[:first_downtime], BlockedByEtcd(machine, text))
 
 
 def _silenced_by(verdict: Verdict, facts: Facts, state: ControlPlaneState) -> str | None:
@@ -463,21 +507,37 @@ def _silenced_by(verdict: Verdict, facts: Facts, state: ControlPlaneState) -> st
 
 
 def _is_unhealthy_target(facts: Facts, state: ControlPlaneState) -> bool:
-    """Return whether the API's load balancer sends the machine no requests."""
+    """Return whether the API's load balancer sends the machine no requests.
+
+    If the load balancer could not be read, the result is False.
+    """
     targets = state.healthy_targets
     return not isinstance(targets, Unknown) and facts.instance_id not in targets
 
 
 def _member_problem(member: EtcdMember) -> str:
-    return f"has raised {', '.join(member.alarms)}" if member.alarms else "does not answer"
+    """Describe what is wrong with an unhealthy member: its alarms, or that it does not answer."""
+    if not member.alarms:
+        return "does not answer"
+    alarms = ", ".join(member.alarms)
+    return f"has raised {alarms}"
 
 
 def downtime_blocker(facts: Facts, state: ControlPlaneState) -> str | None:
-    """Return why a control plane must not stop now, None if the others can do without it."""
+    """Return why a control plane must not stop now, None if the others can do without it.
+
+    It may stop only if all of these hold:
+
+    - The state of etcd is known, and so is the machine's own member.
+    - No control plane is joining.
+    - etcd can do without the member; see `quorum.downtime_blocker`.
+    - Another API server is a healthy target of the load balancer.
+    """
     if isinstance(state.etcd, Unknown) or state.unknown_reason:
         return f"unknown: {state.unknown_reason}"
     if state.joining:
-        return f"{', '.join(sorted(state.joining))} is joining"
+        joining = ", ".join(sorted(state.joining))
+        return f"{joining} is joining"
     member = state.member_by_instance.get(facts.instance_id)
     if member is None:
         return "Regrow does not know which etcd member is its own"
@@ -492,14 +552,15 @@ def replacement_blocker(
     """Return why etcd cannot spare this member yet, None if it can.
 
     The reason is an earlier machine that has no replacement yet. A learner never waits, because it
-    has no vote, and nobody else can join beside it.
+    has no vote, and no other machine can join beside it. An unhealthy member does not wait either.
     """
     if isinstance(state.etcd, Unknown) or verdict.group is None:
         return None
     if member.is_learner or not member.healthy:
         return None
     if others := state.joining - {facts.instance_id}:
-        return f"{', '.join(sorted(others))} is joining"
+        joining = ", ".join(sorted(others))
+        return f"{joining} is joining"
     answering = sum(voter.responds for voter in state.etcd.voters)
     desired = _desired_count(facts)
     if answering < desired:
@@ -528,7 +589,8 @@ def only_api_server(facts: Facts, state: ControlPlaneState) -> str | None:
 def _wait_for_turn(facts: Facts, blocker: str, activity: str, since: datetime) -> Step:
     """Wait for the machine's turn, which normally comes within minutes.
 
-    After _ALERT_AFTER, also send an alert, because the operator may have to help.
+    After _ALERT_AFTER, also send an alert, because the operator may have to help. `activity` stands
+    in the alert between the machine and the time, such as "wants to join since".
     """
     if facts.observed_at - since < _ALERT_AFTER:
         return Requeue(LATER, blocker)
@@ -541,13 +603,18 @@ def join_blocker(verdict: Verdict, facts: Facts, state: ControlPlaneState) -> st
     """Return why the machine must not join now, None if it may.
 
     Beside a dead member, kubeadm would fail and leave a new member behind.
+
+    A machine may join if no other one is joining, and the cluster lacks a control plane. Unless it
+    is an etcd member already, etcd must be healthy too. One of its peers must then be a healthy
+    target of the API's load balancer.
     """
     if isinstance(state.etcd, Unknown):
         return f"unknown: {state.etcd.reason}"
     if isinstance(state.admission, Unknown):
         return f"unknown: {state.admission.reason}"
     if others := _joining_before(facts, state):
-        return f"it waits for its turn: {', '.join(sorted(others))} is joining"
+        joining = ", ".join(sorted(others))
+        return f"it waits for its turn: {joining} is joining"
     if verdict.group is None:
         return "no group lists it"
     desired = _desired_count(facts)
@@ -557,7 +624,8 @@ def join_blocker(verdict: Verdict, facts: Facts, state: ControlPlaneState) -> st
     if facts.instance_id in state.member_by_instance:
         return None
     peers = state.join_peers(desired)
-    if reason := quorum.admission_blocker(state.etcd, wanted=len(peers) + 1):
+    voters_after_join = len(peers) + 1
+    if reason := quorum.admission_blocker(state.etcd, wanted=voters_after_join):
         return f"it waits until etcd is healthy: {reason}"
     if isinstance(state.healthy_targets, Unknown):
         return f"unknown: {state.healthy_targets.reason}"
@@ -569,7 +637,11 @@ def join_blocker(verdict: Verdict, facts: Facts, state: ControlPlaneState) -> st
 def missing_to_serve(
     verdict: Verdict, facts: Facts, state: ControlPlaneState, member: EtcdMember | None
 ) -> str | None:
-    """Return why a machine with a Ready Node is not a full control plane yet, None if it is."""
+    """Return why a machine with a Ready Node is not a full control plane yet, None if it is.
+
+    A full control plane has a healthy voting member, and all its static pods are Ready. If its
+    group has load balancers, it is also a healthy target.
+    """
     if member is None:
         return "its Node is Ready, but etcd has no member of it"
     if member.is_learner:
@@ -599,7 +671,11 @@ def _remove_member(
 ) -> tuple[Step, ...]:
     """Return the steps that remove a member, or a step that reports why it has to stay.
 
-    `since` is when the clean-up began. Until an election is over, a missing leader causes no alert.
+    A snapshot comes first if one is due. A living leader then hands over to another member. A
+    member that does not answer counts as dead, even if `dead` is false.
+
+    `subject` names the machine or the member in the alert. `since` is when the clean-up began.
+    Until an election is over, a missing leader causes no alert.
     """
     etcd = state.etcd
     executor = _executor(member, state)
@@ -624,7 +700,7 @@ def _remove_member(
 
 
 def _executor(member: EtcdMember, state: ControlPlaneState) -> InstanceId | None:
-    """Return the control plane that is asked to change etcd.
+    """Return the control plane that is asked to change etcd, or None if there is none.
 
     No machine removes its own member. If the machine that answered for etcd owns the member,
     another healthy voter is asked.
@@ -644,7 +720,11 @@ def _executor(member: EtcdMember, state: ControlPlaneState) -> InstanceId | None
 def _removal_blocker(
     etcd: Etcd, member: EtcdMember, state: ControlPlaneState, *, dead: bool
 ) -> str | None:
-    """Return why a member must stay, None if etcd can do without it."""
+    """Return why a member must stay, None if etcd can do without it.
+
+    `quorum.py` has the rules of etcd. In addition, a voter waits until members without a machine
+    are removed.
+    """
     if member.is_learner:
         return quorum.learner_removal_blocker(etcd, member)
     if blocker := quorum.removal_blocker(etcd, member, dead=dead):
@@ -656,17 +736,22 @@ def _removal_blocker(
 
 
 def plan_snapshot(state: ControlPlaneState, snapshot_every: timedelta) -> Plan:
-    """Plan the regular snapshot of etcd, if it is due."""
+    """Plan the regular snapshot of etcd, if it is due.
+
+    Unlike the snapshot before a removal, this step orders further passes until its result is known.
+    """
     due = _snapshot(state, snapshot_every, f"there is none younger than {snapshot_every}")
     if due is None:
         return Plan()
-    return Plan((replace(due, wait_for_result=True),))
+    awaited = replace(due, wait_for_result=True)
+    return Plan((awaited,))
 
 
 def _snapshot(state: ControlPlaneState, every: timedelta, reason: str) -> TakeSnapshot | None:
     """Return the step for a snapshot, None if the last one is young enough.
 
-    Also return None if the state of etcd or the age of the last snapshot is unknown.
+    Also return None if the state of etcd or the age of the last snapshot is unknown. The snapshot
+    is overdue if there is none yet, or if the last one is two intervals old.
     """
     if state.unknown_reason or state.queried_instance is None:
         return None
@@ -707,7 +792,10 @@ def _delete_certificates(
 
 
 def _ends_join(steps: Sequence[Step]) -> bool:
-    """Return whether the plan brings a machine into service, or ends its join."""
+    """Return whether the plan brings a machine into service, or ends its join.
+
+    A plan that abandons the launch counts too, because it completes the launch hook.
+    """
     enters_service = any(
         isinstance(step, CompleteLifecycleAction) and step.transition is Transition.LAUNCHING
         for step in steps
@@ -716,12 +804,16 @@ def _ends_join(steps: Sequence[Step]) -> bool:
 
 
 def _contains(steps: Sequence[Step], *kinds: type[Step]) -> bool:
+    """Return whether there is a step of any of these kinds."""
     return any(isinstance(step, kinds) for step in steps)
 
 
 def _index_of(steps: Sequence[Step], kinds: tuple[type[Step], ...]) -> int:
     """Return the index of the first step of these kinds, or the number of steps."""
-    return next((n for n, step in enumerate(steps) if isinstance(step, kinds)), len(steps))
+    for index, step in enumerate(steps):
+        if isinstance(step, kinds):
+            return index
+    return len(steps)
 
 
 def _insert_before(
@@ -729,7 +821,9 @@ def _insert_before(
 ) -> tuple[Step, ...]:
     """Insert steps before the first step of these kinds, or at the end."""
     index = _index_of(steps, kinds)
-    return (*steps[:index], *inserted, *steps[index:])
+    before = steps[:index]
+    after = steps[index:]
+    return (*before, *inserted, *after)
 
 
 def _cut_after_block(steps: Sequence[Step]) -> tuple[Step, ...]:

@@ -43,13 +43,20 @@ QUICK_FOR = timedelta(minutes=10)
 
 
 def plan_cleanup(verdict: Verdict, facts: Facts) -> Plan:
-    """Remove what is left of a dead machine, then wait until its group is complete again."""
+    """Remove what is left of a dead machine, then wait until its group is complete again.
+
+    The first pass that finds something to remove opens a case. After the clean-up, the slot is
+    freed, and the case enters the phase REPLACING. It closes when the group is complete.
+
+    A stopped machine keeps its Node and its case, because it may be started again.
+    """
     case = facts.case
     cleanup = _cleanup_steps(verdict, facts)
     is_replacing = case is not None and case.phase is Phase.REPLACING
     if is_replacing and not cleanup:
         waiting = _replacing(verdict, facts) if verdict.terminated else (STOPPED,)
-        return Plan((*_revoke_token(verdict, facts), *_requeue_if_recent(waiting, facts)))
+        revocation = _revoke_token(verdict, facts)
+        return Plan((*revocation, *_requeue_if_recent(waiting, facts)))
     if not case and not cleanup:
         return Plan(_revoke_token(verdict, facts))
 
@@ -61,12 +68,14 @@ def plan_cleanup(verdict: Verdict, facts: Facts) -> Plan:
     steps += cleanup
     if not verdict.terminated:
         steps.append(FreeCleanupSlot(facts.instance_id, "a stopped machine needs nothing more"))
-        return Plan((*steps, *_requeue_if_recent((STOPPED,), facts)))
+        requeue = _requeue_if_recent((STOPPED,), facts)
+        return Plan((*steps, *requeue))
     steps.append(FreeCleanupSlot(facts.instance_id, "nothing is left of it in the cluster"))
     steps += _revoke_token(verdict, facts)
     if is_replacing and isinstance(facts.node, Node):
         stays = f"Node {facts.node.name} is being deleted; if it stays, check its finalizers"
-        steps += _requeue_if_recent((Requeue(NODE_STAYS, stays),), facts)
+        check_again = Requeue(NODE_STAYS, stays)
+        steps += _requeue_if_recent((check_again,), facts)
     elif not _others_are_cleaned_up(facts):
         incomplete = Requeue(SOON, "its group may not be complete yet")
         steps += _requeue_if_recent((incomplete,), facts)
@@ -90,14 +99,22 @@ def _revoke_token(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
     """
     has_lasting_record = any(join.keep_until is None for join in facts.join_records)
     if has_open_join(facts) or (verdict.terminated and has_lasting_record):
-        return (
-            RevokeJoinToken(facts.instance_id, "it has ended, so its token and bundle are deleted"),
-        )
+        reason = "it has ended, so its token and bundle are deleted"
+        return (RevokeJoinToken(facts.instance_id, reason),)
     return ()
 
 
 def _cleanup_steps(verdict: Verdict, facts: Facts) -> list[Step]:
-    """Return the steps that remove what is left of a dead machine."""
+    """Return the steps that remove what is left of a dead machine. They come in this order:
+
+    1. Cordon the Node and taint it out of service.
+    2. Delete its pods.
+    3. Deregister the instance from its load balancers.
+    4. If it is terminated, wait for its volumes and delete the Node.
+    5. If it is terminated or stopped, complete the lifecycle hook that holds it.
+
+    An empty list means that nothing is left.
+    """
     machine = facts.instance_id
     group = verdict.group
     case = facts.case
@@ -106,9 +123,8 @@ def _cleanup_steps(verdict: Verdict, facts: Facts) -> list[Step]:
     if node and not (node.out_of_service and node.unschedulable):
         steps.append(TaintOutOfService(node.name, node.uid, verdict.reason))
     if node:
-        pods = tuple(
-            pod for pod in facts.known_pods if not (pod.finished or _created_after_death(pod, case))
-        )
+        unfinished = (pod for pod in facts.known_pods if not pod.finished)
+        pods = tuple(pod for pod in unfinished if not _created_after_death(pod, case))
         if pods:
             steps.append(DeletePods(node.name, pods, "their machine is dead"))
     is_cleaned = case is not None and case.phase is Phase.REPLACING
@@ -155,11 +171,17 @@ def _others_are_cleaned_up(facts: Facts) -> bool:
     """
     if isinstance(facts.stored, Unknown):
         return False
-    return len(facts.stored.in_flight - {facts.instance_id}) > 1
+    others = facts.stored.in_flight - {facts.instance_id}
+    return len(others) > 1
 
 
 def _replacing(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
-    """Return the steps for a machine of which nothing is left, until its group is complete."""
+    """Return the steps for a machine of which nothing is left, until its group is complete.
+
+    The case closes when the group has its desired capacity in service, and all its Nodes are Ready.
+    Without a group, it closes at once, because nothing replaces the machine. No steps mean that
+    only the sweep checks again.
+    """
     machine = facts.instance_id
     group = verdict.group
     if facts.is_user_provisioned:
@@ -172,7 +194,9 @@ def _replacing(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
         reason = "its group is gone, so nothing replaces it"
         return (CloseCase(machine, reason, archives_instance=True),)
     if missing := missing_capacity(group):
-        return () if _others_are_cleaned_up(facts) else (Requeue(SOON, missing),)
+        if _others_are_cleaned_up(facts):
+            return ()
+        return (Requeue(SOON, missing),)
     if isinstance(facts.nodes_ready, Unknown):
         return (Requeue(LATER, facts.nodes_ready.reason),)
     if missing := missing_readiness(group, facts.nodes_ready):

@@ -34,17 +34,18 @@ def heartbeats(verdict: Verdict, facts: Facts) -> tuple[SendHeartbeat, ...]:
     transitions: tuple[Transition, ...] = tuple(Transition)
     if is_forgotten:
         transitions = (Transition.TERMINATING,) if verdict.is_control_plane else ()
+    holding = [transition for transition in transitions if verdict.waits_in_hook(transition)]
     return tuple(
         SendHeartbeat(facts.instance_id, group.name, transition, verdict.reason)
-        for transition in transitions
-        if verdict.waits_in_hook(transition)
+        for transition in holding
     )
 
 
 def abandon_launch(verdict: Verdict, facts: Facts, because: str) -> tuple[Step, ...]:
     """Abandon a launch. After several failures in a row, suspend the launches of the group.
 
-    If the operator has suspended the launches already, that suspension stays as it is.
+    If the operator has suspended the launches already, that suspension stays as it is. There are no
+    steps if no launch hook holds the machine.
     """
     machine = facts.instance_id
     group = verdict.group

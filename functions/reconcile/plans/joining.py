@@ -46,6 +46,14 @@ def plan_join(
 
     Its launch is given up at `until`. The `extensions` store this deadline. They are part of the
     plan as long as the machine can still be admitted.
+
+    The first of these cases applies:
+
+    1. A certificate was denied: the launch is given up.
+    2. The Node is Ready: the machine goes into service.
+    3. The deadline has come: the launch is given up, unless the machine was healthy before.
+    4. The machine joins by itself: Regrow only waits.
+    5. Otherwise the machine gets a token, or its certificate requests are decided.
     """
     # An instance that EC2 does not know cannot join.
     if not isinstance(facts.instance, Instance):
@@ -71,9 +79,10 @@ def plan_join(
         if _was_in_service(facts, launched_at):
             reason = f"{progress}; it was healthy before, so the timeout of its hook counts"
             return (Requeue(LATER, reason),)
-        because = f"{progress}, {facts.observed_at - launched_at} after its launch"
-        alone = facts.observed_at >= until + SIMULTANEOUS_WITHIN
-        waiting = _wait_for_other_failures(verdict, facts, because, alone=alone)
+        since_launch = facts.observed_at - launched_at
+        because = f"{progress}, {since_launch} after its launch"
+        has_waited_for_others = facts.observed_at >= until + SIMULTANEOUS_WITHIN
+        waiting = _wait_for_other_failures(verdict, facts, because, alone=has_waited_for_others)
         return (
             *steps,
             *extensions,
@@ -82,7 +91,12 @@ def plan_join(
 
     if by_itself:
         return (*steps, *extensions, Requeue(SOON, progress))
-    if join and join.state is JoinState.ISSUED and not join.token_is_valid(facts.observed_at):
+    token_runs_out = (
+        join is not None
+        and join.state is JoinState.ISSUED
+        and not join.token_is_valid(facts.observed_at)
+    )
+    if token_runs_out:
         # A new token replaces the old one, and with it all requests that were made with it.
         reason = "it may have asked for its certificates before its token runs out"
         steps.append(ApproveCertificates(facts.instance_id, reason))
@@ -108,23 +122,30 @@ def has_open_join(facts: Facts) -> bool:
 def extend_deadline(
     admission: Admission, before: Admission | None, role: Role
 ) -> tuple[ExtendJoinDeadline, ...]:
-    """Store the join deadline, unless it was stored less than _STORED_EVERY ago."""
+    """Store the join deadline, unless it was stored less than _STORED_EVERY ago.
+
+    `before` is the admission that the table has now. None means that this is the first one.
+    """
     if before and admission.updated_at - before.updated_at < _STORED_EVERY:
         return ()
-    return (
-        ExtendJoinDeadline(admission, role, f"it may join until {admission.deadline:%H:%M:%S}Z"),
-    )
+    reason = f"it may join until {admission.deadline:%H:%M:%S}Z"
+    return (ExtendJoinDeadline(admission, role, reason),)
 
 
 def _joined(verdict: Verdict, facts: Facts, join: JoinRecord | None) -> tuple[Step, ...]:
-    """Return the last steps for a machine whose Node is Ready."""
+    """Return the last steps for a machine whose Node is Ready.
+
+    They complete its launch hook, reset the group's failed launches, approve its certificates and
+    delete its token. Each step is there only if it has something to do.
+    """
     machine = facts.instance_id
     group = verdict.group
     ready = "its Node is Ready"
     steps: list[Step] = []
     if group and verdict.waits_in_hook(Transition.LAUNCHING):
         steps.append(CompleteLifecycleAction(machine, group.name, Transition.LAUNCHING, ready))
-    if group and any(launch.group == group.name for launch in facts.failed_launches):
+    groups_with_failures = {launch.group for launch in facts.failed_launches}
+    if group and group.name in groups_with_failures:
         steps.append(ResetFailedLaunches(group.name, ready))
     if join:
         steps.append(ApproveCertificates(machine, "its serving certificate may still be asked for"))
@@ -145,6 +166,9 @@ def _wait_for_other_failures(
     there are too many, Regrow suspends further launches before the first one is abandoned.
 
     Control planes join one after another, so they never fail together.
+
+    `alone` means that the time to wait for other failures is over. No steps mean that the launch
+    may be abandoned now.
     """
     group = verdict.group
     if (
@@ -153,11 +177,13 @@ def _wait_for_other_failures(
         or not verdict.waits_in_hook(Transition.LAUNCHING)
     ):
         return ()
-    counted = any(launch.instance == facts.instance_id for launch in facts.failed_launches)
-    if counted and alone:
+    is_counted = any(launch.instance == facts.instance_id for launch in facts.failed_launches)
+    if is_counted and alone:
         return ()
-    count = () if counted else (RecordFailedLaunch(facts.instance_id, group.name, because),)
-    return (*count, Requeue(SOON, f"other launches of {group.name} may fail too"))
+    wait = Requeue(SOON, f"other launches of {group.name} may fail too")
+    if is_counted:
+        return (wait,)
+    return (RecordFailedLaunch(facts.instance_id, group.name, because), wait)
 
 
 def plan_failed_launch(verdict: Verdict, facts: Facts, because: str) -> tuple[Step, ...]:
@@ -169,7 +195,8 @@ def plan_failed_launch(verdict: Verdict, facts: Facts, because: str) -> tuple[St
     group = verdict.group
     steps: list[Step] = []
     if facts.join_records:
-        steps.append(RevokeJoinToken(machine, f"Regrow gives up its launch: {because}"))
+        reason = f"Regrow gives up its launch: {because}"
+        steps.append(RevokeJoinToken(machine, reason))
     if group:
         steps.append(AlertLaunchFailed(machine, group.name, because))
     elif facts.is_user_provisioned:

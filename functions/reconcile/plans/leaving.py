@@ -96,9 +96,9 @@ def plan_departure(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[Step
         because = "it leaves, so its token and bundle are deleted first"
         revoke.append(RevokeJoinToken(machine, because))
     if _is_rebalance_only(verdict):
-        advised = _plan_rebalance(verdict, facts, policy, revoke)
-        if advised is not None:
-            return advised
+        without_drain = _plan_rebalance(verdict, facts, policy, revoke)
+        if without_drain is not None:
+            return without_drain
 
     steps: list[Step] = []
     if hook_group:
@@ -121,7 +121,8 @@ def plan_departure(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[Step
     drain_steps = _next_drain_steps(drain, policy) if drain else ()
     if drain_steps and isinstance(drain_steps[-1], Requeue):
         return (*steps, *drain_steps)
-    timeout = next((step for step in drain_steps if isinstance(step, AlertDrainTimedOut)), None)
+    timeouts = (step for step in drain_steps if isinstance(step, AlertDrainTimedOut))
+    timeout = next(timeouts, None)
     if timeout:
         # The time of the drain is over, so leave out all steps that do not end it.
         steps = []
@@ -139,7 +140,12 @@ def plan_departure(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[Step
 def _plan_rebalance(
     verdict: Verdict, facts: Facts, policy: Policy, revoke: Sequence[Step]
 ) -> tuple[Step, ...] | None:
-    """Return what follows from a rebalance recommendation, None if the machine is drained now."""
+    """Return what follows from a rebalance recommendation, None if the machine is drained now.
+
+    The first pass only records the notice on the Node. A later pass cordons or drains the machine,
+    as the policy says, unless `cordon_blocker` objects. `revoke` has the step that deletes its join
+    token, if there is one.
+    """
     notice = verdict.notice
     node = facts.node if isinstance(facts.node, Node) else None
     if node and notice and facts.draining_since is None:
@@ -171,7 +177,8 @@ def _notice_to_record(node: Node, verdict: Verdict, at: datetime) -> Notice | No
     notice = notice or node.notice
     if notice is None or notice.cause is not Cause.MAINTENANCE:
         return notice
-    return replace(notice, action=_TERMINATE, received_at=_termination_began(node, at) or at)
+    began_at = _termination_began(node, at) or at
+    return replace(notice, action=_TERMINATE, received_at=began_at)
 
 
 def _termination_began(node: Node, at: datetime) -> datetime | None:
@@ -189,6 +196,7 @@ def _termination_began(node: Node, at: datetime) -> datetime | None:
 
 
 def _is_terminated_by_group(verdict: Verdict) -> bool:
+    """Return whether Auto Scaling takes the machine out of service, also into a warm pool."""
     return verdict.member is not None and verdict.member.terminating
 
 
@@ -205,6 +213,7 @@ class _RunningDrain:
 
     @property
     def is_over(self) -> bool:
+        """Return whether the drain has a deadline, and that deadline has come."""
         ends_at = self.schedule.ends_at
         return ends_at is not None and self.facts.observed_at >= ends_at
 
@@ -219,6 +228,9 @@ class _RunningDrain:
 
         Passes come often while most pods end, and when the deadline is near. In between, the
         remaining pods wait for something else, such as a disruption budget.
+
+        The interval is then LATER if the drain has a deadline or EC2 stops the machine. Otherwise
+        it is SLOW_REQUEUE.
         """
         now = self.facts.observed_at
         ends_at = self.schedule.ends_at
@@ -230,6 +242,7 @@ class _RunningDrain:
     def plan_eviction(
         self, *, overdue: bool = False, since: datetime | None = None, in_order: bool = False
     ) -> EvictionPlan:
+        """Decide about each pod of this drain now. `pod_eviction.py` explains the parameters."""
         return plan_eviction(
             self.facts.known_pods,
             self.policy,
@@ -243,6 +256,7 @@ class _RunningDrain:
 def _running_drain(
     node: Node, verdict: Verdict, facts: Facts, policy: Policy
 ) -> _RunningDrain | None:
+    """Return the drain of this Node, or None if its time has not begun yet."""
     since = facts.draining_since
     if _is_terminated_by_group(verdict):
         since = _termination_began(node, facts.observed_at)
@@ -257,13 +271,16 @@ def _next_drain_steps(drain: _RunningDrain, policy: Policy) -> tuple[Step, ...]:
     """Return the next steps of a drain.
 
     If the last step is a Requeue, the drain goes on. Otherwise the machine may end.
+
+    The drain first waits for open requests, then for the pods. With a silent kubelet, it waits for
+    neither. If the pods could not be read, it waits until they can.
     """
     facts = drain.facts
     repair = repair_policy_of(drain.verdict.group, policy.repair)
     is_silent = kubelet_silent_for(facts) >= repair.silent_after
-    requests = None if is_silent else _open_requests(facts, drain.schedule)
-    if requests:
-        return (Requeue(SOON, requests),)
+    wait_reason = None if is_silent else _open_requests(facts, drain.schedule)
+    if wait_reason:
+        return (Requeue(SOON, wait_reason),)
     if isinstance(facts.pods, Unknown):
         return (Requeue(LATER, facts.pods.reason),)
     if is_silent and not drain.is_over:
@@ -272,16 +289,20 @@ def _next_drain_steps(drain: _RunningDrain, policy: Policy) -> tuple[Step, ...]:
 
 
 def _drain_steps(drain: _RunningDrain) -> tuple[Step, ...]:
-    """Return the next steps for a machine whose kubelet can end its pods."""
+    """Return the next steps for a machine whose kubelet can end its pods.
+
+    The steps end with a Requeue while the drain has time and waits for pods. If pods remain after
+    that, the steps end with an alert about them.
+    """
     node = drain.node
     schedule = drain.schedule
     now = drain.facts.observed_at
-    deletes = schedule.deletes_from is not None and now >= schedule.deletes_from
-    has_time = schedule.order_until is None or now < schedule.order_until
+    is_deletion_due = schedule.deletes_from is not None and now >= schedule.deletes_from
+    has_time_for_order = schedule.order_until is None or now < schedule.order_until
     eviction = drain.plan_eviction(
-        overdue=drain.is_over or deletes,
+        overdue=drain.is_over or is_deletion_due,
         since=node.cordoned_since(now),
-        in_order=has_time and not drain.facts.is_stopping,
+        in_order=has_time_for_order and not drain.facts.is_stopping,
     )
     steps: tuple[Step, ...] = ()
     if not drain.is_over:
@@ -291,19 +312,18 @@ def _drain_steps(drain: _RunningDrain) -> tuple[Step, ...]:
             return (*steps, Requeue(after, _waiting(eviction)))
     if not eviction.remaining:
         return steps
-    because = (
-        f"{_list_pods(eviction.remaining)} not gone yet, {now - drain.since} after the drain began"
-    )
+    remaining = _list_pods(eviction.remaining)
+    drained_for = now - drain.since
+    because = f"{remaining} not gone yet, {drained_for} after the drain began"
     if eviction.released_because:
         because += f": {eviction.released_because}"
     # Try all pods once more, because a pause or an outage may have used up the time.
     last_try = drain.plan_eviction()
-    return (
-        *_evict_or_delete(node, last_try, drain.verdict, None),
-        AlertDrainTimedOut(
-            drain.facts.instance_id, because, in_lifecycle_hook=drain.in_lifecycle_hook
-        ),
+    evictions = _evict_or_delete(node, last_try, drain.verdict, None)
+    timeout = AlertDrainTimedOut(
+        drain.facts.instance_id, because, in_lifecycle_hook=drain.in_lifecycle_hook
     )
+    return (*evictions, timeout)
 
 
 def _silent_drain_steps(drain: _RunningDrain) -> tuple[Step, ...]:
@@ -311,15 +331,17 @@ def _silent_drain_steps(drain: _RunningDrain) -> tuple[Step, ...]:
 
     Its pods are evicted, so that new ones start elsewhere. The drain does not wait for them,
     because no kubelet ends them.
+
+    If the terminate hook holds the machine, the remaining pods are reported at once, and the
+    machine may end. Otherwise the drain goes on.
     """
     eviction = drain.plan_eviction()
     steps = _evict_or_delete(drain.node, eviction, drain.verdict, None)
     if not eviction.remaining:
         return steps
-    because = (
-        f"its kubelet has been silent for {kubelet_silent_for(drain.facts)}, and "
-        f"{_list_pods(eviction.remaining)} not gone"
-    )
+    silent_for = kubelet_silent_for(drain.facts)
+    remaining = _list_pods(eviction.remaining)
+    because = f"its kubelet has been silent for {silent_for}, and {remaining} not gone"
     if drain.in_lifecycle_hook:
         timeout = AlertDrainTimedOut(drain.facts.instance_id, because, in_lifecycle_hook=True)
         return (*steps, timeout)
@@ -333,6 +355,10 @@ def drain_schedule(
 
     The drain ends when its hook's deadline is over, or before AWS interrupts the machine. The
     earlier of the two times counts.
+
+    Open requests may end during the first third of the drain. Pods go in the order of their
+    priority during the first two thirds. If the policy deletes the remaining pods, that begins
+    POD_DELETION_TIME before the end, but not in the first half.
     """
     ends: list[datetime] = []
     if verdict.waits_in_hook(Transition.TERMINATING):
@@ -358,6 +384,7 @@ def drain_schedule(
 
 
 def _is_rebalance_only(verdict: Verdict) -> bool:
+    """Return whether the machine leaves only because of a rebalance recommendation."""
     if _is_terminated_by_group(verdict):
         return False
     return verdict.notice is not None and verdict.notice.cause is Cause.REBALANCE
@@ -374,27 +401,37 @@ def deregister(verdict: Verdict, facts: Facts) -> tuple[DeregisterTargets, ...]:
         serving = verdict.group.load_balancers
     else:
         serving = ()
-    return (DeregisterTargets(facts.instance_id, serving, verdict.reason),) if serving else ()
+    if not serving:
+        return ()
+    return (DeregisterTargets(facts.instance_id, serving, verdict.reason),)
 
 
 def _open_requests(facts: Facts, schedule: DrainSchedule) -> str | None:
     """Return which load balancers still let requests of the machine end.
 
     None means that the drain need not wait for them.
+
+    The wait ends at `schedule.requests_until`, or when EC2 stops the machine. If the load balancers
+    could not be read, the result is the reason for that.
     """
     if facts.observed_at >= schedule.requests_until or facts.is_stopping:
         return None
     if isinstance(facts.targets, Unknown):
         return facts.targets.reason
-    names = ", ".join(
-        target.load_balancer.rpartition("targetgroup/")[2] for target in facts.targets
-    )
+    # Of a target group's ARN, keep only the end. The name of a classic load balancer stays whole.
+    short_names = (target.load_balancer.rpartition("targetgroup/")[2] for target in facts.targets)
+    names = ", ".join(short_names)
     return f"{names} still waits for its requests to end" if names else None
 
 
 def _evict_or_delete(
     node: Node, eviction: EvictionPlan, verdict: Verdict, retry_after: timedelta | None
 ) -> tuple[Step, ...]:
+    """Return the steps that delete or evict the pods of this eviction plan.
+
+    Pods that have to stay are tried again after `retry_after`. With None, the drain does not wait
+    for them.
+    """
     steps: list[Step] = []
     if eviction.delete:
         steps.append(DeleteRemainingPods(node.name, eviction.delete, verdict.reason))
@@ -419,12 +456,20 @@ def _requeue_after_drain(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
 
 
 def _waiting(eviction: EvictionPlan) -> str:
+    """Describe which pods the drain waits for, and why some of them are not evicted yet."""
     reasons = f"; {eviction.kept_because}" if eviction.kept_because else ""
     return f"{_list_pods(eviction.waited_for)} not gone yet{reasons}"
 
 
 def _list_pods(pods: tuple[Pod, ...]) -> str:
-    names = ", ".join(str(pod) for pod in pods[:_NAMED])
+    """Return the beginning of a sentence about these pods, with at most _NAMED of their names.
+
+    For example: "1 pod is (shop/web-0)", or "2 pods are (shop/web-0, shop/web-1)".
+    """
+    named_pods = pods[:_NAMED]
+    names = ", ".join(str(pod) for pod in named_pods)
     if len(pods) > _NAMED:
         names += ", …"
-    return f"1 pod is ({names})" if len(pods) == 1 else f"{len(pods)} pods are ({names})"
+    if len(pods) == 1:
+        return f"1 pod is ({names})"
+    return f"{len(pods)} pods are ({names})"

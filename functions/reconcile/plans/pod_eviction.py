@@ -45,21 +45,20 @@ class EvictionPlan:
     @property
     def remaining(self) -> tuple[Pod, ...]:
         """Return the pods that would end with the machine now, each one once."""
-        return tuple(dict.fromkeys((*self.abandoned, *self.waited_for)))
+        pods = (*self.abandoned, *self.waited_for)
+        return tuple(dict.fromkeys(pods))
 
     @property
     def kept_because(self) -> str:
         """Return which awaited pods are not evicted yet, and why. Empty if there are none."""
-        return summarize_reasons(
-            (pod, reason) for pod, reason in self.kept if pod in self.waited_for
-        )
+        awaited = ((pod, reason) for pod, reason in self.kept if pod in self.waited_for)
+        return summarize_reasons(awaited)
 
     @property
     def released_because(self) -> str:
         """Return which pods end with the machine, and why. Empty if there are none."""
-        return summarize_reasons(
-            (pod, reason) for pod, reason in self.kept if pod in self.abandoned
-        )
+        abandoned = ((pod, reason) for pod, reason in self.kept if pod in self.abandoned)
+        return summarize_reasons(abandoned)
 
 
 def plan_eviction(
@@ -105,49 +104,61 @@ def plan_eviction(
             evictable.append(pod)
 
     if overdue and policy.on_deadline is OnDeadline.RELEASE:
-        left = [
-            *((pod, DRAIN_TIMED_OUT) for pod in terminating),
-            *held,
-            *((pod, DRAIN_TIMED_OUT) for pod in evictable),
-        ]
-        kept += [*left, *((pod, FINISHED) for pod in finished)]
+        left = [(pod, DRAIN_TIMED_OUT) for pod in terminating]
+        left += held
+        left += [(pod, DRAIN_TIMED_OUT) for pod in evictable]
+        kept += left
+        kept += [(pod, FINISHED) for pod in finished]
         abandoned += [pod for pod, _ in left]
         return EvictionPlan(kept=tuple(kept), abandoned=tuple(abandoned))
     if overdue:
-        evictable = [*(pod for pod, _ in held), *evictable]
+        no_longer_held = [pod for pod, _ in held]
+        evictable = [*no_longer_held, *evictable]
         held = []
     elif policy.by_priority and in_order:
-        lowest = min((pod.priority for pod in (*evictable, *terminating)), default=0)
+        priorities = [pod.priority for pod in (*evictable, *terminating)]
+        lowest = min(priorities, default=0)
         reason = f"pods of priority {lowest} are evicted first"
         held += [(pod, reason) for pod in evictable if pod.priority > lowest]
         evictable = [pod for pod in evictable if pod.priority == lowest]
     hurried = [pod for pod in terminating if _shorter_grace_applies(pod, policy, at)]
     requested = (*finished, *hurried, *evictable)
     deletes = overdue or not policy.evict
+    held_pods = [pod for pod, _ in held]
     return EvictionPlan(
         evict=() if deletes else requested,
         delete=requested if deletes else (),
-        waited_for=(*terminating, *(pod for pod, _ in held), *evictable),
+        waited_for=(*terminating, *held_pods, *evictable),
         kept=(*kept, *held),
         abandoned=tuple(abandoned),
     )
 
 
 def _skip_reason(pod: Pod, policy: DrainPolicy) -> str | None:
-    """Return why a drain never evicts the pod, None if it may."""
-    if any(pod.labels.get(key) != value for key, value in policy.selector):
+    """Return why a drain never evicts the pod, None if it may.
+
+    The drain does not wait for such a pod either, and no alert names it.
+    """
+    is_selected = all(pod.labels.get(key) == value for key, value in policy.selector)
+    if not is_selected:
         return NOT_SELECTED
     if pod.is_static:
         return MIRROR
     if policy.disk_stays and pod.local_data and not pod.finished:
         return DATA_STAYS
-    return DAEMON if pod.is_daemonset and not pod.finished else None
+    if pod.is_daemonset and not pod.finished:
+        return DAEMON
+    return None
 
 
 def _give_up_reason(
     pod: Pod, policy: DrainPolicy, *, at: datetime, since: datetime | None
 ) -> str | None:
-    """Return why the drain does not wait for the pod, None if it does."""
+    """Return why the drain does not wait for the pod, None if it does.
+
+    A terminating pod is given up `stuck_pod_timeout` after the end of its grace period. Another pod
+    is given up if it was created long after the cordon, which was at `since`.
+    """
     if pod.is_terminating:
         deadline = pod.deletion_deadline
         if deadline is None or policy.stuck_pod_timeout is None:
@@ -157,7 +168,8 @@ def _give_up_reason(
         return f"its grace period ended at {deadline:%H:%M:%SZ}, but it is still there"
     if since is None or pod.created_at is None:
         return None
-    return RECREATED if pod.created_at > since + CORDON_HOLDS_AFTER else None
+    ignores_cordon = pod.created_at > since + CORDON_HOLDS_AFTER
+    return RECREATED if ignores_cordon else None
 
 
 def _keep_reason(pod: Pod, policy: DrainPolicy) -> str | None:
@@ -177,8 +189,7 @@ def _shorter_grace_applies(pod: Pod, policy: DrainPolicy, at: datetime) -> bool:
 
     If the eviction is requested again, the API server shortens that time.
     """
-    return (
-        policy.grace_s is not None
-        and pod.deletion_deadline is not None
-        and pod.deletion_deadline > at + timedelta(seconds=policy.grace_s)
-    )
+    if policy.grace_s is None or pod.deletion_deadline is None:
+        return False
+    shorter_deadline = at + timedelta(seconds=policy.grace_s)
+    return pod.deletion_deadline > shorter_deadline

@@ -50,6 +50,9 @@ def plan_repair(
 ) -> tuple[Step, ...]:
     """Return the repair step that is due, or order a pass for the time when it is due.
 
+    `default` is the repair policy that the tags of the machine's group may replace. If no repair
+    step is left, the operator gets an alert.
+
     `silenced_by` names another cause for the silence of the kubelet. Then the only repair is to
     restart the kubelet.
     """
@@ -72,14 +75,17 @@ def plan_repair(
     if silenced_by and due.action is not RepairAction.RESTART:
         return _wait_for_other_cause(record, problem, repair, facts, silenced_by)
     if facts.observed_at < due.at:
-        if due.action and due.at - facts.observed_at <= _REQUEUED_WITHIN:
+        due_in = due.at - facts.observed_at
+        if due.action and due_in <= _REQUEUED_WITHIN:
             reason = f"{due.action.value} is due at {due.at:%H:%M:%SZ}: {problem}"
             steps.append(Requeue(LATER, reason))
     elif due.action:
         steps.append(_repair_step(due.action, record, problem))
         steps.append(Requeue(LATER, f"Regrow waits for the result of {due.action.value}"))
     else:
-        reason = f"{_exhausted_reason(problem, record, repair)}\n{_advice(verdict, facts)}"
+        exhausted = _exhausted_reason(problem, record, repair)
+        advice = _advice(verdict, facts)
+        reason = f"{exhausted}\n{advice}"
         steps.append(AlertUnrepairable(facts.instance_id, reason))
     return tuple(steps)
 
@@ -96,7 +102,8 @@ def _wait_for_other_cause(
     If the kubelet stays silent for too long, also send an alert.
     """
     restarted = RecordUnhealthy(replace(record, since=facts.observed_at), silenced_by)
-    if facts.observed_at < problem.since + repair.delay(problem.symptom):
+    alert_at = problem.since + repair.delay(problem.symptom)
+    if facts.observed_at < alert_at:
         return (restarted,)
     text = (
         f"{problem}. Its kubelet cannot report, because {silenced_by}. Regrow leaves this machine "
@@ -124,6 +131,10 @@ def plan_recovery(facts: Facts) -> tuple[Step, ...]:
 
 
 def _repair_step(action: RepairAction, record: RepairRecord, problem: HealthProblem) -> Step:
+    """Return the step for this repair action.
+
+    A restart is of the container runtime if that has failed, and otherwise of the kubelet.
+    """
     match action:
         case RepairAction.RESTART:
             service = RUNTIME if problem.runtime_failed else KUBELET
@@ -135,7 +146,9 @@ def _repair_step(action: RepairAction, record: RepairRecord, problem: HealthProb
 
 
 def _exhausted_reason(problem: HealthProblem, record: RepairRecord, repair: RepairPolicy) -> str:
-    tried = ", ".join(attempt.action.value for attempt in record.attempts) or "nothing"
+    """Describe the problem, what Regrow has tried, and why it tries nothing more."""
+    actions = [attempt.action.value for attempt in record.attempts]
+    tried = ", ".join(actions) or "nothing"
     why = "; ".join(repair.errors) or "no repair step is left, or none is configured"
     return f"{problem}. Tried: {tried}. Regrow does nothing more: {why}."
 

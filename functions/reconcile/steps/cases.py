@@ -19,12 +19,15 @@ def open_case(
     """Store the case of a machine, and take a slot for it.
 
     `returned` means that the Node was created again after an earlier case was closed.
+
+    Raises RefusedError if every slot is in use. No alert is sent then.
     """
     case = Case(step.instance, at, Phase.CLEANING, step.group, step.node_name, step.role)
     ports.store.open_case(case, max_in_flight=settings.max_in_flight)
     if returned:
         node_name = step.node_name or step.instance
-        notify(ports, alert_texts.certificate_in_use(step.instance, node_name), now=at)
+        message = alert_texts.certificate_in_use(step.instance, node_name)
+        notify(ports, message, now=at)
     if settings.alert_level is AlertLevel.ALL:
         message = alert_texts.cleanup_started(step.instance, step.group or "", step.reason)
         notify(ports, message, now=at)
@@ -33,6 +36,10 @@ def open_case(
 def close_case(
     step: CloseCase, case: Case | None, ports: Ports, settings: Settings, *, at: datetime
 ) -> None:
+    """Close the case, and send an alert about it if the alert level asks for that.
+
+    `case` is the case as this pass has read it. With None, there is no alert.
+    """
     ports.store.close_case(step.instance)
     if step.archives_instance:
         ports.store.archive_instance(step.instance, at=at)

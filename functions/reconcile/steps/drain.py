@@ -38,8 +38,9 @@ def alert_drain_started(
 def alert_drain_cancelled(
     step: RemoveMarks, facts: Facts, ports: Ports, settings: Settings, *, at: datetime
 ) -> None:
-    """Send an alert, unless the machine has a case. The alert about the closed case then reports
-    it.
+    """Send an alert that the drain is cancelled, unless the machine has a case.
+
+    The alert about the closed case then reports it.
     """
     since = facts.draining_since
     if settings.alert_level is AlertLevel.TROUBLE or since is None or facts.case:
@@ -51,6 +52,7 @@ def alert_drain_cancelled(
 
 
 def _group(facts: Facts) -> str:
+    """Return the name of the machine's group, or an empty text if no group lists it."""
     return facts.membership[0].name if facts.membership else ""
 
 
@@ -88,6 +90,7 @@ def delete_remaining_pods(
 
 
 def _reason(blocked: Sequence[BlockedPod], step: EvictPods) -> str:
+    """Describe how many of the step's pods have to stay, and why."""
     reasons = summarize_reasons((blocked_pod.pod, blocked_pod.reason) for blocked_pod in blocked)
     return (
         f"{len(blocked)} of {len(step.pods)} pods on {step.node_name} may not be evicted yet: "

@@ -42,14 +42,19 @@ def remove_member(step: RemoveEtcdMember, ports: Ports, *, at: datetime) -> Must
     """Let another control plane remove a member from etcd.
 
     That machine reads the members again. It refuses if the removal would cost the quorum.
+
+    Return MustWait after such a refusal. Raises RefusedError while another change of etcd's members
+    holds the lock.
     """
     with _membership_lock(f"remove {step.member.id}", ports, at):
-        if refused := ports.commands.remove_member(step.executor, step.member):
-            return MustWait(f"{step.executor} refuses to remove {step.member}: {refused}", LATER)
+        if refusal := ports.commands.remove_member(step.executor, step.member):
+            reason = f"{step.executor} refuses to remove {step.member}: {refusal}"
+            return MustWait(reason, LATER)
     return None
 
 
 def move_leader(step: MoveEtcdLeader, ports: Ports) -> Unchanged | None:
+    """Move the leadership of etcd. A failure is only logged, and the next step still runs."""
     try:
         ports.commands.move_leader(step.executor, step.new_leader)
     except (RetryableError, ConfigurationError) as error:
@@ -118,6 +123,7 @@ def delete_certificates(step: DeleteJoinCertificates, ports: Ports) -> Unchanged
 
 
 def _upload_flag(machine: InstanceId) -> str:
+    """Return the key of the flag which says that this machine's certificates were just uploaded."""
     return f"certificates#{machine}"
 
 
@@ -128,6 +134,9 @@ def take_snapshot(
 
     A pass does not wait until a large snapshot is stored. No snapshot begins while another one may
     still be running.
+
+    Return None once the snapshot is stored. A failure never stops the plan. While the snapshot
+    runs, the plan waits only if the step has `wait_for_result`.
     """
     try:
         if _snapshot_is_stored(step, ports, at, bucket):
@@ -145,7 +154,11 @@ def take_snapshot(
 
 
 def _snapshot_is_stored(step: TakeSnapshot, ports: Ports, at: datetime, bucket: str) -> bool:
-    """Start a snapshot, or check the one that is running. Return whether it is stored."""
+    """Start a snapshot, or check the one that is running. Return whether it is stored.
+
+    Only the pass that starts a snapshot waits some seconds for it. A record that is older than
+    SNAPSHOT_ENDS_WITHIN is ignored, and a new snapshot begins.
+    """
     running = ports.store.snapshot_begun()
     if isinstance(running, RunningSnapshot) and at < running.at + SNAPSHOT_ENDS_WITHIN:
         return bool(running.command) and _finish_snapshot(running, ports, wait=False)
@@ -159,6 +172,8 @@ def _begin_snapshot(
     """Record the snapshot before it begins, so that a crash cannot cause a second one.
 
     Return None if another pass is taking a snapshot.
+
+    After a RetryableError, the record stays, because the command may have been sent all the same.
     """
     key = f"etcd/{at:%Y/%m/%d/%H%M%S}-{step.executor}.db"
     snapshot = RunningSnapshot(step.executor, key, at)
@@ -193,6 +208,7 @@ def _finish_snapshot(running: RunningSnapshot, ports: Ports, *, wait: bool) -> b
 
 
 def report_blocked(step: BlockedByEtcd, ports: Ports, *, at: datetime) -> MustWait:
+    """Make the plan wait for etcd. Send an alert, unless the wait is probably short."""
     if not step.sends_alert:
         return MustWait(step.reason, SOON)
     message = alert_texts.etcd_change_blocked(step.subject, step.reason)
@@ -203,7 +219,11 @@ def report_blocked(step: BlockedByEtcd, ports: Ports, *, at: datetime) -> MustWa
 
 @contextmanager
 def _membership_lock(holder: str, ports: Ports, at: datetime) -> Iterator[None]:
-    """Hold the lock on etcd's membership. Raises RefusedError while another pass holds it."""
+    """Hold the lock on etcd's membership. Raises RefusedError while another pass holds it.
+
+    `holder` names the change, such as "admit i-0…". So a later pass for the same change gets the
+    lock again.
+    """
     if not ports.store.acquire_lease(holder, now=at, until=at + LEASE):
         raise RefusedError("another pass changes the members of etcd")
     # After an error, the machine may still be changing etcd. So the lock then stays until it

@@ -48,10 +48,10 @@ def complete(step: CompleteLifecycleAction, ports: Ports) -> Unchanged | None:
 
     The machine may still wait in the hook of another program.
     """
-    ours = ports.autoscaling.complete_hooks(
+    has_completed = ports.autoscaling.complete_hooks(
         step.instance, step.group, step.transition, abandon=step.abandon
     )
-    return None if ours else Unchanged()
+    return None if has_completed else Unchanged()
 
 
 def alert_drain_timed_out(

@@ -31,6 +31,11 @@ _ALERT_LOG_LENGTH = 2_000
 
 
 def issue_token(step: IssueJoinToken, ports: Ports, *, at: datetime) -> MustWait | Unchanged | None:
+    """Call `mint`, then store the join deadline.
+
+    If `mint` refuses the machine, the operator gets an alert, and the plan waits. The plan also
+    waits if `mint` cannot decide yet.
+    """
     answer = ports.joining.mint(step.instance)
     ports.log.info("mint", machine=step.instance, did=answer.did, reason=answer.reason)
     for extension in step.deadline_extensions:
@@ -45,7 +50,8 @@ def issue_token(step: IssueJoinToken, ports: Ports, *, at: datetime) -> MustWait
             notify(ports, message, now=at)
             return MustWait(f"it may not join: {answer.reason}", LATER)
         case _:
-            return MustWait(f"mint {answer.did}: {answer.reason}", SOON)
+            reason = f"mint {answer.did}: {answer.reason}"
+            return MustWait(reason, SOON)
 
 
 def revoke_token(step: RevokeJoinToken, ports: Ports) -> Unchanged | None:
@@ -61,6 +67,11 @@ def revoke_token(step: RevokeJoinToken, ports: Ports) -> Unchanged | None:
 
 
 def approve(step: ApproveCertificates, ports: Ports, *, at: datetime) -> Unchanged | None:
+    """Call `approve`, then store the join deadline.
+
+    If the call fails, the deadline is not stored, and the next step still runs. The operator gets
+    an alert if the failures last for FAILING_FOR.
+    """
     try:
         answer = ports.joining.approve(step.instance)
     except (RetryableError, ConfigurationError) as error:
@@ -100,10 +111,11 @@ def report_failed_launch(
     if ports.store.flag_set_at(key, now=at):
         return Unchanged()
     log = _boot_log(step.instance, ports)
+    stored_log = log[-_STORED_LOG_LENGTH:]
     entry: dict[str, object] = {
         "gave_up": step.reason,
         "group": step.group,
-        "boot_log": log[-_STORED_LOG_LENGTH:],
+        "boot_log": stored_log,
     }
     ports.store.write_history(step.instance, at, entry)
     ports.log.count("LaunchesGivenUp")
@@ -120,6 +132,7 @@ def report_failed_launch(
 
 
 def _boot_log(instance: InstanceId, ports: Ports) -> str:
+    """Return the instance's console output, or a text that says why there is none."""
     try:
         return ports.ec2.console_output(instance) or "EC2 has no console output of it"
     except (RetryableError, ConfigurationError) as error:
@@ -127,7 +140,8 @@ def _boot_log(instance: InstanceId, ports: Ports) -> str:
 
 
 def record_failed_launch(step: RecordFailedLaunch, ports: Ports, *, at: datetime) -> None:
-    ports.store.record_failed_launch(FailedLaunch(step.group, step.instance), at=at)
+    launch = FailedLaunch(step.group, step.instance)
+    ports.store.record_failed_launch(launch, at=at)
 
 
 def suspend_launch(

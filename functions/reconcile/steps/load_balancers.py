@@ -37,10 +37,11 @@ def deregister(step: DeregisterTargets, ports: Ports, *, at: datetime) -> None:
 
 def register(step: RegisterTargets, ports: Ports, *, at: datetime) -> None:
     """Register the machine. Raises the first error, because the machine must not miss requests."""
-    for error in _each(
+    errors = _each(
         step.instance, step.load_balancers, ports.load_balancing.register, "register", ports, at
-    ):
-        raise error
+    )
+    if errors:
+        raise errors[0]
 
 
 def _each(
@@ -51,6 +52,10 @@ def _each(
     ports: Ports,
     at: datetime,
 ) -> list[RetryableError | ConfigurationError]:
+    """Call `change` for each load balancer, and return the errors instead of raising them.
+
+    A ConfigurationError also causes an alert. `action` names the change in that alert.
+    """
     errors: list[RetryableError | ConfigurationError] = []
     for load_balancer in load_balancers:
         try:

@@ -23,6 +23,7 @@ _ATTEMPTS = 3
 
 
 def cordon(step: Cordon, kubernetes: Kubernetes, *, at: datetime) -> None:
+    """Cordon the Node and record the notice on it, unless it has these marks already."""
     _change(
         kubernetes,
         step,
@@ -32,6 +33,7 @@ def cordon(step: Cordon, kubernetes: Kubernetes, *, at: datetime) -> None:
 
 
 def record_notice(step: RecordRebalanceNotice, kubernetes: Kubernetes) -> None:
+    """Write the notice on the Node, unless the Node has it already."""
     _change(
         kubernetes,
         step,
@@ -41,6 +43,7 @@ def record_notice(step: RecordRebalanceNotice, kubernetes: Kubernetes) -> None:
 
 
 def fence(step: TaintOutOfService, kubernetes: Kubernetes, *, at: datetime) -> None:
+    """Cordon the Node and taint it out of service, unless both are done already."""
     _change(
         kubernetes,
         step,
@@ -50,10 +53,12 @@ def fence(step: TaintOutOfService, kubernetes: Kubernetes, *, at: datetime) -> N
 
 
 def restore(step: RemoveMarks, kubernetes: Kubernetes) -> None:
+    """Remove Regrow's marks from the Node, if it has any."""
     _change(kubernetes, step, lambda node: not node.has_regrow_marks, kubernetes.remove_marks)
 
 
 def delete_node(step: DeleteNode, kubernetes: Kubernetes) -> None:
+    """Delete the Node. Raises ConflictError if another Node has the name by now."""
     kubernetes.delete_node(step.node_name, step.node_uid)
 
 
@@ -64,6 +69,9 @@ def _change(
     change: Callable[[Node], None],
 ) -> None:
     """Change the Node that the plan was made for, unless it is already as wanted.
+
+    Each attempt reads the Node again. `done` says whether it is as wanted, and `change` sends the
+    patch. A Node that is gone is success.
 
     Raises ConflictError if another Node has the name by now, or if the Node changes during each
     attempt.

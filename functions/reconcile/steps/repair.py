@@ -40,11 +40,16 @@ def restart(step: RestartService, ports: Ports, *, at: datetime) -> None:
         )
         ports.log.count("restart_failed")
         if isinstance(error, ConfigurationError):
-            notify(ports, alert_texts.restart_denied(str(error)), now=at)
+            message = alert_texts.restart_denied(str(error))
+            notify(ports, message, now=at)
     _record_attempt(step.record, RepairAction.RESTART, ports, at)
 
 
 def reboot(step: RebootInstance, ports: Ports, *, at: datetime, max_in_flight: int) -> None:
+    """Take a slot, reboot the instance and record the attempt.
+
+    Raises RefusedError before the reboot if every slot is in use.
+    """
     _reserve_slot(step.record, ports, at, max_in_flight)
     ports.ec2.reboot(step.record.instance)
     _record_attempt(step.record, RepairAction.REBOOT, ports, at)
@@ -53,21 +58,30 @@ def reboot(step: RebootInstance, ports: Ports, *, at: datetime, max_in_flight: i
 def replace(
     step: ReplaceInstance, ports: Ports, *, at: datetime, max_in_flight: int
 ) -> Unchanged | None:
+    """Take a slot, record the attempt, send an alert, and let the group terminate the machine.
+
+    Raises RefusedError first if every slot is in use. Returns Unchanged if the instance is no
+    longer in service. The attempt counts then too.
+    """
     machine = step.record.instance
     group = step.record.group
     _reserve_slot(step.record, ports, at, max_in_flight)
     _record_attempt(step.record, RepairAction.REPLACE, ports, at)
     tried = [attempt.action.value for attempt in step.record.attempts]
-    notify(ports, alert_texts.replacing(machine, group, step.reason, tried), now=at)
-    return None if ports.autoscaling.terminate_for_replacement(machine, group) else Unchanged()
+    message = alert_texts.replacing(machine, group, step.reason, tried)
+    notify(ports, message, now=at)
+    is_terminated = ports.autoscaling.terminate_for_replacement(machine, group)
+    return None if is_terminated else Unchanged()
 
 
 def alert_unrepairable(step: AlertUnrepairable, ports: Ports, *, at: datetime) -> Unchanged | None:
+    """Send the alert that no repair step is left. Return Unchanged if the alert is not new."""
     message = alert_texts.repair_exhausted(step.instance, step.reason)
     return None if notify(ports, message, now=at) else Unchanged()
 
 
 def _reserve_slot(record: RepairRecord, ports: Ports, at: datetime, max_in_flight: int) -> None:
+    """Take a slot for REPAIR_SLOT_TIMEOUT. Raises RefusedError if every slot is in use."""
     until = at + REPAIR_SLOT_TIMEOUT
     ports.store.reserve_repair_slot(
         record.instance, max_in_flight=max_in_flight, now=at, until=until
@@ -75,4 +89,6 @@ def _reserve_slot(record: RepairRecord, ports: Ports, at: datetime, max_in_fligh
 
 
 def _record_attempt(record: RepairRecord, action: RepairAction, ports: Ports, at: datetime) -> None:
-    ports.store.save_repair_record(record.with_attempt(action, at), at=at)
+    """Store the record with this attempt added, so that the next repair step follows from it."""
+    updated = record.with_attempt(action, at)
+    ports.store.save_repair_record(updated, at=at)

@@ -1,6 +1,4 @@
-"""Wait until the volumes of a dead machine are detached, and send an alert if that
-takes too long.
-"""
+"""Wait until the volumes of a dead machine are detached. Send an alert if that takes long."""
 
 from __future__ import annotations
 
@@ -26,7 +24,8 @@ def await_detach(
     attachments = ports.kubernetes.attachments_of(step.node_name)
     if not attachments:
         return None
-    reason = f"these volumes are still attached to {step.node_name}: {', '.join(attachments)}"
+    names = ", ".join(attachments)
+    reason = f"these volumes are still attached to {step.node_name}: {names}"
     if at - opened_at > deadline:
         message = alert_texts.volumes_attached(step.node_name, attachments, deadline)
         notify_or_raise(ports, message, now=at)
