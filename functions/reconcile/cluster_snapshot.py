@@ -60,7 +60,20 @@ _MAX_IDS_PER_CALL = 100
 
 @dataclass(frozen=True)
 class ClusterSnapshot:
-    """The state of the whole cluster, from one bulk reading."""
+    """The state of the whole cluster, from one bulk reading.
+
+    A required part that could not be read is empty, and `read_error` says why. So check
+    `read_error` before you conclude that something does not exist.
+
+    - `instances`: the instances with the cluster's tag, in any state.
+    - `nodes`: the Node of each machine. Nodes that match no instance are left out.
+    - `records`: the records of machines that were healthy once, without archived records.
+    - `joins`: the join records of all launches of each machine, including those that have ended.
+    - `scheduled`: the scheduled events of EC2, for all instances of the account.
+    - `breakers`: the stored circuit breakers that are still open.
+    - `failed_status_checks`: read only for unhealthy machines.
+    - `invitations`: read only if a running machine without a group has no Node.
+    """
 
     groups: tuple[Group, ...]
     instances: Mapping[InstanceId, Instance]
@@ -94,7 +107,11 @@ class ClusterSnapshot:
 
     @property
     def machines(self) -> tuple[InstanceId, ...]:
-        """Return every machine that any source knows."""
+        """Return every machine that any source knows.
+
+        The sources are the groups, the Nodes, EC2, the open cases and the open joins. The ids are
+        sorted.
+        """
         found = {*self.group_of, *self.nodes, *self.instances, *self.cases, *self.joining}
         return tuple(sorted(found))
 
@@ -106,6 +123,7 @@ class ClusterSnapshot:
 
     @property
     def etcd_pods(self) -> tuple[StaticPod, ...] | Unknown:
+        """Return the static pods that run etcd, or Unknown if the pods could not be read."""
         if isinstance(self.static_pods, Unknown):
             return self.static_pods
         return tuple(pod for pod in self.static_pods if pod.component == ETCD)
@@ -117,6 +135,10 @@ class ClusterSnapshot:
 
     @cached_property
     def schedulable_nodes(self) -> Mapping[InstanceId, bool]:
+        """Return for each machine with a Node whether that Node accepts new pods.
+
+        Such a Node is Ready, is not cordoned and has no out-of-service taint.
+        """
         return {
             machine: node.ready and not node.unschedulable and not node.out_of_service
             for machine, node in self.nodes.items()
@@ -132,13 +154,20 @@ class ClusterSnapshot:
 
 
 def read_cluster(ports: Ports, cluster: str, *, now: datetime) -> ClusterSnapshot:
-    """Read all parts at the same time. Raises RetryableError if Auto Scaling does not answer."""
+    """Read the cluster's groups, instances, Nodes and records at the same time.
+
+    Further calls follow only if the first answers make them necessary. They are about Nodes of
+    unknown instances, EC2's status checks and invitations.
+
+    Raises RetryableError if Auto Scaling does not answer.
+    """
     ec2 = ports.ec2
     store = ports.store
     kubernetes = ports.kubernetes
     with ports.thread_pool(4) as pool:
 
         def read(part: Callable[[], _Part]) -> Future[_Part | Unknown]:
+            """Start one read in the pool. If it fails, its result is Unknown."""
             return pool.submit(read_or_unknown, part)
 
         reading_groups = pool.submit(ports.autoscaling.groups, cluster)
@@ -172,12 +201,14 @@ def read_cluster(ports: Ports, cluster: str, *, now: datetime) -> ClusterSnapsho
     read_errors = [part.reason for part in required if isinstance(part, Unknown)]
     optional = (interruptions, events, renewals)
     every_node = _or_empty(nodes)
-    matched = match_nodes(every_node, _or_empty(instances), _or_empty(records), renewals)
+    every_instance = _or_empty(instances)
+    matched = match_nodes(every_node, every_instance, _or_empty(records), renewals)
     matched_uids = {node.uid for node in matched.values()}
     unmatched = [node for node in every_node if node.uid not in matched_uids]
+    is_complete = not any(isinstance(part, Unknown) for part in optional)
     snapshot = ClusterSnapshot(
         groups=reading_groups.result(),
-        instances={instance.id: instance for instance in _or_empty(instances)},
+        instances={instance.id: instance for instance in every_instance},
         nodes=matched,
         nodes_without_machine=tuple(node.name for node in unmatched if not node.ready),
         cases=_by_instance(cases),
@@ -190,7 +221,7 @@ def read_cluster(ports: Ports, cluster: str, *, now: datetime) -> ClusterSnapsho
         breakers=_or_empty(breakers),
         static_pods=reading_static_pods.result(),
         read_error=next(iter(read_errors), None),
-        is_complete=not any(isinstance(part, Unknown) for part in optional),
+        is_complete=is_complete,
         kubernetes_unreadable=isinstance(nodes, Unknown),
     )
     managed = _without_untagged(snapshot, ports)
@@ -215,15 +246,18 @@ def _or_empty(part: tuple[_Item, ...] | Unknown) -> tuple[_Item, ...]:
 
 
 def _by_instance(records: tuple[_Record, ...] | Unknown) -> Mapping[InstanceId, _Record]:
+    """Return the records by their instance ids. Records that could not be read count as none."""
     return {record.instance: record for record in _or_empty(records)}
 
 
 def _group_by_instance(
     joins: tuple[JoinRecord, ...],
 ) -> Mapping[InstanceId, tuple[JoinRecord, ...]]:
+    """Return the join records of each instance, in their given order."""
     found: dict[InstanceId, tuple[JoinRecord, ...]] = {}
     for join in joins:
-        found[join.instance] = (*found.get(join.instance, ()), join)
+        earlier = found.get(join.instance, ())
+        found[join.instance] = (*earlier, join)
     return found
 
 
@@ -232,6 +266,8 @@ def _without_untagged(snapshot: ClusterSnapshot, ports: Ports) -> Mapping[Instan
 
     The operator may manage such control planes. Others belong to a managed node group or to
     Karpenter.
+
+    If a required part is unread, or EC2 does not answer, all Nodes stay.
     """
     managed = {
         *snapshot.instances,
@@ -262,12 +298,11 @@ def _invitations(
 
     If they cannot be read, the next sweep tries again.
     """
-    without_node = [
-        instance
-        for instance in snapshot.instances.values()
-        if instance.state is InstanceState.RUNNING and instance.id not in snapshot.nodes
-    ]
-    if not any(instance.is_user_provisioned_for(cluster) for instance in without_node):
+    instances = snapshot.instances.values()
+    running = [instance for instance in instances if instance.state is InstanceState.RUNNING]
+    without_node = [instance for instance in running if instance.id not in snapshot.nodes]
+    may_be_invited = any(instance.is_user_provisioned_for(cluster) for instance in without_node)
+    if not may_be_invited:
         return {}
     return _by_instance(read_or_unknown(ports.store.invitations))
 
@@ -296,7 +331,8 @@ def instance_health_of(cluster: ClusterSnapshot, now: datetime) -> tuple[Instanc
     for group in cluster.groups:
         is_complete = group.in_service >= group.desired
         for member in group.members:
-            if member.out_of_rotation or (member.terminating and is_complete):
+            leaves_complete_group = member.terminating and is_complete
+            if member.out_of_rotation or leaves_complete_group:
                 continue
             facts = facts_of(member.id, cluster, group.cluster, now, fleet)
             found.append(_instance_health(facts, group, member))
@@ -304,6 +340,11 @@ def instance_health_of(cluster: ClusterSnapshot, now: datetime) -> tuple[Instanc
 
 
 def _instance_health(facts: Facts, group: Group, member: GroupInstance) -> InstanceHealth:
+    """Return the health of one machine, as the circuit breakers count it.
+
+    Only a running machine that is in service can be unhealthy. Any other machine is only
+    unavailable.
+    """
     instance = facts.instance
     serves = (
         isinstance(instance, Instance)
@@ -335,7 +376,11 @@ def read_cluster_health(
 def cluster_health_of(
     cluster: ClusterSnapshot, ports: Ports, group: Group | None, limits: Limits, *, now: datetime
 ) -> ClusterHealth:
-    """Return what may stop repairs, such as circuit breakers that open now or are still open."""
+    """Return what may stop repairs, such as circuit breakers that open now or are still open.
+
+    `group` is the group of the machine to repair. With None, Regrow does not ask for an instance
+    refresh. Raises RetryableError if the snapshot lacks a required part or the Leases.
+    """
     if cluster.read_error:
         raise RetryableError(cluster.read_error)
     if isinstance(cluster.lease_renewals, Unknown):
@@ -352,8 +397,10 @@ def cluster_health_of(
 def facts_of(
     machine: InstanceId, cluster: ClusterSnapshot, name: str, now: datetime, fleet: ManagedGroups
 ) -> Facts:
-    """Return the facts that the snapshot has about one machine. The machine's own pass reads
-    more.
+    """Return the facts that the snapshot has about one machine. This makes no call.
+
+    `name` is the name of the cluster. The machine's own pass reads more, such as its pods, its
+    volumes and its load balancers.
     """
     node = cluster.nodes.get(machine)
     return Facts(
@@ -388,6 +435,8 @@ def _other_workers(
 
     This matters only if its Node has a notice, or if EC2 has scheduled an event for it. See also
     `_other_workers` in observe.py.
+
+    The result is Unknown in all other cases, and if the scheduled events could not be read.
     """
     if isinstance(cluster.scheduled, Unknown):
         return cluster.scheduled
@@ -403,15 +452,21 @@ def _other_workers(
 
 
 def _renewed_at(node: Node | None, cluster: ClusterSnapshot) -> datetime | Absent | Unknown:
+    """Return when the Node's Lease was last renewed. Absent means no Node or no valid Lease."""
     if isinstance(cluster.lease_renewals, Unknown):
         return cluster.lease_renewals
-    return cluster.lease_renewals.get(node.name, Absent()) if node else Absent()
+    if node is None:
+        return Absent()
+    return cluster.lease_renewals.get(node.name, Absent())
 
 
 def _of_machine(
     machine: InstanceId, items: Mapping[InstanceId, tuple[_Item, ...]] | Unknown
 ) -> tuple[_Item, ...] | Unknown:
-    return items if isinstance(items, Unknown) else items.get(machine, ())
+    """Return the entries of one machine, or Unknown if the whole mapping could not be read."""
+    if isinstance(items, Unknown):
+        return items
+    return items.get(machine, ())
 
 
 def _announced_notice(
@@ -419,20 +474,25 @@ def _announced_notice(
 ) -> Notice | None:
     """Return what EC2 has announced about a machine.
 
-    This replaces an event that was lost.
+    This replaces an event that was lost. A Spot interruption comes before scheduled maintenance. Of
+    several scheduled events, the first in EC2's list counts.
     """
     if notice := cluster.spot_interruptions.get(machine):
         return notice
     events = _of_machine(machine, cluster.scheduled)
     if isinstance(events, Unknown) or not events:
         return None
-    return Notice(Cause.MAINTENANCE, events[0].code, now, events[0].not_before)
+    first_event = events[0]
+    return Notice(Cause.MAINTENANCE, first_event.code, now, first_event.not_before)
 
 
 def control_planes(cluster: ClusterSnapshot) -> tuple[InstanceId, ...]:
     """Return every machine that is, was or will be a control plane.
 
     One source that says so is enough.
+
+    The sources are the machine's group, its tag, its Node's label, its record, its case and its
+    join records. The ids are sorted.
     """
     role = Role.CONTROL_PLANE
     groups = [group for group in cluster.groups if group.role is role]
@@ -443,4 +503,5 @@ def control_planes(cluster: ClusterSnapshot) -> tuple[InstanceId, ...]:
     open_cases = {case.instance for case in cluster.cases.values() if case.role is role}
     every_join = chain.from_iterable(cluster.joins.values())
     joining = {join.instance for join in every_join if join.role is role}
-    return tuple(sorted(listed | tagged | labelled | recorded | open_cases | joining))
+    every_source = listed | tagged | labelled | recorded | open_cases | joining
+    return tuple(sorted(every_source))

@@ -2,6 +2,14 @@
 
 Each control plane is assessed like any machine, and etcd decides what may be done. The most urgent
 one comes first. If nothing can be done for it, the pass goes on with the next.
+
+A pass goes through these stages:
+
+1. Read the groups, and extend the lifecycle hooks of all control planes.
+2. Ask a control plane about etcd, and correct the targets of the API's load balancer.
+3. If etcd has lost its quorum, send an alert and stop.
+4. Read the whole cluster, and carry out the plans in the order of their urgency.
+5. Order the next pass.
 """
 
 from __future__ import annotations
@@ -132,10 +140,10 @@ def run_control_plane_pass(
         state = control_plane_state(cluster, probe, ports, now=now)
         outcomes = _heal(cluster, state, request, ports, settings, clock, now=now)
     _requeue(request, outcomes, ports, now=clock())
-    is_finished = not any(
+    has_work_left = any(
         outcome.failed or outcome.refused or outcome is _OTHERS_WAIT for outcome in outcomes
     )
-    if cluster.is_complete and is_finished:
+    if cluster.is_complete and not has_work_left:
         # If this cannot be stored, a later request causes one pass too many. That does no harm.
         read_or_unknown(lambda: ports.store.set_last_control_plane_pass(now))
 
@@ -150,11 +158,16 @@ def _heal(
     *,
     now: datetime,
 ) -> list[PassResult]:
-    """Do the next steps for the control planes, and send alerts about what no step can repair."""
+    """Do the next steps for the control planes, and send alerts about what no step can repair.
+
+    Return the result of each plan and of each check. `_requeue` takes the time of the next pass
+    from them.
+    """
     outcomes: list[PassResult] = []
     if state.unknown_reason:
         outcomes.append(_alert_unknown(state, request, ports, settings, now=now))
-    in_turn = _rotate(decisions(cluster, state, ports, settings, now=now), request.attempts)
+    most_urgent_first = decisions(cluster, state, ports, settings, now=now)
+    in_turn = _rotate(most_urgent_first, request.attempts)
     outcomes += _run_in_order(in_turn, request, ports, settings, clock)
     if alert := _alert_unhealthy(cluster, state, ports, settings, now=now):
         outcomes.append(alert)
@@ -169,7 +182,11 @@ def _alert_unhealthy(
     *,
     now: datetime,
 ) -> PassResult | None:
-    """Send an alert if running control planes do not serve etcd or the API. Send only the first."""
+    """Send an alert if running control planes do not serve etcd or the API.
+
+    Only the first kind of problem is reported. The order is: an unhealthy etcd member, a machine
+    without a member, a machine without API requests. None means that there is no such problem.
+    """
     running = [
         instance.id
         for instance in cluster.instances.values()
@@ -188,13 +205,19 @@ def _alert_unhealthy(
 
 
 def _unknown(reason: object) -> PassResult:
+    """Return the result of a pass that could not read what it needs. It counts as failed."""
     return PassResult((), LATER, f"unknown: {reason}", failed=True)
 
 
 def _acts_on_control_planes(groups: Iterable[Group], mode: Mode) -> bool:
-    """Return whether Regrow may act on control planes. It acts on all of them or on none."""
-    own = tuple(group for group in groups if group.role is Role.CONTROL_PLANE)
-    return all(mode.acts_on(group) for group in own or (None,))
+    """Return whether Regrow may act on control planes. It acts on all of them or on none.
+
+    Without a group of control planes, the rule for machines without a group decides.
+    """
+    control_plane_groups = tuple(group for group in groups if group.role is Role.CONTROL_PLANE)
+    if not control_plane_groups:
+        return mode.acts_on(None)
+    return all(mode.acts_on(group) for group in control_plane_groups)
 
 
 def _run_in_order(
@@ -207,6 +230,9 @@ def _run_in_order(
     """Carry out one plan after another.
 
     Stop after a failure, or after a step that may affect the other control planes.
+
+    Yield the result of each plan. After such a step, also yield _OTHERS_WAIT, which orders the next
+    pass soon.
     """
     for decision in in_turn:
         outcome = carry_out(decision, ports, settings, clock)
@@ -217,7 +243,8 @@ def _run_in_order(
             ports,
             now=clock(),
         )
-        yield replace(outcome, refused=outcome.refused or decision.refusal is not None)
+        was_refused = outcome.refused or decision.refusal is not None
+        yield replace(outcome, refused=was_refused)
         if outcome.failed:
             return
         if any(_affects_others(done.step) for done in outcome.completed):
@@ -227,7 +254,11 @@ def _run_in_order(
 
 
 def _already_covered(due_s: int, ports: Ports) -> bool:
-    """Return whether a complete pass has begun since the request was due."""
+    """Return whether a complete pass has begun since the request was due.
+
+    `due_s` is in seconds since the epoch. If the table does not answer, the result is False, so
+    that the pass runs.
+    """
     last_pass_at = read_or_unknown(ports.store.last_control_plane_pass)
     return isinstance(last_pass_at, datetime) and last_pass_at.timestamp() >= due_s
 
@@ -244,7 +275,11 @@ def _affects_others(step: Step) -> bool:
 
 
 def _rotate(ordered: Iterator[Decision], attempts: int) -> Iterable[Decision]:
-    """After a failed pass, begin with another machine, so that none can delay all others."""
+    """After a failed pass, begin with another machine, so that none can delay all others.
+
+    `attempts` counts the failed passes in a row. With 1, the order A, B, C becomes B, C, A. With 0,
+    each decision is made only when its turn comes.
+    """
     if not attempts:
         return ordered
     every = tuple(ordered)
@@ -277,6 +312,7 @@ def decisions(
     }
 
     def rank(machine: InstanceId) -> tuple[int, InstanceId]:
+        """Return the key for sorting. The instance id decides between equally urgent machines."""
         facts, verdict = assessed[machine]
         return urgency(verdict, facts), machine
 
@@ -309,7 +345,10 @@ def decide_control_plane(
     ports: Ports,
     settings: Settings,
 ) -> Decision:
-    """Decide what to do about one control plane, given the state of all of them."""
+    """Decide what to do about one control plane, given the state of all of them.
+
+    `read` has the facts of `read_facts`. This changes nothing, so `regrow explain` uses it too.
+    """
     facts = replace(read, notice=effective_notice(read, settings.policy))
     verdict = assess(facts, Role.CONTROL_PLANE)
     match verdict.kind:
@@ -359,7 +398,8 @@ def _correct_api_targets(
     running: set[InstanceId] = set()
     for instance in probe.fleet:
         subjects = (cluster, instance.group or "", instance.id)
-        if any(pause.applies_to(subjects, now) for pause in pauses):
+        is_paused = any(pause.applies_to(subjects, now) for pause in pauses)
+        if is_paused:
             continue
         if instance.state is InstanceState.TERMINATED:
             ended.add(instance.id)
@@ -369,7 +409,9 @@ def _correct_api_targets(
         registered = {machine for machine, state in targets.items() if state != "draining"}
         for machine in sorted(ended & registered):
             _change_targets("deregister", machine, target_group, ports)
-        if any(targets[machine] in ("healthy", "initial") for machine in registered - ended):
+        alive = registered - ended
+        has_serving_target = any(targets[machine] in ("healthy", "initial") for machine in alive)
+        if has_serving_target:
             continue
         for machine in sorted(running - registered):
             _change_targets("register", machine, target_group, ports)
@@ -397,6 +439,10 @@ def _quick_assessment(
     settings: Settings,
     now: datetime,
 ) -> tuple[Facts, Verdict]:
+    """Return the facts and the verdict about a control plane from the snapshot alone.
+
+    They decide only whether the machine needs a pass, and in which order.
+    """
     facts = facts_of(machine, cluster, settings.cluster, now, managed)
     facts = replace(facts, notice=effective_notice(facts, settings.policy))
     return facts, assess(facts, Role.CONTROL_PLANE)
@@ -410,19 +456,20 @@ def _cluster_decision(
     settings: Settings,
     now: datetime,
 ) -> Decision:
-    """Return a decision that is about no particular machine, such as a snapshot."""
+    """Return a decision that is about no particular machine, such as a snapshot.
+
+    Its facts have the id ALL_CONTROL_PLANES, the groups and the stored pauses. The guards need only
+    these to check the mode and the pauses.
+    """
     stored = read_or_unknown(lambda: StoredState(None, None, ports.store.pauses(), frozenset()))
     facts = Facts(settings.cluster, ALL_CONTROL_PLANES, now, Absent(), fleet, stored)
     return apply_guards(facts, verdict, plan, settings)
 
 
 def _control_plane_members(groups: Iterable[Group]) -> Iterator[tuple[Group, GroupInstance]]:
-    return (
-        (group, member)
-        for group in groups
-        if group.role is Role.CONTROL_PLANE
-        for member in group.members
-    )
+    """Return each instance in the groups of control planes, together with its group."""
+    control_plane_groups = (group for group in groups if group.role is Role.CONTROL_PLANE)
+    return ((group, member) for group in control_plane_groups for member in group.members)
 
 
 def _misplaced_control_planes(cluster: ClusterSnapshot) -> Iterator[tuple[Group, GroupInstance]]:
@@ -452,7 +499,8 @@ def _send_heartbeats(
         if member.waits_in_any_hook:
             verdict = Verdict(VerdictKind.UNDECIDED, "it waits for its turn", group, member)
             facts = Facts(settings.cluster, member.id, clock(), unread, unread, unread)
-            execute(plan_heartbeats(verdict, facts), facts, ports, settings, clock)
+            plan = plan_heartbeats(verdict, facts)
+            execute(plan, facts, ports, settings, clock)
 
 
 def _alert_quorum_lost(
@@ -461,16 +509,21 @@ def _alert_quorum_lost(
     """Send an alert that etcd has lost its quorum.
 
     Nothing can be changed without a quorum, and no automatic repair is safe.
+
+    The alert waits until the loss has lasted for _QUORUM_LOST_FOR. It names the newest snapshot.
+    The result counts as a failed pass, so that it is retried.
     """
     answering = [voter.name or voter.id for voter in etcd.voters if voter.responds]
     silent = [str(voter) for voter in etcd.voters if not voter.responds]
-    status = f"{len(answering)} of {len(etcd.voters)} voters answer ({', '.join(answering)})"
+    answering_names = ", ".join(answering)
+    status = f"{len(answering)} of {len(etcd.voters)} voters answer ({answering_names})"
     newest = read_or_unknown(ports.store.stored_snapshot)
     bucket = f"s3://{settings.snapshot_bucket}"
     snapshot = f"Snapshots are in {bucket}."
     if isinstance(newest, StoredSnapshot):
         snapshot = f"The newest snapshot is {bucket}/{newest.key} of {newest.at:%FT%TZ}."
-    message = alert_texts.etcd_quorum_lost(settings.cluster, status, "; ".join(silent), snapshot)
+    silent_names = "; ".join(silent)
+    message = alert_texts.etcd_quorum_lost(settings.cluster, status, silent_names, snapshot)
     # A busy control plane may answer late once.
     is_new = notify_if_lasting(
         ports, message, now=now, lasting=_QUORUM_LOST_FOR, recurs_within=_QUORUM_BACK_AFTER
@@ -496,6 +549,9 @@ def _alert_unhealthy_members(
     """Send an alert about unhealthy members of etcd.
 
     Regrow never terminates a running machine because of its etcd member.
+
+    The alert waits until the problem has lasted for MUST_LAST. So a new problem orders another
+    pass. The alert is urgent if a member has an alarm, or if no further voter may fail.
     """
     voters = state.etcd.voters if isinstance(state.etcd, Etcd) else ()
     answering = sum(voter.responds for voter in voters)
@@ -504,11 +560,13 @@ def _alert_unhealthy_members(
     alarms = sorted({alarm for member in unhealthy for alarm in member.alarms})
     ids = [member.id for member in unhealthy]
     problems = "; ".join(_problem_of(member, state) for member in unhealthy)
+    problem_key = "+".join([*ids, *alarms])
+    status = f"{answering} of {len(voters)} voters answer: {may_fail}"
     message = alert_texts.etcd_unhealthy(
         settings.cluster,
         problems,
-        "+".join([*ids, *alarms]),
-        f"{answering} of {len(voters)} voters answer: {may_fail}",
+        problem_key,
+        status,
         urgent=bool(alarms) or not spare,
         full="NOSPACE" in alarms,
     )
@@ -519,9 +577,12 @@ def _alert_unhealthy_members(
 
 
 def _problem_of(member: EtcdMember, state: ControlPlaneState) -> str:
+    """Describe what is wrong with a member: its alarms, or else that it does not answer."""
     if member.alarms:
-        return f"{member} has raised {', '.join(member.alarms)}"
-    link = next(link for link in state.known_links if link.member.id == member.id)
+        alarms = ", ".join(member.alarms)
+        return f"{member} has raised {alarms}"
+    own_links = (link for link in state.known_links if link.member.id == member.id)
+    link = next(own_links)
     reason = "EC2 runs it" if link.instance else link.reason
     return f"{member} does not answer, and {reason}"
 
@@ -573,7 +634,10 @@ def _alert_unknown(
 def _requeue(
     request: ReconcileRequest, outcomes: list[PassResult], ports: Ports, *, now: datetime
 ) -> None:
-    """Order the next pass for the earliest time that any of the results asks for."""
+    """Order the next pass for the earliest time that any of the results asks for.
+
+    If no result asks for a pass, none is ordered. After a failure, `retry` sets the time instead.
+    """
     waits = [
         (outcome.requeue_after, outcome.reason)
         for outcome in outcomes
@@ -586,8 +650,7 @@ def _requeue(
     if any(outcome.failed for outcome in outcomes):
         retry(request, again, ports, now=now)
     elif soonest == IMMEDIATELY:
-        ports.queues.enqueue_now(
-            QueuedRequest(again, f"then-{ALL_CONTROL_PLANES}-{now.isoformat()}")
-        )
+        deduplication_id = f"then-{ALL_CONTROL_PLANES}-{now.isoformat()}"
+        ports.queues.enqueue_now(QueuedRequest(again, deduplication_id))
     else:
         ports.queues.enqueue_later(again, now=now, after=soonest)

@@ -102,7 +102,8 @@ def execute(
 ) -> PassResult:
     """Run the steps in order until one must wait or fails.
 
-    A failed call ends the pass, never the case. The next pass reads everything again.
+    A failed call ends the pass, never the case. The next pass reads everything again. A step that
+    has changed nothing is left out of `PassResult.completed`.
     """
     done: list[CompletedStep] = []
     for step in plan.steps:
@@ -114,11 +115,11 @@ def execute(
             # If the repair of an unhealthy machine is refused, wait for the sweep. Each pass for a
             # repair reads the whole cluster, which is expensive.
             after = None if plan.repair_action else LATER
-            return PassResult(
-                tuple(done), after, f"{name_of(step)} is refused: {error}", refused=True
-            )
+            reason = f"{name_of(step)} is refused: {error}"
+            return PassResult(tuple(done), after, reason, refused=True)
         except (RetryableError, ConfigurationError) as error:
-            return PassResult(tuple(done), LATER, f"{name_of(step)} failed: {error}", failed=True)
+            reason = f"{name_of(step)} failed: {error}"
+            return PassResult(tuple(done), LATER, reason, failed=True)
         if isinstance(outcome, MustWait):
             return PassResult(tuple(done), outcome.after, outcome.reason, is_waiting=True)
         if outcome is None:
@@ -130,7 +131,12 @@ def execute(
 def _run_step(
     step: Step, facts: Facts, ports: Ports, settings: Settings, at: datetime
 ) -> MustWait | Unchanged | None:
-    """Run one step. Return None if it has changed something."""
+    """Run one step at the time `at`. The result says how the plan goes on:
+
+    - None: the step counts as done, and goes into the history.
+    - Unchanged: the step has changed nothing, and the next step runs.
+    - MustWait: the pass ends here, and the later steps do not run.
+    """
     match step:
         case OpenCase():
             cases.open_case(step, ports, settings, at=at, returned=_was_created_again(facts))
@@ -233,4 +239,5 @@ def _was_created_again(facts: Facts) -> bool:
 
 
 def _opened_at(facts: Facts) -> datetime:
+    """Return when the case was opened. If this pass opens it, that is the time of the facts."""
     return facts.case.opened_at if facts.case else facts.observed_at

@@ -54,7 +54,14 @@ def guard(
 ) -> Refusal | None:
     """Return why the plan must not be carried out, None if it may be.
 
-    `max_in_flight` is how many machines may be cleaned up or repaired at the same time.
+    `max_in_flight` is how many machines may be cleaned up or repaired at the same time. The first
+    refusal counts, in this order:
+
+    1. Regrow only observes the group.
+    2. A pause applies.
+    3. A drain for maintenance must not begin yet.
+    4. The table cannot be read.
+    5. A limit on repairs applies, or every slot for clean-ups is in use.
     """
     if not plan.has_side_effects:
         # In a group that it only observes, Regrow extends no lifecycle hook and has no open case.
@@ -62,8 +69,9 @@ def guard(
         return _mode_blocker(verdict, facts, policy) if depends_on_mode else None
     # The token is Regrow's own. So Regrow also deletes it in a group that it only observes now.
     deletes_own_token = plan.only_revokes_token and policy.mode is not Mode.OBSERVE
+    mode_refusal = None if deletes_own_token else _mode_blocker(verdict, facts, policy)
     refusal = (
-        (None if deletes_own_token else _mode_blocker(verdict, facts, policy))
+        mode_refusal
         or _pause_blocker(plan, verdict, facts)
         or _maintenance_blocker(plan, verdict, facts)
     )
@@ -90,7 +98,7 @@ def guard(
 def _mode_blocker(verdict: Verdict, facts: Facts, policy: Policy) -> Refusal | None:
     """Return a refusal if Regrow only observes the machine's group.
 
-    If somebody has deleted the group, Regrow finishes the clean-up that it has begun there.
+    If the group was deleted, Regrow finishes the clean-up that it has begun there.
     """
     if facts.case and verdict.group is None and policy.mode is Mode.BY_GROUP:
         return None
@@ -107,6 +115,10 @@ def _mode_blocker(verdict: Verdict, facts: Facts, policy: Policy) -> Refusal | N
 
 
 def _pause_blocker(plan: Plan, verdict: Verdict, facts: Facts) -> Refusal | None:
+    """Return a refusal if the cluster, the machine or its group is paused.
+
+    The refusal orders no further pass. The sweep finds the machine again.
+    """
     # A pause does not stop records in the table, because they do not change the machine.
     if plan.only_writes_records:
         return None
@@ -114,7 +126,8 @@ def _pause_blocker(plan: Plan, verdict: Verdict, facts: Facts) -> Refusal | None
     # Regular snapshots go on while the groups are paused. The removal of an etcd member waits.
     if verdict.kind is VerdictKind.DEAD:
         groups += _control_plane_groups(facts)
-    subjects = {facts.cluster, facts.instance_id, *(group.name for group in groups)}
+    group_names = (group.name for group in groups)
+    subjects = {facts.cluster, facts.instance_id, *group_names}
     for pause in pauses_of(facts):
         if pause.applies_to(subjects, facts.observed_at):
             return Refusal(str(pause), None, "the pause ends")
@@ -122,7 +135,11 @@ def _pause_blocker(plan: Plan, verdict: Verdict, facts: Facts) -> Refusal | None
 
 
 def _maintenance_blocker(plan: Plan, verdict: Verdict, facts: Facts) -> Refusal | None:
-    """Return why a drain before scheduled maintenance must not begin yet, None if it may."""
+    """Return why a drain before scheduled maintenance must not begin yet, None if it may.
+
+    A drain that has begun is never stopped here. Neither is the drain of a machine that waits in
+    its terminate hook.
+    """
     starts_drain = (
         plan.drains_for_maintenance
         and facts.draining_since is None
@@ -151,13 +168,18 @@ def _is_urgent(verdict: Verdict, facts: Facts) -> bool:
     """Return whether the machine ends soon in any case.
 
     A lifecycle hook is not urgent, because it waits for as long as Regrow extends it.
+
+    It does if EC2 is stopping it, or if AWS interrupts it within _URGENT_WITHIN.
     """
     if verdict.kind is not VerdictKind.LEAVING:
         return False
     if facts.is_stopping:
         return True
     interrupted_at = verdict.notice.interrupted_at if verdict.notice else None
-    return interrupted_at is not None and interrupted_at - facts.observed_at < _URGENT_WITHIN
+    if interrupted_at is None:
+        return False
+    time_left = interrupted_at - facts.observed_at
+    return time_left < _URGENT_WITHIN
 
 
 def _repair_blocker(
@@ -168,7 +190,12 @@ def _repair_blocker(
     max_in_flight: int,
     policy: Policy,
 ) -> Refusal | None:
-    """Return why the repair of an unhealthy machine must wait, None if it may go on."""
+    """Return why the repair of an unhealthy machine must wait, None if it may go on.
+
+    Every repair needs the state of the other machines, and waits for an open circuit breaker. A
+    reboot also needs EC2's status checks and a free slot. A replacement must pass
+    `_replacement_blocker` too.
+    """
     health = facts.cluster_health
     if isinstance(health, Unknown):
         reason = f"the state of the other machines is unknown ({health.reason})"
@@ -210,7 +237,16 @@ def _repair_blocker(
 def _replacement_blocker(
     verdict: Verdict, facts: Facts, health: ClusterHealth, policy: Policy
 ) -> Refusal | None:
-    """Return why a group must not replace one of its machines now, None if it may."""
+    """Return why a group must not replace one of its machines now, None if it may.
+
+    These things block a replacement:
+
+    - No group lists the machine, or the group has suspended a process that is needed.
+    - An instance refresh of the group is running.
+    - The machine is a worker that is protected from scale-in.
+    - The group has reached its limit of replacements within an hour.
+    - The group would lack more machines than its limit allows.
+    """
     group = verdict.group
     member = verdict.member
     if group is None or member is None:
@@ -259,6 +295,7 @@ def _replacement_blocker(
 
 
 def _was_replaced_lately(record: RepairRecord, at: datetime) -> bool:
+    """Return whether Regrow tried to replace the machine in the hour before `at`."""
     replacements = (
         attempt for attempt in record.attempts if attempt.action is RepairAction.REPLACE
     )
@@ -271,30 +308,38 @@ def suspended_blocker(group: Group) -> Refusal | None:
     if not suspended:
         return None
     # Without their names, all processes would resume. AZRebalance could then end a voter of etcd.
+    processes = " ".join(suspended)
     resume = (
         f"you run: aws autoscaling resume-processes --auto-scaling-group-name {group.name} "
-        f"--scaling-processes {' '.join(suspended)}"
+        f"--scaling-processes {processes}"
     )
-    return Refusal(f"{', '.join(suspended)} of {group.name} is suspended", None, resume)
+    listed = ", ".join(suspended)
+    return Refusal(f"{listed} of {group.name} is suspended", None, resume)
 
 
 def _is_being_repaired(record: RepairRecord, repair: RepairPolicy, facts: Facts) -> bool:
     """Return whether the last repair still keeps the machine out of service.
 
     A restart of the kubelet does not do that.
+
+    A reboot or a replacement counts until the machine is healthy, or until the step's timeout is
+    over. If the policy has no such step, the timeout is five minutes.
     """
     if not record.attempts or record.healthy_since:
         return False
     last = record.attempts[-1]
     if last.action is RepairAction.RESTART:
         return False
-    timeouts = {step.action: step.timeout for step in (*repair.silent, *repair.impaired)}
-    return facts.observed_at - last.at < timeouts.get(last.action, timedelta(minutes=5))
+    all_steps = (*repair.silent, *repair.impaired)
+    timeouts = {step.action: step.timeout for step in all_steps}
+    timeout = timeouts.get(last.action, timedelta(minutes=5))
+    return facts.observed_at - last.at < timeout
 
 
 def _in_flight(
     others: frozenset[InstanceId], max_in_flight: int, *, requeue_after: timedelta | None
 ) -> Refusal:
+    """Return the refusal that every slot is in use. `others` are the machines that use them."""
     names = ", ".join(sorted(others))
     reason = f"Regrow already works on {names}, and the limit is {max_in_flight} at once"
     return Refusal(reason, requeue_after, "one of them is finished", shared_cause=NO_FREE_SLOT)

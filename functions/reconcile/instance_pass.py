@@ -53,7 +53,10 @@ _SLOT_FREED = "place-freed"
 
 @dataclass(frozen=True)
 class Decision:
-    """The decision of a pass about a machine, with the facts behind it."""
+    """The decision of a pass about a machine, with the facts behind it.
+
+    `plan` is what the verdict requires. It is carried out only if `refusal` is None.
+    """
 
     facts: Facts
     verdict: Verdict
@@ -62,13 +65,17 @@ class Decision:
 
     @property
     def may_act(self) -> bool:
+        """Return whether the machine has a verdict, and no guard refuses its plan."""
         return self.refusal is None and self.verdict.kind is not VerdictKind.UNDECIDED
 
 
 def decide(
     request: ReconcileRequest, ports: Ports, settings: Settings, *, now: datetime
 ) -> Decision:
-    """Decide what to do about a machine, without doing it."""
+    """Decide what to do about a machine, without doing it.
+
+    The state of the whole cluster is read only if the plan has a repair, because that is expensive.
+    """
     read = read_facts(request.instance, settings.cluster, ports, now=now, notice=request.notice)
     facts = replace(read, notice=effective_notice(read, settings.policy))
     verdict = assess(facts, mode=settings.policy.mode)
@@ -113,9 +120,11 @@ def run_pass(
 
 
 def _request_control_plane_pass(request: ReconcileRequest, ports: Ports, *, now: datetime) -> None:
+    """Order a pass over all control planes, with the machine's own request as its reason."""
     # AWS may send an event a moment before its API shows the change. So only a pass that begins
     # one tick later answers this request.
-    due_s = math.ceil((now + TICK).timestamp())
+    due_at = now + TICK
+    due_s = math.ceil(due_at.timestamp())
     reason = f"{request.instance}: {request.reason}"
     for_all = ReconcileRequest(ALL_CONTROL_PLANES, reason, due_s=due_s)
     deduplication_id = f"of-{request.instance}-{now.isoformat()}"
@@ -138,7 +147,8 @@ def carry_out(
         closing = (CloseCase(facts.instance_id, refusal.reason),) if facts.case else ()
         closed = execute(Plan(closing), facts, ports, settings, clock)
         return replace(closed, reason=refusal.reason)
-    heartbeats = execute(plan_heartbeats(decision.verdict, facts), facts, ports, settings, clock)
+    heartbeat_plan = plan_heartbeats(decision.verdict, facts)
+    heartbeats = execute(heartbeat_plan, facts, ports, settings, clock)
     return PassResult(heartbeats.completed, refusal.requeue_after, f"refused: {refusal.reason}")
 
 
@@ -179,7 +189,12 @@ def record_pass(
     *,
     now: datetime,
 ) -> None:
-    """Log the pass, and keep what matters in the machine's history."""
+    """Log the pass, and keep what matters in the machine's history.
+
+    This also sends the alerts about refusals, and creates the events on the Node. If the table does
+    not answer, that is only logged. In a group that Regrow only observes, this records an
+    observation instead.
+    """
     # Two passes may both see a free slot, but only one of them gets it.
     if outcome.refused:
         refusal = Refusal(
@@ -207,7 +222,11 @@ def record_pass(
 def _create_node_events(
     decision: Decision, outcome: PassResult, ports: Ports, *, refused: bool, now: datetime
 ) -> None:
-    """Create events on the Node. After the first failure, the others are not tried."""
+    """Create events on the Node. After the first failure, the others are not tried.
+
+    `refused` means that this pass has sent the alert about a refusal. Only then does the refusal
+    get an event.
+    """
     node = decision.facts.node
     if not isinstance(node, Node):
         return
@@ -230,6 +249,10 @@ def _requeue(
     *,
     now: datetime,
 ) -> None:
+    """Order the next pass for the machine, if the result asks for one.
+
+    After a pass that failed, was refused or had no verdict, `retry` sets the time instead.
+    """
     if outcome.requeue_after is None:
         return
     learned_nothing = outcome.failed or outcome.refused or not decision.may_act
@@ -238,7 +261,8 @@ def _requeue(
     if learned_nothing:
         retry(request, again, ports, now=now)
     elif outcome.requeue_after == IMMEDIATELY:
-        ports.queues.enqueue_now(QueuedRequest(again, f"then-{request.instance}-{now.isoformat()}"))
+        deduplication_id = f"then-{request.instance}-{now.isoformat()}"
+        ports.queues.enqueue_now(QueuedRequest(again, deduplication_id))
     else:
         ports.queues.enqueue_later(again, now=now, after=outcome.requeue_after)
 
@@ -248,12 +272,14 @@ def retry(
 ) -> None:
     """Order the next pass after one that learned nothing.
 
-    The wait grows with each attempt. After MAX_ATTEMPTS, the sweep takes over.
+    `request` has caused this pass, and `again` is the request for the next pass. The wait doubles
+    with each attempt, from 2 s up to _LONGEST_WAIT. After MAX_ATTEMPTS, the sweep takes over.
     """
     if request.attempts >= MAX_ATTEMPTS:
         return
     attempts = request.attempts + 1
-    after = min(_LONGEST_WAIT, timedelta(seconds=2**attempts))
+    backoff = timedelta(seconds=2**attempts)
+    after = min(_LONGEST_WAIT, backoff)
     ports.queues.enqueue_later(replace(again, attempts=attempts), now=now, after=after)
 
 
@@ -264,12 +290,15 @@ def _unrecorded_notice(facts: Facts, now: datetime) -> Notice | None:
     """
     if isinstance(facts.node, Node) and facts.notice and facts.node.notice == facts.notice:
         return None
-    return facts.announced if facts.announced and facts.announced.in_effect(now) else None
+    if facts.announced and facts.announced.in_effect(now):
+        return facts.announced
+    return None
 
 
 def _log_pass(
     request: ReconcileRequest, decision: Decision, outcome: PassResult, ports: Ports
 ) -> None:
+    """Write the log entry `pass`, and count the pass in the metrics."""
     verdict = decision.verdict
     ports.log.info(
         "pass",
@@ -297,10 +326,15 @@ def _is_new_wait(
     """
     if not (outcome.is_waiting or outcome.failed):
         return False
-    return ports.store.flag_set_at(_key_of_wait(request, outcome), now=now) is None
+    key = _key_of_wait(request, outcome)
+    return ports.store.flag_set_at(key, now=now) is None
 
 
 def _key_of_wait(request: ReconcileRequest, outcome: PassResult) -> str:
+    """Return the key of the flag which says that the history has this wait of this machine.
+
+    The key contains a hash of the reason. So a wait with another reason is a new one.
+    """
     digest = hashlib.sha256(outcome.reason.encode()).hexdigest()
     return f"waits#{request.instance}#{digest[:12]}"
 
@@ -316,6 +350,10 @@ def _record(
     """Store the pass if it changed something, failed or was refused.
 
     Send an alert about a refusal, and return whether it was sent now.
+
+    A wait or a failure with the same reason is stored only once in _WAIT_WRITTEN_EVERY. This also
+    sends the alerts about conflicting data and about calls that keep failing. If the table fails,
+    the error is raised.
     """
     verdict = decision.verdict
     refusal = decision.refusal
@@ -330,11 +368,13 @@ def _record(
         message = alert_texts.conflicting_data(request.instance, group, verdict.reason)
         notify_or_raise(ports, message, now=now)
     _alert_repeated_failure(request, decision, outcome, ports, now=now)
-    if not (outcome.completed or refusal or _is_new_wait(request, outcome, ports, now)):
+    is_worth_storing = outcome.completed or refusal or _is_new_wait(request, outcome, ports, now)
+    if not is_worth_storing:
         return False
     _write_history(request, decision, outcome, ports, now=now)
     if outcome.is_waiting or outcome.failed:
-        ports.store.set_flag(_key_of_wait(request, outcome), now=now, within=_WAIT_WRITTEN_EVERY)
+        wait_key = _key_of_wait(request, outcome)
+        ports.store.set_flag(wait_key, now=now, within=_WAIT_WRITTEN_EVERY)
     if refusal is None:
         return False
     message = alert_texts.action_postponed(
@@ -360,6 +400,14 @@ def _write_history(
     *,
     now: datetime,
 ) -> None:
+    """Add the pass to the machine's history. The entry has these fields:
+
+    - `because`: why the pass was requested.
+    - `verdict`, `reason`: the verdict about the machine, and its reason.
+    - `steps`: the steps that have changed something, each with its time and its reason.
+    - `then`: what the pass waited for at its end.
+    - `lifted_by`: what ends the refusal. It is there only if the refusal names that.
+    """
     steps = [
         {"step": name_of(done.step), "at": done.at.isoformat(), "reason": done.step.reason}
         for done in outcome.completed
@@ -387,6 +435,9 @@ def _alert_repeated_failure(
     """Send an alert about a call that keeps failing, for example because of a missing permission.
 
     The cause is mostly the same for all machines, so there is one alert for all.
+
+    The alert waits until the failures have lasted for FAILING_FOR. Facts that cannot be read count
+    as a failure too.
     """
     verdict = decision.verdict
     # Conflicting data has an alert of its own.

@@ -28,7 +28,8 @@ def publish_metrics(
     """
     figures = dict(cluster_metrics(cluster, now))
     if not cluster.kubernetes_unreadable:
-        pending = read_or_unknown(lambda: ports.kubernetes.pods_pending(since=now - _PENDING_FOR))
+        since = now - _PENDING_FOR
+        pending = read_or_unknown(lambda: ports.kubernetes.pods_pending(since=since))
         if isinstance(pending, Unknown):
             ports.log.info("pods_unread", reason=pending.reason)
         else:
@@ -45,8 +46,16 @@ def publish_metrics(
 
 
 def cluster_metrics(cluster: ClusterSnapshot, now: datetime) -> Mapping[str, float]:
-    """Return the figures of one snapshot, by their names in limits.json. Pure."""
-    missing = sum(max(0, group.desired - group.in_service) for group in cluster.groups)
+    """Return the figures of one snapshot, by their names in limits.json. Pure.
+
+    - MachinesMissing: the desired capacity of all groups that is not in service.
+    - NodesNotReady: how many machines have a Node that is not Ready.
+    - OldestCaseMinutes: the age of the oldest open case, or 0 without a case.
+
+    If a required part of the snapshot is unread, only MachinesMissing is returned.
+    """
+    shortfalls = (max(0, group.desired - group.in_service) for group in cluster.groups)
+    missing = sum(shortfalls)
     if cluster.read_error:
         return {"MachinesMissing": missing}
     # Instances are stopped on purpose, so they do not count as a problem.
@@ -57,7 +66,8 @@ def cluster_metrics(cluster: ClusterSnapshot, now: datetime) -> Mapping[str, flo
     }
     not_ready = {machine for machine, node in cluster.nodes.items() if not node.ready}
     open_cases = (case for case in cluster.cases.values() if case.instance not in stopped)
-    oldest_case = max((now - case.opened_at for case in open_cases), default=timedelta(0))
+    ages = (now - case.opened_at for case in open_cases)
+    oldest_case = max(ages, default=timedelta(0))
     return {
         "MachinesMissing": missing,
         "NodesNotReady": len(not_ready - stopped),

@@ -40,11 +40,17 @@ def events_of(steps: Iterable[Step], kind: VerdictKind) -> tuple[NodeEvent, ...]
 
 
 def refused(refusal: Refusal) -> NodeEvent:
-    continues = sentence(f"It continues when {refusal.continues_when or 'you act'}").rstrip()
+    """Return the warning that says why a plan waits, and when it continues."""
+    condition = refusal.continues_when or "you act"
+    continues = sentence(f"It continues when {condition}").rstrip()
     return NodeEvent("Refused", f"{refusal.reason}. {continues}", is_warning=True)
 
 
 def _event_of(step: Step, *, drained: bool) -> NodeEvent | None:
+    """Return the event for one step, or None if the step has none.
+
+    `drained` means that the machine leaves and its drain has not timed out.
+    """
     match step:
         case Cordon():
             return NodeEvent("Draining" if step.starts_drain else "Cordoned", step.reason)

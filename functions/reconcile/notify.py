@@ -45,21 +45,26 @@ def notify_if_lasting(
 
     If several machines share the message, `machine` is the one that must still have the problem. A
     problem that does not recur within `recurs_within` is over.
+
+    Two flags in the table keep the state. `seen#…` is set as long as the problem recurs. `lasts#…`
+    expires after `lasting`, and the next call then sends the alert.
     """
     key = f"{message.key}#{machine}" if machine else message.key
+    seen_flag = f"seen#{key}"
+    lasts_flag = f"lasts#{key}"
     try:
-        is_new = ports.store.acquire_once(f"seen#{key}", now=now, within=recurs_within)
+        is_new = ports.store.acquire_once(seen_flag, now=now, within=recurs_within)
         if is_new:
-            ports.store.set_flag(f"lasts#{key}", now=now, within=lasting)
+            ports.store.set_flag(lasts_flag, now=now, within=lasting)
             return True
-        ports.store.set_flag(f"seen#{key}", now=now, within=recurs_within)
-        lasts = ports.store.acquire_once(f"lasts#{key}", now=now, within=lasting)
+        ports.store.set_flag(seen_flag, now=now, within=recurs_within)
+        has_lasted = ports.store.acquire_once(lasts_flag, now=now, within=lasting)
     except (RetryableError, ConfigurationError) as error:
         ports.log.info(
             "alert_failed", subject=message.subject, text=message.text, reason=str(error)
         )
         return False
-    if lasts:
+    if has_lasted:
         notify(ports, message, now=now)
     return False
 
@@ -80,12 +85,16 @@ def notify(ports: Ports, message: AlertMessage, *, now: datetime) -> bool:
 
 
 def _save_for_later(ports: Ports, message: AlertMessage, *, now: datetime) -> bool:
+    """Store an alert that could not be sent, so that the next sweep sends it.
+
+    Return False if the alert was sent or stored lately. If the table fails too, the alert is lost,
+    and the result is False as well.
+    """
     try:
         if ports.store.flag_set_at(message.key, now=now):
             return False
-        ports.store.save_pending_alert(
-            PendingAlert(message.key, message.subject, message.text, message.attributes), at=now
-        )
+        pending = PendingAlert(message.key, message.subject, message.text, message.attributes)
+        ports.store.save_pending_alert(pending, at=now)
         ports.store.set_flag(message.key, now=now, within=message.repeat_after)
     except (RetryableError, ConfigurationError) as error:
         ports.log.info("alert_lost", subject=message.subject, reason=str(error))
@@ -98,17 +107,21 @@ def notify_or_raise(ports: Ports, message: AlertMessage, *, now: datetime) -> bo
 
     If sending fails, the alert counts as unsent. If the pass crashes, it counts as unsent after
     PASS_TIMEOUT.
+
+    A new alert about a machine may be stored for the sweep instead of being sent. That happens
+    after MAX_SINGLE_ALERTS alerts of its kind within ALERT_WINDOW. Errors of the table and of the
+    sending are raised.
     """
     crash_timeout = min(PASS_TIMEOUT, message.repeat_after)
     if not ports.store.acquire_once(message.key, now=now, within=crash_timeout):
         return False
     try:
-        if message.attributes.machine and not within_rate_limit(
+        is_over_limit = bool(message.attributes.machine) and not within_rate_limit(
             f"one of {message.alert}", MAX_SINGLE_ALERTS, ports, now=now, within=ALERT_WINDOW
-        ):
-            pending = PendingAlert(
-                message.key, message.subject, _shortened(message.text), message.attributes
-            )
+        )
+        if is_over_limit:
+            text = _shortened(message.text)
+            pending = PendingAlert(message.key, message.subject, text, message.attributes)
             ports.store.save_pending_alert(pending, at=now)
         else:
             ports.alerts.send(message.alert, message.subject, message.text, message.attributes)
@@ -120,14 +133,23 @@ def notify_or_raise(ports: Ports, message: AlertMessage, *, now: datetime) -> bo
 
 
 def _shortened(text: str) -> str:
-    """Return the first lines of a long text, so that no command loses its end."""
+    """Return the first lines of a long text, so that no command loses its end.
+
+    If even the first line is longer than _TEXT_KEPT, it is cut and ends with an ellipsis.
+    """
     if len(text) <= _TEXT_KEPT:
         return text
-    return text[:_TEXT_KEPT].rpartition("\n")[0] or f"{text[:_TEXT_KEPT]} …"
+    beginning = text[:_TEXT_KEPT]
+    whole_lines = beginning.rpartition("\n")[0]
+    return whole_lines or f"{beginning} …"
 
 
 def send_pending_alerts(ports: Ports, *, now: datetime) -> None:
-    """Send the stored alerts, with one message for each kind."""
+    """Send the stored alerts, with one message for each kind.
+
+    A stored alert is deleted only after its message was sent. Each kind gets at most one message
+    within ALERT_WINDOW, and the other alerts wait for a later sweep.
+    """
     pending = read_or_unknown(ports.store.pending_alerts)
     if isinstance(pending, Unknown):
         ports.log.info("alert_failed", subject="what was put aside", reason=pending.reason)
@@ -148,27 +170,34 @@ def send_pending_alerts(ports: Ports, *, now: datetime) -> None:
 
 
 def _combine(kind: str, alerts: list[PendingAlert]) -> AlertMessage:
+    """Return one message for several stored alerts of the same kind.
+
+    It quotes the first _NAMED alerts and counts the others. It is critical if any of them is. It
+    names a group only if all alerts are about that group.
+    """
     first = alerts[0]
     groups = {alert.about.group for alert in alerts}
-    attributes = AlertAttributes(
-        first.about.kind,
-        group=groups.pop() if len(groups) == 1 else "",
-        critical=any(alert.about.critical for alert in alerts),
-    )
+    shared_group = groups.pop() if len(groups) == 1 else ""
+    is_critical = any(alert.about.critical for alert in alerts)
+    attributes = AlertAttributes(first.about.kind, group=shared_group, critical=is_critical)
     lines = [f"{alert.subject}: {alert.text}" for alert in alerts[:_NAMED]]
     if len(alerts) > _NAMED:
-        lines.append(f"and {len(alerts) - _NAMED} more")
+        unnamed_count = len(alerts) - _NAMED
+        lines.append(f"and {unnamed_count} more")
     subject = first.subject
     if len(alerts) > 1:
         subject = f"{len(alerts)} more, such as: {subject}"
-    return AlertMessage(f"{kind}#more", subject, "\n\n".join(lines), ALERT_WINDOW, attributes)
+    text = "\n\n".join(lines)
+    return AlertMessage(f"{kind}#more", subject, text, ALERT_WINDOW, attributes)
 
 
 def within_rate_limit(
     kind: str, limit: int, ports: Ports, *, now: datetime, within: timedelta
 ) -> bool:
-    """Return whether fewer than `limit` were sent within that time, and count this one."""
-    return any(
-        ports.store.acquire_once(f"{kind} {number}", now=now, within=within)
-        for number in range(limit)
-    )
+    """Return whether fewer than `limit` alerts were sent within that time, and count this alert.
+
+    The table has `limit` numbered flags for each kind. Each alert takes the first free flag, which
+    expires after `within`.
+    """
+    flags = (f"{kind} {number}" for number in range(limit))
+    return any(ports.store.acquire_once(flag, now=now, within=within) for flag in flags)

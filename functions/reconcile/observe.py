@@ -89,7 +89,9 @@ def read_facts(
         if facts.is_user_provisioned:
             invitation = read_or_unknown(lambda: ports.store.invitation(machine))
             facts = replace(facts, invitation=invitation)
-        if not _belongs_to_cluster(facts) or (queue is Role.WORKER and _is_control_plane(facts)):
+        if not _belongs_to_cluster(facts):
+            return facts
+        if queue is Role.WORKER and _is_control_plane(facts):
             return facts
         facts = _add_node(facts, ports)
         facts = _add_workload(facts, ports, pool)
@@ -102,8 +104,10 @@ def _add_node(facts: Facts, ports: Ports) -> Facts:
     node = read_or_unknown(lambda: find_node(ports.kubernetes, machine, facts))
     facts = replace(facts, node=node)
     if _has_ended(facts):
-        facts = replace(facts, node=read_or_unknown(lambda: _own_node(facts, ports)))
-    facts = replace(facts, scheduled_events=_scheduled_events(facts, ports))
+        own_node = read_or_unknown(lambda: _own_node(facts, ports))
+        facts = replace(facts, node=own_node)
+    events = _scheduled_events(facts, ports)
+    facts = replace(facts, scheduled_events=events)
     if isinstance(facts.node, Node) and PAUSE_ANNOTATION in facts.node.annotations:
         key = annotation_pause_key(machine)
         paused_since = read_or_unknown(lambda: ports.store.flag_set_at(key, now=facts.observed_at))
@@ -112,7 +116,11 @@ def _add_node(facts: Facts, ports: Ports) -> Facts:
 
 
 def _add_workload(facts: Facts, ports: Ports, pool: Executor) -> Facts:
-    """Read at the same time what the machine still serves, and what its kubelet and AWS report."""
+    """Read at the same time what the machine still serves, and what its kubelet and AWS report.
+
+    These are its pods, its VolumeAttachments, its targets at load balancers, its Lease and the
+    latest notice. A fact that is not read keeps its earlier value.
+    """
     targets = pool.submit(read_or_unknown, lambda: _targets(facts, ports))
     lease_renewed_at = pool.submit(_lease_renewed_at, facts, ports)
     latest_notice = pool.submit(_latest_notice, facts, ports)
@@ -138,7 +146,12 @@ def _add_workload(facts: Facts, ports: Ports, pool: Executor) -> Facts:
 
 
 def _add_health(facts: Facts, ports: Ports) -> Facts:
-    """Read EC2's status checks and the state of the other machines, but only if they matter."""
+    """Read EC2's status checks and the state of the other machines, but only if they matter.
+
+    - The status checks matter if the machine has a problem.
+    - The other workers matter before maintenance, and after a rebalance recommendation.
+    - The readiness of all Nodes matters if a case waits for a group that may be complete.
+    """
     machine = facts.instance_id
     if find_problem(facts):
         failed = read_or_unknown(lambda: ports.ec2.failed_status_checks((machine,)))
@@ -166,9 +179,8 @@ def observe_fleet(
     groups = ports.autoscaling.groups(cluster)
     if not isinstance(instance, Absent):
         return ManagedGroups(groups, ec2_knows_others=True)
-    return ManagedGroups(
-        groups, ec2_knows_others=is_right_region(groups, ports.ec2.instances(cluster))
-    )
+    instances = ports.ec2.instances(cluster)
+    return ManagedGroups(groups, ec2_knows_others=is_right_region(groups, instances))
 
 
 def find_node(kubernetes: Kubernetes, machine: InstanceId, facts: Facts) -> Node | Absent:
@@ -180,15 +192,18 @@ def find_node(kubernetes: Kubernetes, machine: InstanceId, facts: Facts) -> Node
     """
     record = facts.record
     case = facts.case
-    names = (record.node_name if record else None, case.node_name if case else None, machine)
-    for name in dict.fromkeys(name for name in names if name):
+    recorded_name = record.node_name if record else None
+    name_in_case = case.node_name if case else None
+    names = [name for name in (recorded_name, name_in_case, machine) if name]
+    for name in dict.fromkeys(names):
         node = kubernetes.node(name)
         if isinstance(node, Node) and not _names_successor(node, machine, record):
             return node
     # The machine may have joined again under another name. Then only a Node that names this
     # instance is its own.
     if record and not case:
-        return next((node for node in kubernetes.nodes() if node.instance == machine), Absent())
+        own_nodes = (node for node in kubernetes.nodes() if node.instance == machine)
+        return next(own_nodes, Absent())
     # The name of its Node is known, so the list could only have the Node of another machine.
     if case or facts.join_records:
         return Absent()
@@ -200,7 +215,11 @@ def _search_nodes(
     machine: InstanceId,
     instance: Instance | Absent | Unknown,
 ) -> Node | Absent:
-    """Search all Nodes for the one that names this instance, or that its kubelet updates."""
+    """Search all Nodes for the one that names this instance, or that its kubelet updates.
+
+    For the second kind, this reads the Lease of each Node that shares an address with the instance.
+    Nodes that are named after an instance need no such check.
+    """
     nodes = kubernetes.nodes()
     instances = [instance] if isinstance(instance, Instance) else []
     renewals: dict[str, datetime] = {}
@@ -212,7 +231,8 @@ def _search_nodes(
             renewed_at = kubernetes.lease_renewed_at(node.name)
             if isinstance(renewed_at, datetime):
                 renewals[node.name] = renewed_at
-    return match_nodes(nodes, instances, (), renewals).get(machine, Absent())
+    matched = match_nodes(nodes, instances, (), renewals)
+    return matched.get(machine, Absent())
 
 
 def _names_successor(node: Node, machine: InstanceId, record: InstanceRecord | None) -> bool:
@@ -225,8 +245,7 @@ def _names_successor(node: Node, machine: InstanceId, record: InstanceRecord | N
 
 
 def _own_node(facts: Facts, ports: Ports) -> Node | Absent | Unknown:
-    """Return the Node of an ended machine, or Absent if another machine's kubelet updates it by
-    now.
+    """Return the Node of an ended machine, or Absent if another machine's kubelet updates it now.
 
     EC2 may give the old address to a new machine. Until that machine has joined, it may still take
     over the Node. The result is then Unknown. A machine without a Node long after its launch, such
@@ -234,9 +253,9 @@ def _own_node(facts: Facts, ports: Ports) -> Node | Absent | Unknown:
 
     A kubelet renews its Lease by the clock of its machine. If the clock of the new machine is
     behind, the machine seems to have no Node. So the result is also Unknown if the controller
-    manager has noticed updates of the Node since the launch of the new machine. During an outage,
-    it notices the silence of the dead machine late. So a machine without the cluster's tag counts
-    only while the Node is updated. Otherwise a database server could keep the Node for years.
+    manager has noticed updates of the Node since that machine's launch. During an outage, it
+    notices the silence of the dead machine late. So a machine without the cluster's tag counts only
+    while the Node is updated. Otherwise a database server could keep the Node for years.
 
     A new control plane does not take over the Node. It joins only under its instance id, and only
     after the dead one is cleaned up.
@@ -244,16 +263,18 @@ def _own_node(facts: Facts, ports: Ports) -> Node | Absent | Unknown:
     node = facts.node
     if not isinstance(node, Node) or instance_id(node.name):
         return node
+    at_same_address = ports.ec2.at_addresses(node.addresses)
     # EC2 may still list an address of a terminated instance, so leave such instances out.
     others = [
         instance
-        for instance in ports.ec2.at_addresses(node.addresses)
+        for instance in at_same_address
         if instance.id != facts.instance_id and instance.state is not _TERMINATED
     ]
     if not others:
         return node
     # Other VPCs may use the same addresses.
-    vpcs = {instance.vpc for instance in ports.ec2.instances(facts.cluster)}
+    cluster_instances = ports.ec2.instances(facts.cluster)
+    vpcs = {instance.vpc for instance in cluster_instances}
     for other in others:
         if other.vpc not in vpcs:
             continue
@@ -282,9 +303,13 @@ def readiness(
     """Return for each instance whether its Node is Ready. Cordoned Nodes count too.
 
     Nodes that may belong to another instance are left out.
+
+    A Node with the out-of-service taint does not count as Ready. Instances without a Node have no
+    entry.
     """
     ready: dict[InstanceId, bool] = {}
-    for machine, node in match_nodes(nodes, (), records, {}).items():
+    matched = match_nodes(nodes, (), records, {})
+    for machine, node in matched.items():
         named = instance_of_provider_id(node.provider_id)
         if node.instance is None or node.instance == named:
             ready[machine] = node.ready and not node.out_of_service
@@ -310,7 +335,10 @@ def _is_control_plane(facts: Facts) -> bool:
     """
     if isinstance(facts.instance, Instance) and facts.instance.role is Role.CONTROL_PLANE:
         return True
-    return facts.membership is not None and facts.membership[0].role is Role.CONTROL_PLANE
+    if facts.membership is None:
+        return False
+    group, _ = facts.membership
+    return group.role is Role.CONTROL_PLANE
 
 
 def _lease_renewed_at(facts: Facts, ports: Ports) -> datetime | Absent | Unknown:
@@ -352,6 +380,7 @@ def _latest_notice(facts: Facts, ports: Ports) -> Notice | None:
 
 
 def _notice_on_node(facts: Facts) -> Notice | None:
+    """Return the notice of AWS that an earlier pass has written on the Node, or None."""
     return facts.node.notice if isinstance(facts.node, Node) else None
 
 
@@ -410,18 +439,30 @@ def _may_be_leaving(facts: Facts) -> bool:
     """
     if facts.is_stopping or facts.announced or _notice_on_node(facts):
         return True
-    return facts.membership is not None and facts.membership[1].terminating
+    if facts.membership is None:
+        return False
+    _, member = facts.membership
+    return member.terminating
 
 
 def _scheduled_events(facts: Facts, ports: Ports) -> tuple[ScheduledEvent, ...] | Unknown:
+    """Read EC2's scheduled events, but only after a notice of maintenance.
+
+    The notice may be the one just received, or the one on the Node.
+    """
     notices = (facts.announced, _notice_on_node(facts))
-    if any(notice and notice.cause is Cause.MAINTENANCE for notice in notices):
+    has_maintenance = any(notice and notice.cause is Cause.MAINTENANCE for notice in notices)
+    if has_maintenance:
         return read_or_unknown(lambda: ports.ec2.scheduled_events(facts.instance_id))
     return facts.scheduled_events
 
 
 def _targets(facts: Facts, ports: Ports) -> tuple[Target, ...]:
-    """Return where a leaving machine is still registered."""
+    """Return where a leaving machine is still registered.
+
+    For a machine that stays, or whose group has no load balancers, this makes no call and returns
+    nothing.
+    """
     if not facts.membership or not _may_be_leaving(facts):
         return ()
     group, _ = facts.membership
@@ -431,6 +472,11 @@ def _targets(facts: Facts, ports: Ports) -> tuple[Target, ...]:
 
 
 def _has_ended(facts: Facts) -> bool:
+    """Return whether the instance is terminated, stopped or unknown to EC2.
+
+    If EC2 did not answer, the result is False. This only decides what to read; `assess` decides
+    whether the machine is dead.
+    """
     if isinstance(facts.instance, Instance):
         return facts.instance.state in _ENDED
     return isinstance(facts.instance, Absent)

@@ -36,6 +36,9 @@ class ControlPlaneProbe:
 
     Kubernetes was not asked yet. `queried_instance` is the machine that answered about etcd.
     `health` has the state of each target, by the API's target groups.
+
+    `groups` has only the groups of control planes. `fleet` has the instances that are in these
+    groups or have the role's tag, in any state.
     """
 
     groups: tuple[Group, ...]
@@ -65,7 +68,8 @@ def probe_without_kubernetes(
     """
     groups = _control_plane_groups(all_groups)
     fleet = _control_plane_fleet(groups, ports.ec2.instances(cluster))
-    etcd, queried_instance = _query_etcd(_query_order(fleet, groups), ports)
+    running = _query_order(fleet, groups)
+    etcd, queried_instance = _query_etcd(running, ports)
     fleet = _control_plane_fleet(groups, ports.ec2.instances(cluster))
     running = _query_order(fleet, groups)
     if queried_instance and queried_instance not in running:
@@ -88,15 +92,21 @@ def probe_for_explanation(cluster: ClusterSnapshot, ports: Ports) -> ControlPlan
     fleet = _control_plane_fleet(groups, cluster.instances.values())
     with ports.thread_pool(1) as pool:
         health = pool.submit(_api_health, groups, ports)
-        etcd, queried_instance = _query_etcd(_query_order(fleet, groups), ports)
+        running = _query_order(fleet, groups)
+        etcd, queried_instance = _query_etcd(running, ports)
     return ControlPlaneProbe(groups, fleet, etcd, queried_instance, health.result())
 
 
 def control_plane_state(
     cluster: ClusterSnapshot, probe: ControlPlaneProbe, ports: Ports, *, now: datetime
 ) -> ControlPlaneState:
-    """Add to the probe what Kubernetes and the table know about the control planes."""
+    """Add to the probe what Kubernetes and the table know about the control planes.
+
+    This reads the last snapshot of etcd and the admission from the table. If one of these reads
+    fails, that field is Unknown.
+    """
     machines = control_planes(cluster)
+    # These are members of Auto Scaling groups, not of etcd.
     members = {member.id: member for group in probe.groups for member in group.members}
     in_service = {member.id for member in members.values() if member.in_service}
     in_rotation = {member.id for member in members.values() if not member.out_of_rotation}
@@ -120,14 +130,16 @@ def control_plane_state(
         joins=joins,
     )
     snapshot = read_or_unknown(ports.store.stored_snapshot)
+    joined = (with_node & in_service) - cluster.joining
+    standby = (with_node & running) - in_rotation
     return ControlPlaneState(
         at=now,
         etcd=probe.etcd,
         queried_instance=probe.queried_instance,
         member_links=member_links,
         static_pods=cluster.static_pods,
-        joined=(with_node & in_service) - cluster.joining,
-        standby=(with_node & running) - in_rotation,
+        joined=joined,
+        standby=standby,
         joining=cluster.joining.intersection(machines),
         registered_targets=_targets(probe.registered, lambda state: state != "draining"),
         healthy_targets=_targets(probe.registered, lambda state: state == "healthy"),
@@ -155,6 +167,10 @@ def _control_plane_fleet(
 def _api_health(
     groups: Iterable[Group], ports: Ports
 ) -> Mapping[str, Mapping[InstanceId, str]] | Unknown:
+    """Return the state of each target, by the ARNs of the API's target groups.
+
+    If one target group cannot be read, the whole result is Unknown.
+    """
     target_groups = {group.api_target_group for group in groups if group.api_target_group}
     return read_or_unknown(
         lambda: {group: ports.load_balancing.health(group) for group in target_groups}
@@ -175,6 +191,9 @@ def _query_etcd(
 
     The first machine may be cut off or may have just died. The quorum counts as lost only if no
     machine knows of one.
+
+    Return the answer and the machine that gave it. If no machine answers, return Unknown and None.
+    An answer with a quorum is returned at once, without waiting for the other machines.
     """
     pool = ports.thread_pool(_MAX_QUERIES)
     answers: dict[InstanceId, Future[Etcd | Unknown]] = {}
@@ -205,6 +224,8 @@ def _first_with_quorum(
     """Return the first answer that shows a quorum, with the machine that gave it.
 
     Return None if there is none, or if no answer comes within `timeout_s`.
+
+    The timeout begins again after each answer. None as the timeout waits for all answers.
     """
     pending = set(answers.values())
     while pending:
@@ -223,11 +244,13 @@ def _first_with_quorum(
 def _targets(
     registered: Mapping[InstanceId, str] | Unknown, wanted: Callable[[str], bool]
 ) -> frozenset[InstanceId] | Unknown:
+    """Return the machines whose state at the load balancer is `wanted`."""
     if isinstance(registered, Unknown):
         return registered
     return frozenset(machine for machine, state in registered.items() if wanted(state))
 
 
 def _admission(ports: Ports) -> Admission | None:
+    """Return the stored admission of a control plane, or None. Its deadline may have passed."""
     admission = ports.store.admission()
     return admission if isinstance(admission, Admission) else None

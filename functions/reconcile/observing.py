@@ -21,9 +21,10 @@ _FIRST_STEPS = {VerdictKind.JOINING: "GiveUpLaunch", VerdictKind.UNHEALTHY: "Res
 
 
 def is_trouble(verdict: Verdict, plan: Plan, facts: Facts) -> bool:
-    """Return whether Regrow would do something about the machine.
+    """Return whether Regrow would do something about a machine in a group that it only observes.
 
-    A new machine that joins needs no help in such a group.
+    A new machine that joins needs no help in such a group. It counts only once Regrow would give up
+    its launch. An unhealthy machine without a Node always counts.
     """
     if verdict.kind is VerdictKind.JOINING:
         return any(isinstance(step, AlertLaunchFailed) for step in plan.steps)
@@ -38,23 +39,29 @@ def record_observation(
     """Record the problem of a machine, but only once.
 
     Regrow does not solve the problem, so each sweep finds it again.
+
+    Nothing is written while the machine has an open observation with the same verdict. Otherwise
+    this stores an observation and an entry in the machine's history.
     """
     kind = verdict.kind.value
     for observation in store.observations():
         is_same = observation.instance == machine and observation.verdict == kind
         if is_same and observation.until is None:
             return
-    steps = tuple(name_of(step) for step in plan.steps if not isinstance(step, Requeue))
+    actions = [step for step in plan.steps if not isinstance(step, Requeue)]
+    steps = tuple(name_of(step) for step in actions)
     if verdict.kind is VerdictKind.JOINING or plan.only_writes_records:
         steps = (_FIRST_STEPS.get(verdict.kind, ""),)
     group = verdict.group.name if verdict.group else ""
-    store.save_observation(Observation(machine, group, kind, verdict.reason, steps, now))
+    new_observation = Observation(machine, group, kind, verdict.reason, steps, now)
+    store.save_observation(new_observation)
+    listed = ", ".join(steps)
     entry: dict[str, object] = {
         "because": "Regrow only observes",
         "verdict": kind,
         "reason": verdict.reason,
         "steps": [],
-        "then": f"Regrow only observes. It would begin with: {', '.join(steps)}",
+        "then": f"Regrow only observes. It would begin with: {listed}",
     }
     store.write_history(machine, now, entry)
 

@@ -56,7 +56,10 @@ class BlockedPod:
 
 
 class Ec2(Protocol):
-    def instance(self, instance: InstanceId) -> Instance | Absent: ...
+    """EC2: the instances, and what AWS reports about them."""
+
+    def instance(self, instance: InstanceId) -> Instance | Absent:
+        """Return the instance, or Absent if EC2 does not know its id."""
 
     def instances(self, cluster: str) -> tuple[Instance, ...]:
         """Return every instance with the cluster's tag, in any state that EC2 still lists."""
@@ -101,6 +104,8 @@ class Ec2(Protocol):
 
 
 class AutoScaling(Protocol):
+    """Auto Scaling: the cluster's groups, their lifecycle hooks and their launches."""
+
     def groups(self, cluster: str) -> tuple[Group, ...]:
         """Return the groups that have the cluster's tag."""
 
@@ -151,6 +156,8 @@ class Joining(Protocol):
 
 
 class LoadBalancing(Protocol):
+    """Elastic Load Balancing: target groups and classic load balancers."""
+
     def targets(self, instance: InstanceId, load_balancers: Iterable[str]) -> tuple[Target, ...]:
         """Return which of these load balancers still have the instance as a target.
 
@@ -174,14 +181,23 @@ class LoadBalancing(Protocol):
 
 
 class Kubernetes(Protocol):
+    """The cluster's API server.
+
+    A method that patches a Node raises ConflictError if the Node has changed since it was read. A
+    Node that is gone is success.
+    """
+
     def credentials_lifetime_left(self, *, now: datetime) -> float | None:
         """Return which share of their lifetime the credentials have left, None if unknown."""
 
-    def node(self, name: str) -> Node | Absent: ...
+    def node(self, name: str) -> Node | Absent:
+        """Return the Node, or Absent if the API server says that there is none."""
 
-    def nodes(self) -> tuple[Node, ...]: ...
+    def nodes(self) -> tuple[Node, ...]:
+        """Return all Nodes, including those of machines that Regrow does not manage."""
 
-    def pods_on(self, node_name: str) -> tuple[Pod, ...]: ...
+    def pods_on(self, node_name: str) -> tuple[Pod, ...]:
+        """Return the pods of all namespaces that are bound to this Node, in any phase."""
 
     def pods_pending(self, *, since: datetime) -> int:
         """Return how many of the first 500 pending pods have been pending since then."""
@@ -189,7 +205,8 @@ class Kubernetes(Protocol):
     def publish_metrics(self, figures: Mapping[str, float], *, at: datetime) -> None:
         """Write the figures of a sweep to the cluster. They replace those of the last sweep."""
 
-    def attachments_of(self, node_name: str) -> tuple[str, ...]: ...
+    def attachments_of(self, node_name: str) -> tuple[str, ...]:
+        """Return the names of the VolumeAttachments that name this Node."""
 
     def lease_renewed_at(self, node_name: str) -> datetime | Absent:
         """Return when the kubelet last renewed the lease of its Node."""
@@ -209,9 +226,11 @@ class Kubernetes(Protocol):
     def annotate_notice(self, node: Node, notice: Notice) -> None:
         """Record on the Node what AWS has announced. Change nothing else."""
 
-    def fence(self, node: Node, *, at: datetime) -> None: ...
+    def fence(self, node: Node, *, at: datetime) -> None:
+        """Cordon the Node and taint it out of service. Use this only for a dead machine."""
 
-    def remove_marks(self, node: Node) -> None: ...
+    def remove_marks(self, node: Node) -> None:
+        """Undo Regrow's cordon, taint, label and annotations. Keep the changes of others."""
 
     def delete_pods(self, pods: Iterable[Pod], *, grace_s: int | None) -> None:
         """Delete each pod by its uid. A pod that is gone or was replaced is success.
@@ -283,11 +302,19 @@ class Commands(Protocol):
 
 
 class Table(Protocol):
-    def load_instance_state(self, instance: InstanceId, *, now: datetime) -> StoredState: ...
+    """Regrow's own records, which hold what AWS and Kubernetes do not know.
 
-    def cases(self) -> tuple[Case, ...]: ...
+    functions/clients/state_store.py lists the items and their keys.
+    """
 
-    def pauses(self) -> tuple[Pause, ...]: ...
+    def load_instance_state(self, instance: InstanceId, *, now: datetime) -> StoredState:
+        """Return what the table has about one machine, with the cluster's pauses and slots."""
+
+    def cases(self) -> tuple[Case, ...]:
+        """Return all open cases of the cluster."""
+
+    def pauses(self) -> tuple[Pause, ...]:
+        """Return the stored pauses, which may have ended. Tags and annotations are not read."""
 
     def open_case(self, case: Case, *, max_in_flight: int) -> None:
         """Store the case, and take a slot for it. An open case of this machine is success.
@@ -306,15 +333,20 @@ class Table(Protocol):
     def free_cleanup_slot(self, instance: InstanceId) -> None:
         """Move the case to the phase REPLACING, and free the machine's slot."""
 
-    def close_case(self, instance: InstanceId) -> None: ...
+    def close_case(self, instance: InstanceId) -> None:
+        """Delete the case and free its slot. It is success if the case is closed already."""
 
-    def joins(self) -> tuple[JoinRecord, ...]: ...
+    def joins(self) -> tuple[JoinRecord, ...]:
+        """Return the join records of all machines, including joins that have ended."""
 
-    def record_failed_launch(self, launch: FailedLaunch, *, at: datetime) -> None: ...
+    def record_failed_launch(self, launch: FailedLaunch, *, at: datetime) -> None:
+        """Store a failed launch of a group. The same instance counts only once."""
 
-    def reset_failed_launches(self, group: str) -> None: ...
+    def reset_failed_launches(self, group: str) -> None:
+        """Delete the failed launches of this group."""
 
-    def records(self) -> tuple[InstanceRecord, ...]: ...
+    def records(self) -> tuple[InstanceRecord, ...]:
+        """Return the records of machines that were healthy once, without archived records."""
 
     def archive_instance(self, instance: InstanceId, *, at: datetime) -> None:
         """Archive the record of a machine that has ended."""
@@ -328,7 +360,8 @@ class Table(Protocol):
     def invitation(self, instance: InstanceId) -> Invitation | Absent:
         """Return the operator's permission to join for a machine without a group."""
 
-    def invitations(self) -> tuple[Invitation, ...]: ...
+    def invitations(self) -> tuple[Invitation, ...]:
+        """Return all permissions to join. Some of them may have expired."""
 
     def acquire_once(self, key: str, *, now: datetime, within: timedelta) -> bool:
         """Return whether `key` is new, and record it for the time `within`.
@@ -342,11 +375,14 @@ class Table(Protocol):
     def flag_set_at(self, key: str, *, now: datetime) -> datetime | None:
         """Return when `key` was recorded. None means that it is new, see `acquire_once`."""
 
-    def clear_flag(self, key: str) -> None: ...
+    def clear_flag(self, key: str) -> None:
+        """Delete the record of `key`, so that it is new again."""
 
-    def save_pending_alert(self, alert: PendingAlert, *, at: datetime) -> None: ...
+    def save_pending_alert(self, alert: PendingAlert, *, at: datetime) -> None:
+        """Store an alert, so that the sweep can send it together with others."""
 
-    def pending_alerts(self) -> tuple[PendingAlert, ...]: ...
+    def pending_alerts(self) -> tuple[PendingAlert, ...]:
+        """Return the alerts that wait for the sweep to send them."""
 
     def delete_pending_alerts(self, alerts: Iterable[PendingAlert]) -> None: ...
 
@@ -362,12 +398,14 @@ class Table(Protocol):
         Return whether it was stored.
         """
 
-    def end_admission(self, instance: InstanceId) -> None: ...
+    def end_admission(self, instance: InstanceId) -> None:
+        """End the admission of this control plane. The admission of another machine stays."""
 
     def acquire_lease(self, holder: str, *, now: datetime, until: datetime) -> bool:
         """Take the lock on etcd's membership. Return False if another holder has it."""
 
-    def release_lease(self, holder: str) -> None: ...
+    def release_lease(self, holder: str) -> None:
+        """Release the lock on etcd's membership, unless another holder has it by now."""
 
     def last_control_plane_pass(self) -> datetime | None:
         """Return when the last complete pass over all control planes began.
@@ -375,31 +413,37 @@ class Table(Protocol):
         It has answered every request up to that time.
         """
 
-    def set_last_control_plane_pass(self, at: datetime) -> None: ...
+    def set_last_control_plane_pass(self, at: datetime) -> None:
+        """Store when a complete pass over all control planes began."""
 
     def stored_snapshot(self) -> StoredSnapshot | None:
         """Return the last snapshot of etcd that was verified and stored."""
 
-    def save_snapshot(self, snapshot: Snapshot, *, at: datetime) -> None: ...
+    def save_snapshot(self, snapshot: Snapshot, *, at: datetime) -> None:
+        """Record a verified snapshot of etcd. `at` is when it began."""
 
     def repair_records(self, *, now: datetime) -> tuple[RepairRecord, ...]:
         """Return the records of machines that are unhealthy, or were so lately."""
 
-    def save_repair_record(self, record: RepairRecord, *, at: datetime) -> None: ...
+    def save_repair_record(self, record: RepairRecord, *, at: datetime) -> None:
+        """Store the record, or replace the machine's earlier one. Its lifetime begins `at`."""
 
     def delete_repair_record(self, instance: InstanceId) -> None: ...
 
     def breakers(self, *, now: datetime) -> tuple[CircuitBreaker, ...]:
         """Return the circuit breakers that are open."""
 
-    def save_open_breaker(self, breaker: CircuitBreaker) -> None: ...
+    def save_open_breaker(self, breaker: CircuitBreaker) -> None:
+        """Store an open circuit breaker. It replaces an earlier one of the same scope."""
 
     def observations(self) -> tuple[Observation, ...]:
         """Return what Regrow would have done in groups that it only observes."""
 
-    def save_observation(self, observation: Observation) -> None: ...
+    def save_observation(self, observation: Observation) -> None:
+        """Store an observation. It replaces one with the same machine and the same start."""
 
-    def snapshot_begun(self) -> RunningSnapshot | Absent: ...
+    def snapshot_begun(self) -> RunningSnapshot | Absent:
+        """Return the snapshot that has begun and has no result yet. It may be long over."""
 
     def begin_snapshot(self, snapshot: RunningSnapshot, *, now: datetime, until: datetime) -> bool:
         """Record a snapshot that begins. Return False if a previous one may still be running.
@@ -407,7 +451,8 @@ class Table(Protocol):
         The second call for a snapshot adds its command to the record.
         """
 
-    def end_snapshot(self, snapshot: RunningSnapshot) -> None: ...
+    def end_snapshot(self, snapshot: RunningSnapshot) -> None:
+        """Delete the record that this snapshot has begun, so that the next one may begin."""
 
     def history(self, instance: InstanceId) -> tuple[dict[str, Any], ...]:
         """Return the history of one machine, oldest first.
@@ -415,24 +460,25 @@ class Table(Protocol):
         In each entry, `then` is what the pass waited for at its end.
         """
 
-    def write_history(
-        self, instance: InstanceId, at: datetime, entry: dict[str, object]
-    ) -> None: ...
+    def write_history(self, instance: InstanceId, at: datetime, entry: dict[str, object]) -> None:
+        """Add an entry to the machine's history. It must be data that JSON can hold."""
 
 
 class Queues(Protocol):
+    """The queues through which passes are ordered."""
+
     def enqueue_now(self, *requests: QueuedRequest) -> None:
         """Send all requests. If one fails, the others are still sent."""
 
-    def enqueue_later(
-        self, request: ReconcileRequest, *, now: datetime, after: timedelta
-    ) -> None: ...
+    def enqueue_later(self, request: ReconcileRequest, *, now: datetime, after: timedelta) -> None:
+        """Order a pass for about `after` from now. `next_tick` gives the exact time."""
 
 
 class Alerts(Protocol):
-    def send(
-        self, name: str, subject: str, text: str, about: AlertAttributes = WARNING
-    ) -> None: ...
+    """The way to the operator. `notify.py` makes sure that an alert is not repeated too often."""
+
+    def send(self, name: str, subject: str, text: str, about: AlertAttributes = WARNING) -> None:
+        """Send one alert. `name` identifies its kind, and stays when the wording changes."""
 
 
 class Journal(Protocol):
@@ -440,9 +486,11 @@ class Journal(Protocol):
 
     def info(self, what: str, **fields: object) -> None: ...
 
-    def count(self, what: str) -> None: ...
+    def count(self, what: str) -> None:
+        """Record the value 1 for this metric."""
 
-    def gauge(self, what: str, value: float) -> None: ...
+    def gauge(self, what: str, value: float) -> None:
+        """Record a value for this metric. Use only fixed names, because each name costs money."""
 
 
 @dataclass(frozen=True)

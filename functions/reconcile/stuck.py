@@ -1,4 +1,13 @@
-"""Find machines that are stuck, because no further pass can end their wait. Pure."""
+"""Find machines that are stuck, because no further pass can end their wait. Pure.
+
+The sweep sends an alert about these machines:
+
+- Their case has been open for STUCK_AFTER.
+- EC2 has been stopping or terminating them for that long.
+- They were launched that long ago and are in service, but never had a Node.
+- Their group retains them after the terminate hook has timed out.
+- They are in a lifecycle state or a lifecycle hook that Regrow does not act on.
+"""
 
 from __future__ import annotations
 
@@ -50,19 +59,25 @@ def find_stuck(
         for description, reason in _long_waits(facts, verdict, ready):
             machines[group, description].append(facts.instance_id)
             first_reason.setdefault((group, description), reason)
-    return tuple(
-        Stuck(group, description, tuple(waiting), first_reason[group, description])
-        for (group, description), waiting in sorted(machines.items())
-    )
+    stuck: list[Stuck] = []
+    for (group, description), waiting in sorted(machines.items()):
+        reason = first_reason[group, description]
+        stuck.append(Stuck(group, description, tuple(waiting), reason))
+    return tuple(stuck)
 
 
 def _long_waits(
     facts: Facts, verdict: Verdict, ready: Mapping[InstanceId, bool]
 ) -> Iterator[tuple[str, str | None]]:
-    """Yield a description of each long wait, and its reason if that is known."""
+    """Yield a description of each long wait, and its reason if that is known.
+
+    One alert names all machines that share a description. So it is in the plural, such as "are dead
+    and not replaced".
+    """
     if facts.case and facts.observed_at - facts.case.opened_at >= STUCK_AFTER:
         yield from _wait_of_case(facts.case, facts, verdict, ready)
-    drained_for = facts.observed_at - (facts.draining_since or facts.observed_at)
+    drain_began = facts.draining_since or facts.observed_at
+    drained_for = facts.observed_at - drain_began
     if facts.is_stopping and min(_not_ready_for(facts), drained_for) >= STUCK_AFTER:
         yield "have not ended for an hour, and their pods and volumes wait", _by_force(facts)
     member = verdict.member
@@ -86,9 +101,11 @@ def _long_waits(
 
 
 def _by_force(facts: Facts) -> str:
-    """Return how to end an instance that EC2 does not end."""
-    stops = isinstance(facts.instance, Instance) and facts.instance.state is InstanceState.STOPPING
-    command = "stop-instances" if stops else "terminate-instances"
+    """Return the advice on how to force the end of an instance that EC2 does not end."""
+    is_being_stopped = (
+        isinstance(facts.instance, Instance) and facts.instance.state is InstanceState.STOPPING
+    )
+    command = "stop-instances" if is_being_stopped else "terminate-instances"
     return (
         f"EC2 does not end them. To force it for {facts.instance_id}, run: aws ec2 {command} "
         f"--force --instance-ids {facts.instance_id}"
@@ -98,22 +115,28 @@ def _by_force(facts: Facts) -> str:
 def _wait_of_case(
     case: Case, facts: Facts, verdict: Verdict, ready: Mapping[InstanceId, bool]
 ) -> Iterator[tuple[str, str | None]]:
-    """Yield why the old case of a machine is still open."""
+    """Yield why the old case of a machine is still open.
+
+    Either its clean-up is not finished, or its group has not replaced it. A Node that is left after
+    the replacement counts as an unfinished clean-up.
+    """
     group = verdict.group
     is_replaced = (
         verdict.terminated and group is not None and missing_readiness(group, ready) is None
     )
-    if case.phase is Phase.CLEANING or (is_replaced and isinstance(facts.node, Node)):
+    node_stays = is_replaced and isinstance(facts.node, Node)
+    if case.phase is Phase.CLEANING or node_stays:
         yield "are dead, and their clean-up is not finished", None
         return
     # Stopped machines without a group are left out, because their owners may start them again.
     may_start_again = facts.is_user_provisioned and facts.stopped
     if verdict.kind is VerdictKind.DEAD and not may_start_again:
-        yield "are dead and not replaced", _incomplete_reason(group, ready) if group else None
+        reason = _incomplete_reason(group, ready) if group else None
+        yield "are dead and not replaced", reason
 
 
 def _not_ready_for(facts: Facts) -> timedelta:
-    """Return for how long the Node has not been Ready."""
+    """Return for how long the Node has not been Ready. Without a Node or a time, that is zero."""
     readiness = facts.node.readiness if isinstance(facts.node, Node) else None
     if readiness is None or readiness.since is None or readiness.status == "True":
         return timedelta(0)
@@ -121,6 +144,7 @@ def _not_ready_for(facts: Facts) -> timedelta:
 
 
 def _incomplete_reason(group: Group, ready: Mapping[InstanceId, bool]) -> str | None:
+    """Return why the group is not complete, and add if its launches are suspended."""
     missing = missing_readiness(group, ready)
     if LAUNCH_PROCESS in group.suspended_processes:
         return f"{missing}; its process {LAUNCH_PROCESS} is suspended"

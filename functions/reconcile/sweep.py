@@ -66,6 +66,10 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
 
     Raises RetryableError if Auto Scaling does not answer, or if the alert about a stopped sweep
     cannot be sent. The next sweep comes in a minute.
+
+    The requests go out first, so that a later failure does not delay a machine. The sweep also
+    resumes suspended launches, lets `approve` decide pending certificate requests, and publishes
+    the metrics.
     """
     cluster = read_cluster(ports, settings.cluster, now=now)
     found = find_work(
@@ -73,12 +77,11 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
     )
     if found.requests:
         minute = f"{now:%Y%m%dT%H%M}"
-        ports.queues.enqueue_now(
-            *(
-                QueuedRequest(request, f"sweep-{request.instance}-{minute}")
-                for request in found.requests
-            )
-        )
+        queued = [
+            QueuedRequest(request, f"sweep-{request.instance}-{minute}")
+            for request in found.requests
+        ]
+        ports.queues.enqueue_now(*queued)
     for record in found.records:
         ports.store.save_instance(record)
     _open_breakers(found.open_breakers, ports, settings, now=now)
@@ -98,9 +101,11 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
     resumable = cluster.groups if mode is Mode.HEAL else healed
     _resume_launches(resumable, settings, ports, now=now)
     admits_machines = any(not group.joins_by_itself for group in healed)
-    if admits_machines or (not cluster.groups and mode is Mode.HEAL):
+    heals_without_groups = not cluster.groups and mode is Mode.HEAL
+    if admits_machines or heals_without_groups:
         _approve_pending(ports)
-    observes = mode is not Mode.HEAL or len(healed) < len(cluster.groups)
+    has_observed_group = len(healed) < len(cluster.groups)
+    observes = mode is not Mode.HEAL or has_observed_group
     if observes and not found.stopped_reason:
         end_observations(found.workers_needing_pass, ports.store, now=now)
     _alert_invalid_pauses(cluster, ports, now=now)
@@ -133,10 +138,12 @@ def _alert_stopped(
     After a failed read, wait for the next sweep first, because most failures are over by then.
     Until then, the pass over the control planes may report why the API server does not answer.
     """
-    if found.unread and ports.store.acquire_once(
-        "sweep-begins-to-hold", now=now, within=_SOON_AGAIN
-    ):
-        return
+    if found.unread:
+        is_first_stop = ports.store.acquire_once(
+            "sweep-begins-to-hold", now=now, within=_SOON_AGAIN
+        )
+        if is_first_stop:
+            return
     message = alert_texts.sweep_stopped(settings.cluster, reason, unread=found.unread)
     notify_or_raise(ports, message, now=now)
 
@@ -146,7 +153,8 @@ def _open_breakers(
 ) -> None:
     """Store the open circuit breakers, and send one alert for all machines that wait.
 
-    If this fails, the next sweep repeats it.
+    The alert about each circuit breaker is repeated after ALERT_EVERY. If this fails, the next
+    sweep repeats it.
     """
     new: list[CircuitBreaker] = []
     try:
@@ -161,7 +169,8 @@ def _open_breakers(
                 f"{breaker.scope}: {breaker.reason}; repairs continue when {breaker.closes_when}"
                 for breaker in new
             ]
-            message = alert_texts.repair_paused(settings.cluster, scopes, ". ".join(reasons))
+            text = ". ".join(reasons)
+            message = alert_texts.repair_paused(settings.cluster, scopes, text)
             ports.alerts.send(message.alert, message.subject, message.text, message.attributes)
             _record_breakers(new, ports, now=now)
         for breaker in new:
@@ -173,6 +182,7 @@ def _open_breakers(
 
 
 def _record_breakers(breakers: list[CircuitBreaker], ports: Ports, *, now: datetime) -> None:
+    """Add the circuit breakers to the history of the cluster. A failure is only logged."""
     reasons = {breaker.scope: breaker.reason for breaker in breakers}
     entry: dict[str, object] = {"brakes": reasons, "then": "they close by themselves"}
     try:
@@ -213,6 +223,9 @@ def _alert_conditions(
     """Send one alert a day for each kind of problem condition that Nodes report.
 
     The number of kinds is limited, because root on a machine can invent them.
+
+    A condition counts after it has lasted for _REPORTED_FOR. Conditions whose reason is in
+    `settings.custom_limits` are left out.
     """
     lasting: defaultdict[str, list[str]] = defaultdict(list)
     for machine, node in sorted(cluster.nodes.items()):
@@ -257,7 +270,8 @@ def _alert_volumes(cluster: ClusterSnapshot, ports: Ports, *, now: datetime) -> 
         return
     control_plane_ids = frozenset(control_planes(cluster))
     for machine, since in sorted(failed_checks.items()):
-        if machine in cluster.instances and (since is None or now - since >= _REPORTED_FOR):
+        has_lasted = since is None or now - since >= _REPORTED_FOR
+        if machine in cluster.instances and has_lasted:
             group = cluster.group_of.get(machine, STANDALONE)
             message = alert_texts.volume_unreachable(
                 machine, group, since, is_control_plane=machine in control_plane_ids
@@ -276,9 +290,11 @@ def _alert_silent_agents(cluster: ClusterSnapshot, ports: Ports, *, now: datetim
     for machine, node in sorted(cluster.nodes.items()):
         if since := agent_silent_since(node):
             group = cluster.group_of.get(machine, STANDALONE)
-            silent[group].append(f"{machine} since {since:%FT%TZ}")
+            report = f"{machine} since {since:%FT%TZ}"
+            silent[group].append(report)
     for group, machines in sorted(silent.items()):
-        notify_if_lasting(ports, alert_texts.agents_silent(group, machines), now=now)
+        message = alert_texts.agents_silent(group, machines)
+        notify_if_lasting(ports, message, now=now)
 
 
 def _alert_lost_tags(
@@ -292,15 +308,16 @@ def _alert_lost_tags(
     managed = {group.name for group in cluster.groups}
     lost: defaultdict[str, list[InstanceId]] = defaultdict(list)
     for machine, instance in sorted(cluster.instances.items()):
-        runs = instance.state is InstanceState.RUNNING
-        if runs and instance.group and instance.group not in managed:
+        is_running = instance.state is InstanceState.RUNNING
+        if is_running and instance.group and instance.group not in managed:
             lost[instance.group].append(machine)
     for group, machines in sorted(lost.items()):
+        first_instance = cluster.instances[machines[0]]
         message = alert_texts.tags_lost(
             settings.cluster,
             group,
             machines,
-            cluster.instances[machines[0]].tags,
+            first_instance.tags,
             set_by_install=bool(settings.api_server),
         )
         notify_if_lasting(ports, message, now=now)
@@ -309,10 +326,11 @@ def _alert_lost_tags(
 def _alert_stuck(stuck: tuple[Stuck, ...], ports: Ports, *, now: datetime) -> None:
     """Send an alert about stuck machines, with the reason.
 
-    It may be in their history, which is read only if an alert is due.
+    The reason may be in their history, which is read only if an alert is due.
     """
     for entry in stuck:
-        if _was_sent(f"stuck#{entry.group}#{entry.description}", ports, now=now):
+        alert_key = f"stuck#{entry.group}#{entry.description}"
+        if _was_sent(alert_key, ports, now=now):
             continue
         reason = entry.reason or _last_wait(entry.machines[0], ports)
         message = alert_texts.stuck(entry.group, entry.description, entry.machines, reason)
@@ -320,10 +338,15 @@ def _alert_stuck(stuck: tuple[Stuck, ...], ports: Ports, *, now: datetime) -> No
 
 
 def _last_wait(machine: InstanceId, ports: Ports) -> str:
+    """Return the last thing that a pass for this machine waited for, according to its history.
+
+    If the history cannot be read, return why.
+    """
     history = read_or_unknown(partial(ports.store.history, machine))
     if isinstance(history, Unknown):
         return history.reason
-    waits = (str(entry["then"]) for entry in reversed(history) if entry.get("then"))
+    newest_first = reversed(history)
+    waits = (str(entry["then"]) for entry in newest_first if entry.get("then"))
     return next(waits, "no pass has said why")
 
 
@@ -334,6 +357,8 @@ def _resume_launches(
 
     If this fails or a pause applies, the next sweep tries again. If the operator has already
     resumed the launches, only the tags are left to delete.
+
+    The failed launches of the group are deleted too, so that their count begins again.
     """
     for group in groups:
         until = group.launch_suspended_until
@@ -345,7 +370,9 @@ def _resume_launches(
             continue
         subjects = (settings.cluster, group.name)
         try:
-            pauses = (*ports.store.pauses(), *pause_settings.pauses_from_tags((group,), (), now))
+            stored_pauses = ports.store.pauses()
+            tag_pauses = pause_settings.pauses_from_tags((group,), (), now)
+            pauses = (*stored_pauses, *tag_pauses)
             if is_suspended and any(pause.applies_to(subjects, now) for pause in pauses):
                 continue
             ports.store.reset_failed_launches(group.name)

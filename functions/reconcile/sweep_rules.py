@@ -41,11 +41,16 @@ Assessment = tuple[Facts, Verdict]
 
 @dataclass(frozen=True)
 class SweepResult:
-    """The result of one sweep: requests for passes, new records, and why it stopped early, if it
-    did.
+    """What one sweep has found.
 
-    `unread` means that a service did not answer. `workers_needing_pass` has all workers that need
-    something, even if they must wait.
+    - `checked_count`: how many machines the snapshot has.
+    - `requests`: the passes to order. The pass over all control planes comes first.
+    - `records`: the records of healthy machines that must be stored.
+    - `stopped_reason`: why the sweep has stopped early. It then has only urgent requests.
+    - `unread`: the sweep has stopped because a service did not answer.
+    - `open_breakers`: the circuit breakers that this snapshot opens, without the stored ones.
+    - `stuck`: machines whose wait no further pass can end.
+    - `workers_needing_pass`: all workers that need something, even if they must wait.
     """
 
     checked_count: int
@@ -63,7 +68,8 @@ def find_work(
 ) -> SweepResult:
     """Return what has to be done, according to one snapshot.
 
-    Of the dead machines without a case, return only as many as can get a slot until the next sweep.
+    `name` is the name of the cluster. Of the dead machines without a case, return only as many as
+    can get a slot until the next sweep.
     """
     checked_count = len(cluster.machines)
     if blocker := sweep_blocker(cluster):
@@ -91,12 +97,14 @@ def find_work(
     if control_plane_ids:
         reason = _control_plane_reason(assessed_control_planes, cluster, policy, now)
         if reason:
-            requests.insert(0, ReconcileRequest(ALL_CONTROL_PLANES, f"the sweep: {reason}"))
+            for_control_planes = ReconcileRequest(ALL_CONTROL_PLANES, f"the sweep: {reason}")
+            requests.insert(0, for_control_planes)
     nodes_ready = {machine: node.ready for machine, node in cluster.nodes.items()}
+    new_records = tuple(_new_records(unblocked, control_plane_ids, now))
     return SweepResult(
         checked_count,
         tuple(requests),
-        tuple(_new_records(unblocked, control_plane_ids, now)),
+        new_records,
         open_breakers=opened,
         stuck=find_stuck(assessed, nodes_ready),
         workers_needing_pass=frozenset(facts.instance_id for facts, _, _ in needing_pass),
@@ -108,7 +116,11 @@ def _new_records(
     control_plane_ids: frozenset[InstanceId],
     now: datetime,
 ) -> Iterator[InstanceRecord]:
-    """Yield a record for each healthy machine that has none, or whose Node is new."""
+    """Yield a record for each healthy machine that has none, or whose Node is new.
+
+    A machine that is neither in a group nor started by the operator gets no record. A renewed
+    record keeps its `first_seen`.
+    """
     for facts, verdict in assessed:
         node = facts.node
         if not isinstance(node, Node) or not _needs_record(node, facts, verdict):
@@ -125,11 +137,16 @@ def _new_records(
 
 
 def sweep_blocker(cluster: ClusterSnapshot) -> str | None:
-    """Return why the sweep must not act on this snapshot, None if it may."""
+    """Return why the sweep must not act on this snapshot, None if it may.
+
+    The sweep stops if a required part is unread. It also stops if there are Nodes, but EC2 knows
+    none of their instances. The region or the account may then be wrong.
+    """
     if cluster.read_error:
         return f"not all could be read: {cluster.read_error}"
-    known = is_right_region(cluster.groups, cluster.nodes.keys() & cluster.instances.keys())
-    if cluster.nodes and not known:
+    with_node_and_instance = cluster.nodes.keys() & cluster.instances.keys()
+    is_known_here = is_right_region(cluster.groups, with_node_and_instance)
+    if cluster.nodes and not is_known_here:
         return (
             f"EC2 knows none of the {len(cluster.nodes)} instances that the Nodes name: wrong "
             "region or account, or the instances lack the tag regrow:cluster"
@@ -140,7 +157,8 @@ def sweep_blocker(cluster: ClusterSnapshot) -> str | None:
 def _urgent_requests(cluster: ClusterSnapshot) -> Iterator[ReconcileRequest]:
     """Yield requests for machines that need a pass even if a service does not answer.
 
-    Otherwise their lifecycle hooks could time out.
+    Otherwise their lifecycle hooks could time out. The control planes always get a request. So does
+    a worker with an open case, a Spot interruption, a waiting hook or an open join.
     """
     control_plane_ids = control_planes(cluster)
     if control_plane_ids:
@@ -149,10 +167,12 @@ def _urgent_requests(cluster: ClusterSnapshot) -> Iterator[ReconcileRequest]:
         if machine in control_plane_ids:
             continue
         if reason := _urgent_reason(machine, cluster):
-            yield ReconcileRequest(machine, reason, notice=cluster.spot_interruptions.get(machine))
+            notice = cluster.spot_interruptions.get(machine)
+            yield ReconcileRequest(machine, reason, notice=notice)
 
 
 def _urgent_reason(machine: InstanceId, cluster: ClusterSnapshot) -> str | None:
+    """Return why a worker needs a pass although the snapshot is incomplete, or None."""
     if machine in cluster.cases:
         return "its case is open"
     if notice := cluster.spot_interruptions.get(machine):
@@ -171,9 +191,9 @@ def _assess_all(
     control_plane_ids: frozenset[InstanceId],
     now: datetime,
 ) -> Iterator[Assessment]:
-    fleet = ManagedGroups(
-        cluster.groups, ec2_knows_others=is_right_region(cluster.groups, cluster.instances)
-    )
+    """Yield the facts and the verdict about each machine, from the snapshot alone."""
+    knows_cluster = is_right_region(cluster.groups, cluster.instances)
+    fleet = ManagedGroups(cluster.groups, ec2_knows_others=knows_cluster)
     for machine in cluster.machines:
         facts = facts_of(machine, cluster, name, now, fleet)
         facts = replace(facts, notice=effective_notice(facts, policy))
@@ -195,8 +215,10 @@ def _is_blocked(facts: Facts, verdict: Verdict, breakers: tuple[CircuitBreaker, 
 def _requests_for(
     needing_pass: Iterable[tuple[Facts, Verdict, str]], *, max_dead: int, now: datetime
 ) -> Iterator[ReconcileRequest]:
-    # Request passes for only some of the dead machines without a case. Each minute begins with
-    # other machines, so that all get their turn.
+    """Yield a request for each worker, but for at most `max_dead` dead machines without a case.
+
+    Each minute begins with other dead machines, so that all get their turn.
+    """
     dead: list[ReconcileRequest] = []
     for facts, verdict, reason in needing_pass:
         request = ReconcileRequest(facts.instance_id, f"the sweep: {reason}", notice=facts.notice)
@@ -216,19 +238,28 @@ def _control_plane_reason(
     policy: Policy,
     now: datetime,
 ) -> str | None:
-    """Return why the control planes need a pass."""
+    """Return why the control planes need a pass, None if they need none.
+
+    Even without a problem, they get a pass every _ETCD_EVERY_MIN minutes.
+    """
     for facts, verdict in assessed:
         if needs_pass(facts, verdict, policy.repair):
             return f"{facts.instance_id} is {verdict.kind.value}: {verdict.reason}"
     if reason := may_be_unhealthy(cluster.etcd_pods, cluster.nodes.values(), at=now):
         return reason
-    return "etcd is checked regularly" if now.minute % _ETCD_EVERY_MIN == 0 else None
+    is_check_due = now.minute % _ETCD_EVERY_MIN == 0
+    return "etcd is checked regularly" if is_check_due else None
 
 
 def _needs_pass(
     verdict: Verdict, facts: Facts, cluster: ClusterSnapshot, policy: Policy
 ) -> str | None:
-    """Return why a worker needs a pass, None if it needs none."""
+    """Return why a worker needs a pass, None if it needs none.
+
+    A worker with an open case needs a pass, unless it is cleaned up and only waits. Without a case,
+    it mostly needs one if it is being drained, or if its plan has steps. That plan is made from the
+    snapshot alone.
+    """
     if case := cluster.cases.get(facts.instance_id):
         if verdict.group and not policy.mode.acts_on(verdict.group):
             return f"its case is open, and Regrow only observes {verdict.group.name}"
@@ -262,5 +293,7 @@ def _needs_record(node: Node, facts: Facts, verdict: Verdict) -> bool:
     A record is old if a new Node has the same name.
     """
     record = facts.record
-    new = record is None or (record.node_name == node.name and record.node_uid != node.uid)
-    return verdict.kind is VerdictKind.HEALTHY and new
+    is_missing_or_old = record is None or (
+        record.node_name == node.name and record.node_uid != node.uid
+    )
+    return verdict.kind is VerdictKind.HEALTHY and is_missing_or_old
