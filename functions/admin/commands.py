@@ -75,7 +75,8 @@ def handle_reading(
     """
     if isinstance(request, Mapping):
         verb = _verb(request)
-        if verb not in _READ_ONLY and request.get("dry_run") is not True:
+        is_dry_run = request.get("dry_run") is True
+        if verb not in _READ_ONLY and not is_dry_run:
             raise RefusedError(
                 f"this function only reads; regrow-{settings.cluster}-drill does {verb!r}"
             )
@@ -120,7 +121,8 @@ def handle(
         case "admit":
             return _admit(_machine(request), admin, settings, now)
         case _:
-            return _resume(_subject(request, admin, settings), admin, settings, now)
+            subject = _subject(request, admin, settings)
+            return _resume(subject, admin, settings, now)
 
 
 def _verb(request: Mapping[str, Any]) -> str:
@@ -130,15 +132,18 @@ def _verb(request: Mapping[str, Any]) -> str:
     """
     verb = request.get("do")
     if not isinstance(verb, str) or verb not in _FIELDS:
-        raise PermanentError(f"'do' is {verb!r}; it must be one of {', '.join(_FIELDS)}")
+        verbs = ", ".join(_FIELDS)
+        raise PermanentError(f"'do' is {verb!r}; it must be one of {verbs}")
     unknown = set(request) - _FIELDS[verb] - {"do"}
     if unknown:
         allowed = ", ".join(sorted(_FIELDS[verb]))
-        raise PermanentError(f"{verb} knows {allowed}, not {', '.join(map(repr, unknown))}")
+        given = ", ".join(map(repr, unknown))
+        raise PermanentError(f"{verb} knows {allowed}, not {given}")
     return verb
 
 
 def _dry_run(request: Mapping[str, Any]) -> bool:
+    """Return whether the request is a dry run. Any value but true or false is an error."""
     dry_run = request.get("dry_run", False)
     if not isinstance(dry_run, bool):
         raise PermanentError(f"'dry_run' is {dry_run!r}; it must be true or false")
@@ -148,6 +153,11 @@ def _dry_run(request: Mapping[str, Any]) -> bool:
 def _report(
     machine: InstanceId | None, admin: AdminPorts, settings: Settings, now: datetime
 ) -> dict[str, Any]:
+    """Return the report about one machine with its history, or with None about the cluster.
+
+    It comes from the table alone. The report about the cluster lists the machines that have ended
+    within _ENDED_LATELY.
+    """
     history = admin.table.history(machine) if machine else ()
     ended = () if machine else admin.table.ended_instances(since=now - _ENDED_LATELY)
     return case_report(
@@ -164,10 +174,12 @@ def _report(
 def _explain(
     machine: InstanceId | None, admin: AdminPorts, settings: Settings, now: datetime
 ) -> dict[str, Any]:
+    """Return what Regrow would do about one machine, or with None about each machine."""
     if machine:
         explained = explain_machine(machine, admin.ports, settings, now=now)
         history = read_or_unknown(lambda: admin.table.history(machine))
-        return explained_report(explained, () if isinstance(history, Unknown) else history)
+        known_history = () if isinstance(history, Unknown) else history
+        return explained_report(explained, known_history)
     overview = explain_cluster(admin.ports, settings, now=now)
     return overview_report(overview, cluster=settings.cluster, at=now)
 
@@ -175,6 +187,11 @@ def _explain(
 def _pause(
     request: Mapping[str, Any], admin: AdminPorts, settings: Settings, now: datetime
 ) -> dict[str, Any]:
+    """Store a pause of the cluster, a group or a machine.
+
+    Raises PermanentError if `minutes`, `reason` or `of` is not valid. Raises RefusedError if EC2
+    says that it does not know the machine.
+    """
     minutes = request.get("minutes")
     reason = request.get("reason")
     longest = LONGEST_PAUSE // timedelta(minutes=1)
@@ -192,13 +209,18 @@ def _pause(
         instance = read_or_unknown(lambda: admin.ports.ec2.instance(machine))
         if isinstance(instance, Absent):
             raise RefusedError(f"EC2 does not know {machine}, so a pause would protect nothing")
-    pause = Pause(subject, now + timedelta(minutes=minutes), reason)
+    until = now + timedelta(minutes=minutes)
+    pause = Pause(subject, until, reason)
     admin.table.pause(pause)
     return {"did": "pause", "of": pause.subject, "until": pause.until.isoformat(), "reason": reason}
 
 
 def _resume(subject: str, admin: AdminPorts, settings: Settings, now: datetime) -> dict[str, Any]:
-    """End a pause of the table. Name the other pauses that the subject still has."""
+    """End a pause of the table. Name the other pauses that the subject still has.
+
+    Pauses from tags stay, and so do stored pauses of other subjects. The answer lists those that
+    concern the subject in `still_paused`. It lacks the pauses that cannot be read now.
+    """
     admin.table.resume(subject)
     answer = {"did": "resume", "of": subject}
     # The pause has ended, even if the others cannot be read now.
@@ -208,14 +230,13 @@ def _resume(subject: str, admin: AdminPorts, settings: Settings, now: datetime) 
     instance = read_or_unknown(lambda: admin.ports.ec2.instance(machine)) if machine else None
     known_groups = () if isinstance(groups, Unknown) else groups
     instances = [instance] if isinstance(instance, Instance) else []
-    pauses = [
-        *(() if isinstance(stored, Unknown) else stored),
-        *pauses_from_tags(known_groups, instances, now),
-    ]
+    stored_pauses = () if isinstance(stored, Unknown) else stored
+    pauses = [*stored_pauses, *pauses_from_tags(known_groups, instances, now)]
+    current = [pause for pause in pauses if now < pause.until]
     remaining = [
         str(pause)
-        for pause in pauses
-        if now < pause.until and _also_pauses(pause, subject, known_groups, settings.cluster)
+        for pause in current
+        if _also_pauses(pause, subject, known_groups, settings.cluster)
     ]
     if remaining:
         answer["still_paused"] = "; ".join(remaining)
@@ -226,17 +247,19 @@ def _also_pauses(pause: Pause, subject: str, groups: Iterable[Group], cluster: s
     """Return whether the pause is about the subject, about a part of it, or about its group."""
     if pause.subject == subject or cluster in (pause.subject, subject):
         return True
+    # One of the two may be a group, and the other one a machine of that group.
     pair = {pause.subject, subject}
-    return any(
-        group.name in pair and any(member.id in pair for member in group.members)
-        for group in groups
-    )
+    named_groups = (group for group in groups if group.name in pair)
+    return any(member.id in pair for group in named_groups for member in group.members)
 
 
 def _admit(
     machine: InstanceId, admin: AdminPorts, settings: Settings, now: datetime
 ) -> dict[str, Any]:
     """Permit this launch of the machine to join, and order a pass for it.
+
+    Raises RefusedError unless the machine is a running worker of this cluster without a group and
+    without a Node. Each launch gets only one token.
 
     The function `mint` still checks the image, the metadata service and the cluster, as for any
     other machine.
@@ -249,25 +272,32 @@ def _admit(
             f"Regrow only observes machines outside the groups of {settings.cluster}"
         )
     groups = admin.ports.autoscaling.groups(settings.cluster)
-    group = next((group.name for group in groups if group.member(machine)), instance.group)
+    listing_groups = (group.name for group in groups if group.member(machine))
+    group = next(listing_groups, instance.group)
     if group:
         raise RefusedError(f"{machine} is in the group {group}, so it needs no permission to join")
     if not instance.can_be_admitted_to(settings.cluster):
-        tags = f"{CLUSTER_TAG}={settings.cluster} and {ROLE_TAG}={Role.WORKER.value}"
+        cluster_tag = f"{CLUSTER_TAG}={settings.cluster}"
+        role_tag = f"{ROLE_TAG}={Role.WORKER.value}"
+        tags = f"{cluster_tag} and {role_tag}"
         raise RefusedError(
             f"{machine} is no worker of this cluster by its tags; it must have {tags}"
         )
     if instance.state not in RUNNING_STATES:
         raise RefusedError(f"{machine} does not run; EC2: {instance.state.value}")
-    if isinstance(admin.ports.kubernetes.node(machine), Node):
+    node = admin.ports.kubernetes.node(machine)
+    if isinstance(node, Node):
         raise RefusedError(f"there is already a Node {machine}")
     launch = launch_key(machine, instance.launched_at)
-    if any(join.launch == launch and not join.is_open for join in admin.table.joins()):
+    joins = admin.table.joins()
+    has_had_token = any(join.launch == launch and not join.is_open for join in joins)
+    if has_had_token:
         raise RefusedError(
             f"this launch of {machine} has already had its token; stop and start the "
             "instance, or use a new one"
         )
-    invitation = Invitation(machine, instance.launched_at, now + settings.join_deadline)
+    until = now + settings.join_deadline
+    invitation = Invitation(machine, instance.launched_at, until)
     admin.table.save_invitation(invitation)
     reconcile_request = ReconcileRequest(machine, "it was admitted by hand")
     deduplication_id = f"admit-{machine}-{now.isoformat()}"
@@ -279,16 +309,19 @@ def _subject(request: Mapping[str, Any], admin: AdminPorts, settings: Settings) 
     """Return the name of the cluster or group, or the instance id, that a pause is about.
 
     An unknown group is an error, because its pause would protect nothing.
+
+    Without the field `of`, the subject is the whole cluster. An instance id is not checked here.
     """
     subject = request.get("of", settings.cluster)
     if subject == settings.cluster:
         return settings.cluster
     if machine := instance_id(subject):
         return machine
-    groups = [group.name for group in admin.ports.autoscaling.groups(settings.cluster)]
-    if subject in groups:
+    groups = admin.ports.autoscaling.groups(settings.cluster)
+    names = [group.name for group in groups]
+    if subject in names:
         return str(subject)
-    known = ", ".join(groups) or "none"
+    known = ", ".join(names) or "none"
     raise PermanentError(
         f"{settings.cluster} has no group {subject!r}. It has: {known}. You can also name an "
         f"instance id, or {settings.cluster} itself."
@@ -296,13 +329,14 @@ def _subject(request: Mapping[str, Any], admin: AdminPorts, settings: Settings) 
 
 
 def _optional_machine(request: Mapping[str, Any]) -> InstanceId | None:
+    """Return the machine that the request names, or None if it has no field `machine`."""
     return _machine(request) if "machine" in request else None
 
 
 def _machine(request: Mapping[str, Any]) -> InstanceId:
-    machine = instance_id(request.get("machine"))
+    """Return the machine that the request must name. Raises PermanentError without a valid id."""
+    given = request.get("machine")
+    machine = instance_id(given)
     if machine is None:
-        raise PermanentError(
-            f"{request.get('machine')!r} is no instance id; one looks like i-0123456789abcdef0"
-        )
+        raise PermanentError(f"{given!r} is no instance id; one looks like i-0123456789abcdef0")
     return machine

@@ -30,6 +30,9 @@ class DeadLetter:
     """A message in a dead-letter queue.
 
     `receipt` is its receipt handle. SQS needs it to delete the message or to make it visible again.
+
+    `source` is the queue in which it failed. `received` is how often SQS has delivered it, by its
+    own approximate count.
     """
 
     source: Source
@@ -68,7 +71,11 @@ class InspectedLetter:
 
 
 def inspect(letter: DeadLetter) -> InspectedLetter:
-    """Find out which machines a dead letter is about. This never raises an error."""
+    """Find out which machines a dead letter is about. This never raises an error.
+
+    A letter of the pass queue must be a request. A letter of the inbox is a delayed request or an
+    event of AWS. Any other letter gets a `rejection`.
+    """
     try:
         request = ReconcileRequest.from_json(letter.body)
         if letter.source is Source.PASSES or request.due_s is not None:
@@ -79,7 +86,8 @@ def inspect(letter: DeadLetter) -> InspectedLetter:
     requests = read_message(letter.body)
     if isinstance(requests, IgnoredEvent):
         return InspectedLetter(letter, rejection=requests.reason)
-    return InspectedLetter(letter, tuple(queued.request.instance for queued in requests))
+    machines = tuple(queued.request.instance for queued in requests)
+    return InspectedLetter(letter, machines)
 
 
 def list_letters(letters: DeadLetters) -> tuple[InspectedLetter, ...]:
@@ -116,9 +124,14 @@ def redrive(
 
 
 def _send(letter: DeadLetter, letters: DeadLetters, queues: Queues, now: datetime) -> None:
+    """Send a dead letter to the queue in which it failed.
+
+    A message of the inbox returns unchanged. A request for a pass begins again with no attempts.
+    """
     if letter.source is Source.INBOX:
         letters.send_to_inbox(letter.body)
         return
-    request = replace(ReconcileRequest.from_json(letter.body), attempts=0)
+    failed = ReconcileRequest.from_json(letter.body)
+    request = replace(failed, attempts=0)
     deduplication_id = f"put-back-{letter.id}-{now:%Y%m%dT%H%M%S}"
     queues.enqueue_now(QueuedRequest(request, deduplication_id))

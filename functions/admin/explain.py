@@ -83,7 +83,13 @@ class Overview:
 def explain_machine(
     machine: InstanceId, ports: Ports, settings: Settings, *, now: datetime
 ) -> Explanation:
-    decision = decide(ReconcileRequest(machine, "you asked"), ports, settings, now=now)
+    """Return what a pass would do about one machine now.
+
+    A control plane is read a second time, together with etcd and all other control planes. If they
+    cannot be read, the decision gets a refusal that says why.
+    """
+    request = ReconcileRequest(machine, "you asked")
+    decision = decide(request, ports, settings, now=now)
     if not decision.verdict.is_control_plane:
         return Explanation(decision)
     cluster = read_or_unknown(lambda: read_cluster(ports, settings.cluster, now=now))
@@ -96,13 +102,17 @@ def explain_machine(
         machine, settings.cluster, ports, now=now, notice=notice, queue=Role.CONTROL_PLANE
     )
     decision = _decide_control_plane(facts, view, ports, settings)
-    return Explanation(decision, None if isinstance(view, Unknown) else view.state)
+    state = None if isinstance(view, Unknown) else view.state
+    return Explanation(decision, state)
 
 
 def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overview:
     """Explain each machine of the cluster.
 
     Raises RetryableError if Auto Scaling does not answer, because it lists the machines.
+
+    If the sweep would stop on this snapshot, each machine is undecided, with that reason and an
+    empty plan.
     """
     cluster = read_cluster(ports, settings.cluster, now=now)
     blocker = sweep_blocker(cluster)
@@ -152,6 +162,7 @@ class _ControlPlaneView:
 def _read_control_planes(
     cluster: ClusterSnapshot, ports: Ports, now: datetime
 ) -> _ControlPlaneView:
+    """Read the state of all control planes, and find out whether something blocks all of them."""
     probe = probe_for_explanation(cluster, ports)
     state = control_plane_state(cluster, probe, ports, now=now)
     blocker = f"unknown: {cluster.read_error}" if cluster.read_error else None
@@ -163,8 +174,14 @@ def _read_control_planes(
 def _decide_control_plane(
     facts: Facts, view: _ControlPlaneView | Unknown, ports: Ports, settings: Settings
 ) -> Decision:
+    """Return the decision about one control plane, as the pass over all of them would make it.
+
+    If the view is Unknown, the plan is empty and refused. If the view has a blocker, it refuses
+    each plan that would change something.
+    """
     if isinstance(view, Unknown):
-        return Decision(facts, assess(facts, Role.CONTROL_PLANE), Plan(), _unknown(view))
+        verdict = assess(facts, Role.CONTROL_PLANE)
+        return Decision(facts, verdict, Plan(), _unknown(view))
     decision = decide_control_plane(facts, view.state, view.cluster, ports, settings)
     if view.blocker and decision.plan.has_side_effects:
         return replace(decision, refusal=Refusal(view.blocker, None))
@@ -172,6 +189,7 @@ def _decide_control_plane(
 
 
 def _unknown(fact: Unknown) -> Refusal:
+    """Return the refusal that names why a fact could not be read."""
     return Refusal(f"unknown: {fact.reason}", None)
 
 
@@ -192,9 +210,8 @@ def _facts(
     health = read_or_unknown(
         partial(cluster_health_of, cluster, ports, None, settings.policy.limits, now=now)
     )
-    fleet = ManagedGroups(
-        cluster.groups, ec2_knows_others=is_right_region(cluster.groups, cluster.instances)
-    )
+    knows_cluster = is_right_region(cluster.groups, cluster.instances)
+    fleet = ManagedGroups(cluster.groups, ec2_knows_others=knows_cluster)
     for machine in cluster.machines:
         facts = facts_of(machine, cluster, settings.cluster, now, fleet)
         stored = facts.stored
@@ -212,6 +229,10 @@ def _facts(
 
 
 def _decide_worker(facts: Facts, ports: Ports, settings: Settings) -> Decision:
+    """Return the decision about one worker in the overview.
+
+    The pods of a leaving machine count as unread, so that the plan does not take it for empty.
+    """
     verdict = assess(facts, mode=settings.policy.mode)
     facts_for_plan = facts
     if verdict.kind is VerdictKind.LEAVING:
@@ -237,4 +258,5 @@ def _all_pauses(
     pauses += pause_settings.pauses_from_tags(cluster.groups, cluster.instances.values(), now)
     for facts in all_facts:
         pauses += pause_settings.pauses_of(facts)
-    return tuple(pause for pause in dict.fromkeys(pauses) if now < pause.until)
+    unique = dict.fromkeys(pauses)
+    return tuple(pause for pause in unique if now < pause.until)

@@ -15,18 +15,25 @@ from functions.reconcile.ports import Table as PassTable
 
 
 class PowerSwitch(Protocol):
+    """Terminates an instance for a drill. The interface `Ec2` of a pass cannot do that."""
+
     def terminate_without_shutdown(self, instance: InstanceId) -> None: ...
 
 
 class Table(PassTable, Protocol):
-    def pause(self, pause: Pause) -> None: ...
+    """The table of a pass, with the methods that only the operator's commands need."""
 
-    def resume(self, subject: str) -> None: ...
+    def pause(self, pause: Pause) -> None:
+        """Store a pause. It replaces an earlier pause of the same subject."""
+
+    def resume(self, subject: str) -> None:
+        """Delete the stored pause of a cluster, a group or a machine, if there is one."""
 
     def ended_instances(self, *, since: datetime) -> tuple[tuple[InstanceRecord, datetime], ...]:
         """Return the machines that have ended since this time, and when, oldest first."""
 
-    def save_invitation(self, invitation: Invitation) -> None: ...
+    def save_invitation(self, invitation: Invitation) -> None:
+        """Store the permission to join. It replaces an earlier one of the same machine."""
 
 
 @dataclass(frozen=True)

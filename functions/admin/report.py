@@ -54,7 +54,8 @@ def case_report(
         report["machine"] = machine
         report["history"] = list(history)[-_LATEST:]
     else:
-        report["ended"] = [_ended(record, at) for record, at in list(ended)[-_LATEST:]]
+        latest_ended = list(ended)[-_LATEST:]
+        report["ended"] = [_ended(record, at) for record, at in latest_ended]
     return report
 
 
@@ -71,6 +72,9 @@ def decision_report(decision: Decision) -> dict[str, Any]:
     """Return the facts about a machine, with the verdict and the plan that follow from them.
 
     `unknown` lists why facts could not be read.
+
+    `plan` has each step with its name and its fields. `refused` says why the plan must wait, and
+    `lifted_by` when it continues. Both are None without a refusal.
     """
     refusal = decision.refusal
     steps = [{"step": name_of(step), **to_json_data(step)} for step in decision.plan.steps]
@@ -95,18 +99,27 @@ def explained_report(
     show that, so it comes from the history.
     """
     report = decision_report(explained.decision)
-    last = history[-1] if history else {}
-    is_same_wait = bool(report["plan"]) and last.get("verdict") == report["verdict"]
-    report["waits_for"] = (last.get("then") or None) if is_same_wait else None
+    last_pass = history[-1] if history else {}
+    is_same_wait = bool(report["plan"]) and last_pass.get("verdict") == report["verdict"]
+    last_wait = last_pass.get("then") or None
+    report["waits_for"] = last_wait if is_same_wait else None
     if explained.control_plane:
         report["control_plane"] = to_json_data(explained.control_plane)
     return report
 
 
 def overview_report(overview: Overview, *, cluster: str, at: datetime) -> dict[str, Any]:
-    """Return a summary of each machine, and what concerns several machines, such as pauses."""
+    """Return a summary of each machine, and what concerns several machines, such as pauses.
+
+    - `held`: why Regrow does nothing at all, or None.
+    - `in_flight`: the dead workers that use a slot for their clean-up.
+    - `control_plane_nodes`: the Nodes of control planes that the operator manages.
+    - `pauses`: the current pauses. It is None if the table could not be read.
+    - `suspended`: the groups that have suspended processes.
+    """
     snapshot = overview.cluster
-    joins = [join for joins in snapshot.joins.values() for join in joins if join.is_open]
+    every_join = [join for joins in snapshot.joins.values() for join in joins]
+    joins = [join for join in every_join if join.is_open]
     suspended = [group for group in snapshot.groups if group.suspended_processes]
     pauses = None
     if not isinstance(overview.pauses, Unknown):
@@ -148,6 +161,7 @@ def _summary(decision: Decision) -> dict[str, Any]:
     node = decision.facts.node
     steps = decision.plan.steps
     waits = [step.reason for step in steps if isinstance(step, Requeue)]
+    planned = [name_of(step) for step in steps if not isinstance(step, Requeue)]
     return {
         "machine": decision.facts.instance_id,
         "group": group.name if group else None,
@@ -155,13 +169,14 @@ def _summary(decision: Decision) -> dict[str, Any]:
         "node": node.name if isinstance(node, Node) else None,
         "verdict": verdict.kind.value,
         "reason": verdict.reason,
-        "planned": [name_of(step) for step in steps if not isinstance(step, Requeue)],
+        "planned": planned,
         "then": waits[0] if waits else None,
         "refused": decision.refusal.reason if decision.refusal else None,
     }
 
 
 def _pause(pause: Pause) -> dict[str, Any]:
+    """Return a pause as data. `until` is None if it lasts until the operator corrects a tag."""
     until = None if pause.until == UNTIL_CORRECTED else pause.until.isoformat()
     return {
         "of": pause.subject,

@@ -204,7 +204,10 @@ STEPS: Mapping[type, str] = {
 
 
 def _fields(text: str) -> tuple[tuple[str, str], ...]:
-    """Return the name of each field in the answers and in the code."""
+    """Return the name of each field in the answers and in the code.
+
+    For example, "id at=observed_at" gives (("id", "id"), ("at", "observed_at")).
+    """
     pairs = [field.partition("=") for field in text.split()]
     return tuple((shown, name or shown) for shown, _, name in pairs)
 
@@ -218,7 +221,8 @@ def to_json_data(value: Any) -> Any:
     A class without fields becomes its name. For example, Absent becomes `absent`.
     """
     if is_dataclass(value) and not isinstance(value, type):
-        data = {shown: to_json_data(getattr(value, name)) for shown, name in _FIELDS[type(value)]}
+        fields = _FIELDS[type(value)]
+        data = {shown: to_json_data(getattr(value, name)) for shown, name in fields}
         return data or type(value).__name__.lower()
     if isinstance(value, Enum):
         return value.value

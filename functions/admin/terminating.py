@@ -33,13 +33,17 @@ def start_drill(
 
     Refuse this if the cluster is not complete or a case is open. A drill must not add a second
     problem.
+
+    Without a `machine`, Regrow chooses the worker. A dry run makes all the checks and terminates
+    nothing. Its answer has the key `would` instead of `did`.
     """
     groups = admin.ports.autoscaling.groups(settings.cluster)
     if cases := admin.table.cases():
         machines = ", ".join(case.instance for case in cases)
         raise RefusedError(f"a case is open about {machines}")
     # The pods move to these Nodes.
-    schedulable = [node for node in admin.ports.kubernetes.nodes() if not node.unschedulable]
+    nodes = admin.ports.kubernetes.nodes()
+    schedulable = [node for node in nodes if not node.unschedulable]
     nodes_ready = readiness(schedulable, admin.table.records())
     for group in groups:
         if missing := missing_readiness(group, nodes_ready):
@@ -67,6 +71,9 @@ def replace_machine(
     """Ask the machine's group to terminate it and to launch another one.
 
     The group's lifecycle hook holds the machine until Regrow has drained it.
+
+    Raises RefusedError unless the machine is in service in a group that Regrow heals. A pause
+    refuses it too, and so does a suspended process that the replacement needs.
     """
     groups = admin.ports.autoscaling.groups(settings.cluster)
     membership = ManagedGroups(groups, ec2_knows_others=True).find_member(machine)
@@ -89,7 +96,10 @@ def replace_machine(
 
 
 def _refuse_if_observed(group: Group, mode: Mode) -> None:
-    """Regrow would neither drain the machine nor clean up after it."""
+    """Raise RefusedError if Regrow only observes the group.
+
+    Regrow would then neither drain the machine nor clean up after it.
+    """
     if not mode.acts_on(group):
         raise RefusedError(
             f"Regrow only observes {group.name}. Run first: regrow heal {group.name}"
@@ -99,6 +109,10 @@ def _refuse_if_observed(group: Group, mode: Mode) -> None:
 def _refuse_if_paused(
     machine: InstanceId, group: Group, admin: AdminPorts, settings: Settings, now: datetime
 ) -> None:
+    """Raise RefusedError if the cluster, the group or the machine is paused.
+
+    Raise it also if a fact about the machine cannot be read, because that may hide a pause.
+    """
     facts = read_facts(machine, settings.cluster, admin.ports, now=now)
     if facts.unknowns:
         raise RefusedError(f"not all could be read of {machine}: {facts.unknowns[0]}")
@@ -112,7 +126,8 @@ def _choose_worker(
 ) -> tuple[InstanceId, Group]:
     """Return the chosen worker, or the first one by id of the groups that Regrow heals.
 
-    Another worker must take over its pods.
+    Another worker must take over its pods. Raises RefusedError if fewer than two workers are in
+    service, or if `machine` is not one of them.
     """
     in_service = {
         member.id: group for group in groups for member in group.members if member.in_service
