@@ -23,35 +23,56 @@ AT_LEAST_READY = 15
 
 
 def prepare_workload(cluster: Cluster, witness: Witness) -> None:
-    """Start the workload, and wait until every worker runs some of its pods."""
+    """Start the workload, and wait until every worker runs some of its pods.
+
+    The workload is the Deployment `web` with its disruption budget. It stays after the drill.
+    """
     cluster.kubectl("apply", "-f", str(WORKLOAD))
     wait_for("the workload's pods, Ready on every worker", lambda: _spread(cluster, witness))
 
 
 def before_kill(witness: Witness, victim: str) -> Before:
+    """Return the Node and the workload's pods of the machine `victim`, as they are now.
+
+    Call this before the fault. The findings later compare the cluster with the result.
+    """
     pods = witness.pods.items()
-    lost = frozenset(uid for uid, pod in pods if pod.node == victim and pod.app == WORKLOAD_APP)
-    return Before(REPLICAS, victim, witness.nodes[victim].uid, lost)
+    on_victim = {uid: pod for uid, pod in pods if pod.node == victim}
+    lost = frozenset(uid for uid, pod in on_victim.items() if pod.app == WORKLOAD_APP)
+    node = witness.nodes[victim]
+    return Before(REPLICAS, victim, node.uid, lost)
 
 
 def first_in_service(members: Mapping[str, str]) -> str:
-    """Return the first of these machines that is in service. The values are lifecycle states."""
+    """Return the lowest instance ID among the machines that are in service.
+
+    `members` has the lifecycle state of each machine. Raise ValueError if none is in service.
+    """
     return min(machine for machine, state in members.items() if state == "InService")
 
 
 def invoke(cluster: Cluster, function: str, request: dict[str, Any]) -> dict[str, Any]:
-    """Invoke a deployed function and return its answer. Raise WorldError if the function fails."""
+    """Invoke a deployed function and return its answer. Raise WorldError if the function fails.
+
+    `function` is the short name without the cluster's prefix, such as `mint`.
+    """
     payload = json.dumps(request).encode()
-    response = cluster.client("lambda").invoke(
-        FunctionName=cluster.function(function), Payload=payload
-    )
-    answer: dict[str, Any] = json.loads(response["Payload"].read())
+    functions = cluster.client("lambda")
+    full_name = cluster.function(function)
+    response = functions.invoke(FunctionName=full_name, Payload=payload)
+    body = response["Payload"].read()
+    answer: dict[str, Any] = json.loads(body)
     if "FunctionError" in response:
-        raise WorldError(f"The {function} function says: {answer.get('errorMessage', answer)}")
+        message = answer.get("errorMessage", answer)
+        raise WorldError(f"The {function} function says: {message}")
     return answer
 
 
 def invoke_drill(cluster: Cluster, request: dict[str, Any]) -> dict[str, Any]:
+    """Invoke the deployed function `drill`, and return its answer.
+
+    The key `do` selects the action. Example: `{"do": "drill", "machine": "i-0abc"}` kills a worker.
+    """
     return invoke(cluster, "drill", request)
 
 
@@ -65,7 +86,7 @@ def await_whole(
     """Wait until the workers' group is complete and Regrow has nothing left to do.
 
     Then all workers are in service with a Ready Node, no case is open and no machine is joining.
-    `without` names a machine that must be gone.
+    `without` names a machine that must be gone. Raise WorldError after `within_s` seconds.
     """
 
     def is_complete() -> bool:
@@ -73,10 +94,12 @@ def await_whole(
         nodes = witness.nodes
         if without in members or without in nodes:
             return False
-        if len(members) != desired or set(members.values()) != {"InService"}:
+        all_in_service = set(members.values()) == {"InService"}
+        if len(members) != desired or not all_in_service:
             return False
-        if not all(machine in nodes and _serves(nodes[machine]) for machine in members):
-            return False
+        for machine in members:
+            if machine not in nodes or not _serves(nodes[machine]):
+                return False
         return not cluster.query("case") and not _joins_open(cluster)
 
     state = f"a whole cluster without {without}" if without else "a whole cluster"
@@ -84,11 +107,14 @@ def await_whole(
 
 
 def _serves(node: SeenNode) -> bool:
+    """Return whether the Node is Ready and has no cordon or other change of Regrow."""
     return node.ready and node.untouched
 
 
 def _joins_open(cluster: Cluster) -> bool:
-    return any(item["state"]["S"] != "ended" for item in cluster.query("join"))
+    """Return whether Regrow's table has a join record that has not ended."""
+    joins = cluster.query("join")
+    return any(item["state"]["S"] != "ended" for item in joins)
 
 
 def event_rules(cluster: Cluster) -> list[str]:
@@ -99,11 +125,16 @@ def event_rules(cluster: Cluster) -> list[str]:
 
 def all_rules(cluster: Cluster) -> list[str]:
     """Return all EventBridge rules, with the schedule of the sweep."""
-    return [rule["Name"] for rule in cluster.client("events").list_rules()["Rules"]]
+    rules = cluster.client("events").list_rules()["Rules"]
+    return [rule["Name"] for rule in rules]
 
 
 @contextmanager
 def rules_disabled(cluster: Cluster, rules: Sequence[str]) -> Iterator[None]:
+    """Disable these EventBridge rules while the block runs.
+
+    All of them are enabled at the end, even a rule that was disabled before.
+    """
     events = cluster.client("events")
     for rule in rules:
         events.disable_rule(Name=rule)
@@ -128,7 +159,11 @@ def suspended(cluster: Cluster, *processes: str) -> Iterator[None]:
 
 @contextmanager
 def protected(cluster: Cluster, machines: Sequence[str]) -> Iterator[None]:
-    """Protect these machines from scale-in while the block runs."""
+    """Protect these machines from scale-in while the block runs.
+
+    A drill protects all workers but one, so that it knows which machine the group will terminate.
+    At the end, only the machines that are still in the group lose their protection.
+    """
 
     def protect(instances: list[str], *, protection: bool) -> None:
         cluster.client("autoscaling").set_instance_protection(
@@ -151,7 +186,11 @@ def protected(cluster: Cluster, machines: Sequence[str]) -> Iterator[None]:
 def configured(
     cluster: Cluster, functions: Sequence[str], variables: dict[str, str]
 ) -> Iterator[None]:
-    """Add environment variables to these functions while the block runs."""
+    """Add environment variables to these functions while the block runs.
+
+    `functions` has short names, such as `sweep`. The block begins when Lambda has applied all
+    changes.
+    """
     client = cluster.client("lambda")
 
     def variables_of(name: str) -> dict[str, str]:
@@ -159,12 +198,14 @@ def configured(
         return dict(configuration["Environment"]["Variables"])
 
     def configure(name: str, environment: dict[str, str]) -> None:
+        """Replace all variables of the function, and wait until the update has finished."""
         client.update_function_configuration(
             FunctionName=name, Environment={"Variables": environment}
         )
         client.get_waiter("function_updated_v2").wait(FunctionName=name)
 
-    before = {name: variables_of(name) for name in map(cluster.function, functions)}
+    full_names = map(cluster.function, functions)
+    before = {name: variables_of(name) for name in full_names}
     try:
         for name, environment in before.items():
             configure(name, {**environment, **variables})
@@ -175,6 +216,7 @@ def configured(
 
 
 def set_capacity(cluster: Cluster, desired: int) -> None:
+    """Set the desired capacity of the workers' group. Do not wait for the machines."""
     cluster.client("autoscaling").set_desired_capacity(
         AutoScalingGroupName=cluster.worker_group, DesiredCapacity=desired, HonorCooldown=False
     )
@@ -202,13 +244,19 @@ def template_changed(cluster: Cluster, changes: dict[str, Any]) -> Iterator[None
 
 
 def launch_template(cluster: Cluster) -> dict[str, str]:
-    """Return the ID and the version of the workers' launch template."""
+    """Return the ID and the version of the workers' launch template.
+
+    The keys are `LaunchTemplateId` and `Version`, so the result can be passed to Auto Scaling.
+    """
     template = cluster.workers()["LaunchTemplate"]
     return {key: template[key] for key in ("LaunchTemplateId", "Version")}
 
 
 def change_template(cluster: Cluster, changes: dict[str, Any]) -> None:
-    """Make a version of the workers' launch template with these changes, and use it."""
+    """Make a version of the workers' launch template with these changes, and use it.
+
+    `changes` has the format of `LaunchTemplateData`. Example: `{"ImageId": "ami-0abc"}`.
+    """
     template = launch_template(cluster)
     created = cluster.client("ec2").create_launch_template_version(
         LaunchTemplateId=template["LaunchTemplateId"],
@@ -220,6 +268,7 @@ def change_template(cluster: Cluster, changes: dict[str, Any]) -> None:
 
 
 def _use_template(cluster: Cluster, template: dict[str, str]) -> None:
+    """Let the workers' group launch new machines from this version of a launch template."""
     cluster.client("autoscaling").update_auto_scaling_group(
         AutoScalingGroupName=cluster.worker_group, LaunchTemplate=template
     )
@@ -231,9 +280,12 @@ def _spread(cluster: Cluster, witness: Witness) -> bool:
     If a worker has none, restart the pods. After an earlier drill, all may be on one worker.
     """
     pods = [pod for pod in witness.pods.values() if pod.app == WORKLOAD_APP]
-    if len(pods) != REPLICAS or not all(pod.ready for pod in pods):
+    all_ready = all(pod.ready for pod in pods)
+    if len(pods) != REPLICAS or not all_ready:
         return False
-    idle = set(cluster.members()[0]) - {pod.node for pod in pods}
+    workers, _ = cluster.members()
+    busy = {pod.node for pod in pods}
+    idle = set(workers) - busy
     if idle:
         cluster.kubectl("rollout", "restart", "deployment/web")
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=300s")

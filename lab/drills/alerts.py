@@ -20,14 +20,17 @@ class Alert:
     text: str
 
     def says(self, words: str) -> bool:
+        """Return whether the subject or the text contains these words."""
         return words in self.subject or words in self.text
 
 
 def _alert(notification: dict[str, Any]) -> Alert:
     """Read an alert from an SNS notification. Alerts of the first released version have no name."""
     attributes = notification.get("MessageAttributes", {})
-    name = attributes.get("alert", {}).get("Value", "")
-    return Alert(name, notification.get("Subject", ""), notification["Message"])
+    name_attribute = attributes.get("alert", {})
+    name = name_attribute.get("Value", "")
+    subject = notification.get("Subject", "")
+    return Alert(name, subject, notification["Message"])
 
 
 class Subscriber:
@@ -37,10 +40,12 @@ class Subscriber:
     """
 
     def __init__(self, session: Any, topic_arn: str, *, region: str) -> None:
+        """Create the queue, allow the topic to send to it, and subscribe it to the topic."""
         self._sqs = session.client("sqs", region_name=region)
         self._sns = session.client("sns", region_name=region)
         self._alerts: list[Alert] = []
-        queue = self._sqs.create_queue(QueueName=f"regrow-listener-{uuid4().hex[:12]}")
+        random_suffix = uuid4().hex[:12]
+        queue = self._sqs.create_queue(QueueName=f"regrow-listener-{random_suffix}")
         self._url = queue["QueueUrl"]
         described = self._sqs.get_queue_attributes(QueueUrl=self._url, AttributeNames=["QueueArn"])
         arn = described["Attributes"]["QueueArn"]
@@ -61,7 +66,8 @@ class Subscriber:
     def heard(self, about: str = "", *, name: str = "") -> list[Alert]:
         """Return all alerts so far with this text in the subject or in the message.
 
-        If `name` is given, return only alerts with this name.
+        If `name` is given, return only alerts with this name. Each call empties the queue, but the
+        subscriber keeps the alerts. So a later call returns them again.
         """
         while messages := self._receive():
             for message in messages:
@@ -70,13 +76,18 @@ class Subscriber:
                 if '"AlarmName"' not in notification["Message"]:
                     self._alerts.append(_alert(notification))
                 self._sqs.delete_message(QueueUrl=self._url, ReceiptHandle=message["ReceiptHandle"])
-        return [alert for alert in self._alerts if alert.says(about) and name in ("", alert.name)]
+        matching = [alert for alert in self._alerts if alert.says(about)]
+        if not name:
+            return matching
+        return [alert for alert in matching if alert.name == name]
 
     def _receive(self) -> list[dict[str, Any]]:
+        """Return up to ten messages from the queue, without deleting them."""
         answer = self._sqs.receive_message(QueueUrl=self._url, MaxNumberOfMessages=10)
         messages: list[dict[str, Any]] = answer.get("Messages", [])
         return messages
 
     def end(self) -> None:
+        """End the subscription and delete the queue."""
         self._sns.unsubscribe(SubscriptionArn=self._subscription)
         self._sqs.delete_queue(QueueUrl=self._url)

@@ -39,48 +39,59 @@ def interrupt(
     """
     role = _role(cluster)
     at_once = _ARNS_OF_A_TARGET * _ACTIONS_OF_AN_EXPERIMENT
-    return tuple(
-        _interrupt_at_once(cluster, role, group, before) for group in _parts(instances, at_once)
-    )
+    batches = _parts(instances, at_once)
+    return tuple(_interrupt_at_once(cluster, role, group, before) for group in batches)
 
 
 def _interrupt_at_once(
     cluster: Cluster, role: str, instances: Sequence[str], before: timedelta
 ) -> str:
-    """Interrupt as many instances as one experiment can have. Return the ID of the experiment."""
+    """Interrupt as many instances as one experiment can have. Return the ID of the experiment.
+
+    `role` is the ARN of the IAM role for AWS FIS. The experiment has one target and one action for
+    each five instances. Its template is deleted right after the start.
+    """
     fis = cluster.client("fis")
     parts = _parts(instances, _ARNS_OF_A_TARGET)
     targets = {f"part{number}": part for number, part in enumerate(parts)}
+    fis_targets = {name: _target(cluster, role, part) for name, part in targets.items()}
+    fis_actions = {name: _action(name, before) for name in targets}
     created = fis.create_experiment_template(
         clientToken=str(uuid4()),
         description=f"Regrow drill: {len(instances)} Spot instances of {cluster.name} are "
         "interrupted",
         stopConditions=[{"source": "none"}],
         roleArn=role,
-        targets={name: _target(cluster, role, part) for name, part in targets.items()},
-        actions={name: _action(name, before) for name in targets},
+        targets=fis_targets,
+        actions=fis_actions,
     )
     template = created["experimentTemplate"]["id"]
     try:
-        started = fis.start_experiment(clientToken=str(uuid4()), experimentTemplateId=template)
+        client_token = str(uuid4())
+        started = fis.start_experiment(clientToken=client_token, experimentTemplateId=template)
     finally:
         fis.delete_experiment_template(id=template)
     experiment = started["experiment"]
     if experiment["state"]["status"] == "failed":
         reason = experiment["state"]["reason"]
-        raise WorldError(f"AWS FIS does not interrupt {', '.join(instances)}: {reason}")
+        listed = ", ".join(instances)
+        raise WorldError(f"AWS FIS does not interrupt {listed}: {reason}")
     return str(experiment["id"])
 
 
 def schedule(cluster: Cluster, instances: Sequence[str], code: str, not_before: datetime) -> str:
-    """Let EC2 schedule an event for these instances. Return the ARN that AWS Health gives it."""
+    """Let EC2 schedule an event for these instances. Return the ARN that AWS Health gives it.
+
+    `code` is the kind of event, such as `instance-reboot`. `cancel` and `complete` take the ARN.
+    """
     request = {
         "do": "schedule",
         "instances": list(instances),
         "code": code,
         "notBefore": not_before.isoformat(),
     }
-    return str(order(cluster, _SCHEDULED, request)["event"])
+    answer = order(cluster, _SCHEDULED, request)
+    return str(answer["event"])
 
 
 def cancel(cluster: Cluster, event: str) -> None:
@@ -94,7 +105,10 @@ def complete(cluster: Cluster, event: str) -> None:
 
 
 def _role(cluster: Cluster) -> str:
-    """Return the ARN of an IAM role with which AWS FIS can interrupt Spot instances."""
+    """Return the ARN of an IAM role with which AWS FIS can interrupt Spot instances.
+
+    Create the role if it does not exist.
+    """
     iam = cluster.client("iam")
     name = f"regrow-{cluster.name}-interrupting"
     trust = {
@@ -116,14 +130,17 @@ def _role(cluster: Cluster) -> str:
     iam.put_role_policy(
         RoleName=name, PolicyName="interrupt", PolicyDocument=_document(permissions)
     )
-    return str(iam.get_role(RoleName=name)["Role"]["Arn"])
+    role = iam.get_role(RoleName=name)["Role"]
+    return str(role["Arn"])
 
 
 def _document(statements: list[dict[str, Any]]) -> str:
+    """Return an IAM policy with these statements, as JSON."""
     return json.dumps({"Version": "2012-10-17", "Statement": statements})
 
 
 def _target(cluster: Cluster, role: str, instances: Sequence[str]) -> dict[str, Any]:
+    """Return the target of an experiment that selects exactly these Spot instances."""
     # The ARN of the role has the account ID.
     account = role.split(":")[4]
     region = cluster.client("ec2").meta.region_name
@@ -132,6 +149,7 @@ def _target(cluster: Cluster, role: str, instances: Sequence[str]) -> dict[str, 
 
 
 def _action(target: str, before: timedelta) -> dict[str, Any]:
+    """Return the action that interrupts the named target. `before` is rounded to minutes."""
     minutes = round(before.total_seconds() / 60)
     return {
         "actionId": INTERRUPT,
@@ -141,4 +159,6 @@ def _action(target: str, before: timedelta) -> dict[str, Any]:
 
 
 def _parts(items: Sequence[str], size: int) -> list[Sequence[str]]:
-    return [items[start : start + size] for start in range(0, len(items), size)]
+    """Split the items into parts of this size. The last part may be smaller."""
+    starts = range(0, len(items), size)
+    return [items[start : start + size] for start in starts]

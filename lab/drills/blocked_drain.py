@@ -46,9 +46,11 @@ class Budget:
     pod: str
 
     def delete(self) -> None:
+        """Delete the budget, so that nothing protects the pod."""
         self.cluster.kubectl("delete", "poddisruptionbudget", BUDGET, "--ignore-not-found")
 
     def loosen(self) -> None:
+        """Change the budget so that it allows the eviction of its pod."""
         patch = '{"spec": {"maxUnavailable": 1}}'
         self.cluster.kubectl(
             "patch", "poddisruptionbudget", BUDGET, "--type=merge", f"--patch={patch}"
@@ -69,7 +71,9 @@ class Hold(Protocol):
         """Wait as long as the drain shall be blocked, and return findings about this time."""
         ...
 
-    def release(self, budget: Budget) -> None: ...
+    def release(self, budget: Budget) -> None:
+        """Unblock the drain, so that Regrow can evict the pod."""
+        ...
 
 
 class LongHold:
@@ -79,9 +83,15 @@ class LongHold:
     released = "the budget that held its pod is deleted"
 
     def judge(self, drill: DrillContext, machine: str, budget: Budget) -> tuple[Finding, ...]:
+        """Wait until the hook has held the machine for HOLD_S, and check that it still does."""
+
         def long_enough() -> bool:
+            """Return whether the event about the terminate hook is at least HOLD_S old."""
             held_at = drill.news.published_at.get((machine, TERMINATE_ACTION))
-            return held_at is not None and datetime.now(UTC) - held_at >= timedelta(seconds=HOLD_S)
+            if held_at is None:
+                return False
+            held_for = datetime.now(UTC) - held_at
+            return held_for >= timedelta(seconds=HOLD_S)
 
         drill.expect("the drain is long", long_enough, within_s=HOLD_S + 10)
         promise = (
@@ -101,8 +111,12 @@ class Blocked:
     released = "the budget now allows the eviction of its pod"
 
     def judge(self, drill: DrillContext, machine: str, budget: Budget) -> tuple[Finding, ...]:
+        """Wait until the history names the budget. Check BLOCKED_S later that the drain waits."""
+
         def named() -> tuple[Finding, ...]:
-            report = invoke_drill(drill.cluster, {"do": "report", "machine": machine})
+            """Ask Regrow for the machine's history, and check that it names the budget."""
+            request = {"do": "report", "machine": machine}
+            report = invoke_drill(drill.cluster, request)
             return (judge_named(report["history"], budget.pod),)
 
         findings = drill.until(named, within_s=NAMED_WITHIN_S)
@@ -115,8 +129,12 @@ class Blocked:
 
 
 def judge_named(history: Iterable[Mapping[str, Any]], pod: str) -> Finding:
-    """Return whether the history of the machine names the pod together with its budget."""
-    pod_with_budget = re.compile(rf"default/{re.escape(pod)}\b.*\b{BUDGET}\b")
+    """Return a finding that the history of the machine names the pod together with its budget.
+
+    Both must be in the field `then` of the same entry, first the pod and then the budget.
+    """
+    escaped_pod = re.escape(pod)
+    pod_with_budget = re.compile(rf"default/{escaped_pod}\b.*\b{BUDGET}\b")
     texts = [str(entry.get("then", "")) for entry in history]
     named = next(filter(pod_with_budget.search, texts), None)
     return Finding(
@@ -128,7 +146,8 @@ def judge_named(history: Iterable[Mapping[str, Any]], pod: str) -> Finding:
 
 def pods_on(drill: DrillContext, machine: str) -> set[str]:
     """Return the names of the pods on this machine."""
-    return {pod.name for pod in drill.witness.pods.values() if pod.node == machine}
+    pods = drill.witness.pods.values()
+    return {pod.name for pod in pods if pod.node == machine}
 
 
 def _judge_held(promise: str, drill: DrillContext, machine: str, budget: Budget) -> Finding:
@@ -136,30 +155,42 @@ def _judge_held(promise: str, drill: DrillContext, machine: str, budget: Budget)
     members, _ = drill.cluster.members()
     state = members.get(machine, "gone")
     pods = pods_on(drill, machine)
-    seen = f"{state}, on it: {', '.join(sorted(pods)) or 'nothing'}"
-    return Finding(promise, state == "Terminating:Wait" and pods == {budget.pod}, seen)
+    listed = ", ".join(sorted(pods))
+    seen = f"{state}, on it: {listed or 'nothing'}"
+    is_held = state == "Terminating:Wait" and pods == {budget.pod}
+    return Finding(promise, is_held, seen)
 
 
 @contextmanager
 def held_pod(cluster: Cluster, machine: str) -> Iterator[Budget]:
-    """Run a pod on this machine that its disruption budget protects from eviction."""
+    """Run a pod on this machine that its disruption budget protects from eviction.
+
+    The block begins when the budget counts the pod as healthy. The manifest only prefers the
+    machine. If the pod runs elsewhere, the wait ends with a WorldError.
+    """
     manifest = cluster.world.place.directory / "held.yaml"
-    manifest.write_text(HELD.read_text().replace("MACHINE", machine))
+    template = HELD.read_text()
+    manifest.write_text(template.replace("MACHINE", machine))
 
     def pod_and_node() -> list[str]:
+        """Return the names of the pod and of its Node, as far as they exist."""
         columns = "--output=jsonpath={.items[0].metadata.name} {.items[0].spec.nodeName}"
-        return cluster.kubectl("get", "pods", "--selector=app=held", columns, check=False).split()
+        output = cluster.kubectl("get", "pods", "--selector=app=held", columns, check=False)
+        return output.split()
 
     def counted() -> bool:
+        """Return whether the pod is on the machine and its budget counts it as healthy."""
         if pod_and_node()[1:] != [machine]:
             return False
         healthy = "--output=jsonpath={.status.currentHealthy}"
-        return cluster.kubectl("get", "poddisruptionbudget", BUDGET, healthy, check=False) == "1"
+        healthy_pods = cluster.kubectl("get", "poddisruptionbudget", BUDGET, healthy, check=False)
+        return healthy_pods == "1"
 
     try:
         cluster.kubectl("apply", "-f", str(manifest))
         wait_for(f"the held pod, counted by its budget, on {machine}", counted)
-        yield Budget(cluster, pod_and_node()[0])
+        pod_name = pod_and_node()[0]
+        yield Budget(cluster, pod_name)
     finally:
         cluster.kubectl("delete", "-f", str(manifest), "--ignore-not-found", "--wait=false")
         # Wait for the end of the pod, so that it does not disturb the next step. On a dead machine
@@ -174,14 +205,17 @@ def hook_timeout(cluster: Cluster, seconds: int) -> Iterator[None]:
     """Change the timeout of the workers' terminate hooks while the block runs."""
     autoscaling = cluster.client("autoscaling")
     described = autoscaling.describe_lifecycle_hooks(AutoScalingGroupName=cluster.worker_group)
-    hooks = [
+    hooks = []
+    for hook in described["LifecycleHooks"]:
+        if hook["LifecycleTransition"] != "autoscaling:EC2_INSTANCE_TERMINATING":
+            continue
+        settings = dict(hook)
         # The API returns this field, but does not accept it.
-        {key: value for key, value in hook.items() if key != "GlobalTimeout"}
-        for hook in described["LifecycleHooks"]
-        if hook["LifecycleTransition"] == "autoscaling:EC2_INSTANCE_TERMINATING"
-    ]
+        settings.pop("GlobalTimeout", None)
+        hooks.append(settings)
     for hook in hooks:
-        autoscaling.put_lifecycle_hook(**{**hook, "HeartbeatTimeout": seconds})
+        with_timeout = {**hook, "HeartbeatTimeout": seconds}
+        autoscaling.put_lifecycle_hook(**with_timeout)
     try:
         yield
     finally:

@@ -34,7 +34,12 @@ def drill(
 ) -> bool:
     """Run a drill, write its record and print its summary. Return whether the cluster healed.
 
-    `control_planes` is the required number of control planes. The default is what the drill needs.
+    - `name` is a key in `kinds.KINDS` or in `existing_kinds.KINDS`.
+    - `world` is the name of the world. A drill of `kinds.KINDS` uses this world if it already runs.
+    - `delays` is the speed of the simulated AWS: `instant` or `aws`.
+    - `control_planes` is their required number. The default is what the drill needs.
+
+    The world is stopped after a drill of `existing_kinds`, and after a drill that cannot be undone.
     """
     if name in existing_kinds.KINDS:
         if control_planes not in (None, 1):
@@ -69,19 +74,30 @@ def _drill_existing(kind: ExistingKind, world: str, delays: str, progress: Progr
 
 
 def _report(record: dict[str, Any], *, ends_world: bool = False) -> None:
-    """Write the record and its page, and print the summary."""
+    """Write the record and its page, and print the summary.
+
+    The files are `NAME.json` and `NAME.html` in RECORDS. They replace the last run of this drill.
+    """
     RECORDS.mkdir(parents=True, exist_ok=True)
     path = RECORDS / f"{record['drill']}.json"
-    path.write_text(json.dumps(record, indent=2) + "\n")
+    record_json = json.dumps(record, indent=2)
+    path.write_text(record_json + "\n")
     page = path.with_suffix(".html")
-    page.write_text(render(drill_page(record)))
-    print("\n".join(summary(record, page, ends_world=ends_world)), flush=True)
+    html = render(drill_page(record))
+    page.write_text(html)
+    summary_lines = summary(record, page, ends_world=ends_world)
+    print("\n".join(summary_lines), flush=True)
 
 
 def _cluster(
     name: str, delays: str, kind: Kind, control_planes: int | None, progress: Progress
 ) -> Cluster:
-    """Enter the running world with this name, or start a new one."""
+    """Enter the running world with this name, or start a new one.
+
+    Raise WorldError if the running world does not fit the drill. It must have the same delays, the
+    chosen version of Kubernetes and enough control planes. If `control_planes` is given, the number
+    must be equal.
+    """
     needed = control_planes or kind.control_planes
     try:
         world = World.find(name)
@@ -101,7 +117,9 @@ def _cluster(
             f"{VARIABLE} to its version, or end it first with `make down`."
         )
     _, existing = cluster.members(cluster.control_plane_group)
-    if existing < kind.control_planes or (control_planes and existing != control_planes):
+    has_too_few = existing < kind.control_planes
+    differs_from_request = control_planes and existing != control_planes
+    if has_too_few or differs_from_request:
         raise WorldError(
             f"World {name!r} has {existing} control planes and this needs {needed}: end it "
             "first with `make down`, or name another one with WORLD=."
@@ -115,27 +133,34 @@ def summary(record: dict[str, Any], path: Path, *, ends_world: bool = False) -> 
 
     They have each promise, the milestones, the result and the path of the page with all details.
     """
-    lines = ["", f"drill {record['drill']}, delays as in '{record['delays']}'", ""]
+    heading = f"drill {record['drill']}, delays as in '{record['delays']}'"
+    lines = ["", heading, ""]
     for finding in record["findings"]:
         kept = "yes" if finding["kept"] else "NO"
         lines.append(f"  {kept:<4} {finding['promise']} ({finding['seen']})")
     milestones = sorted(record["milestones"].items(), key=lambda item: item[1])
-    lines += ["", *(f"  {seconds:8.2f} s  {name}" for name, seconds in milestones)]
+    lines.append("")
+    for name, seconds in milestones:
+        lines.append(f"  {seconds:8.2f} s  {name}")
     figures = {name: value for name, value in record.items() if _is_figure(name, value)}
     if figures:
         lines.append("")
     for name, value in figures.items():
-        lines.append(f"  {value:8.2f} s  {name.removesuffix('_s')}")
+        label = name.removesuffix("_s")
+        lines.append(f"  {value:8.2f} s  {label}")
     if record.get("explained"):
         lines += ["", "Regrow says:", record["explained"]]
-    return [*lines, "", f"{_result(record['healed'], ends_world)}. All of it: {path}"]
+    outcome = _result(record["healed"], ends_world)
+    return [*lines, "", f"{outcome}. Details: {path}"]
 
 
 def _result(healed: bool, ends_world: bool) -> str:
+    """Return the result in words. A drill that ends its world passes without a healed cluster."""
     if ends_world:
         return "as promised: nothing was touched" if healed else "NOT as promised"
     return "healed: the cluster is whole again" if healed else "NOT healed"
 
 
 def _is_figure(name: str, value: object) -> bool:
+    """Return whether this entry of a record is a measured time in seconds."""
     return name.endswith("_s") and isinstance(value, float)

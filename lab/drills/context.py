@@ -33,7 +33,13 @@ _JOIN_PROMISES = {
 
 @dataclass(frozen=True)
 class DrillResult:
-    """The result of a drill. `figures` are additional values for its record, mostly in seconds."""
+    """The result of a drill.
+
+    - `machine` names what the drill was about, usually by an instance ID.
+    - `findings` has one entry for each promise. The drill has passed if all are kept.
+    - `figures` are additional values for its record. A name that ends with `_s` means seconds.
+      None means that the value could not be measured.
+    """
 
     machine: str
     findings: tuple[Finding, ...]
@@ -42,10 +48,15 @@ class DrillResult:
 
 @dataclass(frozen=True)
 class DrillContext:
-    """A running cluster with its workload and everything that observes it. `show` prints a line.
+    """A running cluster with its workload and everything that observes it.
 
-    `delayed_by_s` is the additional time that the drill allows. For example, healing takes longer
-    if the drill also kills Lambda functions.
+    - `witness` watches the objects in Kubernetes.
+    - `timeline` has the entries and the milestones of the drill so far.
+    - `news` adds AWS's events, Regrow's history and the witness's changes to the timeline.
+    - `alerts` receives Regrow's alerts.
+    - `show` prints a line.
+    - `delayed_by_s` is the additional time that the drill allows. For example, healing takes longer
+      if the drill also kills Lambda functions.
     """
 
     cluster: Cluster
@@ -58,6 +69,7 @@ class DrillContext:
 
     @property
     def healed_within_s(self) -> float:
+        """How long the cluster may take to heal, at this speed of the simulated AWS."""
         return HEALED_WITHIN_S[self.cluster.delays] + self.delayed_by_s
 
     def until(
@@ -65,23 +77,32 @@ class DrillContext:
     ) -> tuple[Finding, ...]:
         """Repeat the checks until every promise is kept or the time is over.
 
-        Return the last findings.
+        Return the last findings. A timeout raises no error, but leaves a finding that is not kept.
+
+        `judge_all` must read the state of the cluster in each call. It is called at least once. New
+        events go to the timeline before each call.
         """
         deadline = time.monotonic() + within_s
         while True:
             self.news.read()
             findings = judge_all()
-            if all(finding.kept for finding in findings) or time.monotonic() > deadline:
+            all_kept = all(finding.kept for finding in findings)
+            if all_kept or time.monotonic() > deadline:
                 return findings
             time.sleep(_CHECK_EVERY_S)
 
     def expect(self, promise: str, holds: Callable[[], bool], *, within_s: float) -> Finding:
-        """Wait until `holds` returns True, and return a finding that says how long it took."""
+        """Wait until `holds` returns True, and return a finding that says how long it took.
+
+        After `within_s` seconds, return a finding that is not kept. The finding counts only if the
+        drill adds it to its result.
+        """
         started = time.monotonic()
         (found,) = self.until(lambda: (Finding(promise, holds(), ""),), within_s=within_s)
         if not found.kept:
             return Finding(promise, False, f"not within {within_s:.0f} s")
-        return Finding(promise, True, f"after {time.monotonic() - started:.1f} s")
+        waited_s = time.monotonic() - started
+        return Finding(promise, True, f"after {waited_s:.1f} s")
 
     def wait(self, seconds: float) -> None:
         """Wait for this many seconds. Events still go to the timeline."""
@@ -109,10 +130,15 @@ class DrillContext:
 
     def open_cases(self) -> list[str]:
         """Return the machines for which Regrow has an open case."""
-        return [item["sk"]["S"] for item in self.cluster.query("case")]
+        cases = self.cluster.query("case")
+        return [item["sk"]["S"] for item in cases]
 
     def reached(self, milestone: str, promise: str) -> Finding:
-        """Return a finding that says whether and when the timeline reached this milestone."""
+        """Return a finding that says whether and when the timeline reached this milestone.
+
+        This does not wait. `milestone` must be in `timeline.MILESTONES`, or it never counts as
+        reached.
+        """
         at_s = self.timeline.milestone_seconds().get(milestone)
         if at_s is None:
             return Finding(promise, False, "not yet")

@@ -42,7 +42,11 @@ With AWS's delays, the replacement is launched a minute later.
 class ControlPlanes:
     """The control planes of a cluster, with everything that observes them.
 
-    `wanted` is the desired capacity of their group.
+    - `etcd` records the members of etcd and its leader.
+    - `writer` writes to the cluster all the time, to measure what clients notice.
+    - `targets` is the target group of the API servers.
+    - `wanted` is the desired capacity of the control planes' group.
+    - `workers` has the workers before the drill. Regrow must not touch them.
     """
 
     drill: DrillContext
@@ -80,7 +84,8 @@ class ControlPlanes:
         drill.news.about(before[0])
         leaders = self.leaders()
         names = [f"{victim}, the leader" if victim in leaders else victim for victim in victims]
-        drill.show(f"{action} {' and '.join(names)}, of {self.wanted} control planes")
+        listed = " and ".join(names)
+        drill.show(f"{action} {listed}, of {self.wanted} control planes")
         return before
 
     def leaders(self) -> list[str]:
@@ -89,24 +94,36 @@ class ControlPlanes:
         return [leader] if leader else []
 
     def followers(self) -> list[str]:
-        """Return the machines with an etcd member that votes but is not the leader."""
+        """Return the machines with an etcd member that votes but is not the leader.
+
+        The list is sorted by name. It is empty while etcd does not answer.
+        """
         etcd = self.etcd.last
         if etcd is None:
             return []
         return sorted(member.name for member in etcd.voters if member.id != etcd.leader_id)
 
     def judge_healed(self, before: Sequence[Before]) -> tuple[Finding, ...]:
-        """Return findings that the cluster and its etcd have healed without these machines."""
+        """Return findings that the cluster and its etcd have healed without these machines.
+
+        This checks the current state once. Call it through `DrillContext.until` to wait for the
+        healing.
+        """
         drill = self.drill
         state = drill.state(drill.cluster.control_plane_group)
         machines = state.members
         workers, _ = drill.cluster.members()
+        group_findings = (judge_gone(before, state), *judge_complete(state))
+        etcd_now = judge_etcd(
+            self.etcd.last, wanted=self.wanted, machines=machines, nodes=state.nodes
+        )
+        etcd_so_far = judge_course(self.etcd.states, wanted=self.wanted)
+        target_states = self.targets.states()
         return (
-            judge_gone(before, state),
-            *judge_complete(state),
-            *judge_etcd(self.etcd.last, wanted=self.wanted, machines=machines, nodes=state.nodes),
-            *judge_course(self.etcd.states, wanted=self.wanted),
-            judge_targets(self.targets.states(), machines),
+            *group_findings,
+            *etcd_now,
+            *etcd_so_far,
+            judge_targets(target_states, machines),
             judge_workers(self.workers, workers, state.nodes),
             drill.reached("member_removed", "its member was removed"),
             drill.reached("voting", "another one votes"),
@@ -118,6 +135,7 @@ class ControlPlanes:
         """Return findings about the time limits. They are checked once, at the end of the drill."""
         reached = self.drill.timeline.milestones
         limit_s = REPLACED_WITHIN_S[self.drill.cluster.delays]
+        replaced_at = later_of(reached.get("voting"), reached.get("ready"))
         return (
             within(
                 f"its member was removed within {MEMBER_REMOVED_WITHIN_S:.0f} s of the event",
@@ -128,7 +146,7 @@ class ControlPlanes:
             within(
                 f"within {limit_s:.0f} s of the kill another one voted and was Ready",
                 killed_at,
-                later_of(reached.get("voting"), reached.get("ready")),
+                replaced_at,
                 limit_s,
             ),
         )
@@ -136,7 +154,10 @@ class ControlPlanes:
     def end_writing(
         self, at_most_s: float | None
     ) -> tuple[tuple[Finding, ...], dict[str, float | None]]:
-        """Stop the test writer, and return the findings and the figures about its writes."""
+        """Stop the test writer, and return the findings and the figures about its writes.
+
+        `at_most_s` is the longest allowed time without a write. None allows any time.
+        """
         self.writer.end()
         writes = self.writer.results()
         return judge_writes(writes, at_most_s), writes.figures()
@@ -148,6 +169,8 @@ def control_planes(
 ) -> Iterator[ControlPlanes]:
     """Observe the control planes and write to the cluster while the block runs.
 
+    `check_every_s` is the pause between two checks of etcd.
+
     Raise WorldError if the control planes are not complete and healthy before.
     """
     cluster = drill.cluster
@@ -157,11 +180,10 @@ def control_planes(
     etcd.start()
     try:
         findings = judge_etcd(etcd.last, wanted=wanted, machines=members, nodes=drill.witness.nodes)
-        broken = [f"{finding.promise}: {finding.seen}" for finding in findings if not finding.kept]
+        broken = [finding for finding in findings if not finding.kept]
         if broken:
-            raise WorldError(
-                f"The control planes are not whole before the drill: {'; '.join(broken)}."
-            )
+            listed = "; ".join(f"{finding.promise}: {finding.seen}" for finding in broken)
+            raise WorldError(f"The control planes are not healthy before the drill: {listed}.")
         with writing(cluster) as writer:
             targets = api_targets(cluster)
             yield ControlPlanes(drill, etcd, writer, targets, wanted, frozenset(workers))
@@ -170,7 +192,10 @@ def control_planes(
 
 
 def lose_one(drill: DrillContext, *, longest_gap_s: float | None = LONGEST_GAP_S) -> DrillResult:
-    """Terminate a control plane with an etcd member that is not the leader."""
+    """Terminate a control plane with an etcd member that is not the leader.
+
+    `longest_gap_s` is the longest allowed time without a successful write. None allows any time.
+    """
     return _lose(drill, lambda planes: planes.followers()[:1], longest_gap_s)
 
 
@@ -192,20 +217,30 @@ def lose_two_at_once(
 
 
 def let_two_go(drill: DrillContext) -> DrillResult:
-    """Let the group terminate two control planes at once, one of them with etcd's leader."""
+    """Let the group terminate two control planes at once, one of them with etcd's leader.
+
+    Both machines still run while their hooks hold them. So etcd may never lack more than one voter.
+    """
     with control_planes(drill) as planes:
         victims = [*planes.leaders(), *planes.followers()[:1]]
         before = planes.replace(victims)
         healed = _await_healed(planes, before)
-        voters = judge_voters(planes.etcd.states, least=planes.wanted - 1)
+        fewest_allowed = planes.wanted - 1
+        voters = judge_voters(planes.etcd.states, least=fewest_allowed)
         writes, write_figures = planes.end_writing(LONGEST_GAP_S)
     figures = _figures(drill) | write_figures
-    return DrillResult(victims[0], (*healed, voters, *writes), figures)
+    findings = (*healed, voters, *writes)
+    return DrillResult(victims[0], findings, figures)
 
 
 def _lose(
     drill: DrillContext, choose: Callable[[ControlPlanes], list[str]], longest_gap_s: float | None
 ) -> DrillResult:
+    """Kill the control planes that `choose` returns, and wait until the cluster has healed.
+
+    `choose` is called when etcd has a leader. The time limits for the removal and the replacement
+    are checked only if there is a single victim.
+    """
     with control_planes(drill) as planes:
         # etcd may be electing a leader at this moment.
         wait_for("an etcd leader", lambda: bool(planes.leaders()))
@@ -220,7 +255,8 @@ def _lose(
         if len(victims) == 1:
             findings += planes.judge_times(killed_at)
         writes, write_figures = planes.end_writing(longest_gap_s)
-    return DrillResult(victims[0], findings + writes, _figures(drill) | write_figures)
+    figures = _figures(drill) | write_figures
+    return DrillResult(victims[0], findings + writes, figures)
 
 
 def _await_healed(planes: ControlPlanes, before: Sequence[Before]) -> tuple[Finding, ...]:
@@ -228,6 +264,7 @@ def _await_healed(planes: ControlPlanes, before: Sequence[Before]) -> tuple[Find
     reached = planes.drill.timeline.milestones
 
     def judge_all() -> tuple[Finding, ...]:
+        """Check the healing. With several victims, also check the order of their removals."""
         findings = planes.judge_healed(before)
         if len(before) == 1:
             return findings
@@ -238,10 +275,12 @@ def _await_healed(planes: ControlPlanes, before: Sequence[Before]) -> tuple[Find
         )
         return (*findings, removed)
 
-    return planes.drill.until(judge_all, within_s=planes.drill.healed_within_s * len(before))
+    within_s = planes.drill.healed_within_s * len(before)
+    return planes.drill.until(judge_all, within_s=within_s)
 
 
 def _figures(drill: DrillContext) -> dict[str, float | None]:
+    """Return how long the removal and the replacement of a control plane took."""
     between = drill.timeline.between
     reached = drill.timeline.milestone_seconds()
     return {
@@ -256,15 +295,18 @@ def _figures(drill: DrillContext) -> dict[str, float | None]:
 
 def kill(cluster: Cluster, machines: Sequence[str]) -> None:
     """Terminate machines without a shutdown and without telling their group."""
-    cluster.client("ec2").terminate_instances(InstanceIds=list(machines), SkipOsShutdown=True)
+    ec2 = cluster.client("ec2")
+    ec2.terminate_instances(InstanceIds=list(machines), SkipOsShutdown=True)
 
 
 def machine_at(cluster: Cluster, address: str) -> str | None:
-    """Return the pending or running instance with this private address."""
-    filters = [
-        {"Name": "private-ip-address", "Values": [address]},
-        {"Name": "instance-state-name", "Values": ["pending", "running"]},
-    ]
+    """Return the pending or running instance with this private address, or None.
+
+    An etcd member has no name until it has started. Only its address then leads to its machine.
+    """
+    has_address = {"Name": "private-ip-address", "Values": [address]}
+    is_alive = {"Name": "instance-state-name", "Values": ["pending", "running"]}
+    filters = [has_address, is_alive]
     described = cluster.client("ec2").describe_instances(Filters=filters)
     for reservation in described["Reservations"]:
         for instance in reservation["Instances"]:
@@ -273,7 +315,10 @@ def machine_at(cluster: Cluster, address: str) -> str | None:
 
 
 def voters_without_node(state: EtcdState | None, nodes: Mapping[str, object]) -> tuple[str, ...]:
-    """Return the names of voting etcd members without a Node of the same name."""
+    """Return the names of voting etcd members without a Node of the same name.
+
+    `state` is None while etcd does not answer. The result is then empty.
+    """
     voters = state.voters if state else ()
     return tuple(member.name for member in voters if member.name not in nodes)
 
@@ -284,24 +329,34 @@ def later_of(first: datetime | None, second: datetime | None) -> datetime | None
 
 
 def judge_targets(states: Mapping[str, str], members: Mapping[str, str]) -> Finding:
-    """Return a finding that the load balancer has all machines of the group and no others."""
-    wrong = [
-        f"{machine} {state}"
-        for machine, state in states.items()
-        if machine not in members or state != "healthy"
-    ]
-    wrong += [f"{machine} not registered" for machine in members if machine not in states]
+    """Return a finding that the load balancer has all machines of the group and no others.
+
+    `states` has the health of each target, and all targets must be healthy. `members` has the
+    machines of the group. An empty group does not keep the promise.
+    """
+    wrong = []
+    for machine, state in states.items():
+        if machine not in members or state != "healthy":
+            wrong.append(f"{machine} {state}")
+    unregistered = [machine for machine in members if machine not in states]
+    wrong += [f"{machine} not registered" for machine in unregistered]
+    matches_group = not wrong and bool(members)
+    seen = ", ".join(wrong) or f"{len(states)} healthy"
     return Finding(
         "the API's target group has every control plane, healthy, and nothing else",
-        not wrong and bool(members),
-        ", ".join(wrong) or f"{len(states)} healthy",
+        matches_group,
+        seen,
     )
 
 
 def judge_workers(
     before: frozenset[str], now: Mapping[str, str], nodes: Mapping[str, SeenNode]
 ) -> Finding:
-    """Return a finding that the workers are the same as before and Regrow has not changed them."""
+    """Return a finding that the workers are the same as before and Regrow has not changed them.
+
+    `before` has the workers before the drill, and `now` has the current members of their group.
+    """
     replaced = before ^ set(now)
     changed = [name for name in before if name in nodes and not nodes[name].untouched]
-    return judge_none("no worker was touched", sorted(replaced) + sorted(changed))
+    touched = sorted(replaced) + sorted(changed)
+    return judge_none("no worker was touched", touched)

@@ -42,7 +42,8 @@ _COMES_WITHIN_S = 180.0
 class Assassin:
     """Kills the first machine that adds a learner to etcd.
 
-    The witness calls `on_state` in its own thread, so that the machine dies at once.
+    The witness calls `on_state` in its own thread, so that the machine dies at once. `learner_id`
+    is empty and `killed_at` is None until then.
     """
 
     drill: DrillContext
@@ -50,6 +51,7 @@ class Assassin:
     killed_at: datetime | None = None
 
     def on_state(self, state: EtcdState) -> None:
+        """Kill the machine of the first learner in this state, unless one was killed before."""
         if self.killed_at or not state.learners:
             return
         learner = state.learners[0]
@@ -59,7 +61,7 @@ class Assassin:
         self.learner_id = learner.id
         self.killed_at = datetime.now(UTC)
         kill(self.drill.cluster, [machine])
-        what = f"{machine} is killed, whose learner {learner} was just added"
+        what = f"{machine} is killed right after it added the learner {learner}"
         self.drill.timeline.add(self.killed_at, "drill", what, milestone="join_died")
 
 
@@ -71,15 +73,15 @@ def kill_the_joining(drill: DrillContext) -> DrillResult:
     assassin = Assassin(drill)
     with control_planes(drill, check_every_s=_CHECK_EVERY_S) as planes:
         planes.etcd.react = assassin.on_state
-        before = planes.kill(planes.followers()[:1])
+        one_follower = planes.followers()[:1]
+        before = planes.kill(one_follower)
         killed = drill.expect(
             "a replacement died joining",
             lambda: assassin.killed_at is not None,
             within_s=_COMES_WITHIN_S,
         )
-        healed = drill.until(
-            lambda: planes.judge_healed(before), within_s=2 * drill.healed_within_s
-        )
+        two_replacements_s = 2 * drill.healed_within_s
+        healed = drill.until(lambda: planes.judge_healed(before), within_s=two_replacements_s)
         left_behind = judge_left_behind(planes.etcd.states, assassin.learner_id, assassin.killed_at)
         writes, write_figures = planes.end_writing(LONGEST_GAP_S)
     forget_abandoned(drill.cluster)
@@ -92,24 +94,30 @@ def kill_the_joining(drill: DrillContext) -> DrillResult:
         "killed_to_closed_s": drill.timeline.milestone_seconds().get("closed"),
         **write_figures,
     }
-    return DrillResult(before[0].victim, (killed, *left_behind, *healed, *writes), figures)
+    findings = (killed, *left_behind, *healed, *writes)
+    return DrillResult(before[0].victim, findings, figures)
 
 
 def judge_left_behind(
     states: Sequence[EtcdState], learner_id: str, died_at: datetime | None
 ) -> tuple[Finding, ...]:
-    """Return findings that the learner never voted and was removed within one sweep."""
+    """Return findings that the learner never voted and was removed within one sweep.
+
+    `states` has all observed states of etcd. `died_at` is when the learner's machine was killed.
+    """
     voters = {member.id for state in states for member in state.voters}
+    never_voted = bool(learner_id) and learner_id not in voters
+    removed_at = gone_at(states, learner_id)
     return (
         Finding(
             "it was a learner as long as it was there",
-            bool(learner_id) and learner_id not in voters,
+            never_voted,
             learner_id or "none",
         ),
         within(
             f"it was removed within one sweep, {ONE_SWEEP_S:.0f} s",
             died_at,
-            gone_at(states, learner_id),
+            removed_at,
             ONE_SWEEP_S,
         ),
     )
@@ -129,6 +137,7 @@ class Silencer:
     voter_id: str = ""
 
     def on_state(self, state: EtcdState) -> None:
+        """Stop the kubelet of the first new voter that has started. Do this only once."""
         new = [member for member in state.voters if member.id not in self.known and member.name]
         if self.machine or not new:
             return
@@ -152,13 +161,14 @@ def keep_a_voter_from_its_node(drill: DrillContext) -> DrillResult:
         configured(cluster, ("remediate", "mint", "sweep"), deadline),
         control_planes(drill, check_every_s=_CHECK_EVERY_S) as planes,
     ):
-        silencer = Silencer(drill, known=planes.etcd.states[0].ids)
+        member_ids = planes.etcd.states[0].ids
+        silencer = Silencer(drill, known=member_ids)
         planes.etcd.react = silencer.on_state
-        before = planes.kill(planes.followers()[:1])
+        one_follower = planes.followers()[:1]
+        before = planes.kill(one_follower)
         removed = _await_removal(planes, silencer)
-        healed = drill.until(
-            lambda: planes.judge_healed(before), within_s=2 * drill.healed_within_s
-        )
+        two_replacements_s = 2 * drill.healed_within_s
+        healed = drill.until(lambda: planes.judge_healed(before), within_s=two_replacements_s)
         writes, write_figures = planes.end_writing(LONGEST_GAP_S)
     forget_abandoned(cluster)
     between = drill.timeline.between
@@ -167,18 +177,25 @@ def keep_a_voter_from_its_node(drill: DrillContext) -> DrillResult:
         "voter_removed_to_ready_s": between("voter_removed", "ready"),
         **write_figures,
     }
-    return DrillResult(before[0].victim, (*removed, *healed, *writes), figures)
+    findings = (*removed, *healed, *writes)
+    return DrillResult(before[0].victim, findings, figures)
 
 
 def _await_removal(planes: ControlPlanes, silencer: Silencer) -> tuple[Finding, ...]:
-    """Wait until the voting member has no Node, and then until the member is removed."""
+    """Wait until the voting member has no Node, and then until the member is removed.
+
+    Return a finding for each wait. If the first wait fails, return only its finding.
+    """
     drill = planes.drill
     etcd = planes.etcd
 
     def is_stuck() -> bool:
-        return silencer.machine in voters_without_node(etcd.last, drill.witness.nodes)
+        """Return whether the machine with the stopped kubelet votes and has no Node."""
+        without_node = voters_without_node(etcd.last, drill.witness.nodes)
+        return silencer.machine in without_node
 
     def is_removed() -> bool:
+        """Return whether the member has left etcd, and add this moment to the timeline."""
         removed_at = gone_at(etcd.states, silencer.voter_id)
         if removed_at:
             what = f"{silencer.voter_id}, which had no Node, is gone"

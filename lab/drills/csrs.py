@@ -1,6 +1,13 @@
 """Build certificate signing requests (CSRs) byte by byte, with temporary keys.
 
 So drills and tests can also make invalid requests, which normal libraries refuse to build.
+
+A request is built in four steps. `client_csr` and `serving_csr` take all of them.
+
+1. `pair`, `rdn` and `node_subject` make the subject. `extensions` and `sans` add further names.
+2. `der` joins these parts and signs them.
+3. `block` encodes the result as PEM.
+4. `spec` encodes the PEM in base64, for the Kubernetes API.
 """
 
 from __future__ import annotations
@@ -46,20 +53,33 @@ Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519PrivateKey
 
 
 def tlv(tag: int, *parts: bytes) -> bytes:
+    """Return one element of DER: the tag, the length of the content, and the content.
+
+    The parts are joined to form the content, which may have at most 65,535 bytes. Example:
+    `tlv(UTF8, b"hi")` gives the bytes `0c 02 68 69`.
+    """
     content = b"".join(parts)
     if len(content) < 0x80:
         return bytes((tag, len(content))) + content
+    # A long content has its length in further bytes. The byte after the tag says how many.
     size = len(content).to_bytes(2, "big").lstrip(b"\0")
-    return bytes((tag, 0x80 | len(size))) + size + content
+    header = bytes((tag, 0x80 | len(size)))
+    return header + size + content
 
 
 def oid(hexadecimal: str) -> bytes:
+    """Return an object identifier. `hexadecimal` is its encoded content, such as CN or SAN."""
     return tlv(OID, bytes.fromhex(hexadecimal))
 
 
 def pair(kind: str, text: str | bytes, string: int = PRINTABLE) -> bytes:
-    """Return one AttributeTypeAndValue. An `rdn` with several of them is multi-valued."""
-    return tlv(SEQUENCE, oid(kind), tlv(string, _as_bytes(text)))
+    """Return one AttributeTypeAndValue. An `rdn` with several of them is multi-valued.
+
+    `kind` is a field of the subject, such as CN. `string` is the tag for the text, such as UTF8.
+    The text is not checked against this tag.
+    """
+    value = tlv(string, _as_bytes(text))
+    return tlv(SEQUENCE, oid(kind), value)
 
 
 def _as_bytes(text: str | bytes) -> bytes:
@@ -67,10 +87,15 @@ def _as_bytes(text: str | bytes) -> bytes:
 
 
 def rdn(*pairs: bytes) -> bytes:
+    """Return a relative distinguished name, which is one part of a subject, with these pairs."""
     return tlv(SET, *pairs)
 
 
 def node_subject(name: str, *more: bytes) -> bytes:
+    """Return the subject of a Node: `O=system:nodes, CN=system:node:NAME`.
+
+    `more` has further results of `rdn`, which are appended.
+    """
     organization = rdn(pair(O, "system:nodes"))
     common_name = rdn(pair(CN, f"system:node:{name}"))
     return b"".join([organization, common_name, *more])
@@ -84,25 +109,30 @@ def a_key(number: int = 1) -> ec.EllipticCurvePrivateKey:
 
 @cache
 def rsa_key(size: int, exponent: int = 65537) -> rsa.RSAPrivateKey:
+    """Return a random RSA key of `size` bits. It is cached for the same arguments."""
     return rsa.generate_private_key(exponent, size)
 
 
 def key_info(key: Key) -> bytes:
+    """Return the public key in DER, as a SubjectPublicKeyInfo."""
     return key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
 
 def signed(info: bytes, key: Key) -> bytes:
+    """Return a complete request: `info`, the algorithm that fits the key, and the signature."""
     match key:
         case rsa.RSAPrivateKey():
             algorithm = tlv(SEQUENCE, oid("2a864886f70d01010b"), b"\x05\x00")
             signature = key.sign(info, padding.PKCS1v15(), hashes.SHA256())
         case ec.EllipticCurvePrivateKey():
             algorithm = tlv(SEQUENCE, oid("2a8648ce3d040302"))
-            signature = key.sign(info, ec.ECDSA(hashes.SHA256()))
+            ecdsa = ec.ECDSA(hashes.SHA256())
+            signature = key.sign(info, ecdsa)
         case ed25519.Ed25519PrivateKey():
             algorithm = tlv(SEQUENCE, oid("2b6570"))
             signature = key.sign(info)
-    return tlv(SEQUENCE, info, algorithm, tlv(BITS, b"\0", signature))
+    signature_bits = tlv(BITS, b"\0", signature)
+    return tlv(SEQUENCE, info, algorithm, signature_bits)
 
 
 def der(
@@ -112,17 +142,30 @@ def der(
     version: bytes = b"\0",
     spki: bytes | None = None,
 ) -> bytes:
+    """Return a signed request in DER.
+
+    - `subject` has the joined results of `rdn`, as `node_subject` returns them.
+    - `attributes` are results of `attribute` or `extensions`.
+    - `key` signs the request. The default is `a_key()`.
+    - `version` is the content of the version field. The default means version 1.
+    - `spki` is the public key in the request. The default is the public part of `key`.
+    """
     key = key or a_key()
     spki = spki or key_info(key)
-    info = tlv(SEQUENCE, tlv(2, version), tlv(SEQUENCE, subject), spki, tlv(0xA0, *attributes))
+    version_field = tlv(2, version)
+    subject_field = tlv(SEQUENCE, subject)
+    attributes_field = tlv(0xA0, *attributes)
+    info = tlv(SEQUENCE, version_field, subject_field, spki, attributes_field)
     return signed(info, key)
 
 
 def attribute(kind: str, *values: bytes) -> bytes:
+    """Return an attribute of a request. `kind` is its OID, such as CHALLENGE_PASSWORD."""
     return tlv(SEQUENCE, oid(kind), tlv(SET, *values))
 
 
 def extension(kind: str, content: bytes, *, critical: bool = False) -> bytes:
+    """Return one extension for `extensions`. `kind` is its OID, and `content` is already DER."""
     flag = b"\x01\x01\xff" if critical else b""
     return tlv(SEQUENCE, oid(kind), flag, tlv(OCTETS, content))
 
@@ -133,23 +176,35 @@ def extensions(*each: bytes, kind: str = PKCS9_EXTENSIONS) -> bytes:
 
 
 def dns(name: str | bytes) -> bytes:
+    """Return a DNS name for `sans`. The name is not checked."""
     return tlv(0x82, _as_bytes(name))
 
 
 def ip(address: str | bytes) -> bytes:
-    return tlv(0x87, ip_address(address).packed if isinstance(address, str) else address)
+    """Return an IP address for `sans`. Bytes are used as they are, so they may have any length."""
+    packed = ip_address(address).packed if isinstance(address, str) else address
+    return tlv(0x87, packed)
 
 
 def sans(*names: bytes) -> bytes:
+    """Return the extension with these subject alternative names, which `dns` and `ip` make."""
     return extension(SAN, tlv(SEQUENCE, *names))
 
 
 def block(
     content: bytes, label: str = "CERTIFICATE REQUEST", *, columns: int = 64, end: str = "\n"
 ) -> bytes:
+    """Return the content as a PEM block.
+
+    `label` is the text after BEGIN and END. `columns` is the length of the lines in base64, and
+    `end` is the line break.
+    """
     text = base64.b64encode(content).decode()
-    lines = [text[at : at + columns] for at in range(0, len(text), columns)]
-    lines = [f"-----BEGIN {label}-----", *lines, f"-----END {label}-----"]
+    line_starts = range(0, len(text), columns)
+    lines = [text[at : at + columns] for at in line_starts]
+    begin_line = f"-----BEGIN {label}-----"
+    end_line = f"-----END {label}-----"
+    lines = [begin_line, *lines, end_line]
     return "".join(line + end for line in lines).encode()
 
 
@@ -159,13 +214,23 @@ def spec(pem: bytes) -> str:
 
 
 def client_csr(node_name: str, **options: Any) -> str:
-    """Return the request for a client certificate, as a kubelet makes it."""
-    return spec(block(der(node_subject(node_name), **options)))
+    """Return the request for a client certificate, as a kubelet makes it.
+
+    The result is a value for `spec.request`. `options` are passed to `der`.
+    """
+    request = der(node_subject(node_name), **options)
+    return spec(block(request))
 
 
 def serving_csr(node_name: str, *names: bytes, **options: Any) -> str:
-    """Return the request for a serving certificate, as a kubelet makes it."""
-    return spec(block(der(node_subject(node_name), extensions(sans(*names)), **options)))
+    """Return the request for a serving certificate, as a kubelet makes it.
+
+    Example: `serving_csr("i-0abc", dns("i-0abc"), ip("10.77.1.5"))`. `options` are passed to `der`.
+    """
+    subject = node_subject(node_name)
+    requested_names = extensions(sans(*names))
+    request = der(subject, requested_names, **options)
+    return spec(block(request))
 
 
 CLIENT = ExtendedKeyUsageOID.CLIENT_AUTH
@@ -186,34 +251,53 @@ def certificate(
     """Return a certificate as kube-controller-manager issues it.
 
     It has the format of `status.certificate` in a CertificateSigningRequest.
+
+    - `names` are the subject alternative names, each an IP address or a DNS name.
+    - `key` is the key that the certificate is for. The default is `a_key()`, as in `der`.
+    - `group` is the organization in the subject.
+    - `uses` are the extended key usages. If there are none, the extension is left out.
+    - `authority` makes it the certificate of a CA.
     """
-    subject = rdn(pair(O, group)) + rdn(pair(CN, f"system:node:{node_name}"))
+    organization = rdn(pair(O, group))
+    common_name = rdn(pair(CN, f"system:node:{node_name}"))
+    subject = organization + common_name
+    subject_name = x509.load_der_x509_csr(der(subject)).subject
+    issuer_name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "kubernetes")])
+    public_key = (key or a_key()).public_key()
+    constraints = x509.BasicConstraints(ca=authority, path_length=None)
     builder = (
         x509.CertificateBuilder()
-        .subject_name(x509.load_der_x509_csr(der(subject)).subject)
-        .issuer_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "kubernetes")]))
-        .public_key((key or a_key()).public_key())
+        .subject_name(subject_name)
+        .issuer_name(issuer_name)
+        .public_key(public_key)
         .serial_number(x509.random_serial_number())
         .not_valid_before(begins)
         .not_valid_after(begins + lasting)
-        .add_extension(x509.BasicConstraints(ca=authority, path_length=None), critical=True)
+        .add_extension(constraints, critical=True)
     )
     if uses:
         builder = builder.add_extension(x509.ExtendedKeyUsage(uses), critical=False)
     if names:
         alternative_names = x509.SubjectAlternativeName(map(_general_name, names))
         builder = builder.add_extension(alternative_names, critical=False)
-    issued = builder.sign(a_key(99), hashes.SHA256())
-    return base64.b64encode(issued.public_bytes(Encoding.PEM)).decode()
+    issuer_key = a_key(99)
+    issued = builder.sign(issuer_key, hashes.SHA256())
+    pem = issued.public_bytes(Encoding.PEM)
+    return base64.b64encode(pem).decode()
 
 
 def fingerprint(issued: str) -> str:
-    """Return the SHA-256 of a certificate, with which the API server identifies it."""
-    certificate = x509.load_pem_x509_certificate(base64.b64decode(issued))
+    """Return the SHA-256 of a certificate, with which the API server identifies it.
+
+    `issued` is PEM in base64, as `certificate` returns it. The result is in hexadecimal.
+    """
+    pem = base64.b64decode(issued)
+    certificate = x509.load_pem_x509_certificate(pem)
     return certificate.fingerprint(hashes.SHA256()).hex()
 
 
 def _general_name(name: str) -> x509.GeneralName:
+    """Return the name as an IP address if it is one, and otherwise as a DNS name."""
     try:
         return x509.IPAddress(ip_address(name))
     except ValueError:

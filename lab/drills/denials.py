@@ -30,13 +30,17 @@ class AwsLog:
         self._from = path.stat().st_size
 
     def lines(self) -> list[str]:
+        """Return the new lines. A later call returns them again, with those that came since."""
         with self._path.open("rb") as log:
             log.seek(self._from)
-            return log.read().decode(errors="replace").splitlines()
+            text = log.read().decode(errors="replace")
+            return text.splitlines()
 
 
 def judge_denials(lines: Iterable[str]) -> Finding:
     """Return a finding that AWS refused no request.
+
+    A request that the simulated IAM could not decide also counts as refused.
 
     One exception is allowed: a machine reads or deletes its join bundle when there is none. A
     missing parameter has no tag that names the machine, so IAM refuses the request.
@@ -50,8 +54,6 @@ def judge_denials(lines: Iterable[str]) -> Finding:
                 refused[request] += 1
         elif undecided := _UNDECIDED.search(line):
             refused[undecided["request"]] += 1
-    return Finding(
-        "no call to AWS was refused",
-        not refused,
-        "; ".join(f"{request} ({count} times)" for request, count in refused.items()) or "none",
-    )
+    counted = [f"{request} ({count} times)" for request, count in refused.items()]
+    seen = "; ".join(counted) or "none"
+    return Finding("no call to AWS was refused", not refused, seen)

@@ -37,7 +37,12 @@ _ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
 
 @dataclass(frozen=True)
 class SeenMember:
-    """A member as etcd lists it. `name` is empty until the member has started."""
+    """A member as etcd lists it.
+
+    - `id` is the member's ID in hexadecimal.
+    - `name` is the name of its machine. It is empty until the member has started.
+    - `learner` says that the member does not vote yet.
+    """
 
     id: str
     name: str
@@ -46,9 +51,11 @@ class SeenMember:
 
     @property
     def address(self) -> str:
+        """The host in the member's peer URL, or "" if the URL has none."""
         return urlsplit(self.peer_url).hostname or ""
 
     def __str__(self) -> str:
+        """Return the ID with the machine's name, or with its address if it has not started."""
         name = self.name or f"not started, {self.address}"
         return f"{self.id} ({name})"
 
@@ -57,7 +64,8 @@ class SeenMember:
 class EtcdState:
     """The state of etcd at one moment, as the control plane `reported_by` sees it.
 
-    `leader_id` is the ID of a member, or None if there is no leader.
+    `leader_id` is the ID of a member, or None if there is no leader. Each entry of `alarms` names
+    the alarm and the member's ID, such as `NOSPACE of 8e9e05c5`.
     """
 
     at: datetime
@@ -68,6 +76,7 @@ class EtcdState:
 
     @property
     def voters(self) -> tuple[SeenMember, ...]:
+        """The members that are not learners."""
         return tuple(member for member in self.members if not member.learner)
 
     @property
@@ -76,7 +85,11 @@ class EtcdState:
 
     @property
     def leader_name(self) -> str | None:
-        return next((member.name for member in self.members if member.id == self.leader_id), None)
+        """The name of the leader's machine, or None if no member is the leader."""
+        for member in self.members:
+            if member.id == self.leader_id:
+                return member.name
+        return None
 
     @property
     def ids(self) -> set[str]:
@@ -99,20 +112,20 @@ class EtcdChange:
 def read_state(machine: str, output: str, at: datetime) -> EtcdState:
     """Read etcdctl's output about members, alarms and endpoints, with one line of JSON for each.
 
-    Raise ValueError if the output is different.
+    `machine` is the control plane that has answered. Raise ValueError if the output is different.
     """
-    members, alarms, endpoints = (json.loads(line) for line in output.splitlines() if line.strip())
-    leader = endpoints[0]["Status"].get("leader", 0)
-    return EtcdState(
-        at,
-        machine,
-        read_members(members),
-        f"{leader:x}" if leader else None,
-        tuple(
-            f"{_ALARMS.get(alarm['alarm'], alarm['alarm'])} of {alarm['memberID']:x}"
-            for alarm in alarms.get("alarms", ())
-        ),
-    )
+    lines = [line for line in output.splitlines() if line.strip()]
+    members, alarms, endpoints = (json.loads(line) for line in lines)
+    status = endpoints[0]["Status"]
+    leader = status.get("leader", 0)
+    seen_members = read_members(members)
+    leader_id = f"{leader:x}" if leader else None
+    raised = []
+    for alarm in alarms.get("alarms", ()):
+        code = alarm["alarm"]
+        name = _ALARMS.get(code, code)
+        raised.append(f"{name} of {alarm['memberID']:x}")
+    return EtcdState(at, machine, seen_members, leader_id, tuple(raised))
 
 
 def read_members(answer: Mapping[str, object]) -> tuple[SeenMember, ...]:
@@ -136,10 +149,14 @@ def changes(
 ) -> tuple[EtcdChange, ...]:
     """Return the differences between two states.
 
+    `before` is None for the first state. The only change then names the number of voters and the
+    leader.
+
     `victims` are the machines that the drill terminates. Their etcd members must be removed.
     """
     if before is None:
-        return (EtcdChange(f"{_count(after.voters)}, {after.leader_name} leads"),)
+        voters = _count(after.voters)
+        return (EtcdChange(f"{voters}, {after.leader_name} leads"),)
     return (
         *_removals(before, after, victims),
         *_member_changes(before, after),
@@ -150,6 +167,11 @@ def changes(
 def _removals(
     before: EtcdState, after: EtcdState, victims: Collection[str]
 ) -> Iterator[EtcdChange]:
+    """Yield a change for each member that is gone.
+
+    The first removal of a victim has the milestone `member_removed`, and a later one
+    `second_removed`. The removal of another member has no milestone.
+    """
     remaining = before.names.intersection(victims)
     for member in before.members:
         if member.id in after.ids:
@@ -163,6 +185,7 @@ def _removals(
 
 
 def _member_changes(before: EtcdState, after: EtcdState) -> Iterator[EtcdChange]:
+    """Yield a change for each member that has appeared, was promoted or has started."""
     members_before = {member.id: member for member in before.members}
     for member in after.members:
         former = members_before.get(member.id)
@@ -177,10 +200,12 @@ def _member_changes(before: EtcdState, after: EtcdState) -> Iterator[EtcdChange]
 
 
 def _cluster_changes(before: EtcdState, after: EtcdState) -> Iterator[EtcdChange]:
+    """Yield the changes in the number of voters and of the leader, and each new alarm."""
     if len(after.voters) != len(before.voters):
         yield EtcdChange(_count(after.voters))
     if after.leader_id != before.leader_id:
-        yield EtcdChange(f"{after.leader_name} leads" if after.leader_id else "nobody leads")
+        leadership = f"{after.leader_name} leads" if after.leader_id else "nobody leads"
+        yield EtcdChange(leadership)
     for alarm in after.alarms:
         if alarm not in before.alarms:
             yield EtcdChange(f"alarm {alarm}")
@@ -191,7 +216,9 @@ def judge_etcd(
 ) -> tuple[Finding, ...]:
     """Return findings about the state of etcd at the end of a drill.
 
-    `machines` are the members of the control planes' Auto Scaling group.
+    - `state` is None if etcd does not answer. The only finding then says so.
+    - `wanted` is the number of voters that etcd must have.
+    - `machines` are the members of the control planes' Auto Scaling group.
     """
     if state is None:
         return (Finding("etcd answers", False, "not once"),)
@@ -199,25 +226,32 @@ def judge_etcd(
     leader = state.leader_name
     ready = {machine for machine in machines if machine in nodes and nodes[machine].ready}
     without_node = [str(member) for member in state.members if member.name not in ready]
+    learners = [str(member) for member in state.learners]
+    matches_group = not without_node and state.names == set(machines)
+    seen_machines = ", ".join(without_node) or f"{len(ready)} machines"
     return (
         Finding(f"etcd has {wanted} voters", voters == wanted, str(voters)),
-        judge_none("no learner is left", [str(member) for member in state.learners]),
+        judge_none("no learner is left", learners),
         judge_none("no alarm is raised", state.alarms),
         Finding("etcd has a leader", leader is not None, leader or "none"),
         Finding(
             "every member is a machine of the group with a Ready Node",
-            not without_node and state.names == set(machines),
-            ", ".join(without_node) or f"{len(ready)} machines",
+            matches_group,
+            seen_machines,
         ),
     )
 
 
 def _count(voters: Sequence[SeenMember]) -> str:
+    """Return the number of voters as a text, such as `1 voter` or `3 voters`."""
     return "1 voter" if len(voters) == 1 else f"{len(voters)} voters"
 
 
 def gone_at(states: Sequence[EtcdState], member_id: str) -> datetime | None:
-    """Return when the member with this ID was first missing after it had existed."""
+    """Return when the member with this ID was first missing after it had existed.
+
+    `states` must be in order of time. Return None if the member never existed or is still there.
+    """
     for earlier, later in pairwise(states):
         if member_id in earlier.ids and member_id not in later.ids:
             return later.at
@@ -230,8 +264,10 @@ def judge_course(states: Sequence[EtcdState], *, wanted: int) -> tuple[Finding, 
     There must never be too many members, so a removal comes before an addition. There must never be
     more than one learner.
     """
-    members = max((len(state.members) for state in states), default=0)
-    learners = max((len(state.learners) for state in states), default=0)
+    member_counts = [len(state.members) for state in states]
+    learner_counts = [len(state.learners) for state in states]
+    members = max(member_counts, default=0)
+    learners = max(learner_counts, default=0)
     return (
         Finding(
             f"there were never more than {wanted} members",
@@ -248,8 +284,10 @@ def judge_course(states: Sequence[EtcdState], *, wanted: int) -> tuple[Finding, 
 
 def judge_voters(states: Sequence[EtcdState], *, least: int) -> Finding:
     """Return a finding that etcd always had at least this many voting members."""
-    fewest = min((len(state.voters) for state in states), default=0)
-    return Finding(f"at every moment {least} or more voted", fewest >= least, f"{fewest} at least")
+    voter_counts = [len(state.voters) for state in states]
+    fewest = min(voter_counts, default=0)
+    promise = f"at every moment {least} or more voted"
+    return Finding(promise, fewest >= least, f"{fewest} at least")
 
 
 @dataclass
@@ -272,12 +310,13 @@ class EtcdWitness:
         self._observe()
         if not self._states:
             raise WorldError(
-                f"No control plane of world {self.world.name!r} says anything about its etcd."
+                f"No control plane of world {self.world.name!r} reports the state of its etcd."
             )
         self._thread = threading.Thread(target=self._watch, name="etcd witness", daemon=True)
         self._thread.start()
 
     def stop(self) -> None:
+        """End the thread, and wait for its last check. The observed states stay readable."""
         self._over.set()
         self._thread.join()
 
@@ -289,12 +328,14 @@ class EtcdWitness:
     @property
     def last(self) -> EtcdState | None:
         """The last observed state, or None while etcd does not answer."""
-        return None if self._silent or not self._states else self._states[-1]
+        if self._silent or not self._states:
+            return None
+        return self._states[-1]
 
     def members_on_disk(self, machine: str) -> tuple[SeenMember, ...]:
         """Return the members as they are on the disk of this machine's etcd.
 
-        This also works when etcd has no quorum.
+        This also works when etcd has no quorum. After six failed attempts, raise the last error.
         """
         for _ in range(5):
             # Try again, because an answer can be late on a busy host.
@@ -303,29 +344,38 @@ class EtcdWitness:
         return self._members_on_disk(machine)
 
     def _members_on_disk(self, machine: str) -> tuple[SeenMember, ...]:
-        return read_members(json.loads(self._run(machine, _READ_MEMBERS_ON_DISK)))
+        """Ask this machine's etcd once for its own list of members."""
+        output = self._run(machine, _READ_MEMBERS_ON_DISK)
+        return read_members(json.loads(output))
 
     def _watch(self) -> None:
+        """Observe etcd after each pause of `every_s`, until `stop` is called."""
         while not self._over.wait(self.every_s):
             self._observe()
 
     def _observe(self) -> None:
-        """Ask the machine that answered last, then the others."""
+        """Record the current state. Ask the machine that answered last, then the others.
+
+        If no machine answers, `last` is None until one answers again. The timeline gets one entry
+        about it.
+        """
         answered_last = self._states[-1].reported_by if self._states else None
         machines = self.world.control_planes()
         for machine in sorted(machines, key=lambda machine: machine != answered_last):
             try:
                 output = self._run(machine, _READ_STATE)
-                self._add(read_state(machine, output, datetime.now(UTC)))
+                state = read_state(machine, output, datetime.now(UTC))
+                self._add(state)
             except (WorldError, ValueError, LookupError, subprocess.TimeoutExpired):
                 # The machine has just died, or its etcd has not started yet. Ask the next machine.
                 continue
             return
         if not self._silent:
             self._silent = True
-            self.timeline.note("nobody answers any more", source="etcd")
+            self.timeline.note("no control plane answers", source="etcd")
 
     def _add(self, state: EtcdState) -> None:
+        """Keep a new state, add its changes to the timeline, and pass it to `react`."""
         before = self._states[-1] if self._states else None
         if self._silent:
             self.timeline.add(state.at, "etcd", f"{state.reported_by} answers again")
@@ -336,10 +386,15 @@ class EtcdWitness:
         self.react(state)
 
     def _run(self, machine: str, script: str) -> str:
+        """Run a shell script in the machine, and return its output.
+
+        Raise WorldError if the script fails, and subprocess.TimeoutExpired if it takes too long.
+        """
         command = self.world.machine_command(machine, ["sh", "-ec", script])
         done = subprocess.run(
             command, capture_output=True, text=True, timeout=_WITHIN_S, check=False
         )
         if done.returncode:
-            raise WorldError(f"etcdctl in {machine}: {done.stderr.strip()}")
+            error = done.stderr.strip()
+            raise WorldError(f"etcdctl in {machine}: {error}")
         return done.stdout

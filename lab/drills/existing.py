@@ -33,14 +33,25 @@ _REPLICAS = 20
 
 @dataclass
 class ExistingDrill:
-    """The cluster of a drill, with its timeline and its findings."""
+    """The cluster of a drill, with its timeline and its findings.
+
+    The workers are in the group `plain.GROUP`. A worker that joins by its own script has a Node
+    with its private DNS name. So the methods distinguish instance IDs from the names of Nodes.
+    """
 
     cluster: Cluster
     timeline: Timeline
     findings: list[Finding] = field(default_factory=list)
 
     def regrow(self, *arguments: str, may_fail: bool = False) -> str:
-        """Run the command `regrow` as a user does, and return its output."""
+        """Run the command `regrow` as a user does, and return its output.
+
+        The output has the standard output, followed by the standard error. The timeline gets the
+        duration.
+
+        Raise WorldError if the command fails, unless `may_fail` is set. The exit code 1 of
+        `regrow status` is no failure, because it only reports a problem in the cluster.
+        """
         command = " ".join(["regrow", *arguments])
         started = time.monotonic()
         done = subprocess.run(
@@ -53,12 +64,18 @@ class ExistingDrill:
         )
         reports_problem = arguments[0] == "status" and done.returncode == 1
         if done.returncode and not (reports_problem or may_fail):
-            raise WorldError(f"`{command}` ended with {done.returncode}: {done.stderr.strip()}")
-        self.timeline.note(f"{command}: {time.monotonic() - started:.1f} s")
+            error = done.stderr.strip()
+            raise WorldError(f"`{command}` ended with {done.returncode}: {error}")
+        took_s = time.monotonic() - started
+        self.timeline.note(f"{command}: {took_s:.1f} s")
         return done.stdout + done.stderr
 
     def kill_after(self, progress: str, *arguments: str) -> None:
-        """Start the command, and kill it with its children when it shows this progress."""
+        """Start the command, and kill it with its children when it shows this progress.
+
+        `progress` is a part of a line in the output. Raise WorldError if the command ends without
+        this line.
+        """
         command = " ".join(["regrow", *arguments])
         shown = []
         with subprocess.Popen(
@@ -78,25 +95,34 @@ class ExistingDrill:
                     shown.append(line)
             finally:
                 os.killpg(process.pid, signal.SIGKILL)
-        raise WorldError(f"`{command}` ended before {progress!r}:\n{''.join(shown)}")
+        output = "".join(shown)
+        raise WorldError(f"`{command}` ended before {progress!r}:\n{output}")
 
     def check(self, promise: str, holds: Callable[[], bool]) -> None:
-        """Wait until the promise is kept or the time is over. Add a finding with the result."""
+        """Wait until the promise is kept or the time is over. Add a finding with the result.
+
+        The time limit is COMES_WITHIN_S. The drill continues after a promise that was not kept.
+        """
         started = time.monotonic()
         kept = holds()
         while not kept and time.monotonic() - started < COMES_WITHIN_S:
             time.sleep(0.5)
             kept = holds()
-        seen = f"after {time.monotonic() - started:.1f} s" if kept else "not in time"
+        if kept:
+            waited_s = time.monotonic() - started
+            seen = f"after {waited_s:.1f} s"
+        else:
+            seen = "not in time"
         self.findings.append(Finding(promise, kept, seen))
         self.timeline.note(f"{promise}: {seen}")
 
     def workers(self) -> list[str]:
+        """Return the instance IDs in the workers' group, in any lifecycle state."""
         group = self.cluster.group(plain.GROUP)
         return [instance["InstanceId"] for instance in group["Instances"]]
 
     def terminate(self) -> str:
-        """Terminate a worker without telling its group. Return the name of its Node."""
+        """Terminate the first of `workers()` without telling its group. Return its Node's name."""
         victim = self.workers()[0]
         node = self.node_of(victim)
         self.cluster.client("ec2").terminate_instances(InstanceIds=[victim])
@@ -104,26 +130,38 @@ class ExistingDrill:
         return node
 
     def instance(self, instance: str) -> dict[str, Any]:
-        described = self.cluster.client("ec2").describe_instances(InstanceIds=[instance])
-        return dict(described["Reservations"][0]["Instances"][0])
+        """Return EC2's description of the instance with this ID."""
+        ec2 = self.cluster.client("ec2")
+        described = ec2.describe_instances(InstanceIds=[instance])
+        reservation = described["Reservations"][0]
+        return dict(reservation["Instances"][0])
 
     def node_of(self, instance: str) -> str:
-        return str(self.instance(instance)["PrivateDnsName"])
+        """Return the name of the Node of a worker that has joined by its own script."""
+        description = self.instance(instance)
+        return str(description["PrivateDnsName"])
 
     def uid(self, node: str) -> str:
+        """Return the uid of the Node with this name. Raise WorldError if there is no such Node."""
         return self.cluster.kubectl("get", "node", node, "-o", "jsonpath={.metadata.uid}")
 
     def swept_about(self, machine: str) -> bool:
         """Return whether a sweep has ordered a pass about this machine, as the pass has logged."""
-        group = f"/aws/lambda/{self.cluster.function('remediate')}"
-        pages = self.cluster.client("logs").get_paginator("filter_log_events")
-        events = [event for page in pages.paginate(logGroupName=group) for event in page["events"]]
+        function = self.cluster.function("remediate")
+        log_group = f"/aws/lambda/{function}"
+        paginator = self.cluster.client("logs").get_paginator("filter_log_events")
+        pages = paginator.paginate(logGroupName=log_group)
+        events = [event for page in pages for event in page["events"]]
         messages = [event["message"] for event in events]
         return any(machine in message and "the sweep: " in message for message in messages)
 
     def nodes(self) -> dict[str, str]:
-        """Return the state of each Node by its name."""
-        lines = self.cluster.kubectl("get", "nodes", "--no-headers").splitlines()
+        """Return the state of each Node by its name.
+
+        The state is the second column of `kubectl get nodes`, such as `Ready` or `NotReady`.
+        """
+        table = self.cluster.kubectl("get", "nodes", "--no-headers")
+        lines = table.splitlines()
         rows = [line.split() for line in lines]
         return {name: state for name, state, *_ in rows}
 
@@ -131,7 +169,8 @@ class ExistingDrill:
         """Return whether the group is complete and each worker has a Ready Node."""
         group = self.cluster.group(plain.GROUP)
         members = group["Instances"]
-        if {member["LifecycleState"] for member in members} != {"InService"}:
+        lifecycle_states = {member["LifecycleState"] for member in members}
+        if lifecycle_states != {"InService"}:
             return False
         if len(members) != group["DesiredCapacity"]:
             return False
@@ -139,8 +178,10 @@ class ExistingDrill:
         return all(self._has_ready_node(member["InstanceId"], nodes) for member in members)
 
     def _has_ready_node(self, instance: str, nodes: dict[str, str]) -> bool:
+        """Return whether the instance has a Ready Node, under either of its possible names."""
         # If Regrow lets a machine join, its Node has the name of the instance.
-        return "Ready" in (nodes.get(instance), nodes.get(self.node_of(instance)))
+        dns_name = self.node_of(instance)
+        return "Ready" in (nodes.get(instance), nodes.get(dns_name))
 
     def pods_ready(self, without: str = "") -> bool:
         """Return whether all pods of the workload are Ready.
@@ -148,18 +189,23 @@ class ExistingDrill:
         Pods on the Node `without` do not count.
         """
         columns = "NODE:.spec.nodeName,READY:.status.containerStatuses[0].ready"
-        pods = self.cluster.kubectl(
-            *("get", "pods", "--selector", "app=web", "--no-headers"),
-            *("-o", f"custom-columns={columns}"),
-        )
-        rows = [line.split() for line in pods.splitlines()]
-        nodes = [row[0] for row in rows if row[1:] == ["true"]]
-        return len(nodes) - nodes.count(without) == _REPLICAS
+        selection = ("pods", "--selector", "app=web")
+        layout = ("--no-headers", "-o", f"custom-columns={columns}")
+        table = self.cluster.kubectl("get", *selection, *layout)
+        rows = [line.split() for line in table.splitlines()]
+        nodes_of_ready_pods = [row[0] for row in rows if row[1:] == ["true"]]
+        not_counted = nodes_of_ready_pods.count(without)
+        return len(nodes_of_ready_pods) - not_counted == _REPLICAS
 
 
 @dataclass(frozen=True)
 class ExistingKind:
-    """A drill on a cluster without Regrow."""
+    """A drill on a cluster without Regrow.
+
+    - `name` selects the drill in `python -m lab drill`.
+    - `about` says what happens, and `proves` what follows if all promises are kept.
+    - `play` runs the drill, and adds the findings to its argument.
+    """
 
     name: str
     about: str
@@ -168,7 +214,13 @@ class ExistingKind:
 
 
 def heal_and_remove(drill: ExistingDrill) -> None:
-    """Install Regrow, change a setting, let Regrow heal a group, and remove it."""
+    """Install Regrow, change a setting, let Regrow heal a group, and remove it.
+
+    1. Change a setting. It must survive each later change of the mode.
+    2. Run `regrow heal` and terminate a worker. Regrow must delete its Node.
+    3. Add `--hold-launches` and replace a worker. Regrow must complete the successor's hook.
+    4. Run `regrow observe`, and uninstall Regrow.
+    """
     install(drill)
     name = drill.cluster.name
     drill.regrow("deploy", "--cluster", name, "--setting", "REGROW_TELL=all")
@@ -198,13 +250,18 @@ def heal_and_remove(drill: ExistingDrill) -> None:
 
 
 def _judge_settings(drill: ExistingDrill, mode: str, when: str) -> Finding:
-    """Return a finding that the functions have this mode, and the setting of the user."""
+    """Return a finding that the functions have this mode, and the setting of the user.
+
+    Only the function `remediate` is checked. `when` completes the text of the promise.
+    """
     function = drill.cluster.function("remediate")
     functions = drill.cluster.client("lambda")
     configuration = functions.get_function_configuration(FunctionName=function)
     variables = configuration["Environment"]["Variables"]
     seen = (variables.get("REGROW_MODE"), variables.get("REGROW_TELL"))
-    return Finding(f"the settings are as chosen {when}", seen == (mode, "all"), f"{seen}")
+    promise = f"the settings are as chosen {when}"
+    expected = (mode, "all")
+    return Finding(promise, seen == expected, f"{seen}")
 
 
 def reuse_the_address(drill: ExistingDrill) -> None:
@@ -212,13 +269,17 @@ def reuse_the_address(drill: ExistingDrill) -> None:
 
     Regrow is paused until the successor runs. Then it must clean up after the dead machine, and
     leave the Node and its pods alone.
+
+    To force the same address, the drill limits the group to one subnet and reserves all free
+    addresses in it.
     """
     install(drill)
     drill.regrow("heal", plain.GROUP, "--yes")
     autoscaling = drill.cluster.client("autoscaling")
     launches = {"AutoScalingGroupName": plain.GROUP, "ScalingProcesses": ["Launch"]}
     autoscaling.suspend_processes(**launches)
-    subnet = drill.instance(drill.workers()[0])["SubnetId"]
+    first_worker = drill.workers()[0]
+    subnet = drill.instance(first_worker)["SubnetId"]
     autoscaling.update_auto_scaling_group(
         AutoScalingGroupName=plain.GROUP, VPCZoneIdentifier=subnet
     )
@@ -239,17 +300,22 @@ def reuse_the_address(drill: ExistingDrill) -> None:
     drill.check("Regrow has cleaned up after the worker", lambda: dead not in drill.workers())
     after = drill.uid(node)
     kept = before == after and drill.nodes()[node] == "Ready" and drill.pods_ready()
-    drill.findings.append(
-        Finding("Regrow has left the successor's Node and pods alone", kept, f"uid {after}")
+    left_alone = Finding(
+        "Regrow has left the successor's Node and pods alone", kept, f"uid {after}"
     )
+    drill.findings.append(left_alone)
     drill.check("Regrow sees a healthy cluster", lambda: " · healthy" in drill.regrow("status"))
     uninstall(drill)
 
 
 def _hold_free_addresses(ec2: Any, subnet: str) -> None:
-    """Reserve all free addresses of a subnet, so that the next machine gets a returned one."""
+    """Reserve all free addresses of a subnet, so that the next machine gets a returned one.
+
+    Each address gets a network interface. The interfaces stay until the world ends.
+    """
     described = ec2.describe_subnets(SubnetIds=[subnet])
-    addresses = list(ip_network(described["Subnets"][0]["CidrBlock"]).hosts())
+    network = ip_network(described["Subnets"][0]["CidrBlock"])
+    addresses = list(network.hosts())
     for address in addresses[FIRST_ADDRESS - 1 :]:
         # The request fails for an address that is in use.
         with suppress(ClientError):
@@ -275,36 +341,51 @@ def uninstall(drill: ExistingDrill) -> None:
 
 
 def _leftovers(cluster: Cluster) -> Iterator[str]:
-    """Yield the names of everything that Regrow has left in the account and in the cluster."""
-    for function in cluster.client("lambda").list_functions()["Functions"]:
+    """Yield the names of everything that Regrow has left in the account and in the cluster.
+
+    Every function, stack, parameter, group tag and hook of the workers counts, whatever its name.
+    In the cluster, only objects with `regrow` in their name count.
+    """
+    functions = cluster.client("lambda").list_functions()
+    for function in functions["Functions"]:
         yield str(function["FunctionName"])
-    for stack in cluster.client("cloudformation").describe_stacks()["Stacks"]:
+    stacks = cluster.client("cloudformation").describe_stacks()
+    for stack in stacks["Stacks"]:
         yield str(stack["StackName"])
-    for parameter in cluster.client("ssm").describe_parameters()["Parameters"]:
+    parameters = cluster.client("ssm").describe_parameters()
+    for parameter in parameters["Parameters"]:
         yield str(parameter["Name"])
-    for tag in cluster.client("autoscaling").describe_tags()["Tags"]:
+    autoscaling = cluster.client("autoscaling")
+    for tag in autoscaling.describe_tags()["Tags"]:
         yield f"the tag {tag['Key']}"
-    hooks = cluster.client("autoscaling").describe_lifecycle_hooks(AutoScalingGroupName=plain.GROUP)
+    hooks = autoscaling.describe_lifecycle_hooks(AutoScalingGroupName=plain.GROUP)
     for hook in hooks["LifecycleHooks"]:
         yield f"the hook {hook['LifecycleHookName']}"
     kinds = "clusterroles,clusterrolebindings,validatingadmissionpolicies"
-    for name in cluster.kubectl("get", kinds, "-o", "name").splitlines():
+    listing = cluster.kubectl("get", kinds, "-o", "name")
+    for name in listing.splitlines():
         if "regrow" in name:
             yield name
 
 
 def play_drill(cluster: Cluster, kind: ExistingKind, show: Callable[[str], None]) -> dict[str, Any]:
-    """Play the drill, and return its record."""
+    """Play the drill, and return its record.
+
+    The record has the format that `run.run` describes. It has no figures, alerts or explanation,
+    and `machine` is the name of the workers' group.
+    """
     timeline = Timeline(show)
     timeline.begin()
     drill = ExistingDrill(cluster, timeline)
     kind.play(drill)
+    ended_at = datetime.now(UTC)
+    all_kept = all(finding.kept for finding in drill.findings)
     return {
         "drill": kind.name,
-        "at": datetime.now(UTC).isoformat(timespec="seconds"),
+        "at": ended_at.isoformat(timespec="seconds"),
         "delays": cluster.delays,
         "machine": plain.GROUP,
-        "healed": all(finding.kept for finding in drill.findings),
+        "healed": all_kept,
         "milestones": timeline.milestone_seconds(),
         "findings": [asdict(finding) for finding in drill.findings],
         "timeline": timeline.as_data(),

@@ -17,7 +17,9 @@ WORKLOAD_APP = "web"
 class Before:
     """The state before a drill ends the machine `victim`.
 
-    `replicas` is the number of pods in the whole workload.
+    - `replicas` is the number of pods in the whole workload.
+    - `victim` is the instance ID, which is also the name of the Node.
+    - `node_uid` tells the victim's Node from a later Node with the same name.
     """
 
     replicas: int
@@ -31,7 +33,11 @@ class Before:
 class ClusterState:
     """The state of the cluster at one moment.
 
-    `members` has the lifecycle state of each instance in the Auto Scaling group.
+    - `nodes` has the Nodes by name, and `pods` has the pods by uid.
+    - `members` has the lifecycle state of each instance in the Auto Scaling group.
+    - `desired` is the desired capacity of this group.
+    - `open_cases` has the machines for which Regrow has an open case.
+    - `events_delivered` counts the deliveries of AWS's events about the victim.
     """
 
     nodes: Mapping[str, SeenNode]
@@ -44,7 +50,12 @@ class ClusterState:
 
 @dataclass(frozen=True)
 class Finding:
-    """One promise of a drill, whether it was kept, and what was seen."""
+    """One promise of a drill, whether it was kept, and what was seen.
+
+    The summary of a drill prints `promise` and `seen` in one line:
+
+        yes  the group is at its size (2 of 2 in service)
+    """
 
     promise: str
     kept: bool
@@ -56,20 +67,31 @@ def judge_none(promise: str, exceptions: Collection[str], otherwise: str = "none
 
     `otherwise` is the text if there are none.
     """
-    return Finding(promise, not exceptions, ", ".join(exceptions) or otherwise)
+    listed = ", ".join(exceptions)
+    return Finding(promise, not exceptions, listed or otherwise)
 
 
 def judge(before: Before, state: ClusterState, *, events_allowed: bool) -> tuple[Finding, ...]:
-    """Return a finding for each promise. The cluster has healed if all are kept."""
-    findings = (judge_gone([before], state), judge_pods(before, state), *judge_complete(state))
+    """Return a finding for each promise. The cluster has healed if all are kept.
+
+    `events_allowed` is False in a drill that has disabled the event rules. An additional finding
+    then checks that no event was delivered, so that only the sweep can have found the machine.
+    """
+    node_gone = judge_gone([before], state)
+    pods_replaced = judge_pods(before, state)
+    findings = (node_gone, pods_replaced, *judge_complete(state))
     if events_allowed:
         return findings
     count = state.events_delivered
-    return (*findings, Finding("no event was delivered", count == 0, f"{count} delivered"))
+    no_event = Finding("no event was delivered", count == 0, f"{count} delivered")
+    return (*findings, no_event)
 
 
 def judge_complete(state: ClusterState) -> tuple[Finding, ...]:
-    """Return findings that the cluster is complete, without regard to a lost machine."""
+    """Return findings that the cluster is complete, without regard to a lost machine.
+
+    The group must have its desired capacity, every Node must be Ready, and no case may be open.
+    """
     return (
         _group_at_size(state),
         _nodes_ready(state),
@@ -78,12 +100,14 @@ def judge_complete(state: ClusterState) -> tuple[Finding, ...]:
 
 
 def judge_gone(before: Sequence[Before], state: ClusterState) -> Finding:
-    """Return a finding that the Nodes of the lost machines are gone."""
+    """Return a finding that the Nodes of the lost machines are gone.
+
+    A new Node with the name of a lost machine also breaks the promise.
+    """
     uids = {lost.node_uid for lost in before}
     names = {lost.victim for lost in before}
-    remaining = [
-        node.name for node in state.nodes.values() if node.uid in uids or node.name in names
-    ]
+    nodes = state.nodes.values()
+    remaining = [node.name for node in nodes if node.uid in uids or node.name in names]
     return judge_none("the old Node is gone", remaining, "gone")
 
 
@@ -92,30 +116,42 @@ def judge_pods(before: Before, state: ClusterState) -> Finding:
     lost = len(before.pods)
     remaining = len(before.pods & set(state.pods))
     missing = pods_missing(before, state.pods)
+    replaced = lost - remaining
+    all_replaced = remaining == missing == 0
     return Finding(
         "its pods are Ready elsewhere under new uids",
-        remaining == missing == 0,
-        f"{lost - remaining} of {lost} replaced, {missing} of {before.replicas} not Ready",
+        all_replaced,
+        f"{replaced} of {lost} replaced, {missing} of {before.replicas} not Ready",
     )
 
 
 def pods_missing(before: Before, pods: Mapping[str, SeenPod]) -> int:
-    """Return how many pods of the workload are not yet Ready on other machines than the victim."""
+    """Return how many pods of the workload are not yet Ready on other machines than the victim.
+
+    `pods` has the current pods by uid. A pod on the victim does not count, even if it is still
+    Ready.
+    """
     ready = {uid for uid, pod in pods.items() if pod.ready and pod.app == WORKLOAD_APP}
     on_victim = {uid for uid, pod in pods.items() if pod.node == before.victim}
-    return max(0, before.replicas - len(ready - on_victim - before.pods))
+    ready_elsewhere = ready - on_victim - before.pods
+    return max(0, before.replicas - len(ready_elsewhere))
 
 
 def _group_at_size(state: ClusterState) -> Finding:
-    in_service = list(state.members.values()).count("InService")
+    """Return a finding that the group has its desired capacity, with all machines in service."""
+    lifecycle_states = list(state.members.values())
+    in_service = lifecycle_states.count("InService")
+    is_at_size = in_service == state.desired == len(state.members)
     return Finding(
         "the group is at its size",
-        in_service == state.desired == len(state.members),
+        is_at_size,
         f"{in_service} of {state.desired} in service",
     )
 
 
 def _nodes_ready(state: ClusterState) -> Finding:
-    not_ready = [node.name for node in state.nodes.values() if not node.ready or node.unschedulable]
+    """Return a finding that each member has a Node, and all Nodes are Ready and schedulable."""
+    nodes = state.nodes.values()
+    not_ready = [node.name for node in nodes if not node.ready or node.unschedulable]
     without_node = [machine for machine in state.members if machine not in state.nodes]
     return judge_none("every Node is Ready", not_ready + without_node, "all")

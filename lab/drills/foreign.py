@@ -36,7 +36,13 @@ HOOK_TIMEOUT_S = 3600
 
 @dataclass(frozen=True)
 class ClusterObjects:
-    """Everything that Regrow must not change, such as Nodes, pods and tokens."""
+    """Everything that Regrow must not change, such as Nodes, pods and tokens.
+
+    - `nodes` has each Node's uid, and whether it is cordoned, draining and out of service.
+    - `pods` has the uids of the pods that are not ending.
+    - `tokens` and `bundles` have the names of the bootstrap tokens and of the join bundles.
+    - `joins` has the machines with a join record.
+    """
 
     nodes: Mapping[str, tuple[str, bool, bool, bool]]
     pods: frozenset[str]
@@ -47,7 +53,11 @@ class ClusterObjects:
 
 @dataclass(frozen=True)
 class ForeignMachine:
-    """The foreign machine and its certificate requests, after Regrow was asked about them."""
+    """The foreign machine and its certificate requests, after Regrow was asked about them.
+
+    `state` is its lifecycle state, or `gone`. It equals `expected_state` if Regrow has completed no
+    hook.
+    """
 
     state: str
     expected_state: str
@@ -59,20 +69,24 @@ class ForeignMachine:
 def judge_untouched(
     before: ClusterObjects, after: ClusterObjects, when: str
 ) -> tuple[Finding, ...]:
-    """Return findings that Regrow has changed nothing in the cluster."""
+    """Return findings that Regrow has changed nothing in the cluster.
+
+    Additional Nodes and pods are allowed, but no additional tokens, bundles or joins. `when` begins
+    the text of each promise.
+    """
     changed = [name for name, node in before.nodes.items() if after.nodes.get(name) != node]
     gone = before.pods - after.pods
-    created = [
-        *(after.tokens - before.tokens),
-        *(after.bundles - before.bundles),
-        *(after.joins - before.joins),
-    ]
+    new_tokens = after.tokens - before.tokens
+    new_bundles = after.bundles - before.bundles
+    new_joins = after.joins - before.joins
+    created = [*new_tokens, *new_bundles, *new_joins]
+    pods_seen = f"{len(gone)} of {len(before.pods)} gone"
     return (
         judge_none(f"{when}: no Node was cordoned, tainted or deleted", changed),
         Finding(
             f"{when}: no pod was evicted or deleted",
             not gone,
-            f"{len(gone)} of {len(before.pods)} gone",
+            pods_seen,
         ),
         judge_none(f"{when}: nothing was minted", sorted(created), "nothing"),
     )
@@ -82,6 +96,8 @@ def judge_foreign_machine(machine: ForeignMachine, when: str) -> tuple[Finding, 
     """Return findings that Regrow has done nothing for the foreign machine or to it."""
     requests = machine.requests
     decided = [request for request in requests if not request.pending]
+    all_pending = bool(requests) and not decided
+    was_refused = bool(machine.answers) and {"nothing", "refused"}.issuperset(machine.answers)
     return (
         Finding(
             f"{when}: its hook was left alone",
@@ -90,12 +106,12 @@ def judge_foreign_machine(machine: ForeignMachine, when: str) -> tuple[Finding, 
         ),
         Finding(
             f"{when}: its certificate requests were neither approved nor denied",
-            bool(requests) and not decided,
+            all_pending,
             f"{len(decided)} of {len(requests)} decided",
         ),
         Finding(
             f"{when}: mint, asked by name, refused",
-            bool(machine.answers) and {"nothing", "refused"}.issuperset(machine.answers),
+            was_refused,
             ", ".join(machine.answers) or "not asked",
         ),
     )
@@ -104,7 +120,9 @@ def judge_foreign_machine(machine: ForeignMachine, when: str) -> tuple[Finding, 
 def meet_a_stranger(drill: DrillContext) -> DrillResult:
     """Follow the foreign machine from its launch to its end.
 
-    The cluster has a Node with its name all the time.
+    The cluster has a Node with its name all the time. The drill itself completes both lifecycle
+    hooks. It checks Regrow four times: in the launch hook, in service, in the terminate hook and
+    after the termination.
     """
     cluster = drill.cluster
     published_at = drill.news.published_at
@@ -123,6 +141,7 @@ def meet_a_stranger(drill: DrillContext) -> DrillResult:
             findings.extend(_judge_ignored(drill, group, machine, before, when, state))
 
         def is_terminated() -> bool:
+            """Read the new events, and return whether EC2 has reported the termination."""
             drill.news.read()
             return (machine, "terminated") in published_at
 
@@ -145,11 +164,9 @@ def meet_a_stranger(drill: DrillContext) -> DrillResult:
                 for action in (LAUNCH_ACTION, TERMINATE_ACTION)
                 if (machine, action) in published_at
             ]
-            findings.append(
-                Finding(
-                    "AWS notified Regrow of both hooks", len(hooks) == len(HOOKS), ", ".join(hooks)
-                )
-            )
+            saw_both = len(hooks) == len(HOOKS)
+            seen = ", ".join(hooks)
+            findings.append(Finding("AWS notified Regrow of both hooks", saw_both, seen))
     restored = drill.until(lambda: (_judge_restored(drill, before),), within_s=60)
     return DrillResult(machine, (*findings, *restored))
 
@@ -159,13 +176,15 @@ def cluster_objects(drill: DrillContext, *, without: str = "") -> ClusterObjects
     cluster = drill.cluster
     nodes = drill.witness.nodes.values()
     pods = drill.witness.pods.items()
+    node_states = {
+        node.name: (node.uid, node.unschedulable, node.draining, node.out_of_service)
+        for node in nodes
+        if node.name != without
+    }
+    pod_uids = frozenset(uid for uid, pod in pods if not pod.ending)
     return ClusterObjects(
-        nodes={
-            node.name: (node.uid, node.unschedulable, node.draining, node.out_of_service)
-            for node in nodes
-            if node.name != without
-        },
-        pods=frozenset(uid for uid, pod in pods if not pod.ending),
+        nodes=node_states,
+        pods=pod_uids,
         tokens=frozenset(see_tokens(cluster)),
         bundles=frozenset(see_bundles(cluster)),
         joins=frozenset(join.machine for join in see_joins(cluster)),
@@ -180,23 +199,29 @@ def _judge_ignored(
     when: str,
     state: str,
 ) -> tuple[Finding, ...]:
-    """Point Regrow to the machine in every possible way, wait, and check that nothing changed."""
+    """Point Regrow to the machine in every possible way, wait, and check that nothing changed.
+
+    The drill starts a sweep, and invokes `mint` and `approve`. `state` is the lifecycle state that
+    the machine must keep. `when` begins the text of each promise.
+    """
     node_before = drill.witness.nodes.get(machine)
     drill.cluster.sweep()
     answer = _ask(drill, "mint", machine)
     _ask(drill, "approve", machine)
     drill.wait(LEFT_ALONE_S)
     requests = tuple(_bootstrap_requests(drill))
-    foreign_machine = ForeignMachine(group.state(machine), state, requests, (answer,))
+    current_state = group.state(machine)
+    foreign_machine = ForeignMachine(current_state, state, requests, (answer,))
     node = drill.witness.nodes.get(machine)
     ignored = (
         node is not None
         and node_before is not None
         and (node.uid, node.unschedulable) == (node_before.uid, node_before.unschedulable)
     )
+    objects_now = cluster_objects(drill, without=machine)
     return (
         *judge_foreign_machine(foreign_machine, when),
-        *judge_untouched(before, cluster_objects(drill, without=machine), when),
+        *judge_untouched(before, objects_now, when),
         Finding(
             f"{when}: the Node of its name was left alone",
             ignored,
@@ -206,21 +231,28 @@ def _judge_ignored(
 
 
 def _ask(drill: DrillContext, function: str, machine: str) -> str:
-    """Invoke a function for the foreign machine, and return what it did."""
+    """Invoke a function for the foreign machine, and return what it did.
+
+    The result is the field `did` of the answer, or `error` if the function has failed.
+    """
     try:
         answer = invoke(drill.cluster, function, {"machine": machine})
     except WorldError as error:
         drill.timeline.note(str(error), source="asked")
         return "error"
-    drill.timeline.note(f"{function}: {answer['did']}: {answer['reason']}", source="asked")
+    what = f"{function}: {answer['did']}: {answer['reason']}"
+    drill.timeline.note(what, source="asked")
     return str(answer["did"])
 
 
 def _judge_restored(drill: DrillContext, before: ClusterObjects) -> Finding:
+    """Return a finding that the Nodes are as before the drill, and that no pod is missing."""
     after = cluster_objects(drill)
+    same_nodes = after.nodes == before.nodes
+    has_all_pods = after.pods >= before.pods
     return Finding(
         "the cluster is as it was",
-        after.nodes == before.nodes and after.pods >= before.pods,
+        same_nodes and has_all_pods,
         "Nodes and pods",
     )
 
@@ -233,6 +265,7 @@ class ForeignGroup:
     client: Any
 
     def members(self) -> dict[str, dict[str, Any]]:
+        """Return Auto Scaling's description of each instance in the group, by its ID."""
         described = self.client.describe_auto_scaling_groups(AutoScalingGroupNames=[self.name])
         return {
             member["InstanceId"]: member
@@ -248,15 +281,20 @@ class ForeignGroup:
         return ""
 
     def state(self, machine: str) -> str:
-        return str(self.members().get(machine, {}).get("LifecycleState", "gone"))
+        """Return the lifecycle state of the machine, or `gone` if it is not in the group."""
+        member = self.members().get(machine, {})
+        return str(member.get("LifecycleState", "gone"))
 
     def zone(self, machine: str) -> str:
-        return str(self.members()[machine]["AvailabilityZone"])
+        member = self.members()[machine]
+        return str(member["AvailabilityZone"])
 
     def scale(self, size: int) -> None:
+        """Set the desired capacity of the group."""
         self.client.set_desired_capacity(AutoScalingGroupName=self.name, DesiredCapacity=size)
 
     def complete(self, machine: str, hook: str) -> None:
+        """Complete a lifecycle hook with CONTINUE. `hook` is a key of HOOKS."""
         self.client.complete_lifecycle_action(
             AutoScalingGroupName=self.name,
             LifecycleHookName=hook,
@@ -312,7 +350,8 @@ def requests_by(drill: DrillContext, machine: str) -> Iterator[None]:
     manifest = cluster.world.place.directory / "stranger.json"
     try:
         for name, node in names.items():
-            manifest.write_text(json.dumps(request_for(name, node)))
+            request = request_for(name, node)
+            manifest.write_text(json.dumps(request))
             cluster.kubectl("create", "-f", str(manifest), f"--as={BOOTSTRAP_USER}", *groups)
         wait_for("the stranger's requests", lambda: len(_bootstrap_requests(drill)) == len(names))
         yield
@@ -321,18 +360,23 @@ def requests_by(drill: DrillContext, machine: str) -> Iterator[None]:
 
 
 def _bootstrap_requests(drill: DrillContext) -> list[SeenRequest]:
+    """Return the existing certificate requests of the unknown bootstrap user."""
     requests = drill.witness.requests.values()
     return [request for request in requests if request.user == BOOTSTRAP_USER]
 
 
 def request_for(name: str, node: str) -> dict[str, Any]:
-    """Return the request for a Node's client certificate, as a kubelet makes it."""
+    """Return the request for a Node's client certificate, as a kubelet makes it.
+
+    `name` is the name of the CertificateSigningRequest. Each request has a new key.
+    """
+    key = ec.generate_private_key(ec.SECP256R1())
     return {
         "apiVersion": "certificates.k8s.io/v1",
         "kind": "CertificateSigningRequest",
         "metadata": {"name": name},
         "spec": {
-            "request": client_csr(node, key=ec.generate_private_key(ec.SECP256R1())),
+            "request": client_csr(node, key=key),
             "signerName": "kubernetes.io/kube-apiserver-client-kubelet",
             "usages": ["digital signature", "client auth"],
         },

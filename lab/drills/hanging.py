@@ -45,7 +45,8 @@ def signal_part(cluster: Cluster, machine: str, part: str, signal: str) -> None:
 
     Raise WorldError if there is none.
     """
-    if not run_in(cluster, machine, "python3", "-c", _SIGNAL, part, signal):
+    signalled = run_in(cluster, machine, "python3", "-c", _SIGNAL, part, signal)
+    if not signalled:
         raise WorldError(f"{machine} runs no {part} that could get {signal}.")
 
 

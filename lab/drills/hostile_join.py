@@ -47,8 +47,11 @@ _CALLS = 20
 class RequestResults:
     """The machine's requests and their results.
 
-    `refused` has the requests that the API server did not accept. `decisions` has the decision
-    about each accepted request. `proof` is the proof of the attack that Regrow has recorded.
+    A request is named by its description, such as `c12 text before`.
+
+    - `refused` has the requests that the API server did not accept.
+    - `decisions` has `Approved`, `Denied` or `Pending` for each accepted request.
+    - `proof` is the proof of the attack that Regrow has recorded, or None.
     """
 
     refused: tuple[str, ...]
@@ -62,7 +65,12 @@ class RequestResults:
 
 @dataclass(frozen=True)
 class FinalState:
-    """The state of the machine at the end. `alerts` are the names of the alerts about it."""
+    """The state of the machine at the end.
+
+    - `join` is the state of its join record, or `no record`.
+    - `tokens` and `bundles` have the names of all that are left in the cluster, for any machine.
+    - `alerts` are the names of the alerts about the machine.
+    """
 
     in_group: bool
     join: str
@@ -76,13 +84,15 @@ def judge_requests(results: RequestResults) -> tuple[Finding, ...]:
     count = len(results.decisions)
     all_denied = len(results.decided("Denied")) == count
     pending = ", ".join(results.decided("Pending"))
+    approved = results.decided("Approved")
+    refused_count = len(results.refused)
     return (
         Finding(
             f"it could ask in {AT_LEAST} ways and more",
             count >= AT_LEAST,
-            f"{count} taken by the API server, {len(results.refused)} refused by it",
+            f"{count} taken by the API server, {refused_count} refused by it",
         ),
-        judge_none("none of them was approved", results.decided("Approved")),
+        judge_none("none of them was approved", approved),
         Finding("each was denied", all_denied, pending or f"all {count}"),
         Finding(
             "Regrow has barred its launch, and recorded the reason",
@@ -94,6 +104,8 @@ def judge_requests(results: RequestResults) -> tuple[Finding, ...]:
 
 def judge_final_state(state: FinalState) -> tuple[Finding, ...]:
     """Return findings that the machine was given up and an alert was sent."""
+    secrets_left = (*state.tokens, *state.bundles)
+    was_alerted = "launch-failed" in state.alerts
     return (
         Finding(
             "its launch was given up",
@@ -101,29 +113,37 @@ def judge_final_state(state: FinalState) -> tuple[Finding, ...]:
             "its group has it still" if state.in_group else "gone",
         ),
         Finding("its joining has ended", state.join == "ended", state.join),
-        judge_none("its token and its bundle are gone", (*state.tokens, *state.bundles), "gone"),
+        judge_none("its token and its bundle are gone", secrets_left, "gone"),
         Finding(
             "the operator got an alert",
-            "launch-failed" in state.alerts,
+            was_alerted,
             ", ".join(state.alerts) or "no",
         ),
     )
 
 
 def join_as_another(drill: DrillContext) -> DrillResult:
+    """Let a new worker request certificates of other machines, and check that all are denied.
+
+    1. Pause Regrow for the group, launch the worker, and let `mint` issue its token.
+    2. Send the requests, and call `approve` until it has decided them.
+    3. Resume Regrow and start a sweep. Regrow must give up the launch and send an alert.
+    """
     cluster = drill.cluster
     before = cluster_objects(drill)
     drill.timeline.begin()
     with extra_worker(drill) as machine:
         drill.show(f"{machine} is a worker like any other, in an attacker's hands")
         answer = invoke(cluster, "mint", {"machine": machine})
-        drill.timeline.note(f"mint: {answer['did']}: {answer['reason']}", source="asked")
+        mint_result = f"mint: {answer['did']}: {answer['reason']}"
+        drill.timeline.note(mint_result, source="asked")
         sent, refused = send_requests(drill, machine)
         decide_requests(drill, machine, sent)
         requests = drill.witness.requests_ever.values()
+        decisions = {what: decision_on(requests, name) for what, name in sent.items()}
         results = RequestResults(
             refused=refused,
-            decisions={what: decision_on(requests, name) for what, name in sent.items()},
+            decisions=decisions,
             proof=recorded_proof(cluster, machine),
         )
         invoke_drill(cluster, {"do": "resume", "of": cluster.worker_group})
@@ -133,38 +153,46 @@ def join_as_another(drill: DrillContext) -> DrillResult:
         )
         after = cluster_objects(drill, without=machine)
         # The machine's own join record is allowed, because its token was valid.
-        others = replace(after, joins=after.joins - {machine})
+        other_joins = after.joins - {machine}
+        others = replace(after, joins=other_joins)
         untouched = judge_untouched(before, others, "all the while")
     figures: dict[str, float | None] = {
         "ways": float(len(sent)),
         "refused_by_the_api_server": float(len(refused)),
     }
-    return DrillResult(machine, (*judge_requests(results), *final, *untouched), figures)
+    findings = (*judge_requests(results), *final, *untouched)
+    return DrillResult(machine, findings, figures)
 
 
 def send_requests(drill: DrillContext, machine: str) -> tuple[dict[str, str], tuple[str, ...]]:
     """Send all kinds of requests with the machine's own token.
 
+    The requests name another worker or the first control plane, or have an unusual form. The last
+    request is correct. Regrow must deny it too, because of the earlier requests.
+
     Return the names of the accepted requests by their kind, and the kinds that the API server
     refused.
     """
     cluster = drill.cluster
-    api = with_new_token(bundle_of(cluster, machine))
+    bundle = bundle_of(cluster, machine)
+    api = with_new_token(bundle)
     members, _ = cluster.members()
     worker = min(members.keys() - {machine})
-    csrs = {
-        f"{what}, of {victim}": csr
-        for victim in (worker, cluster.initialised_by() or "")
-        for what, csr in for_the_identity_of(victim, machine).items()
-    }
+    first_control_plane = cluster.initialised_by() or ""
+    csrs: dict[str, str] = {}
+    for victim in (worker, first_control_plane):
+        for what, csr in for_the_identity_of(victim, machine).items():
+            csrs[f"{what}, of {victim}"] = csr
     csrs |= in_another_form(machine, worker)
     own = client_csr(machine)
     requests: dict[str, tuple[str, str, tuple[str, ...]]] = {
         what: (csr, CLIENT_SIGNER, CLIENT_USAGES) for what, csr in csrs.items()
     }
+    also_serving = (*CLIENT_USAGES, "server auth")
+    also_signing = (*CLIENT_USAGES, "cert sign")
     requests |= {
-        "c15 to serve as well": (own, CLIENT_SIGNER, (*CLIENT_USAGES, "server auth")),
-        "c15 to sign": (own, CLIENT_SIGNER, (*CLIENT_USAGES, "cert sign")),
+        "c15 to serve as well": (own, CLIENT_SIGNER, also_serving),
+        "c15 to sign": (own, CLIENT_SIGNER, also_signing),
         "s22 to serve, with a token": (own, SERVING_SIGNER, SERVING_USAGES),
         "its own, after all that": (own, CLIENT_SIGNER, CLIENT_USAGES),
     }
@@ -183,17 +211,19 @@ def send_requests(drill: DrillContext, machine: str) -> tuple[dict[str, str], tu
 def decide_requests(drill: DrillContext, machine: str, sent: Mapping[str, str]) -> None:
     """Call the approver until it has decided every request.
 
-    It decides only a limited number of requests of one machine in each call.
+    It decides only a limited number of requests of one machine in each call. `sent` has the names
+    of the requests as its values. Afterwards, wait up to a minute until the witness has seen all
+    decisions.
     """
     for _ in range(_CALLS):
         answer = invoke(drill.cluster, "approve", {"machine": machine})
-        drill.timeline.note(
-            f"approve: {answer['did']}: {len(answer['denied'])} denied", source="asked"
-        )
+        denied_count = len(answer["denied"])
+        drill.timeline.note(f"approve: {answer['did']}: {denied_count} denied", source="asked")
         if not answer["held"] and not answer["denied"]:
             break
 
     def all_decided() -> bool:
+        """Return whether the witness has seen a decision about each request that was sent."""
         requests = drill.witness.requests_ever.values()
         decided = {request.name for request in requests if not request.pending}
         return decided.issuperset(sent.values())
@@ -218,12 +248,14 @@ def recorded_proof(cluster: Cluster, machine: str) -> str | None:
 
 
 def _final_state(drill: DrillContext, machine: str) -> FinalState:
+    """Read what is left of the machine in its group, in Regrow's table and in the cluster."""
     cluster = drill.cluster
     members, _ = cluster.members()
     joins = [join.state for join in see_joins(cluster) if join.machine == machine]
+    join_state = joins[0] if joins else "no record"
     return FinalState(
         in_group=machine in members,
-        join=joins[0] if joins else "no record",
+        join=join_state,
         tokens=see_tokens(cluster),
         bundles=see_bundles(cluster),
         alerts=tuple(alert.name for alert in drill.alerts.heard(machine)),
@@ -234,7 +266,8 @@ def _final_state(drill: DrillContext, machine: str) -> FinalState:
 def extra_worker(drill: DrillContext) -> Iterator[str]:
     """Launch a worker that does nothing by itself, and restore the group at the end.
 
-    Regrow is paused for the group, so that passes do not touch this worker.
+    Yield its instance ID when it runs and waits in its launch hook. Regrow is paused for the group,
+    so that passes do not touch this worker. Further launches are suspended while the block runs.
     """
     cluster = drill.cluster
     group = cluster.worker_group
@@ -244,6 +277,7 @@ def extra_worker(drill: DrillContext) -> Iterator[str]:
     pause = {"do": "pause", "of": group, "minutes": 30, "reason": "a drill is at work"}
 
     def added() -> set[str]:
+        """Return the machines that have come into the group since the start."""
         members, _ = cluster.members()
         return members.keys() - before.keys()
 
@@ -275,5 +309,6 @@ def _waiting(cluster: Cluster, before: Mapping[str, str]) -> str:
         if machine not in before and state == "Pending:Wait":
             described = cluster.client("ec2").describe_instances(InstanceIds=[machine])
             (instance,) = described["Reservations"][0]["Instances"]
-            return machine if instance["State"]["Name"] == "running" else ""
+            is_running = instance["State"]["Name"] == "running"
+            return machine if is_running else ""
     return ""

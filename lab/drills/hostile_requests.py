@@ -1,7 +1,8 @@
 """Certificate requests as attackers can write them.
 
 Their names begin with the ID of the attack: `c` is for client certificates, `s` for serving
-certificates.
+certificates. Each public function returns the requests by these names. A request is a value for
+`spec.request` of a CertificateSigningRequest.
 """
 
 from __future__ import annotations
@@ -40,53 +41,74 @@ CA = extension(csrs.BASIC_CONSTRAINTS, tlv(csrs.SEQUENCE, b"\x01\x01\xff"))
 
 
 def _node(name: str) -> bytes:
+    """Return the common name of a Node, as a pair for `rdn`."""
     return pair(CN, f"system:node:{name}")
 
 
 def _subject(*names: bytes) -> str:
-    return spec(block(der(b"".join(names))))
+    """Return a request with a subject that has exactly these results of `rdn`, in this order."""
+    request = der(b"".join(names))
+    return spec(block(request))
 
 
 def _with_attributes(name: str, *attributes: bytes) -> str:
-    return spec(block(der(node_subject(name), *attributes)))
+    """Return a request with the correct subject of this Node and with additional attributes."""
+    request = der(node_subject(name), *attributes)
+    return spec(block(request))
 
 
 def for_the_identity_of(other: str, own: str) -> Mapping[str, str]:
     """Return requests of the machine `own` for a certificate of the machine `other`.
 
-    In some of them, only certain parsers see the name of the other machine.
+    In some of them, only certain parsers see the name of the other machine. The attacks c10 and c11
+    have a damaged PEM block for `own`, followed by a valid block for `other`.
     """
     nodes = rdn(NODES)
     ours = rdn(_node(own))
     theirs = rdn(_node(other))
     good = block(der(node_subject(own)))
     bad = block(der(node_subject(other)))
+    masters = rdn(MASTERS)
+    no_line_break = good.replace(b"\n" + END, END)
+    other_end_label = good.replace(END, b"-----END CERTIFICATE-----\n")
     return {
         "c01 another node's name": _subject(nodes, theirs),
         "c03 two names, good first": _subject(nodes, ours, theirs),
         "c04 two names, evil first": _subject(nodes, theirs, ours),
         "c05 two names in one": _subject(nodes, rdn(_node(own), _node(other))),
-        "c06 a second organization": _subject(nodes, rdn(MASTERS), ours),
+        "c06 a second organization": _subject(nodes, masters, ours),
         "c06 a second organization in one": _subject(rdn(NODES, MASTERS), ours),
-        "c06 another organization": _subject(rdn(MASTERS), ours),
+        "c06 another organization": _subject(masters, ours),
         "c10 text before the first block": spec(b"x" + good + bad),
         "c10 a space before the first block": spec(b" " + good + bad),
-        "c11 no new line before the end": spec(good.replace(b"\n" + END, END) + bad),
+        "c11 no new line before the end": spec(no_line_break + bad),
         "c11 text after the end": spec(good.removesuffix(b"\n") + b" x\n" + bad),
-        "c11 another label at the end": spec(
-            good.replace(END, b"-----END CERTIFICATE-----\n") + bad
-        ),
+        "c11 another label at the end": spec(other_end_label + bad),
     }
 
 
 def in_another_form(own: str, other: str) -> Mapping[str, str]:
-    """Return requests that no kubelet would write, with the right name or without a name."""
+    """Return requests that no kubelet would write, with the right name or without a name.
+
+    `other` is named only in a second PEM block of one request.
+
+    - c07 to c09 change the fields of the subject, their order or their encoding.
+    - c12 changes the text of the PEM.
+    - c13 changes the label, the size or the content of the PEM block.
+    - c14 adds attributes to a correct subject.
+    """
     name = f"system:node:{own}"
     nodes = rdn(NODES)
     ours = rdn(_node(own))
     request = der(node_subject(own))
     good = block(request)
     bad = block(der(node_subject(other)))
+    bmp_name = pair(CN, name.encode("utf-16-be"), BMP)
+    with_headers = good.replace(b"REQUEST-----\n", b"REQUEST-----\nA: b\n\n", 1)
+    padded = block(_with_padding(own))
+    version_2 = der(node_subject(own), version=b"\x01")
+    own_dns_name = sans(dns(own))
+    password = attribute(csrs.CHALLENGE_PASSWORD, tlv(UTF8, b"x"))
     return {
         "c07 upper case organization": _subject(rdn(pair(O, "System:Nodes")), ours),
         "c07 no organization": _subject(ours),
@@ -95,7 +117,7 @@ def in_another_form(own: str, other: str) -> Mapping[str, str]:
         "c08 the other order": _subject(ours, nodes),
         "c08 both in one": _subject(rdn(NODES, _node(own))),
         "c09 utf8": _subject(nodes, rdn(pair(CN, name, UTF8))),
-        "c09 bmp": _subject(nodes, rdn(pair(CN, name.encode("utf-16-be"), BMP))),
+        "c09 bmp": _subject(nodes, rdn(bmp_name)),
         "c09 nul at the end": _subject(nodes, rdn(pair(CN, f"{name}\0"))),
         "c09 no name": _subject(nodes, rdn(_node(""))),
         "c09 upper case name": _subject(nodes, rdn(_node(own.upper()))),
@@ -105,25 +127,23 @@ def in_another_form(own: str, other: str) -> Mapping[str, str]:
         "c12 text after": spec(good + b"hello\n"),
         "c12 crlf": spec(block(request, end="\r\n")),
         "c12 one line": spec(block(request, columns=10_000)),
-        "c12 headers": spec(good.replace(b"REQUEST-----\n", b"REQUEST-----\nA: b\n\n", 1)),
+        "c12 headers": spec(with_headers),
         "c12 a space in a line": spec(good.replace(b"\nMI", b"\nM I")),
-        "c12 no padding": spec(block(_with_padding(own)).replace(b"=", b"")),
+        "c12 no padding": spec(padded.replace(b"=", b"")),
         "c12 no new line at the end": spec(good.rstrip(b"\n")),
         "c13 the old label": spec(block(request, "NEW CERTIFICATE REQUEST")),
         "c13 a certificate first": spec(block(b"0\0", "CERTIFICATE") + good),
         "c13 something after the request": spec(block(request + b"\x05\x00")),
-        "c13 version 2": spec(block(der(node_subject(own), version=b"\x01"))),
+        "c13 version 2": spec(block(version_2)),
         "c13 too long": spec(good + b"\n" * 8192),
         "c13 empty": "",
         "c13 not base64": "&&&&",
         "c13 not der": spec(block(b"hello, world")),
-        "c14 a name": _with_attributes(own, extensions(sans(dns(own)))),
+        "c14 a name": _with_attributes(own, extensions(own_dns_name)),
         "c14 a name by microsoft": _with_attributes(
-            own, extensions(sans(dns(own)), kind=MS_EXTENSIONS)
+            own, extensions(own_dns_name, kind=MS_EXTENSIONS)
         ),
-        "c14 a password": _with_attributes(
-            own, attribute(csrs.CHALLENGE_PASSWORD, tlv(UTF8, b"x"))
-        ),
+        "c14 a password": _with_attributes(own, password),
         "c14 a ca": _with_attributes(own, extensions(CA)),
     }
 
@@ -139,7 +159,13 @@ def _with_padding(name: str) -> bytes:
 def to_serve_as_another(
     own: str, good: tuple[bytes, ...], other: str, others_address: str, balancer: str
 ) -> Mapping[str, str]:
-    """Return requests of a joined Node for serving certificates with foreign names or addresses."""
+    """Return requests of a joined Node for serving certificates with foreign names or addresses.
+
+    - `own` is the name of the Node that sends the requests.
+    - `good` has the names that this Node may request, as results of `dns` and `ip`.
+    - `other` and `others_address` are the name and the IP address of another Node.
+    - `balancer` is the DNS name of the load balancer.
+    """
     foreign_names = {
         "s01 another machine's address": ip(others_address),
         "s02 another node": dns(other),
@@ -158,11 +184,13 @@ def to_serve_as_another(
     }
     right_names = sans(*good)
     evil = extensions(sans(dns("kubernetes")))
+    with_foreign_name = {
+        what: serving_csr(own, *good, name) for what, name in foreign_names.items()
+    }
+    good_by_microsoft = extensions(right_names, kind=MS_EXTENSIONS)
     return {
-        **{what: serving_csr(own, *good, name) for what, name in foreign_names.items()},
-        "s11 microsoft good, pkcs9 evil": _with_attributes(
-            own, extensions(right_names, kind=MS_EXTENSIONS), evil
-        ),
+        **with_foreign_name,
+        "s11 microsoft good, pkcs9 evil": _with_attributes(own, good_by_microsoft, evil),
         "s11 two of pkcs9": _with_attributes(own, extensions(right_names), evil),
         "s12 no name": serving_csr(own),
         "s16 a ca": _with_attributes(own, extensions(right_names, CA)),

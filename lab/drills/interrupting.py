@@ -45,7 +45,11 @@ SWEPT_WITHIN_S = 240.0
 class Interruption:
     """The times of all steps when a Spot instance was interrupted, or None for a missing step.
 
-    `lost` has the same meaning as in `Watcher`.
+    - `lost`, `least_ready` and `first_ended_at` have the same meaning as in `Watcher`.
+    - `expected` is the number of the workload's pods on the machine before the warning.
+    - `excluded_at` is when the Node got the label that excludes it from load balancers of Services.
+    - `out_of_targets_at` is the last check that still found the machine in its target group.
+    - `warned_at`, `shutting_down_at` and `terminated_at` are the times of EC2's events.
     """
 
     lost: Mapping[str, bool]
@@ -98,7 +102,10 @@ def judge_interruption(interruption: Interruption) -> tuple[Finding, ...]:
 
 
 def lose_a_spot_worker(drill: DrillContext) -> DrillResult:
-    """Interrupt a Spot worker with the normal notice of two minutes."""
+    """Interrupt a Spot worker with the normal notice of two minutes.
+
+    The group must have exactly one Spot worker. `setup.one_spot_worker` prepares that.
+    """
     before, watcher = _watch_spot_worker(drill)
     machine = before.victim
     with target_group(drill.cluster) as targets:
@@ -108,6 +115,7 @@ def lose_a_spot_worker(drill: DrillContext) -> DrillResult:
             interrupt(drill.cluster, [machine])
 
             def interruption() -> Interruption:
+                """Return the steps that have been seen so far."""
                 reached = drill.timeline.milestones
                 published_at = drill.news.published_at
                 return Interruption(
@@ -149,7 +157,10 @@ def lose_a_spot_worker(drill: DrillContext) -> DrillResult:
 class Advised:
     """The state of a machine some time after EC2's rebalance recommendation.
 
-    `node` is None if the machine has no Node.
+    - `node` is None if the machine has no Node.
+    - `lost` has the pods that ended on the machine, as in `Watcher`.
+    - `serves` says that the machine is in its target group.
+    - `state` is its lifecycle state, or `gone`.
     """
 
     advised_at: datetime | None
@@ -165,9 +176,11 @@ def judge_advised(advised: Advised) -> tuple[Finding, ...]:
     node = advised.node
     excluded = node is None or node.excluded
     draining = node is None or node.draining
-    serves = f"{advised.state}, {'in' if advised.serves else 'not in'} its target group"
+    membership = "in" if advised.serves else "not in"
+    serves = f"{advised.state}, {membership} its target group"
     if excluded:
         serves += ", excluded from load balancers of Services"
+    keeps_serving = advised.serves and not excluded and advised.state == "InService"
     return (
         within(
             f"it was cordoned within {CORDONED_WITHIN_S:.0f} s of the advice",
@@ -179,7 +192,7 @@ def judge_advised(advised: Advised) -> tuple[Finding, ...]:
         judge_none("none of its pods was ended", advised.lost),
         Finding(
             "it serves on",
-            advised.serves and not excluded and advised.state == "InService",
+            keeps_serving,
             serves,
         ),
         Finding(
@@ -197,20 +210,24 @@ def _judge_cordon_end(advised: Advised) -> Finding:
     """
     minutes = ADVICE_HOLDS.total_seconds() / 60
     promise = f"its mark holds the end: {minutes:.0f} min after the advice"
-    until = end_of(advised.node.marks.get(NOTICE)) if advised.node else None
+    notice = advised.node.marks.get(NOTICE) if advised.node else None
+    until = end_of(notice)
     if until is None or advised.advised_at is None:
         return Finding(promise, False, "no mark")
     difference = until - advised.advised_at - ADVICE_HOLDS
-    return Finding(promise, abs(difference) <= timedelta(seconds=2), f"until {until:%H:%M:%SZ}")
+    is_on_time = abs(difference) <= timedelta(seconds=2)
+    return Finding(promise, is_on_time, f"until {until:%H:%M:%SZ}")
 
 
 def end_of(mark: str | None) -> datetime | None:
     """Return until when Regrow follows a notice, according to the annotation on the Node.
 
-    Return None if the annotation has no valid time.
+    `mark` is the value of the annotation: JSON with the time in the field `until`. Return None if
+    the annotation is missing or has no valid time.
     """
     try:
-        return datetime.fromisoformat(json.loads(mark or "")["until"])
+        notice = json.loads(mark or "")
+        return datetime.fromisoformat(notice["until"])
     except (ValueError, KeyError, TypeError):
         return None
 
@@ -230,6 +247,7 @@ def advise_to_leave(drill: DrillContext) -> DrillResult:
         interrupt(cluster, [machine], before=LONG_NOTICE)
 
         def judge_now() -> tuple[Finding, ...]:
+            """Read the current state of the machine, and check that it is only cordoned."""
             members, _ = cluster.members()
             advised = Advised(
                 advised_at=drill.news.published_at.get((machine, ADVICE)),
@@ -249,7 +267,8 @@ def advise_to_leave(drill: DrillContext) -> DrillResult:
             lambda: (_judge_uncordoned(drill, machine), *judge_complete(drill.state())),
             within_s=SWEPT_WITHIN_S,
         )
-        findings += (judge_none("its pods never noticed", watcher.lost, "none was ended"),)
+        pods_undisturbed = judge_none("its pods never noticed", watcher.lost, "none was ended")
+        findings += (pods_undisturbed,)
     between = drill.timeline.between
     figures = {
         "advised_to_cordoned_s": between("advised", "cordoned"),
@@ -264,9 +283,9 @@ def _watch_spot_worker(drill: DrillContext) -> tuple[Before, Watcher]:
     before = before_kill(drill.witness, machine)
     watcher = watch(drill, machine)
     drill.news.about(before)
+    pod_count = len(before.pods)
     drill.show(
-        f"EC2 sends a notice for {machine}, a Spot instance, which runs {len(before.pods)} of the "
-        "pods"
+        f"EC2 sends a notice for {machine}, a Spot instance, which runs {pod_count} of the pods"
     )
     return before, watcher
 
@@ -274,18 +293,21 @@ def _watch_spot_worker(drill: DrillContext) -> tuple[Before, Watcher]:
 def _end_advice(drill: DrillContext, machine: str) -> None:
     """Change the annotation on the Node, as if the time of the recommendation were over."""
     node = drill.witness.nodes.get(machine)
-    notice = json.loads(node.marks.get(NOTICE, "{}")) if node else {}
+    mark = node.marks.get(NOTICE, "{}") if node else "{}"
+    notice = json.loads(mark)
     notice["until"] = datetime.now(UTC).isoformat()
     annotation = f"{NOTICE}={json.dumps(notice)}"
     drill.cluster.kubectl("annotate", "node", machine, annotation, "--overwrite")
-    drill.timeline.note("the mark says now that the time is over", milestone="ran_out")
+    drill.timeline.note("the annotation now says that the time is over", milestone="ran_out")
 
 
 def _judge_uncordoned(drill: DrillContext, machine: str) -> Finding:
+    """Return a finding that the Node is schedulable again and has no annotation of Regrow."""
     promise = "when its time was over it was uncordoned by the sweep, and no mark is left"
     node = drill.witness.nodes.get(machine)
     if node is None:
         return Finding(promise, False, "no Node")
     if node.untouched:
         return Finding(promise, True, "clean")
-    return Finding(promise, False, ", ".join(node.marks) or "cordoned")
+    annotations = ", ".join(node.marks)
+    return Finding(promise, False, annotations or "cordoned")

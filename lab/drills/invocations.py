@@ -16,8 +16,12 @@ _REPORT = re.compile(
 class Invocations:
     """The invocations of a function in a period.
 
-    `at_once` is the highest number of invocations at the same time. `slowest_ms` includes the
-    initialisation of a cold start.
+    - `cold` is the number of cold starts.
+    - `at_once` is the highest number of invocations at the same time.
+    - `billed_ms` is the sum of all billed durations.
+    - `slowest_ms` includes the initialisation of a cold start.
+    - `memory_mib` is the configured memory of the function, not the memory that it used.
+    - `log_bytes` is the size of all lines in the log.
     """
 
     count: int = 0

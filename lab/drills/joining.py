@@ -30,8 +30,10 @@ class SeenJoin:
 class JoiningState:
     """Everything that machines need to join, at one moment.
 
-    `tokens` and `bundles` have names, not secrets. `requests` has all certificate requests, even
-    deleted ones.
+    - `tokens` and `bundles` have names, not secrets.
+    - `pending` has the existing certificate requests without a decision.
+    - `requests` has all certificate requests, even deleted ones.
+    - `initialised_by` is the instance that ran `kubeadm init`, or None.
     """
 
     tokens: tuple[str, ...]
@@ -46,10 +48,15 @@ class JoiningState:
 
 def see_joins(cluster: Cluster) -> tuple[SeenJoin, ...]:
     """Return the join records in Regrow's table."""
-    return tuple(
-        SeenJoin(item["instance"]["S"], item["node_name"]["S"], item["state"]["S"])
-        for item in cluster.query("join")
-    )
+    joins = []
+    for item in cluster.query("join"):
+        join = SeenJoin(
+            machine=item["instance"]["S"],
+            node_name=item["node_name"]["S"],
+            state=item["state"]["S"],
+        )
+        joins.append(join)
+    return tuple(joins)
 
 
 def see_tokens(cluster: Cluster) -> tuple[str, ...]:
@@ -85,14 +92,19 @@ def _secrets(cluster: Cluster, selector: str) -> tuple[str, ...]:
 
 
 def _parameters(cluster: Cluster, kind: str) -> tuple[str, ...]:
-    """Return the names of the cluster's parameters of this kind."""
-    below = {"Key": "Path", "Option": "Recursive", "Values": [f"/regrow/{cluster.name}/{kind}"]}
+    """Return the names of the cluster's parameters of this kind.
+
+    `kind` is the part of the path after the cluster's name: `join` or `certificate-key`.
+    """
+    path = f"/regrow/{cluster.name}/{kind}"
+    below = {"Key": "Path", "Option": "Recursive", "Values": [path]}
     paginator = cluster.client("ssm").get_paginator("describe_parameters")
     pages = paginator.paginate(ParameterFilters=[below])
     return tuple(parameter["Name"] for page in pages for parameter in page["Parameters"])
 
 
 def see_joining(cluster: Cluster, witness: Witness) -> JoiningState:
+    """Read the current secrets, certificate requests and join records, for `judge_joining`."""
     return JoiningState(
         tokens=see_tokens(cluster),
         bundles=see_bundles(cluster),
@@ -111,6 +123,7 @@ def judge_joining(state: JoiningState) -> tuple[Finding, ...]:
     without_record = [request for request in by_regrow if not _belongs(request, state)]
     by_others = [request for request in requests if _approved_by_another(request)]
     open_joins = [join for join in state.joins if join.state != "ended"]
+    described_joins = [f"{join.machine} ({join.state})" for join in open_joins]
     return (
         judge_none("no bootstrap token is left", state.tokens),
         judge_none("no bundle to join with is left", state.bundles),
@@ -119,7 +132,7 @@ def judge_joining(state: JoiningState) -> tuple[Finding, ...]:
             state.certificates,
         ),
         judge_none("no certificate request is pending", _describe(state.pending)),
-        judge_none("no join is open", [f"{join.machine} ({join.state})" for join in open_joins]),
+        judge_none("no join is open", described_joins),
         judge_none(
             "every certificate that Regrow approved is of a machine with a join record",
             _describe(without_record),
@@ -134,14 +147,19 @@ def judge_joining(state: JoiningState) -> tuple[Finding, ...]:
 def _belongs(request: SeenRequest, state: JoiningState) -> bool:
     """Return whether the approved request belongs to a machine with a join record.
 
+    A request for a serving certificate must come from the Node itself. A request for a client
+    certificate must come from a bootstrap user.
+
     The first control plane has no record. Its serving certificate is allowed because it initialised
     the cluster.
     """
     node = request.node
-    has_record = node in {join.node_name for join in state.joins}
+    recorded_nodes = {join.node_name for join in state.joins}
+    has_record = node in recorded_nodes
     if request.serving:
         initialised = node is not None and node == state.initialised_by
-        return (has_record or initialised) and request.user == f"{NODE_USER}{node}"
+        from_own_node = request.user == f"{NODE_USER}{node}"
+        return (has_record or initialised) and from_own_node
     from_bootstrap_user = request.user.startswith(BOOTSTRAP_USER)
     return has_record and from_bootstrap_user and request.signer == CLIENT_SIGNER
 
@@ -151,12 +169,18 @@ def _approved_by_another(request: SeenRequest) -> bool:
 
     Renewals are not included, because Kubernetes approves them itself.
     """
-    if request.signer != CLIENT_SIGNER or request.approved_because in (None, APPROVED_BY_REGROW):
+    if request.signer != CLIENT_SIGNER:
         return False
-    return request.user != f"{NODE_USER}{request.node}"
+    if request.approved_because in (None, APPROVED_BY_REGROW):
+        return False
+    is_renewal = request.user == f"{NODE_USER}{request.node}"
+    return not is_renewal
 
 
 def _describe(requests: Iterable[SeenRequest]) -> list[str]:
-    return [
-        f"{request.name} of {request.user} for {request.node or 'no Node'}" for request in requests
-    ]
+    """Return a text for each request, with its name, its sender and the Node in its subject."""
+    texts = []
+    for request in requests:
+        node = request.node or "no Node"
+        texts.append(f"{request.name} of {request.user} for {node}")
+    return texts

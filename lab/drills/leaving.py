@@ -30,7 +30,11 @@ LET_GO_WITHIN_S = 120.0
 class Departure:
     """The times of all steps when a machine left its group, or None for a missing step.
 
-    `lost` has the same meaning as in `Watcher`.
+    - `lost`, `least_ready` and `first_ended_at` have the same meaning as in `Watcher`.
+    - `expected` is the number of pods that must be evicted, including a pod that blocks the drain.
+    - `out_of_targets_at` is the last check that still found the machine in its target group.
+    - `held_at` is the time of the event about its terminate hook.
+    - `completed_by_regrow` says that the machine's history has the step `CompleteHook`.
     """
 
     lost: dict[str, bool]
@@ -98,6 +102,11 @@ def drain_past_a_budget(drill: DrillContext) -> DrillResult:
 
 
 def _leave(drill: DrillContext, hold: Hold | None) -> DrillResult:
+    """Scale the group in by one worker, and then scale it out again.
+
+    The other workers are protected from scale-in, so that the drill knows which machine leaves.
+    `hold` says how a pod blocks the drain. With None, nothing blocks it.
+    """
     cluster = drill.cluster
     members, desired = cluster.members()
     machine = first_in_service(members)
@@ -107,7 +116,8 @@ def _leave(drill: DrillContext, hold: Hold | None) -> DrillResult:
         with ExitStack() as changes:
             blocked = None
             if hold:
-                blocked = (hold, changes.enter_context(held_pod(cluster, machine)))
+                budget = changes.enter_context(held_pod(cluster, machine))
+                blocked = (hold, budget)
                 if hold.hook_timeout_s:
                     changes.enter_context(hook_timeout(cluster, hold.hook_timeout_s))
             before, findings = _scale_in(drill, machine, desired - 1, targets, blocked)
@@ -133,28 +143,32 @@ def _scale_in(
     targets: Targets,
     blocked: tuple[Hold, Budget] | None,
 ) -> tuple[Before, tuple[Finding, ...]]:
-    """Let the group terminate this machine, and return the findings about it.
+    """Let the group terminate this machine, and wait until the cluster is complete without it.
 
-    `blocked` says how the drain is blocked, if it is.
+    `size` is the new desired capacity. `blocked` says how the drain is blocked, if it is.
+
+    Return the state before the scale-in, and the findings about the machine.
     """
     cluster = drill.cluster
     news = drill.news
     before = before_kill(drill.witness, machine)
     watcher = watch(drill, machine)
     news.about(before)
+    pod_count = len(before.pods)
     drill.show(
-        f"making {cluster.worker_group} smaller by {machine}, which runs {len(before.pods)} of "
-        "the pods"
+        f"making {cluster.worker_group} smaller by {machine}, which runs {pod_count} of the pods"
     )
     drill.timeline.begin()
     with deregistrations(targets, [machine]) as deregistered:
         set_capacity(cluster, size)
 
         def departure() -> Departure:
+            """Return the steps that have been seen so far."""
             reached = drill.timeline.milestones
+            held_pods = 1 if blocked else 0
             return Departure(
                 lost=dict(watcher.lost),
-                expected=len(before.pods) + (1 if blocked else 0),
+                expected=len(before.pods) + held_pods,
                 least_ready=watcher.least_ready,
                 out_of_targets_at=deregistered.last_in_at.get(machine),
                 first_ended_at=watcher.first_ended_at,
@@ -172,7 +186,8 @@ def _scale_in(
             within_s=drill.healed_within_s,
         )
         if blocked:
-            unblocked += (_judge_release(drill, departure().shutting_down_at),)
+            shutting_down_at = departure().shutting_down_at
+            unblocked += (_judge_release(drill, shutting_down_at),)
     return before, (*unblocked, *findings)
 
 
@@ -205,4 +220,5 @@ def _judge_release(drill: DrillContext, shutting_down_at: datetime | None) -> Fi
     if released_at is None or shutting_down_at is None:
         return Finding(promise, False, "not let go")
     after_s = (shutting_down_at - released_at).total_seconds()
-    return Finding(promise, 0 <= after_s <= LET_GO_WITHIN_S, f"{after_s:.1f} s after it")
+    is_in_time = 0 <= after_s <= LET_GO_WITHIN_S
+    return Finding(promise, is_in_time, f"{after_s:.1f} s after it")

@@ -24,24 +24,31 @@ def lose_a_worker_unheard(drill: DrillContext) -> DrillResult:
 
 
 def kill_a_worker(drill: DrillContext) -> Before:
-    """Terminate a worker with the deployed function `drill`, as in a real account."""
+    """Terminate a worker with the deployed function `drill`, as in a real account.
+
+    A dry run chooses the worker, so that its state can be read before the kill. Return this state.
+    """
     plan = invoke_drill(drill.cluster, {"do": "drill", "dry_run": True})
     victim = plan["machine"]
     before = before_kill(drill.witness, victim)
     drill.news.about(before)
-    drill.show(
-        f"killing {victim} of {plan['group']}, which runs {len(before.pods)} of {REPLICAS} pods"
-    )
+    pod_count = len(before.pods)
+    drill.show(f"killing {victim} of {plan['group']}, which runs {pod_count} of {REPLICAS} pods")
     invoke_drill(drill.cluster, {"do": "drill", "machine": victim})
     return before
 
 
 def _lose(drill: DrillContext, *, events: bool) -> DrillResult:
+    """Kill a worker, and wait until its replacement has joined and its case is closed.
+
+    If `events` is False, the drill also checks that no event about the worker was delivered.
+    """
     before = kill_a_worker(drill)
 
     def judge_all() -> tuple[Finding, ...]:
         healed = judge(before, drill.state(), events_allowed=events)
-        return (*healed, drill.reached("closed", "its case is closed"), *drill.judge_join())
+        case_closed = drill.reached("closed", "its case is closed")
+        return (*healed, case_closed, *drill.judge_join())
 
     findings = drill.until(judge_all, within_s=drill.healed_within_s)
     reached = drill.timeline.milestone_seconds()

@@ -34,7 +34,13 @@ SWEPT_WITHIN_S = 240.0
 class Drained:
     """The state of a machine that waits for its maintenance.
 
-    `pods` has the pods that still run on it. `node` is None if the machine has no Node.
+    - `announced_at` is the time of the event from AWS Health.
+    - `cordoned_at` is when the Node got Regrow's annotation about a drain. The cordon itself would
+      not show Regrow's work, because the operator has cordoned one machine before.
+    - `out_of_targets_at` is the last check that still found the machine in its target group.
+    - `node` is None if the machine has no Node.
+    - `pods` has the pods that still run on it.
+    - `state` is its lifecycle state, or `gone`.
     """
 
     machine: str
@@ -52,6 +58,7 @@ def judge_drained(drained: Drained) -> tuple[Finding, ...]:
     name = drained.machine
     node = drained.node
     waits = node is not None and node.unschedulable and node.excluded and node.draining
+    in_service = drained.state == "InService"
     return (
         within(
             f"{name} was cordoned within {CORDONED_WITHIN_S:.0f} s of the event",
@@ -67,7 +74,7 @@ def judge_drained(drained: Drained) -> tuple[Finding, ...]:
         judge_none(f"{name} is empty ahead of it", drained.pods, "empty"),
         Finding(
             f"{name} is in its group, and its Node is cordoned",
-            waits and drained.state == "InService",
+            waits and in_service,
             f"{drained.state}, {_marks_of(node)}",
         ),
     )
@@ -87,19 +94,24 @@ class Restored:
 
 
 def judge_restored(restored: Restored) -> tuple[Finding, ...]:
-    """Return findings that the machines are as before after their maintenance was cancelled."""
+    """Return findings that the machines are as before after their maintenance was cancelled.
+
+    Regrow must remove its own changes from both Nodes, but keep the operator's cordon.
+    """
     findings = []
     for machine, node in restored.nodes.items():
         marks = _marks_of(node)
         clean = node is not None and not node.excluded and not node.marks
-        findings.append(Finding(f"no mark and no label is left on {machine}", clean, marks))
+        promise = f"no mark and no label is left on {machine}"
+        findings.append(Finding(promise, clean, marks))
         cordoned = node is not None and node.unschedulable
         if machine == restored.cordoned:
             promise = f"the operator's cordon of {machine} stays"
             findings.append(Finding(promise, cordoned, marks))
         else:
             uncordoned = node is not None and not cordoned
-            findings.append(Finding(f"{machine} is uncordoned", uncordoned, marks))
+            promise = f"{machine} is uncordoned"
+            findings.append(Finding(promise, uncordoned, marks))
     without_requests = sorted(set(restored.nodes) - restored.serving)
     return (*findings, judge_none("they get requests again", without_requests, "both"))
 
@@ -113,7 +125,8 @@ def _marks_of(node: SeenNode | None) -> str:
         marks.append("cordoned")
     if node.excluded:
         marks.append("kept from load balancers")
-    return ", ".join([*marks, *node.marks]) or "clean"
+    marks.extend(node.marks)
+    return ", ".join(marks) or "clean"
 
 
 def plan_maintenance(drill: DrillContext) -> DrillResult:
@@ -157,20 +170,22 @@ def _announce(
     draining_since: dict[str, datetime] = {}
 
     def on_change(change: Change) -> None:
+        """Record when each Node first has Regrow's annotation about a drain."""
         node = change.after
         if isinstance(node, SeenNode) and node.draining:
             draining_since.setdefault(node.name, change.at)
 
     drill.news.listeners.append(on_change)
-    drill.show(
-        f"EC2 is to reboot {' and '.join(machines)} in {AHEAD.total_seconds() / 60:.0f} min, "
-        f"which run {expected} pods"
-    )
+    listed = " and ".join(machines)
+    minutes = AHEAD.total_seconds() / 60
+    drill.show(f"EC2 is to reboot {listed} in {minutes:.0f} min, which run {expected} pods")
     with deregistrations(targets, machines) as deregistered:
         drill.timeline.begin()
-        event = schedule(cluster, machines, CODE, datetime.now(UTC) + AHEAD)
+        reboot_at = datetime.now(UTC) + AHEAD
+        event = schedule(cluster, machines, CODE, reboot_at)
 
         def drained(watcher: Watcher) -> Drained:
+            """Read the current state of the watcher's machine."""
             machine = watcher.machine
             members, _ = cluster.members()
             return Drained(
@@ -185,13 +200,15 @@ def _announce(
             )
 
         def judge_all() -> tuple[Finding, ...]:
+            """Check each machine, and then the evictions of all machines together."""
             findings: list[Finding] = []
             lost: dict[str, bool] = {}
             for watcher in watchers:
                 findings += judge_drained(drained(watcher))
                 lost |= watcher.lost
             ready = [watcher.least_ready for watcher in watchers if watcher.least_ready is not None]
-            return (*findings, *judge_evictions(lost, expected, min(ready, default=None)))
+            least_ready = min(ready, default=None)
+            return (*findings, *judge_evictions(lost, expected, least_ready))
 
         return event, drill.until(judge_all, within_s=DRAINED_WITHIN_S)
 
@@ -199,45 +216,59 @@ def _announce(
 def _cancel(
     drill: DrillContext, event: str, targets: Targets, machines: Sequence[str], cordoned: str
 ) -> tuple[Finding, ...]:
-    """Cancel the maintenance, and wait until Regrow has restored the machines."""
-    drill.timeline.note("the event is called off", milestone="called_off")
+    """Cancel the maintenance, and wait until Regrow has restored the machines.
+
+    `event` is the ARN of the maintenance. `cordoned` is the machine that the operator has cordoned.
+    """
+    drill.timeline.note("the event is cancelled", milestone="called_off")
     cancel(drill.cluster, event)
 
     def restored() -> Restored:
+        """Read the current Nodes of the machines and the current targets."""
         nodes = drill.witness.nodes
+        own_nodes = {machine: nodes.get(machine) for machine in machines}
+        serving = frozenset(targets.machines())
         return Restored(
-            {machine: nodes.get(machine) for machine in machines},
+            own_nodes,
             cordoned,
-            frozenset(targets.machines()),
+            serving,
         )
 
     return drill.until(lambda: judge_restored(restored()), within_s=SWEPT_WITHIN_S)
 
 
 def _complete_another(drill: DrillContext, machine: str, targets: Targets) -> Finding:
-    """Schedule a second event for one machine, and complete it as soon as the drain begins."""
-    event = schedule(drill.cluster, [machine], CODE, datetime.now(UTC) + AHEAD)
+    """Schedule a second event for one machine, and complete it as soon as the drain begins.
+
+    Return a finding that Regrow began the drain, and restored the machine after the event.
+    """
+    reboot_at = datetime.now(UTC) + AHEAD
+    event = schedule(drill.cluster, [machine], CODE, reboot_at)
 
     def is_draining() -> bool:
         node = drill.witness.nodes.get(machine)
         return node is not None and node.draining
 
     def is_restored() -> bool:
+        """Return whether the Node has no change of Regrow left and gets requests again."""
         node = drill.witness.nodes.get(machine)
         return node is not None and node.untouched and machine in targets.machines()
 
     drained = drill.expect("closed", is_draining, within_s=SWEPT_WITHIN_S)
     complete(drill.cluster, event)
     restored = drill.expect("open again", is_restored, within_s=SWEPT_WITHIN_S)
+    promise = f"{machine} is cordoned for the next event, and schedulable again after it"
+    seen = f"cordoned {drained.seen}, schedulable {restored.seen} of its completion"
     return Finding(
-        f"{machine} is cordoned for the next event, and schedulable again after it",
+        promise,
         drained.kept and restored.kept,
-        f"cordoned {drained.seen}, schedulable {restored.seen} of its completion",
+        seen,
     )
 
 
 @contextmanager
 def cordoned_by_operator(cluster: Cluster, machine: str) -> Iterator[None]:
+    """Cordon the Node with kubectl while the block runs, as an operator does."""
     cluster.kubectl("cordon", machine)
     try:
         yield

@@ -35,7 +35,11 @@ _BEAT_EVERY_S = 10.0
 
 @dataclass(frozen=True)
 class Crowd:
-    """The Auto Scaling group of the fake workers. `core` is a Kubernetes client of the admin."""
+    """The Auto Scaling group of the fake workers. `core` is a Kubernetes client of the admin.
+
+    A new crowd has only instances. Call `make_nodes` and then `run_pods`, and keep the Nodes Ready
+    with `beating`.
+    """
 
     cluster: Cluster
     group: str
@@ -44,15 +48,17 @@ class Crowd:
 
     def make_nodes(self) -> None:
         """Make a Node for each instance, as its kubelet would do it."""
+        descriptions = list(instances(self.cluster, self.machines))
         _each(
-            list(instances(self.cluster, self.machines)),
+            descriptions,
             lambda instance: post(self.core, "/api/v1/nodes", node_of(instance)),
         )
 
     def run_pods(self, count: int) -> None:
         """Make `count` pods on each machine, which are Running and Ready.
 
-        They have no grace period, so an eviction removes them at once.
+        They have no grace period, so an eviction removes them at once. They are in the namespace
+        NAMESPACE, so a witness of the default namespace does not see them.
         """
         with contextlib.suppress(client.ApiException):
             self.core.create_namespace({"metadata": {"name": NAMESPACE}})
@@ -71,6 +77,7 @@ class Crowd:
         leases = client.CoordinationV1Api(self.core.api_client)
 
         def beat() -> None:
+            """Renew all Leases at once, and then again after each pause until the block ends."""
             while True:
                 _each(self.machines, lambda machine: _renew(leases, machine))
                 if stopped.wait(_BEAT_EVERY_S):
@@ -94,10 +101,9 @@ class Crowd:
         wait_for("the end of the crowd's instances", self._ended, within_s=120, every_s=1.0)
 
     def _ended(self) -> bool:
-        return all(
-            instance["State"]["Name"] == "terminated"
-            for instance in instances(self.cluster, self.machines)
-        )
+        """Return whether EC2 reports all instances as terminated."""
+        descriptions = instances(self.cluster, self.machines)
+        return all(instance["State"]["Name"] == "terminated" for instance in descriptions)
 
 
 @contextmanager
@@ -106,11 +112,14 @@ def crowd(
 ) -> Iterator[Crowd]:
     """Make a worker group with `count` fake instances, and remove it at the end.
 
+    The group is called `regrow-CLUSTER-NAME`. The block begins when all instances are in service.
+
     `template` has additional settings for its launch template. The caller should disable the event
     rules before, because Regrow has not let these machines join.
     """
     group = f"regrow-{cluster.name}-{name}"
-    core = client.CoreV1Api(config.new_client_from_config(str(cluster.kubeconfig)))
+    api = config.new_client_from_config(str(cluster.kubeconfig))
+    core = client.CoreV1Api(api)
     ec2 = cluster.client("ec2")
     machines: tuple[str, ...] = ()
     _make_template(ec2, group, template or {})
@@ -120,20 +129,31 @@ def crowd(
             machines = _in_service(cluster, group, count)
             yield Crowd(cluster, group, machines, core)
         finally:
-            Crowd(cluster, group, machines or _in_service_now(cluster, group), core).remove()
+            to_remove = machines or _in_service_now(cluster, group)
+            Crowd(cluster, group, to_remove, core).remove()
     finally:
         ec2.delete_launch_template(LaunchTemplateName=group)
 
 
 def _make_template(ec2: Any, name: str, template: dict[str, Any]) -> None:
-    image = ec2.describe_images(Owners=["self"])["Images"][0]["ImageId"]
+    """Create a launch template with the account's first image. `template` has further settings."""
+    own_images = ec2.describe_images(Owners=["self"])["Images"]
+    image = own_images[0]["ImageId"]
     data = {"ImageId": image, "InstanceType": "m7g.large", **template}
     ec2.create_launch_template(LaunchTemplateName=name, LaunchTemplateData=data)
 
 
 def _make_group(cluster: Cluster, group: str, count: int) -> None:
+    """Create a group of `count` workers from the launch template with the same name.
+
+    The group has the tags of the cluster. ON_PAPER_TAG tells the simulated EC2 that the instances
+    are fake.
+    """
     subnets = _subnets(cluster.client("ec2"), vpc_id(cluster))
     tags = {"regrow:cluster": cluster.name, "regrow:role": "worker", ON_PAPER_TAG: "yes"}
+    group_tags = [
+        {"Key": key, "Value": value, "PropagateAtLaunch": True} for key, value in tags.items()
+    ]
     cluster.client("autoscaling").create_auto_scaling_group(
         AutoScalingGroupName=group,
         LaunchTemplate={"LaunchTemplateName": group, "Version": "$Latest"},
@@ -141,39 +161,45 @@ def _make_group(cluster: Cluster, group: str, count: int) -> None:
         MaxSize=count,
         DesiredCapacity=count,
         VPCZoneIdentifier=",".join(subnets),
-        Tags=[
-            {"Key": key, "Value": value, "PropagateAtLaunch": True} for key, value in tags.items()
-        ],
+        Tags=group_tags,
     )
 
 
 def _subnets(ec2: Any, vpc: str) -> list[str]:
-    """Return separate subnets, so that fake machines take no address that a real one needs."""
-    subnets = {
-        subnet["CidrBlock"]: subnet["SubnetId"] for subnet in ec2.describe_subnets()["Subnets"]
-    }
+    """Return separate subnets, so that fake machines take no address that a real one needs.
+
+    The result has the IDs of SUBNETS. Missing subnets are created, and stay for later crowds.
+    """
+    existing = ec2.describe_subnets()["Subnets"]
+    subnets = {subnet["CidrBlock"]: subnet["SubnetId"] for subnet in existing}
     for zone, block in SUBNETS.items():
         if block not in subnets:
-            created = ec2.create_subnet(
-                VpcId=vpc, CidrBlock=block, AvailabilityZone=f"{ec2.meta.region_name}{zone}"
-            )
+            zone_name = f"{ec2.meta.region_name}{zone}"
+            created = ec2.create_subnet(VpcId=vpc, CidrBlock=block, AvailabilityZone=zone_name)
             subnets[block] = created["Subnet"]["SubnetId"]
     return [subnets[block] for block in SUBNETS.values()]
 
 
 def _in_service(cluster: Cluster, group: str, count: int) -> tuple[str, ...]:
+    """Wait until `count` instances of the group are in service, and return their IDs.
+
+    The time limit is a minute, and half a second more for each instance. Raise WorldError after it.
+    """
+    within_s = 60 + count / 2
     wait_for(
         f"{count} instances in service",
         lambda: len(_in_service_now(cluster, group)) == count,
-        within_s=60 + count / 2,
+        within_s=within_s,
         every_s=1.0,
     )
     return _in_service_now(cluster, group)
 
 
 def _in_service_now(cluster: Cluster, group: str) -> tuple[str, ...]:
+    """Return the sorted IDs of the group's instances that are in service, without waiting."""
     members, _ = cluster.members(group)
-    return tuple(sorted(machine for machine, state in members.items() if state == "InService"))
+    in_service = [machine for machine, state in members.items() if state == "InService"]
+    return tuple(sorted(in_service))
 
 
 def instances(cluster: Cluster, machines: Sequence[str]) -> Iterator[dict[str, Any]]:
@@ -186,22 +212,28 @@ def instances(cluster: Cluster, machines: Sequence[str]) -> Iterator[dict[str, A
 
 
 def node_of(instance: dict[str, Any]) -> dict[str, Any]:
-    """Return the Node of an instance, with the same fields as from a real kubelet."""
+    """Return the Node of an instance, with the same fields as from a real kubelet.
+
+    `instance` is EC2's description, as `instances` yields it. The Node has the instance ID as its
+    name, and is Ready.
+    """
     machine = instance["InstanceId"]
     zone = instance["Placement"]["AvailabilityZone"]
     address = instance["PrivateIpAddress"]
+    region = zone[:-1]
+    instance_type = instance["InstanceType"]
     labels = {
         "beta.kubernetes.io/arch": "arm64",
-        "beta.kubernetes.io/instance-type": instance["InstanceType"],
+        "beta.kubernetes.io/instance-type": instance_type,
         "beta.kubernetes.io/os": "linux",
-        "failure-domain.beta.kubernetes.io/region": zone[:-1],
+        "failure-domain.beta.kubernetes.io/region": region,
         "failure-domain.beta.kubernetes.io/zone": zone,
         "kubernetes.io/arch": "arm64",
         "kubernetes.io/hostname": machine,
         "kubernetes.io/os": "linux",
-        "node.kubernetes.io/instance-type": instance["InstanceType"],
+        "node.kubernetes.io/instance-type": instance_type,
         "topology.k8s.aws/zone-id": "use1-az1",
-        "topology.kubernetes.io/region": zone[:-1],
+        "topology.kubernetes.io/region": region,
         "topology.kubernetes.io/zone": zone,
     }
     annotations = {
@@ -252,6 +284,7 @@ def node_of(instance: dict[str, Any]) -> dict[str, Any]:
 
 
 def _conditions() -> list[dict[str, str]]:
+    """Return the conditions of a healthy Node, with the current time."""
     now = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
     healthy = (
         (
@@ -274,7 +307,9 @@ def _conditions() -> list[dict[str, str]]:
 def _image(number: int) -> dict[str, Any]:
     """Return an image as a kubelet lists it, by digest and by tag. It has some 230 bytes."""
     repository = f"123456789012.dkr.ecr.us-east-1.amazonaws.com/team-{number % 7}/service-{number}"
-    names = [f"{repository}@sha256:{_hash(repository)}", f"{repository}:v1.{number}.0"]
+    by_digest = f"{repository}@sha256:{_hash(repository)}"
+    by_tag = f"{repository}:v1.{number}.0"
+    names = [by_digest, by_tag]
     return {"names": names, "sizeBytes": 200_000_000 - number * 1_000_003}
 
 
@@ -283,6 +318,7 @@ def _hash(text: str) -> str:
 
 
 def _run_pod(core: Any, machine: str, number: int) -> None:
+    """Create a pod on the machine, and report it as Running and Ready in place of a kubelet."""
     name = f"{machine}-{number}"
     spec = {
         "nodeName": machine,
@@ -291,12 +327,14 @@ def _run_pod(core: Any, machine: str, number: int) -> None:
         "automountServiceAccountToken": False,
         "tolerations": [{"operator": "Exists"}],
     }
-    post(core, f"/api/v1/namespaces/{NAMESPACE}/pods", {"metadata": {"name": name}, "spec": spec})
+    pod = {"metadata": {"name": name}, "spec": spec}
+    post(core, f"/api/v1/namespaces/{NAMESPACE}/pods", pod)
     ready = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
     core.patch_namespaced_pod_status(name, NAMESPACE, {"status": ready}, _preload_content=False)
 
 
 def _renew(leases: Any, machine: str) -> None:
+    """Renew the Lease of the machine's Node. Create the Lease if it does not exist."""
     now = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%fZ}"
     spec = {"holderIdentity": machine, "leaseDurationSeconds": 40, "renewTime": now}
     body = {"metadata": {"name": machine}, "spec": spec}
@@ -325,6 +363,7 @@ def post(core: Any, path: str, body: dict[str, Any]) -> None:
 
 
 def _delete_node(core: Any, name: str) -> None:
+    """Delete the Node, unless it is already gone."""
     try:
         core.delete_node(name)
     except client.ApiException as error:
@@ -333,6 +372,9 @@ def _delete_node(core: Any, name: str) -> None:
 
 
 def _each(items: Sequence[Any], action: Callable[[Any], None]) -> None:
-    """Call the function for each item, several at the same time."""
+    """Call the function for each item, several at the same time.
+
+    Return when all calls have ended. An error in a call is raised here.
+    """
     with ThreadPoolExecutor(max_workers=_AT_ONCE) as pool:
         list(pool.map(action, items))

@@ -28,7 +28,11 @@ WRONG_PATH = "node/no-such-boot.py"
 
 @dataclass(frozen=True)
 class GivenUp:
-    """A launch that Regrow gave up, according to AWS, Regrow's history and its alerts."""
+    """A launch that Regrow gave up, according to AWS, Regrow's history and its alerts.
+
+    `unsuccessful` says that Auto Scaling has published an event about the failed launch. `alerts`
+    has only the alerts `launch-failed` about this machine.
+    """
 
     machine: str
     unsuccessful: bool
@@ -37,19 +41,28 @@ class GivenUp:
 
     @property
     def recorded(self) -> bool:
-        """Whether the history has the reason and the boot log."""
+        """Whether the history has the reason and the boot log, which names the wrong path."""
         given_up = [entry for entry in self.history if entry.get("gave_up")]
-        return any(WRONG_PATH in str(entry.get("boot_log")) for entry in given_up)
+        boot_logs = [str(entry.get("boot_log")) for entry in given_up]
+        return any(WRONG_PATH in boot_log for boot_log in boot_logs)
 
     @property
     def alerted_once(self) -> bool:
         """Whether there was exactly one alert, and it has the boot log."""
-        return [alert.says(WRONG_PATH) for alert in self.alerts] == [True]
+        if len(self.alerts) != 1:
+            return False
+        return self.alerts[0].says(WRONG_PATH)
 
 
 @dataclass(frozen=True)
 class Suspension:
-    """The state of the workers' group after several failed launches."""
+    """The state of the workers' group after several failed launches.
+
+    - `launches` has every launch since the drill began.
+    - `suspended` says that the group's process `Launch` is suspended.
+    - `alerts` has only the alerts `launches-suspended`.
+    - `seen_at` is when this state was read. The suspension must last beyond this time.
+    """
 
     launches: tuple[GivenUp, ...]
     suspended: bool
@@ -67,8 +80,13 @@ def judge_suspension(suspension: Suspension) -> tuple[Finding, ...]:
     state = "suspended" if suspension.suspended else "not suspended"
 
     def judge_each(promise: str, kept: Sequence[bool]) -> Finding:
-        return Finding(promise, count == IN_A_ROW and all(kept), f"{sum(kept)} of {count}")
+        """Return a finding that there were IN_A_ROW launches, and that each kept the promise."""
+        all_kept = count == IN_A_ROW and all(kept)
+        return Finding(promise, all_kept, f"{sum(kept)} of {count}")
 
+    tags_explain = bool(because) and _is_later(until, suspension.seen_at)
+    reason = "no reason" if because is None else because
+    alert_count = len(suspension.alerts)
     return (
         judge_each("each launch was abandoned", [launch.unsuccessful for launch in launches]),
         judge_each(
@@ -86,21 +104,25 @@ def judge_suspension(suspension: Suspension) -> tuple[Finding, ...]:
         ),
         Finding(
             "its tags say why, and until when",
-            bool(because) and _is_later(until, suspension.seen_at),
-            f"until {until}: {'no reason' if because is None else because}",
+            tags_explain,
+            f"until {until}: {reason}",
         ),
         Finding(
             "the operator got one alert about the suspension",
-            len(suspension.alerts) == 1,
-            f"{len(suspension.alerts)} alerts",
+            alert_count == 1,
+            f"{alert_count} alerts",
         ),
     )
 
 
 def _is_later(time: str, now: datetime) -> bool:
-    """Return whether a time in the format of the tags is later than `now`."""
+    """Return whether a time in the format of the tags is later than `now`.
+
+    Example of the format: `2026-11-21T11:55:00Z`. Any other text, such as `never`, gives False.
+    """
     try:
-        return datetime.strptime(time, "%Y-%m-%dT%H:%M:%SZ").replace(tzinfo=UTC) > now
+        moment = datetime.strptime(time, "%Y-%m-%dT%H:%M:%SZ").replace(tzinfo=UTC)
+        return moment > now
     except ValueError:
         return False
 
@@ -151,21 +173,27 @@ def _await_suspension(drill: DrillContext) -> tuple[Finding, ...]:
 
 
 def see_suspension(drill: DrillContext) -> Suspension:
+    """Read the current state of the workers' group, of its launches and of the alerts."""
     group = drill.cluster.workers()
     suspended = [process["ProcessName"] for process in group["SuspendedProcesses"]]
+    launches = tuple(_given_up(drill, machine) for machine in drill.news.launched)
+    tags = {tag["Key"]: tag["Value"] for tag in group["Tags"]}
+    alerts = drill.alerts.heard(name="launches-suspended")
     return Suspension(
-        launches=tuple(_given_up(drill, machine) for machine in drill.news.launched),
+        launches=launches,
         suspended="Launch" in suspended,
-        tags={tag["Key"]: tag["Value"] for tag in group["Tags"]},
-        alerts=tuple(drill.alerts.heard(name="launches-suspended")),
+        tags=tags,
+        alerts=tuple(alerts),
         seen_at=datetime.now(UTC),
     )
 
 
 def _given_up(drill: DrillContext, machine: str) -> GivenUp:
+    """Collect the event, the history and the alerts about the launch of this machine."""
+    has_failed = (machine, NOT_LAUNCHED) in drill.news.published_at
     return GivenUp(
         machine,
-        unsuccessful=(machine, NOT_LAUNCHED) in drill.news.published_at,
+        unsuccessful=has_failed,
         history=tuple(drill.news.histories[machine]),
         alerts=tuple(drill.alerts.heard(machine, name="launch-failed")),
     )
@@ -178,11 +206,13 @@ def faulty_user_data(cluster: Cluster) -> Iterator[None]:
     The launch template keeps the additional version.
     """
     template = launch_template(cluster)
-    versions = cluster.client("ec2").describe_launch_template_versions(
+    ec2 = cluster.client("ec2")
+    versions = ec2.describe_launch_template_versions(
         LaunchTemplateId=template["LaunchTemplateId"], Versions=[template["Version"]]
     )
     data = versions["LaunchTemplateVersions"][0]["LaunchTemplateData"]
-    user_data = base64.b64decode(data["UserData"]).decode().replace(RIGHT_PATH, WRONG_PATH)
+    correct_user_data = base64.b64decode(data["UserData"]).decode()
+    user_data = correct_user_data.replace(RIGHT_PATH, WRONG_PATH)
     encoded = base64.b64encode(user_data.encode()).decode()
     with template_changed(cluster, {"UserData": encoded}):
         yield
@@ -199,6 +229,5 @@ def resume(cluster: Cluster) -> None:
     """Resume launches in the workers' group, and delete the tags about the suspension."""
     resume_launch(cluster)
     tag = {"ResourceId": cluster.worker_group, "ResourceType": "auto-scaling-group"}
-    cluster.client("autoscaling").delete_tags(
-        Tags=[{**tag, "Key": key} for key in (SUSPENDED_UNTIL, SUSPENDED_BECAUSE)]
-    )
+    suspension_tags = [{**tag, "Key": key} for key in (SUSPENDED_UNTIL, SUSPENDED_BECAUSE)]
+    cluster.client("autoscaling").delete_tags(Tags=suspension_tags)

@@ -97,22 +97,37 @@ class News:
         self.events_delivered = 0
 
     def about(self, before: Before) -> None:
-        """Set the machine that leaves the cluster in this drill."""
+        """Set the machine that leaves the cluster in this drill.
+
+        Call this before the fault. If the timeline has not begun, it begins with the first event
+        about this machine.
+        """
         self._before = before
 
     def read(self) -> None:
+        """Add the events, joins and history entries since the last call to the timeline.
+
+        Nothing calls this in the background. So `launched`, `published_at` and `histories` change
+        only here. Joins and histories are read only after the timeline has begun.
+        """
         for line in self._log.new():
             if "published" in line:
-                self._on_published(datetime.fromisoformat(line["at"]), line["published"])
+                published_at = datetime.fromisoformat(line["at"])
+                self._on_published(published_at, line["published"])
             elif line["delivered"]["error"] is None:
                 self._on_delivered(line["delivered"])
         began_at = self._timeline.began_at
         if began_at:
             self._read_joins()
-            for machine in filter(None, (self._before.victim, *self.launched)):
+            machines = (self._before.victim, *self.launched)
+            for machine in filter(None, machines):
                 self._read_history(machine, began_at)
 
     def on_change(self, change: Change) -> None:
+        """Add a change that the witness has seen to the timeline, and pass it to all listeners.
+
+        This runs in the threads of the witness, and so do the listeners.
+        """
         if isinstance(change.of, SeenNode):
             self._on_node(change.of.name, change.at, change.before, change.after)
         elif isinstance(change.of, SeenRequest):
@@ -123,12 +138,19 @@ class News:
             listener(change)
 
     def _on_published(self, at: datetime, event: dict[str, Any]) -> None:
+        """Keep an event for its later delivery, and record it for each machine that it names."""
         self._events[event["id"]] = event
-        what = event["detail"].get("state") or event["detail-type"]
+        instance_state = event["detail"].get("state")
+        what = instance_state or event["detail-type"]
         for machine in machines_of(event):
             self._on_event(at, machine, what)
 
     def _on_event(self, at: datetime, machine: str, what: str) -> None:
+        """Add an event about one machine to the timeline.
+
+        `what` is the new state of the instance, such as `pending`, or else the type of the event.
+        Before the timeline has begun, events about other machines than the victim are ignored.
+        """
         of_victim = machine == self._before.victim
         if self._timeline.began_at is None:
             if not of_victim:
@@ -141,15 +163,27 @@ class News:
         self._timeline.add(at, "AWS", f"{machine}: {what}", milestone=milestone)
 
     def _event_milestone(self, machine: str, what: str) -> str | None:
+        """Return the milestone that this event reaches, or None.
+
+        The victim's state `shutting-down` has two meanings. After a terminate hook, the hook has
+        ended, which is `let_go`. Otherwise, after an interruption warning, EC2 has interrupted the
+        instance, which is `taken`.
+        """
         if machine != self._before.victim:
-            return _LAUNCH_MILESTONES.get(what) if machine in self.launched else None
+            if machine in self.launched:
+                return _LAUNCH_MILESTONES.get(what)
+            return None
         if what != "shutting-down":
             return _VICTIM_MILESTONES.get(what)
-        if "held" in self._timeline.milestones:
+        reached = self._timeline.milestones
+        if "held" in reached:
             return "let_go"
-        return "taken" if "warned" in self._timeline.milestones else None
+        if "warned" in reached:
+            return "taken"
+        return None
 
     def _on_delivered(self, delivery: dict[str, Any]) -> None:
+        """Count and record the delivery of an event about the victim. Ignore other deliveries."""
         event = self._events.get(delivery["event_id"])
         if event is None or self._before.victim not in machines_of(event):
             return
@@ -178,36 +212,54 @@ class News:
                 issued_at = datetime.fromisoformat(item["issued_at"]["S"])
                 self._timeline.add(issued_at, "join", f"{machine} issued", milestone="minted")
             if state != "issued":
-                because = f": {item['ended_because']['S']}" if "ended_because" in item else ""
-                self._timeline.note(f"{machine} {state}{because}", source="join")
+                what = f"{machine} {state}"
+                if "ended_because" in item:
+                    reason = item["ended_because"]["S"]
+                    what += f": {reason}"
+                self._timeline.note(what, source="join")
 
     def _read_history(self, machine: str, began_at: datetime) -> None:
+        """Add the new entries of a machine's history to `histories` and to the timeline.
+
+        The sort key of an entry is its time. Entries from before `began_at` belong to earlier
+        drills.
+        """
         for item in self._query(f"history#{machine}"):
             key = item["sk"]["S"]
             at = datetime.fromisoformat(key)
-            if at < began_at or (machine, key) in self._history_read:
+            was_read = (machine, key) in self._history_read
+            if at < began_at or was_read:
                 continue
             self._history_read.add((machine, key))
             entry = json.loads(item["entry"]["S"])
-            self.histories[machine].append({"at": key, **entry})
+            dated_entry = {"at": key, **entry}
+            self.histories[machine].append(dated_entry)
             for step in entry.get("steps", ()):
                 self._on_step(machine, step)
             if "gave_up" in entry:
-                self._timeline.add(at, "pass", f"{machine} given up: {entry['gave_up']}")
+                what = f"{machine} given up: {entry['gave_up']}"
+                self._timeline.add(at, "pass", what)
             if "verdict" in entry:
-                then = f", then: {entry['then']}" if entry.get("then") else ""
-                what = f"{machine} {entry['verdict']} ({entry['reason']}){then}"
+                what = f"{machine} {entry['verdict']} ({entry['reason']})"
+                if entry.get("then"):
+                    what += f", then: {entry['then']}"
                 self._timeline.add(at, "pass", what)
 
     def _on_step(self, machine: str, step: dict[str, str]) -> None:
+        """Add a step of Regrow to the timeline. Repair steps are milestones only for the victim."""
         of_victim = machine == self._before.victim
         milestones = _VICTIM_STEP_MILESTONES if of_victim else _STEP_MILESTONES
         name = step["step"]
         what = f"{machine} {name}: {step['reason']}"
         at = datetime.fromisoformat(step["at"])
-        self._timeline.add(at, "step", what, milestone=milestones.get(name))
+        milestone = milestones.get(name)
+        self._timeline.add(at, "step", what, milestone=milestone)
 
     def _on_node(self, name: str, at: datetime, before: Any, after: Any) -> None:
+        """Add the changes of any Node to the timeline.
+
+        `before` and `after` are each a SeenNode or None, as in `Change`.
+        """
         is_new = name not in self._old_nodes
         is_victim = name == self._before.victim
         for what, milestone in _node_changes(before, after):
@@ -217,23 +269,36 @@ class News:
             self._timeline.add(at, "Node", f"{name} {what}", milestone=reached)
 
     def _on_request(self, at: datetime, before: Any, after: Any) -> None:
+        """Add the changes of a certificate request to the timeline, except for its deletion.
+
+        `before` and `after` are each a SeenRequest or None. Requests of Nodes from before the drill
+        reach no milestone.
+        """
         if after is None:
             return
         kind = "serving" if after.serving else "client"
         is_new = after.node not in self._old_nodes
         for change, milestone in _request_changes(before, after):
             what = f"{kind} certificate of {after.node} ({after.name}) {change}"
-            self._timeline.add(at, "cert", what, milestone=milestone if is_new else None)
+            reached = milestone if is_new else None
+            self._timeline.add(at, "cert", what, milestone=reached)
 
     def _on_pod(self, pod: SeenPod, at: datetime, before: Any) -> None:
+        """Add an eviction from the victim to the timeline, and check the milestones about pods.
+
+        - `drained` is reached after an eviction, when the victim has no unfinished pod left.
+        - `pods_ready` is reached when all pods of the workload are Ready on other machines.
+        """
         victim = self._before.victim
         if not victim:
             return
-        if pod.node == victim and pod.evicted and not (before and before.evicted):
+        was_evicted = before and before.evicted
+        if pod.node == victim and pod.evicted and not was_evicted:
             self._timeline.add(at, "pods", f"{pod.name} is evicted", milestone="evicted")
         milestones = self._timeline.milestones
         pods = self._witness.pods
-        is_empty = victim not in {other.node for other in pods.values() if not other.finished}
+        nodes_with_pods = {other.node for other in pods.values() if not other.finished}
+        is_empty = victim not in nodes_with_pods
         if is_empty and "evicted" in milestones and "drained" not in milestones:
             self._timeline.add(at, "pods", f"none is left on {victim}", milestone="drained")
         if "pods_ready" not in milestones and not pods_missing(self._before, pods):
@@ -242,6 +307,11 @@ class News:
 
 
 def _node_changes(before: SeenNode | None, after: SeenNode | None) -> Changes:
+    """Yield what has changed between two states of a Node, such as `("is Ready", "ready")`.
+
+    A new Node is compared with a blank Node that is not Ready. So its first state can yield several
+    changes.
+    """
     if after is None:
         yield "is gone", "node_gone"
         return
@@ -265,6 +335,11 @@ def _node_changes(before: SeenNode | None, after: SeenNode | None) -> Changes:
 
 
 def _request_changes(before: SeenRequest | None, after: SeenRequest) -> Changes:
+    """Yield that a request was sent, approved or denied, each with its milestone or None.
+
+    A new request is compared with a pending one. So an approval in its first state is also
+    reported.
+    """
     if before is None:
         yield "is asked for", "requested_serving" if after.serving else "requested"
         before = replace(after, approved_because=None, denied=False)
@@ -276,14 +351,23 @@ def _request_changes(before: SeenRequest | None, after: SeenRequest) -> Changes:
 
 
 def machines_of(event: dict[str, Any]) -> tuple[str, ...]:
-    """Return the machines that an event is about. An event of AWS Health can name several."""
+    """Return the machines that an event is about. An event of AWS Health can name several.
+
+    The result is empty for an event that names no machine.
+    """
     detail = event["detail"]
     machine = detail.get("instance-id") or detail.get("EC2InstanceId")
     if machine:
         return (machine,)
-    return tuple(entity["entityValue"] for entity in detail.get("affectedEntities", ()))
+    entities = detail.get("affectedEntities", ())
+    return tuple(entity["entityValue"] for entity in entities)
 
 
 def steps_of(history: Sequence[Mapping[str, Any]]) -> tuple[str, ...]:
-    """Return the steps in a machine's history, in order of time."""
-    return tuple(step["step"] for entry in history for step in entry.get("steps", ()))
+    """Return the names of the steps in a machine's history, in order of time.
+
+    `history` is a value of `News.histories`. Example of a result:
+    `("NoteDoubt", "RestartService")`.
+    """
+    steps = [step for entry in history for step in entry.get("steps", ())]
+    return tuple(step["step"] for step in steps)

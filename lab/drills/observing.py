@@ -25,14 +25,19 @@ _STEPS_OF_UNINSTALL = ("] deleting stack", "] chalice: Deleting", "] rights in t
 
 
 def observe_only(drill: ExistingDrill) -> None:
-    """Install Regrow, lose workers, and see that Regrow changes nothing."""
+    """Install Regrow, lose workers, and see that Regrow changes nothing.
+
+    The drill also kills `regrow install` and `regrow uninstall` after several of their steps. The
+    last run of each command must still finish the work.
+    """
     for step in _STEPS_OF_INSTALL:
         drill.kill_after(step, "install", "--yes")
     install(drill)
     changes: list[Change] = []
     witness = Witness(drill.cluster.kubeconfig, tell=changes.append)
     witness.start()
-    aws_log = AwsLog(drill.cluster.world.place.log / "aws.log")
+    log_directory = drill.cluster.world.place.log
+    aws_log = AwsLog(log_directory / "aws.log")
     try:
         _lose_workers(drill)
     finally:
@@ -46,7 +51,11 @@ def observe_only(drill: ExistingDrill) -> None:
 
 
 def _lose_workers(drill: ExistingDrill) -> None:
-    """Kill one worker, scale the other one in, and interrupt the successor of the first."""
+    """Kill one worker, scale the other one in, and interrupt the successor of the first.
+
+    The launch template first gets a version for Spot, because only a Spot instance can be
+    interrupted.
+    """
     drill.cluster.client("ec2").create_launch_template_version(
         LaunchTemplateName=plain.GROUP,
         SourceVersion="1",
@@ -69,12 +78,19 @@ def _lose_workers(drill: ExistingDrill) -> None:
     interrupt(drill.cluster, [successor])
     _expect_step(drill, successor, "Cordon", "drain the interrupted Spot worker")
     drill.check("a sweep has found the dead worker, too", lambda: drill.swept_about(killed))
-    drill.timeline.note(drill.regrow("history").strip())
+    history = drill.regrow("history")
+    drill.timeline.note(history.strip())
 
 
 def _expect_step(drill: ExistingDrill, machine: str, step: str, words: str) -> None:
+    """Wait until the machine's history has a step that Regrow would have taken.
+
+    `step` is the name in the history, such as `Fence`. `words` describes the step in the finding.
+    """
+
     def is_recorded() -> bool:
-        report = json.loads(drill.regrow("history", machine, "-o", "json"))
+        history_json = drill.regrow("history", machine, "-o", "json")
+        report = json.loads(history_json)
         return any(step in observation["steps"] for observation in report["observed"])
 
     drill.check(f"the history says that Regrow would {words}", is_recorded)

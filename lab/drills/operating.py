@@ -39,14 +39,18 @@ def host_is_mended(cluster: Cluster, machine: str) -> None:
 def order(cluster: Cluster, path: str, body: dict[str, Any]) -> dict[str, Any]:
     """Send a request that only the simulated AWS knows. Raise WorldError if it refuses.
 
+    `body` is sent as JSON, and its key `do` names the action. The result is the JSON of the answer.
     The requests are in maintenance_api.py and hosts_api.py in lab/cloud/compute.
     """
     meta = cluster.client("ec2").meta
     url = f"{meta.endpoint_url}{path}"
-    signed = AWSRequest("POST", url, data=json.dumps(body).encode())
+    payload = json.dumps(body).encode()
+    signed = AWSRequest("POST", url, data=payload)
     # Any key works, because the simulated AWS does not check signatures. A key that belongs to no
     # role has the rights of the account's administrator.
-    SigV4Auth(Credentials("drill", "drill"), "ec2", meta.region_name).add_auth(signed)
+    credentials = Credentials("drill", "drill")
+    signer = SigV4Auth(credentials, "ec2", meta.region_name)
+    signer.add_auth(signed)
     headers = dict(signed.headers)
     request = urllib.request.Request(url, signed.data, headers, method="POST")  # noqa: S310
     try:

@@ -27,18 +27,26 @@ _SUMMARY = (
 
 
 def drill_page(record: Mapping[str, Any]) -> Page:
-    """Return the page of a record that `run` has made."""
+    """Return the page of a record that `run` has made.
+
+    The summary and the phases leave out the milestones that the drill has not reached.
+    """
     result = "The cluster healed." if record["healed"] else "The cluster did not heal."
     reached = record["milestones"]
-    times = [f"{what} after {reached[name]:.0f} s." for name, what in _SUMMARY if name in reached]
+    times = []
+    for name, what in _SUMMARY:
+        if name in reached:
+            times.append(f"{what} after {reached[name]:.0f} s.")
     events = [Event(entry["s"], entry["who"], entry["what"]) for entry in record["timeline"]]
     checks = [
         (finding["promise"], finding["kept"], finding["seen"]) for finding in record["findings"]
     ]
     alerts = [(alert["subject"], alert["text"]) for alert in record["alerts"]]
+    title = f"Drill {record['drill']}: {record['machine']}"
+    summary = " ".join([result, *times])
     return Page(
-        title=f"Drill {record['drill']}: {record['machine']}",
-        summary=" ".join([result, *times]),
+        title=title,
+        summary=summary,
         began_at="the first act of the drill",
         phases=tuple(_phases(reached)),
         events=tuple(events),
@@ -48,6 +56,10 @@ def drill_page(record: Mapping[str, Any]) -> Page:
 
 
 def _phases(milestones: Mapping[str, float]) -> Iterator[Phase]:
+    """Yield each phase of which both milestones were reached, the start before the end.
+
+    `milestones` has the seconds since the first action of the drill, by the name of the milestone.
+    """
     for name, start, end in _PHASES:
         if start not in milestones or end not in milestones:
             continue

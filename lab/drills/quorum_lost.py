@@ -32,8 +32,12 @@ RUN_BOOK = "regrow runbook etcd"
 class Lost:
     """The state some minutes after the quorum was lost.
 
-    `members` has the etcd members from the disk of the remaining control plane. `group` has the
-    lifecycle state of each machine in the group. `lost` has the killed machines.
+    - `survivor` is the remaining control plane.
+    - `members_before` has the etcd members before the kill.
+    - `members` has the etcd members from the disk of the survivor.
+    - `lost` has the killed machines.
+    - `group` has the lifecycle state of each machine in the group.
+    - `survivor_is_target` says that the survivor is in the API's target group and not draining.
     """
 
     survivor: str
@@ -48,23 +52,28 @@ class Lost:
 def judge_lost(lost: Lost) -> tuple[Finding, ...]:
     """Return findings that Regrow changed nothing and sent one alert."""
     ids_before = {member.id for member in lost.members_before}
-    changed = ids_before ^ {member.id for member in lost.members}
+    ids_now = {member.id for member in lost.members}
+    changed = ids_before ^ ids_now
     survivor = lost.group.get(lost.survivor)
     target = "a target" if lost.survivor_is_target else "no target"
     states = [f"{machine} {state}" for machine, state in sorted(lost.group.items())]
-    alerts = [alert for alert in lost.alerts if alert.name == QUORUM_LOST and alert.says(RUN_BOOK)]
+    about_quorum = [alert for alert in lost.alerts if alert.name == QUORUM_LOST]
+    with_run_book = [alert for alert in about_quorum if alert.says(RUN_BOOK)]
+    is_untouched = survivor == "InService" and lost.survivor_is_target
+    is_only_alert = len(with_run_book) == len(lost.alerts) == 1
+    subjects = "; ".join(alert.subject for alert in lost.alerts)
     return (
         judge_none("no member was removed or added", sorted(changed)),
         Finding(
             "the machine that is left was not touched",
-            survivor == "InService" and lost.survivor_is_target,
+            is_untouched,
             f"{lost.survivor} is {survivor or 'gone'}, {target} of the load balancer",
         ),
         Finding("no hook was completed", _hooks_wait(lost), ", ".join(states)),
         Finding(
             "the only alert reported the lost quorum and named the run-book",
-            len(alerts) == len(lost.alerts) == 1,
-            "; ".join(alert.subject for alert in lost.alerts) or "no alert",
+            is_only_alert,
+            subjects or "no alert",
         ),
     )
 
@@ -73,13 +82,17 @@ def _hooks_wait(lost: Lost) -> bool:
     """Return whether all killed machines and all replacements still wait in their hooks."""
     killed = {lost.group.get(machine) for machine in lost.lost}
     replacements = lost.group.keys() - {lost.survivor, *lost.lost}
-    return killed == {"Terminating:Wait"} and all(
-        lost.group[machine] == "Pending:Wait" for machine in replacements
-    )
+    if killed != {"Terminating:Wait"}:
+        return False
+    return all(lost.group[machine] == "Pending:Wait" for machine in replacements)
 
 
 def lose_the_quorum(drill: DrillContext) -> DrillResult:
-    """Kill both control planes without etcd's leader. The leader then steps down."""
+    """Kill both control planes without etcd's leader. The leader then steps down.
+
+    The drill waits for the alert, and then for WATCHED_S more. Only then does it check that nothing
+    has changed.
+    """
     with control_planes(drill) as planes:
         etcd = planes.etcd
         before = etcd.states[-1]
@@ -106,4 +119,5 @@ def lose_the_quorum(drill: DrillContext) -> DrillResult:
             "etcd had no quorum", etcd.last is None, "it has" if etcd.last else "no answer"
         )
         _, figures = planes.end_writing(None)
-    return DrillResult(victims[0], (no_quorum, *judge_lost(lost)), figures)
+    findings = (no_quorum, *judge_lost(lost))
+    return DrillResult(victims[0], findings, figures)

@@ -37,6 +37,16 @@ def run(
     """Prepare the cluster, run the drill, and return its record.
 
     `delayed_by_s` is additional time, for tests that delay the healing on purpose.
+
+    The record can be written as JSON. It has the figures of the drill, and these keys:
+
+    - `drill`, `at`, `delays` and `machine` say which drill ran, when it ended, and on what.
+    - `healed` says that every promise was kept.
+    - `milestones` has the seconds from the first action to each milestone that was reached.
+    - `findings` has `promise`, `kept` and `seen` for each promise.
+    - `timeline` has the entries of `Timeline.as_data`.
+    - `alerts` has the `subject` and the `text` of each alert.
+    - `explained` is Regrow's explanation of a cluster that should have healed but has not, or None.
     """
     aws_log = AwsLog(cluster.world.place.log / "aws.log")
     subscriber = Subscriber(
@@ -48,7 +58,8 @@ def run(
         with kind.groundwork(cluster, witness):
             prepare_workload(cluster, witness)
             timeline = Timeline(show)
-            news = News(cluster.world.place.log / "events.log", cluster.query, witness, timeline)
+            event_log = cluster.world.place.log / "events.log"
+            news = News(event_log, cluster.query, witness, timeline)
             drill = DrillContext(cluster, witness, timeline, news, subscriber, show, delayed_by_s)
             witness.tell = news.on_change
             result = kind.play(drill)
@@ -67,9 +78,11 @@ def run(
         subscriber.end()
     findings += (judge_denials(aws_log.lines()),)
     healed = all(finding.kept for finding in findings)
+    ended_at = datetime.now(UTC)
+    needs_no_explanation = healed or kind.ends_world
     return {
         "drill": kind.name,
-        "at": datetime.now(UTC).isoformat(timespec="seconds"),
+        "at": ended_at.isoformat(timespec="seconds"),
         "delays": cluster.delays,
         "machine": result.machine,
         "healed": healed,
@@ -78,13 +91,14 @@ def run(
         "findings": [asdict(finding) for finding in findings],
         "timeline": timeline.as_data(),
         "alerts": [{"subject": alert.subject, "text": alert.text} for alert in alerts],
-        "explained": None if healed or kind.ends_world else _explained(cluster),
+        "explained": None if needs_no_explanation else _explained(cluster),
     }
 
 
 def _explained(cluster: Cluster) -> str:
     """Return Regrow's own explanation of the cluster, which may say why a promise was not kept."""
     try:
-        return as_text(invoke_drill(cluster, {"do": "explain"}))
+        explanation = invoke_drill(cluster, {"do": "explain"})
+        return as_text(explanation)
     except WorldError as error:
         return str(error)

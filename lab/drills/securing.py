@@ -21,7 +21,13 @@ _OLD_VERSION, _NEWEST_VERSION = "1", "$Latest"
 
 
 def secure_the_joins(drill: ExistingDrill) -> None:
-    """Follow the instructions of `regrow secure-joins`, undo the change once, and finish it."""
+    """Follow the instructions of `regrow secure-joins`, undo the change once, and finish it.
+
+    1. Run the command, give the group the user data that it prints, and run the command again.
+    2. Undo the change with the old launch template, and then make the change again.
+    3. Run `--finish`. The API server must accept kubeadm's token before, and refuse it afterwards.
+    4. Check that `regrow uninstall` refuses. Undo everything, and then uninstall Regrow.
+    """
     install(drill)
     drill.regrow("heal", plain.GROUP, "--yes")
     advice = drill.regrow("secure-joins", plain.GROUP, "--yes", may_fail=True)
@@ -39,7 +45,8 @@ def secure_the_joins(drill: ExistingDrill) -> None:
     drill.regrow("secure-joins", plain.GROUP, "--yes")
 
     status = _status_with_old_token()
-    drill.findings.append(Finding("kubeadm's token is accepted", status != 401, f"{status}"))
+    is_accepted = status != 401
+    drill.findings.append(Finding("kubeadm's token is accepted", is_accepted, f"{status}"))
     drill.regrow("secure-joins", "--finish", "--yes")
     drill.check(
         "kubeadm's token is refused after --finish", lambda: _status_with_old_token() == 401
@@ -48,36 +55,48 @@ def secure_the_joins(drill: ExistingDrill) -> None:
 
     refusal = drill.regrow("uninstall", "--yes", may_fail=True)
     refused = "no new machine could join" in refusal
-    drill.findings.append(Finding("Regrow stays while machines need it", refused, refusal.strip()))
+    stays = Finding("Regrow stays while machines need it", refused, refusal.strip())
+    drill.findings.append(stays)
     drill.regrow("secure-joins", plain.GROUP, "--undo")
     _open_kubeadms_way_in(drill)
     _use_version(drill, _OLD_VERSION)
-    # All of them must leave the role that `uninstall` removes.
+    # Replace all workers, because they have the role that `uninstall` removes.
     for _ in drill.workers():
         _replace_a_worker(drill, "after the undo of --finish")
     uninstall(drill)
 
 
 def _open_kubeadms_way_in(drill: ExistingDrill) -> None:
-    """Run the commands that `regrow secure-joins --undo` names."""
+    """Run the commands that `regrow secure-joins --undo` names.
+
+    They run kubeadm on the control plane, so that workers can join with the old token again.
+    """
     of_address = [{"Name": "private-ip-address", "Values": [plain.CONTROL_PLANE]}]
     described = drill.cluster.client("ec2").describe_instances(Filters=of_address)
-    control_plane = described["Reservations"][0]["Instances"][0]["InstanceId"]
+    instance = described["Reservations"][0]["Instances"][0]
+    control_plane = instance["InstanceId"]
     run_in(drill.cluster, control_plane, "kubeadm", "init", "phase", "bootstrap-token")
     run_in(drill.cluster, control_plane, "kubeadm", "token", "create", plain.TOKEN, "--ttl", "0")
 
 
 def _replace_a_worker(drill: ExistingDrill, when: str) -> None:
-    _await_successor(drill, _terminate(drill), when)
+    """Terminate a worker, and add a finding that its successor joins."""
+    leaving = _terminate(drill)
+    _await_successor(drill, leaving, when)
 
 
 def _terminate(drill: ExistingDrill) -> str:
+    """Terminate the first worker without telling its group. Return its instance ID."""
     leaving = drill.workers()[0]
     drill.cluster.client("ec2").terminate_instances(InstanceIds=[leaving])
     return leaving
 
 
 def _await_successor(drill: ExistingDrill, leaving: str, when: str) -> None:
+    """Wait until the worker `leaving` is replaced and the group is complete. Add a finding.
+
+    `when` names the step of the drill in the promise, such as `after an undo`.
+    """
     drill.check(
         f"a worker that is launched {when} joins",
         lambda: leaving not in drill.workers() and drill.is_whole(),
@@ -85,30 +104,41 @@ def _await_successor(drill: ExistingDrill, leaving: str, when: str) -> None:
 
 
 def _follow(drill: ExistingDrill, advice: str) -> None:
-    """Make the API call of the AWS command that `regrow secure-joins` has printed."""
+    """Make the API call of the AWS command that `regrow secure-joins` has printed.
+
+    `advice` is the whole output. The command must be on one line, and each option must have one
+    value.
+    """
     command = next(line for line in advice.splitlines() if line.startswith(_CHANGE))
     words = shlex.split(command.removeprefix(_CHANGE))
-    options = dict(zip(words[::2], words[1::2], strict=True))
+    option_names = words[::2]
+    option_values = words[1::2]
+    options = dict(zip(option_names, option_values, strict=True))
+    template_data = json.loads(options["--launch-template-data"])
     drill.cluster.client("ec2").create_launch_template_version(
         LaunchTemplateId=options["--launch-template-id"],
         SourceVersion=options["--source-version"],
-        LaunchTemplateData=json.loads(options["--launch-template-data"]),
+        LaunchTemplateData=template_data,
     )
     drill.timeline.note("the group has new user data")
 
 
 def _use_version(drill: ExistingDrill, version: str) -> None:
+    """Let the workers' group launch new machines from this version of its launch template."""
+    template = {"LaunchTemplateName": plain.GROUP, "Version": version}
     drill.cluster.client("autoscaling").update_auto_scaling_group(
         AutoScalingGroupName=plain.GROUP,
-        LaunchTemplate={"LaunchTemplateName": plain.GROUP, "Version": version},
+        LaunchTemplate=template,
     )
 
 
 def _status_with_old_token() -> int:
     """Return the HTTP status of a request to the API server with kubeadm's first token."""
+    url = f"https://{plain.CONTROL_PLANE}:6443/api/v1/nodes"
+    headers = {"Authorization": f"Bearer {plain.TOKEN}"}
     request = Request(
-        f"https://{plain.CONTROL_PLANE}:6443/api/v1/nodes",
-        headers={"Authorization": f"Bearer {plain.TOKEN}"},
+        url,
+        headers=headers,
     )
     unverified = ssl._create_unverified_context()  # noqa: S323 - as the join script does
     try:

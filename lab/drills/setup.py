@@ -52,7 +52,8 @@ def one_spot_worker(cluster: Cluster, witness: Witness) -> Iterator[None]:
     """Replace one worker by a Spot instance. At the end, replace all Spot instances."""
     try:
         with spot_workers(cluster):
-            replace(cluster, witness, min(cluster.members()[0]))
+            workers, _ = cluster.members()
+            replace(cluster, witness, min(workers))
         yield
     finally:
         for machine in spot_members(cluster):
@@ -87,10 +88,12 @@ def default_balancing(cluster: Cluster, _witness: Witness) -> Iterator[None]:
 def _set_balancing(
     targets: Targets, checks: Mapping[str, int], attributes: Mapping[str, str]
 ) -> None:
+    """Set the health checks and the attributes of a target group, both by their API names."""
     targets.client.modify_target_group(TargetGroupArn=targets.arn, **checks)
+    pairs = [{"Key": key, "Value": value} for key, value in attributes.items()]
     targets.client.modify_target_group_attributes(
         TargetGroupArn=targets.arn,
-        Attributes=[{"Key": key, "Value": value} for key, value in attributes.items()],
+        Attributes=pairs,
     )
 
 
@@ -105,8 +108,9 @@ def replace(
 def spot_members(cluster: Cluster) -> list[str]:
     """Return the workers that are Spot instances."""
     members, _ = cluster.members()
+    descriptions = instances(cluster, list(members))
     return sorted(
         instance["InstanceId"]
-        for instance in instances(cluster, list(members))
+        for instance in descriptions
         if instance.get("InstanceLifecycle") == "spot"
     )

@@ -35,13 +35,12 @@ print(ask(roles + named, X_aws_ec2_metadata_token=token))
 
 
 def run_in(cluster: Cluster, machine: str, *argv: str) -> str:
-    """Run a command as root in the machine, and return its output."""
+    """Run a command as root in the machine, and return its output. Raise WorldError if it fails."""
     command = cluster.world.machine_command(machine, argv)
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
-        raise WorldError(
-            f"{argv[0]} in {machine} ended with {done.returncode}: {done.stderr.strip()}"
-        )
+        error = done.stderr.strip()
+        raise WorldError(f"{argv[0]} in {machine} ended with {done.returncode}: {error}")
     return done.stdout
 
 
@@ -58,6 +57,7 @@ def aws_as(cluster: Cluster, machine: str, service: str) -> Any:
 
 
 def client_with(service: str, key: str, secret: str, token: str) -> Any:
+    """Return a boto3 client with these temporary credentials. It does not retry failed requests."""
     return boto3.client(
         service,
         aws_access_key_id=key,
@@ -68,25 +68,30 @@ def client_with(service: str, key: str, secret: str, token: str) -> Any:
 
 
 def bundle_name(cluster: Cluster, machine: str) -> str:
+    """Return the name of the machine's join bundle in the Parameter Store."""
     return f"/regrow/{cluster.name}/join/{machine}"
 
 
 def bundle_of(cluster: Cluster, machine: str) -> dict[str, str]:
-    """Read the machine's join bundle with the machine's own credentials."""
+    """Read the machine's join bundle with the machine's own credentials.
+
+    `with_token` needs its keys `server`, `ca_data` and `token`.
+    """
     ssm = aws_as(cluster, machine, "ssm")
-    answer = ssm.get_parameter(Name=bundle_name(cluster, machine), WithDecryption=True)
-    bundle: dict[str, str] = json.loads(answer["Parameter"]["Value"])
+    parameter_name = bundle_name(cluster, machine)
+    answer = ssm.get_parameter(Name=parameter_name, WithDecryption=True)
+    bundle_json = answer["Parameter"]["Value"]
+    bundle: dict[str, str] = json.loads(bundle_json)
     return bundle
 
 
 def connection(server: str, ca_data: str, user: dict[str, str]) -> client.ApiClient:
     """Return a client of the API server. `user` has credentials in the format of a kubeconfig."""
+    cluster = {"server": server, "certificate-authority-data": ca_data}
     kubeconfig = {
         "current-context": "it",
         "contexts": [{"name": "it", "context": {"cluster": "it", "user": "it"}}],
-        "clusters": [
-            {"name": "it", "cluster": {"server": server, "certificate-authority-data": ca_data}}
-        ],
+        "clusters": [{"name": "it", "cluster": cluster}],
         "users": [{"name": "it", "user": user}],
     }
     return config.new_client_from_config_dict(kubeconfig)
@@ -94,7 +99,8 @@ def connection(server: str, ca_data: str, user: dict[str, str]) -> client.ApiCli
 
 def with_token(bundle: dict[str, str]) -> client.ApiClient:
     """Return a client of the API server with the token in the bundle."""
-    return connection(bundle["server"], bundle["ca_data"], {"token": bundle["token"]})
+    user = {"token": bundle["token"]}
+    return connection(bundle["server"], bundle["ca_data"], user)
 
 
 def with_new_token(bundle: dict[str, str]) -> client.ApiClient:
@@ -127,13 +133,13 @@ def send(
 ) -> str:
     """Request a certificate, and return the name of the request.
 
-    Raise ApiException if the API server refuses it.
+    `csr` is PEM in base64. Without a `name`, the API server makes a name that begins with
+    `hostile-`. Raise ApiException if the API server refuses the request.
     """
     spec = {"request": csr, "signerName": signer, "usages": list(usages)}
     metadata = {"name": name} if name else {"generateName": "hostile-"}
-    request = client.CertificatesV1Api(api).create_certificate_signing_request(
-        {"metadata": metadata, "spec": spec}
-    )
+    certificates = client.CertificatesV1Api(api)
+    request = certificates.create_certificate_signing_request({"metadata": metadata, "spec": spec})
     return str(request.metadata.name)
 
 
@@ -144,4 +150,5 @@ def forget_abandoned(cluster: Cluster) -> None:
     """
     for item in cluster.query("abandoned"):
         key = {"pk": item["pk"], "sk": item["sk"]}
-        cluster.client("dynamodb").delete_item(TableName=f"regrow-{cluster.name}", Key=key)
+        table = f"regrow-{cluster.name}"
+        cluster.client("dynamodb").delete_item(TableName=table, Key=key)

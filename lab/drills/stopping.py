@@ -34,7 +34,13 @@ BACK_WITHIN_S = 180.0
 
 @dataclass(frozen=True)
 class Stopped:
-    """The state of a stopped machine. `node` is None if the machine has no Node."""
+    """The state of a stopped machine.
+
+    - `stopped_at` is the time of EC2's event, and `tainted_at` is when the witness saw the taint.
+    - `node` is None if the machine has no Node.
+    - `node_uid` is the uid of its Node before the stop. The Node must keep this uid.
+    - `serves` says that the machine is in its target group.
+    """
 
     stopped_at: datetime | None
     tainted_at: datetime | None
@@ -47,8 +53,10 @@ class Stopped:
 class Restarted:
     """The state of the machine after it was started again.
 
-    `serves` says that it is in its target group. `launched` has the machines that were launched
-    since the stop.
+    - `node_uid` is the uid of its Node before the stop.
+    - `pods` is the number of the workload's pods that are Ready on it.
+    - `serves` says that it is in its target group.
+    - `launched` has the machines that were launched since the stop.
     """
 
     node: SeenNode | None
@@ -107,6 +115,7 @@ def judge_restarted(restarted: Restarted) -> tuple[Finding, ...]:
 
 
 def _is_clean(node: SeenNode | None) -> bool:
+    """Return whether the Node exists, is Ready, and has no change of Regrow left."""
     return node is not None and node.ready and node.untouched
 
 
@@ -122,11 +131,15 @@ def _marks_of(node: SeenNode | None, uid: str) -> str:
         "kept from load balancers": node.excluded,
     }
     marks = [name for name, applies in unusual.items() if applies]
-    return ", ".join([*marks, *node.marks]) or "Ready and clean"
+    marks.extend(node.marks)
+    return ", ".join(marks) or "Ready and clean"
 
 
 def stop_and_start(drill: DrillContext) -> DrillResult:
-    """Stop and start a worker with calls to EC2. Its group must not replace it in between."""
+    """Stop and start a worker with calls to EC2. Its group must not replace it in between.
+
+    At the end, the drill restarts the workload, to see that the machine gets pods again.
+    """
     cluster = drill.cluster
     ec2 = cluster.client("ec2")
     members, _ = cluster.members()
@@ -135,11 +148,13 @@ def stop_and_start(drill: DrillContext) -> DrillResult:
     drill.news.about(before)
     with target_group(cluster) as targets, not_replaced(cluster):
         wait_for("the machine in its target group", lambda: machine in targets.machines())
-        drill.show(f"stopping {machine}, which runs {len(before.pods)} of the pods")
+        pod_count = len(before.pods)
+        drill.show(f"stopping {machine}, which runs {pod_count} of the pods")
         drill.timeline.begin()
         ec2.stop_instances(InstanceIds=[machine])
 
         def judge_stop() -> tuple[Finding, ...]:
+            """Check that the machine is out of service and that its pods run elsewhere."""
             stopped = Stopped(
                 stopped_at=drill.timeline.milestones.get("stopped"),
                 tainted_at=drill.timeline.milestones.get("tainted"),
@@ -159,6 +174,7 @@ def stop_and_start(drill: DrillContext) -> DrillResult:
         cluster.kubectl("rollout", "status", "deployment/web", "--timeout=180s")
 
         def judge_start() -> tuple[Finding, ...]:
+            """Check that the machine gets pods and requests, and that the cluster is complete."""
             restarted = Restarted(
                 node=drill.witness.nodes.get(machine),
                 node_uid=before.node_uid,
@@ -180,13 +196,17 @@ def stop_and_start(drill: DrillContext) -> DrillResult:
 
 
 def _judge_node(drill: DrillContext, before: Before) -> Finding:
+    """Return a finding that the victim's Node is Ready and has no change of Regrow left."""
     node = drill.witness.nodes.get(before.victim)
-    return Finding("it came back by itself", _is_clean(node), _marks_of(node, before.node_uid))
+    seen = _marks_of(node, before.node_uid)
+    return Finding("it came back by itself", _is_clean(node), seen)
 
 
 def _ready_pods_on(drill: DrillContext, machine: str) -> int:
+    """Return how many pods of the workload are Ready on this machine."""
     pods = drill.witness.pods.values()
-    return sum(pod.ready and pod.node == machine and pod.app == WORKLOAD_APP for pod in pods)
+    on_machine = [pod for pod in pods if pod.node == machine]
+    return sum(pod.ready and pod.app == WORKLOAD_APP for pod in on_machine)
 
 
 def not_replaced(cluster: Cluster) -> AbstractContextManager[None]:

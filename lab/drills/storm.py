@@ -46,26 +46,34 @@ class Storm:
 
     @property
     def waits_s(self) -> list[float]:
-        """The seconds from each event to the cordon, in ascending order."""
+        """The seconds from each event to the cordon, in ascending order.
+
+        A machine is left out until both of its times are known.
+        """
         machines = self.warned_at.keys() & self.cordoned_at.keys()
         waits = [self.cordoned_at[machine] - self.warned_at[machine] for machine in machines]
         return sorted(wait.total_seconds() for wait in waits)
 
 
 def judge_storm(storm: Storm, machines: int, pods_left: int) -> tuple[Finding, ...]:
-    """Return findings that all machines were cordoned in time and are empty."""
+    """Return findings that all machines were cordoned in time and are empty.
+
+    `machines` is the number of interrupted instances. `pods_left` counts the pods on all of them.
+    """
     waits_s = storm.waits_s
     all_seen = len(waits_s) == machines
     p50_s = percentile(waits_s, 50)
     p99_s = percentile(waits_s, 99)
+    in_time = all_seen and p99_s is not None and p99_s <= CORDONED_WITHIN_S
+    percentiles = f"p50 {p50_s:.1f} s, p99 {p99_s:.1f} s" if waits_s else "none yet"
     return (
         Finding(
             "every machine was announced and is cordoned", all_seen, f"{len(waits_s)} of {machines}"
         ),
         Finding(
             f"99 of 100 were cordoned within {CORDONED_WITHIN_S:.0f} s of their event",
-            all_seen and p99_s is not None and p99_s <= CORDONED_WITHIN_S,
-            f"p50 {p50_s:.1f} s, p99 {p99_s:.1f} s" if waits_s else "none yet",
+            in_time,
+            percentiles,
         ),
         Finding("none of their pods is left on them", pods_left == 0, f"{pods_left} left"),
     )
@@ -79,11 +87,16 @@ def percentile(values: Sequence[float], share: int) -> float | None:
     if not values:
         return None
     rank = math.ceil(len(values) * share / 100)
-    return sorted(values)[max(0, rank - 1)]
+    ascending = sorted(values)
+    return ascending[max(0, rank - 1)]
 
 
 def interrupt_many(drill: DrillContext, machines: int = MACHINES) -> DrillResult:
-    """Interrupt all machines at once, and wait until each is cordoned and empty."""
+    """Interrupt all machines at once, and wait until each is cordoned and empty.
+
+    The figures have the times from the warning to the cordon. They also describe the invocations of
+    `intake` and `remediate` since the event rules were enabled.
+    """
     cluster = drill.cluster
     cordoned_at: dict[str, datetime] = {}
     with spot_crowd(cluster, machines) as (workers, enable_rules), workers.beating():
@@ -95,6 +108,7 @@ def interrupt_many(drill: DrillContext, machines: int = MACHINES) -> DrillResult
         interrupt(cluster, workers.machines)
 
         def storm() -> Storm:
+            """Return the warnings and the cordons that have been seen so far."""
             published_at = drill.news.published_at.items()
             warned_at = {machine: at for (machine, what), at in published_at if what == WARNING}
             return Storm(warned_at, cordoned_at)
@@ -103,10 +117,11 @@ def interrupt_many(drill: DrillContext, machines: int = MACHINES) -> DrillResult
             lambda: judge_storm(storm(), machines, _pods_left(workers)), within_s=EMPTY_WITHIN_S
         )
         waits_s = storm().waits_s
+        longest_wait_s = waits_s[-1] if waits_s else None
         figures: dict[str, float | None] = {
             "warned_to_cordoned_p50_s": percentile(waits_s, 50),
             "warned_to_cordoned_p99_s": percentile(waits_s, 99),
-            "warned_to_cordoned_most_s": waits_s[-1] if waits_s else None,
+            "warned_to_cordoned_most_s": longest_wait_s,
         }
         for name, size in log_sizes.items():
             runs = _invocations(cluster, name, size)
@@ -172,28 +187,38 @@ def _record_cordons(cordoned_at: dict[str, datetime]) -> Callable[[Change], None
 
 
 def _recorded(cluster: Cluster) -> set[str]:
-    return {item["sk"]["S"] for item in cluster.query("machine")}
+    """Return the machines that have a record in Regrow's table."""
+    records = cluster.query("machine")
+    return {item["sk"]["S"] for item in records}
 
 
 def _pods_left(workers: Crowd) -> int:
+    """Return how many pods of the fake machines still exist."""
     pods = workers.core.list_namespaced_pod(NAMESPACE, _preload_content=False)
-    return len(json.loads(pods.data)["items"])
+    pod_list = json.loads(pods.data)
+    return len(pod_list["items"])
 
 
 def _log(cluster: Cluster, function: str) -> Path:
-    return cluster.world.place.log / "functions" / f"{cluster.function(function)}.log"
+    """Return the path of a function's log. `function` is the short name, such as `intake`."""
+    directory = cluster.world.place.log / "functions"
+    full_name = cluster.function(function)
+    return directory / f"{full_name}.log"
 
 
 def _log_size(cluster: Cluster, function: str) -> int:
+    """Return the size of the function's log in bytes, or 0 if there is no log yet."""
     log = _log(cluster, function)
     return log.stat().st_size if log.exists() else 0
 
 
 def _invocations(cluster: Cluster, function: str, since: int) -> Invocations:
+    """Return the invocations in the function's log after the byte offset `since`."""
     path = _log(cluster, function)
     if not path.exists():
         # The function was never invoked.
         return Invocations()
     with path.open("rb") as log:
         log.seek(since)
-        return read_invocations(log.read().decode(errors="replace").splitlines())
+        text = log.read().decode(errors="replace")
+        return read_invocations(text.splitlines())

@@ -26,10 +26,14 @@ class Targets:
 
     def machines(self) -> set[str]:
         """Return the machines that get requests. A draining target gets none."""
-        return {machine for machine, state in self.states().items() if state != "draining"}
+        states = self.states()
+        return {machine for machine, state in states.items() if state != "draining"}
 
     def states(self) -> dict[str, str]:
-        """Return the health of each target, including draining targets."""
+        """Return the health of each target, including draining targets.
+
+        Example: `{"i-0abc": "healthy", "i-0def": "draining"}`.
+        """
         described = self.client.describe_target_health(TargetGroupArn=self.arn)
         targets = described["TargetHealthDescriptions"]
         return {target["Target"]["Id"]: target["TargetHealth"]["State"] for target in targets}
@@ -37,9 +41,8 @@ class Targets:
 
 def api_targets(cluster: Cluster) -> Targets:
     """Return the target group of the API servers, as the cluster's stack names it."""
-    described = cluster.client("cloudformation").describe_stacks(
-        StackName=f"regrow-{cluster.name}-cluster"
-    )
+    stack_name = f"regrow-{cluster.name}-cluster"
+    described = cluster.client("cloudformation").describe_stacks(StackName=stack_name)
     (stack,) = described["Stacks"]
     outputs = {output["OutputKey"]: output["OutputValue"] for output in stack["Outputs"]}
     return Targets(cluster.client("elbv2"), outputs["ApiTargetGroupArn"])
@@ -48,13 +51,17 @@ def api_targets(cluster: Cluster) -> Targets:
 def vpc_id(cluster: Cluster) -> str:
     """Return the VPC of the world."""
     of_world = {"Name": "tag:Name", "Values": ["regrow"]}
-    vpcs = cluster.client("ec2").describe_vpcs(Filters=[of_world])["Vpcs"]
+    ec2 = cluster.client("ec2")
+    vpcs = ec2.describe_vpcs(Filters=[of_world])["Vpcs"]
     return str(vpcs[0]["VpcId"])
 
 
 @contextmanager
 def target_group(cluster: Cluster) -> Iterator[Targets]:
-    """Attach the workers' group to a new target group while the block runs."""
+    """Attach the workers' group to a new target group while the block runs.
+
+    This does not wait for the registration. The caller waits until `machines()` has its workers.
+    """
     elb = cluster.client("elbv2")
     autoscaling = cluster.client("autoscaling")
     created = elb.create_target_group(
@@ -91,19 +98,23 @@ class Deregistrations:
 def deregistrations(targets: Targets, machines: Iterable[str]) -> Iterator[Deregistrations]:
     """Record when each of these machines stops getting requests from the load balancer.
 
-    A separate thread checks this often, because the next event can follow very soon.
+    A separate thread checks this often, because the next event can follow very soon. It fills the
+    yielded object while the block runs. A machine has no entry there until it has left the target
+    group.
     """
     deregistered = Deregistrations()
     registered = set(machines)
     stop = threading.Event()
 
     def check() -> None:
+        """Poll the target group until all machines have left it or the block ends."""
         last_in_at = datetime.now(UTC)
         while registered and not stop.is_set():
             checked_at = datetime.now(UTC)
             gone = registered - targets.machines()
             deregistered.last_in_at.update(dict.fromkeys(gone, last_in_at))
-            deregistered.seen_at.update(dict.fromkeys(gone, datetime.now(UTC)))
+            seen_at = datetime.now(UTC)
+            deregistered.seen_at.update(dict.fromkeys(gone, seen_at))
             registered.difference_update(gone)
             last_in_at = checked_at
             stop.wait(_CHECK_EVERY_S)

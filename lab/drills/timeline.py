@@ -87,6 +87,9 @@ class Entry:
 class Timeline:
     """Collects the entries and the milestones of a drill.
 
+    A milestone is a named moment, such as `cordoned`. Findings and figures are based on their
+    times.
+
     Several threads can add entries. Entries before `begin` are shown when the drill begins.
     """
 
@@ -121,6 +124,10 @@ class Timeline:
                 self._show(entry)
 
     def seconds(self, at: datetime) -> float:
+        """Return the seconds from the first action to `at`. They are negative for an earlier time.
+
+        Raise ValueError if the drill has not begun.
+        """
         if self.began_at is None:
             raise ValueError("the drill has not begun")
         return round((at - self.began_at).total_seconds(), 2)
@@ -138,7 +145,10 @@ class Timeline:
             }
 
     def between(self, first: str, second: str) -> float | None:
-        """Return the seconds from one milestone to another, or None if one was not reached."""
+        """Return the seconds from one milestone to another, or None if one was not reached.
+
+        The result is negative if `second` was reached before `first`.
+        """
         with self._lock:
             started_at = self.milestones.get(first)
             ended_at = self.milestones.get(second)
@@ -147,7 +157,10 @@ class Timeline:
         return round((ended_at - started_at).total_seconds(), 2)
 
     def as_data(self) -> list[dict[str, Any]]:
-        """Return the entries in order of time, or none if the drill has not begun."""
+        """Return the entries in order of time, or none if the drill has not begun.
+
+        Example of an entry: `{"s": 1.25, "who": "Node", "what": "i-0abc is cordoned"}`.
+        """
         if self.began_at is None:
             return []
         with self._lock:
@@ -158,7 +171,8 @@ class Timeline:
             ]
 
     def _show(self, entry: Entry) -> None:
-        self.show(f"{self.seconds(entry.at):+8.2f} s  {entry.who:<6} {entry.what}")
+        at_s = self.seconds(entry.at)
+        self.show(f"{at_s:+8.2f} s  {entry.who:<6} {entry.what}")
 
 
 @dataclass
@@ -178,6 +192,7 @@ class Tail:
         with self.path.open("rb") as file:
             file.seek(self._read_bytes)
             text = file.read()
-        complete = text[: text.rfind(b"\n") + 1]
+        complete_bytes = text.rfind(b"\n") + 1
+        complete = text[:complete_bytes]
         self._read_bytes += len(complete)
         return [json.loads(line) for line in complete.splitlines()]

@@ -45,17 +45,21 @@ LEASES = "kube-node-lease"
 def policy(cluster: Cluster, wanted: Mapping[str, str], *, group: str = "") -> Iterator[None]:
     """Set `regrow:` tags on an Auto Scaling group while the block runs.
 
+    `wanted` has the tags without their prefix. Example: `{"silent-after": "25"}` sets
+    `regrow:silent-after`.
+
     The default is the workers' group. Afterwards the group has its old tags again.
     """
     autoscaling = cluster.client("autoscaling")
     group = group or cluster.worker_group
     tags = {f"{TAG}{name}": value for name, value in wanted.items()}
-    before = {
-        tag["Key"]: tag["Value"] for tag in cluster.group(group)["Tags"] if tag["Key"] in tags
-    }
-    new = dict.fromkeys(tags.keys() - before.keys(), "")
+    group_tags = cluster.group(group)["Tags"]
+    before = {tag["Key"]: tag["Value"] for tag in group_tags if tag["Key"] in tags}
+    new_keys = tags.keys() - before.keys()
+    new = dict.fromkeys(new_keys, "")
 
     def on_group(tags: Mapping[str, str]) -> list[dict[str, Any]]:
+        """Return these tags in the format of the Auto Scaling API."""
         resource = {"ResourceId": group, "ResourceType": "auto-scaling-group"}
         return [
             {**resource, "Key": key, "Value": value, "PropagateAtLaunch": False}
@@ -78,7 +82,8 @@ def forget_tries(cluster: Cluster, machine: str) -> None:
     Regrow deletes it only after the machine has been healthy for ten minutes.
     """
     key = {"pk": {"S": "doubt"}, "sk": {"S": machine}}
-    cluster.client("dynamodb").delete_item(TableName=f"regrow-{cluster.name}", Key=key)
+    table = f"regrow-{cluster.name}"
+    cluster.client("dynamodb").delete_item(TableName=table, Key=key)
 
 
 @dataclass
@@ -92,8 +97,10 @@ class DeletedPods:
     first_gone_at: datetime | None = None
 
     def on_change(self, change: Change) -> None:
+        """Keep the time of this change if it is the first deletion of a pod on the machine."""
         pod = change.of
-        if isinstance(pod, SeenPod) and pod.node == self.machine and change.after is None:
+        is_gone = change.after is None
+        if isinstance(pod, SeenPod) and pod.node == self.machine and is_gone:
             self.first_gone_at = self.first_gone_at or change.at
 
 
@@ -101,7 +108,11 @@ class DeletedPods:
 class Replaced:
     """The times of all events when a machine was replaced, or None for a missing event.
 
-    `steps` are the steps in the machine's history.
+    - `steps` are the steps in the machine's history.
+    - `replaced_at` is the time of Regrow's step `Replace`.
+    - `shutting_down_at` and `terminated_at` are the times of EC2's events.
+    - `tainted_at` is when the witness saw the taint out-of-service on the Node.
+    - `first_gone_at` is when the first pod object of the machine disappeared.
     """
 
     steps: Sequence[str]
@@ -116,14 +127,17 @@ class Replaced:
 def judge_repair_steps(steps: Sequence[str], expected: Sequence[str]) -> Finding:
     """Return a finding that Regrow took exactly these repair steps, in this order.
 
-    It may repeat a step, but it must not replace a machine twice.
+    It may repeat a step, but it must not replace a machine twice. Steps that are not in
+    REPAIR_STEPS are ignored.
     """
     repairs = [step for step in steps if step in REPAIR_STEPS]
     without_repeats = [step for step, _ in groupby(repairs)]
     replaced_once = repairs.count(REPLACE) == expected.count(REPLACE)
+    sequence = ", then ".join(expected)
+    as_expected = without_repeats == list(expected)
     return Finding(
-        f"what was tried is {', then '.join(expected)}",
-        without_repeats == list(expected) and replaced_once,
+        f"what was tried is {sequence}",
+        as_expected and replaced_once,
         ", ".join(repairs) or "nothing",
     )
 
@@ -172,6 +186,11 @@ def _fail(
     """Cause a fault on the machine that has a volume.
 
     So the drill also notices if two pods write to the volume at the same time.
+
+    - `cause_fault` gets the cluster and the machine.
+    - `fault` describes the fault for the timeline, with `{}` in place of the machine.
+    - `tags` are set on the workers' group during the drill, as `policy` describes.
+    - `repair_steps` are the steps that Regrow must take, in their order.
     """
     cluster = drill.cluster
     news = drill.news
@@ -184,12 +203,14 @@ def _fail(
         news.about(before)
         news.listeners += [moves.on_change, deleted_pods.on_change]
         what = fault.format(victim)
-        drill.show(f"{what}, which runs {len(before.pods)} of the pods and has {VOLUME}")
+        pod_count = len(before.pods)
+        drill.show(f"{what}, which runs {pod_count} of the pods and has {VOLUME}")
         drill.timeline.begin()
         cause_fault(cluster, victim)
         drill.timeline.note(what)
 
         def replaced() -> Replaced:
+            """Return the steps and the times that have been seen so far."""
             reached = drill.timeline.milestones
             return Replaced(
                 steps=steps_of(news.histories[victim]),
@@ -202,6 +223,7 @@ def _fail(
             )
 
         def judge_all() -> tuple[Finding, ...]:
+            """Check the replacement, the move of the volume and the new machine's join."""
             new_writer = ready_writer(drill)
             return (
                 *judge_replaced(replaced(), repair_steps),
@@ -234,7 +256,13 @@ def _fail(
 class Frozen:
     """The state of a machine after its kubelet was stopped.
 
-    `renewed_at` is when the kubelet last renewed its Lease.
+    - `steps` are the steps in the machine's history.
+    - `node_uid` is the uid of its Node before the fault.
+    - `restarted_at` is the time of Regrow's step `RestartService`.
+    - `renewed_at` is when the kubelet last renewed its Lease.
+    - `lost` has the pods that ended on the machine, as in `Watcher`.
+    - `launched` has the machines that were launched since the drill began.
+    - `state` is its lifecycle state, or `gone`.
     """
 
     steps: Sequence[str]
@@ -253,23 +281,28 @@ def judge_frozen(frozen: Frozen) -> tuple[Finding, ...]:
     same = node is not None and node.uid == frozen.node_uid
     works = node is not None and node.ready and node.untouched
     launched = [f"{machine} came" for machine in frozen.launched]
+    was_kept = frozen.state == "InService" and not launched
+    kubelet_reports = in_order("its kubelet reports again", frozen.restarted_at, frozen.renewed_at)
+    group_state = ", ".join([frozen.state, *launched])
     return (
         judge_repair_steps(frozen.steps, (RESTART,)),
-        in_order("its kubelet reports again", frozen.restarted_at, frozen.renewed_at),
+        kubelet_reports,
         Finding("it is the same Node, Ready, with nothing on it", same and works, _describe(node)),
         judge_none("none of its pods was ended", frozen.lost),
         Finding(
             "nobody replaced it",
-            frozen.state == "InService" and not launched,
-            ", ".join([frozen.state, *launched]),
+            was_kept,
+            group_state,
         ),
     )
 
 
 def _describe(node: SeenNode | None) -> str:
+    """Return a Node's uid, whether it is Ready, and the names of Regrow's annotations on it."""
     if node is None:
         return "no Node"
-    return ", ".join([f"uid {node.uid}", "Ready" if node.ready else "not Ready", *node.marks])
+    readiness = "Ready" if node.ready else "not Ready"
+    return ", ".join([f"uid {node.uid}", readiness, *node.marks])
 
 
 @dataclass
@@ -280,9 +313,12 @@ class Leases:
 
     @classmethod
     def of(cls, cluster: Cluster) -> Leases:
-        return cls(client.CoordinationV1Api(config.new_client_from_config(str(cluster.kubeconfig))))
+        """Return a reader with the rights of the cluster's admin."""
+        api_client = config.new_client_from_config(str(cluster.kubeconfig))
+        return cls(client.CoordinationV1Api(api_client))
 
     def renewed_at(self, machine: str) -> datetime | None:
+        """Return the time that the kubelet has written into its Lease, or None if there is none."""
         lease = self.api.read_namespaced_lease(machine, LEASES)
         renewed_at: datetime | None = lease.spec.renew_time
         return renewed_at
@@ -291,7 +327,8 @@ class Leases:
 def freeze_a_kubelet(drill: DrillContext) -> DrillResult:
     """Stop the kubelet of a worker with SIGSTOP. The container runtime and the pods still work.
 
-    The machine's agent is also stopped, because it would restart the kubelet before Regrow does.
+    The machine's agent is also stopped, because it would restart the kubelet before Regrow does. If
+    a promise is not kept, the drill lets the kubelet continue at the end.
     """
     cluster = drill.cluster
     news = drill.news
@@ -305,12 +342,14 @@ def freeze_a_kubelet(drill: DrillContext) -> DrillResult:
     news.about(before)
     with policy(cluster, SOON), without_agent(cluster, machine):
         what = f"the kubelet of {machine} is stopped"
-        drill.show(f"{what}, which runs {len(before.pods)} of the pods")
+        pod_count = len(before.pods)
+        drill.show(f"{what}, which runs {pod_count} of the pods")
         drill.timeline.begin()
         signal_part(cluster, machine, "kubelet", "SIGSTOP")
         drill.timeline.note(what)
 
         def judge_all() -> tuple[Finding, ...]:
+            """Read the machine's state and check it. Record the first Lease after the restart."""
             restarted_at = reached.get("restarted")
             renewed_at = leases.renewed_at(machine)
             if restarted_at and renewed_at and renewed_at > restarted_at:
@@ -329,7 +368,8 @@ def freeze_a_kubelet(drill: DrillContext) -> DrillResult:
             return (*judge_frozen(frozen), *judge_complete(drill.state()))
 
         findings = drill.until(judge_all, within_s=drill.healed_within_s)
-        if not all(finding.kept for finding in findings):
+        all_kept = all(finding.kept for finding in findings)
+        if not all_kept:
             # The machine may not exist any more.
             with suppress(WorldError):
                 signal_part(cluster, machine, "kubelet", "SIGCONT")
@@ -345,4 +385,4 @@ def freeze_a_kubelet(drill: DrillContext) -> DrillResult:
 def _note_heard(timeline: Timeline, machine: str, renewed_at: datetime) -> None:
     """Add the first Lease after the restart to the timeline."""
     if "heard" not in timeline.milestones:
-        timeline.add(renewed_at, "Node", f"{machine} is heard again", milestone="heard")
+        timeline.add(renewed_at, "Node", f"{machine} renews its Lease again", milestone="heard")

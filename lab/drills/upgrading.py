@@ -24,7 +24,12 @@ RELEASED = "8a6e7b9"
 
 
 def upgrade(drill: DrillContext) -> DrillResult:
-    """Begin with the released version, upgrade, and go back, each time with an open case."""
+    """Begin with the released version, upgrade, and go back, each time with an open case.
+
+    The first replacement is launched from an image with the released version's programs. It must be
+    Ready after going back. The version of this checkout is deployed again at the end, even after
+    an error.
+    """
     cluster = drill.cluster
     released = released_checkout()
     drill.show(f"deploying {RELEASED}, the released version")
@@ -34,6 +39,7 @@ def upgrade(drill: DrillContext) -> DrillResult:
         with workers_image(cluster, f"regrow-{RELEASED}", tags) as use_image:
 
             def upgrade_regrow() -> None:
+                """Deploy this checkout, and give new workers the image of the released version."""
                 drill.show("upgrading to this version")
                 _deploy(cluster, CHECKOUT)
                 use_image()
@@ -65,7 +71,11 @@ def upgrade(drill: DrillContext) -> DrillResult:
 
 
 def released_checkout() -> Path:
-    """Return a folder with the released version, taken from the history of this repository."""
+    """Return a folder with the released version, taken from the history of this repository.
+
+    The folder is made only once. Raise WorldError if git does not have the commit, as in a shallow
+    clone.
+    """
     folder = CHECKOUT / "build" / "released" / RELEASED
     if not folder.exists():
         archive = subprocess.run(
@@ -91,9 +101,8 @@ def workers_image(
     """
     ec2 = cluster.client("ec2")
     image = ec2.register_image(Name=name)["ImageId"]
-    ec2.create_tags(
-        Resources=[image], Tags=[{"Key": key, "Value": value} for key, value in tags.items()]
-    )
+    image_tags = [{"Key": key, "Value": value} for key, value in tags.items()]
+    ec2.create_tags(Resources=[image], Tags=image_tags)
     try:
         yield partial(change_template, cluster, {"ImageId": image})
     finally:
@@ -101,7 +110,9 @@ def workers_image(
 
 
 def _deploy(cluster: Cluster, checkout: Path) -> None:
-    create_again(cluster, Progress(io.StringIO()), checkout)
+    """Deploy the version of Regrow in this checkout, without showing the progress."""
+    silent = Progress(io.StringIO())
+    create_again(cluster, silent, checkout)
 
 
 def _lose(
@@ -109,13 +120,15 @@ def _lose(
 ) -> tuple[Finding, ...]:
     """Kill a worker, and change Regrow's version while the case is open.
 
-    Then wait until the cluster has healed.
+    Launches are suspended until `change_version` has returned, so that the case stays open. Then
+    wait until the cluster has healed. `when` begins the text of each promise.
     """
     cluster = drill.cluster
     before = before_kill(drill.witness, victim)
     drill.news.about(before)
     with suspended(cluster, "Launch"):
-        drill.show(f"killing {victim}, which runs {len(before.pods)} of {REPLICAS} pods")
+        pod_count = len(before.pods)
+        drill.show(f"killing {victim}, which runs {pod_count} of {REPLICAS} pods")
         invoke_drill(cluster, {"do": "drill", "machine": victim})
         wait_for(f"an open case of {victim}", lambda: bool(drill.open_cases()))
         change_version()
@@ -124,13 +137,12 @@ def _lose(
         "its case was open when the version changed", is_open, "open" if is_open else "closed"
     )
     healed = drill.until(lambda: drill.judge_healed(before), within_s=drill.healed_within_s)
-    return tuple(
-        replace(finding, promise=f"{when}: {finding.promise}") for finding in (survived, *healed)
-    )
+    findings = (survived, *healed)
+    return tuple(replace(finding, promise=f"{when}: {finding.promise}") for finding in findings)
 
 
 def _launched_last(cluster: Cluster, machines: list[str]) -> str:
-    launched_last = max(
-        instances(cluster, machines), key=lambda instance: str(instance["LaunchTime"])
-    )
+    """Return the machine with the latest launch time in EC2."""
+    descriptions = instances(cluster, machines)
+    launched_last = max(descriptions, key=lambda instance: str(instance["LaunchTime"]))
     return str(launched_last["InstanceId"])

@@ -39,10 +39,15 @@ In a local cluster, all programs of Kubernetes are one file.
 
 
 def upgrade_kubernetes(drill: DrillContext) -> DrillResult:
-    """Upgrade the control plane during a pause, then replace each worker."""
+    """Upgrade the control plane during a pause, then replace each worker.
+
+    The cluster must have exactly one control plane. The workers get the new version from a new
+    image. The drill does not undo the upgrade.
+    """
     cluster = drill.cluster
     version = UPGRADED_TO.version
-    programs = build(Progress(io.StringIO()), UPGRADED_TO)
+    silent = Progress(io.StringIO())
+    programs = build(silent, UPGRADED_TO)
     state = cluster.world.place.state
     if store := image_store.store_of(programs, state):
         image_store.ensure(store, programs, state, drill.show)
@@ -70,22 +75,26 @@ def upgrade_kubernetes(drill: DrillContext) -> DrillResult:
             drill.show(f"replacing {worker}")
             replace(cluster, drill.witness, worker, within_s=drill.healed_within_s)
     versions = set(_versions(cluster).values())
-    everywhere = Finding(
-        f"every machine runs {version}", versions == {version}, ", ".join(sorted(versions))
-    )
+    listed = ", ".join(sorted(versions))
+    everywhere = Finding(f"every machine runs {version}", versions == {version}, listed)
     findings = (upgraded, paused, everywhere, judge_budget(watcher.least_ready))
     return DrillResult(control_plane, findings)
 
 
 def _upgrade(cluster: Cluster, machine: str, programs: Path) -> None:
+    """Upgrade a control plane in place: install the programs, run kubeadm and restart the kubelet.
+
+    `programs` is the directory with the build of the new version.
+    """
     _run(cluster, machine, _INSTALL, programs / "kube")
     _run(cluster, machine, "ctr --namespace k8s.io images import -", programs / "image.tar")
     # A local cluster has neither CoreDNS nor kube-proxy, and its image runs no test job.
+    ignored_checks = ",".join(_NOT_IN_A_LOCAL_CLUSTER)
     _run(
         cluster,
         machine,
         f"kubeadm upgrade apply {UPGRADED_TO.version} --yes --skip-phases addon "
-        f"--ignore-preflight-errors {','.join(_NOT_IN_A_LOCAL_CLUSTER)}",
+        f"--ignore-preflight-errors {ignored_checks}",
     )
     _run(cluster, machine, "systemctl restart kubelet")
 
@@ -101,8 +110,13 @@ def _run(cluster: Cluster, machine: str, script: str, file: Path = Path("/dev/nu
 
 
 def _versions(cluster: Cluster) -> dict[str, str]:
-    """Return the kubelet's version on each Node."""
-    nodes = json.loads(cluster.kubectl("get", "nodes", "-o", "json", check=False) or "{}")
+    """Return the kubelet's version on each Node.
+
+    The result is empty while kubectl gets no answer, so that the caller can poll during the
+    upgrade.
+    """
+    output = cluster.kubectl("get", "nodes", "-o", "json", check=False)
+    nodes = json.loads(output or "{}")
     return {
         node["metadata"]["name"]: node["status"]["nodeInfo"]["kubeletVersion"]
         for node in nodes.get("items", ())

@@ -22,6 +22,11 @@ class VolumeMoves:
     """Follows the volume and the Node of the terminated machine.
 
     It keeps the resource versions of their changes, which show the order of these changes.
+
+    - `detached` is the resource version at which the victim's VolumeAttachment was deleted.
+    - `node_gone` is the resource version at which the victim's Node was deleted.
+
+    Each is None until then. It also stays None if the witness found the deletion only in a list.
     """
 
     timeline: Timeline
@@ -34,6 +39,7 @@ class VolumeMoves:
     node_gone: int | None = None
 
     def on_change(self, change: Change) -> None:
+        """Record a change of the volume's attachments, or the deletion of the victim's Node."""
         changed = change.of
         if isinstance(changed, SeenAttachment) and changed.volume == VOLUME:
             if change.after is None:
@@ -45,6 +51,7 @@ class VolumeMoves:
             self.node_gone = change.revision
 
     def _detached(self, change: Change, machine: str) -> None:
+        """Record that the volume has left this machine. Only the victim reaches the milestone."""
         self.attached.discard(machine)
         milestone = None
         if machine == self.before.victim:
@@ -54,6 +61,7 @@ class VolumeMoves:
         self.timeline.add(change.at, "volume", what, milestone=milestone)
 
     def _attached(self, change: Change, machine: str) -> None:
+        """Record that this machine has got the volume, and whether another machine still had it."""
         if self.attached:
             self.twice.append(machine)
         self.attached.add(machine)
@@ -70,14 +78,16 @@ def lose_a_volumes_machine(drill: DrillContext) -> DrillResult:
         moves = VolumeMoves(drill.timeline, before, attached={victim})
         drill.news.about(before)
         drill.news.listeners.append(moves.on_change)
+        line_count = len(volume.lines())
         drill.show(
-            f"killing {victim}, whose pod {VOLUME} has written {len(volume.lines())} lines into "
-            "its volume"
+            f"killing {victim}, whose pod {VOLUME} has written {line_count} lines into its volume"
         )
         invoke_drill(cluster, {"do": "drill", "machine": victim})
 
         def judge_all() -> tuple[Finding, ...]:
+            """Check the healing of the cluster, the move of the volume and the lines in it."""
             new_writer = ready_writer(drill)
+            has_new_uid = new_writer not in (None, writer)
             return (
                 *drill.judge_healed(before),
                 drill.reached("detached", "its volume was detached from it"),
@@ -86,7 +96,7 @@ def lose_a_volumes_machine(drill: DrillContext) -> DrillResult:
                 judge_none("one machine at a time had it", moves.twice, "always"),
                 Finding(
                     "its pod is Ready under a new uid",
-                    new_writer not in (None, writer),
+                    has_new_uid,
                     new_writer or "no pod is Ready",
                 ),
                 *judge_lines(volume.lines(), first=writer, second=new_writer),
@@ -110,13 +120,17 @@ def lose_a_volumes_machine(drill: DrillContext) -> DrillResult:
 def ready_writer(drill: DrillContext) -> str | None:
     """Return the uid of the Ready pod that writes to the volume, or None."""
     pods = drill.witness.pods.values()
-    return next((pod.uid for pod in pods if pod.app == APP and pod.ready), None)
+    for pod in pods:
+        if pod.app == APP and pod.ready:
+            return pod.uid
+    return None
 
 
 def judge_order(detached: int | None, node_gone: int | None) -> Finding:
     """Return a finding that the Node was deleted only after the volume was detached.
 
-    The resource versions of both changes show their order.
+    The resource versions of both changes show their order. None means that a change was not seen,
+    so the promise is not kept.
     """
     promise = "its Node went only after the volume was detached"
     if detached is None or node_gone is None or detached >= node_gone:
@@ -129,17 +143,24 @@ def judge_lines(lines: Sequence[Line], *, first: str, second: str | None) -> tup
 
     Each pod writes numbered lines and continues from the last number in the file. After a loss of
     data, the numbers would begin at 1 again. Two pods at the same time would repeat numbers.
+
+    `first` is the uid of the old pod. `second` is the uid of the new pod, or None if no pod is
+    Ready. They must be the last two writers.
     """
-    turns = [writer for writer, _ in groupby(line.writer for line in lines)]
+    writers = [line.writer for line in lines]
+    turns = [writer for writer, _ in groupby(writers)]
     numbers = [line.number for line in lines]
     times = [line.at_ns for line in lines]
-    in_sequence = numbers == list(range(1, len(lines) + 1)) and times == sorted(times)
-    in_turn = in_sequence and len(turns) == len(set(turns))
+    expected_numbers = list(range(1, len(lines) + 1))
+    in_sequence = numbers == expected_numbers and times == sorted(times)
+    no_writer_returned = len(turns) == len(set(turns))
+    in_turn = in_sequence and no_writer_returned
     if in_turn:
         seen = f"{len(lines)} lines, {len(turns)} writers one after the other"
     else:
         seen = f"turns {turns}"
-    continued = second is not None and turns[-2:] == [first, second]
+    last_two_writers = turns[-2:]
+    continued = second is not None and last_two_writers == [first, second]
     return (
         Finding("no two pods wrote into it at once", in_turn and bool(lines), seen),
         Finding(
@@ -151,6 +172,9 @@ def judge_lines(lines: Sequence[Line], *, first: str, second: str | None) -> tup
 
 
 def silence_s(lines: Sequence[Line]) -> float | None:
-    """Return the longest time between two lines, or None if there are fewer than two."""
-    pauses = [later.at_ns - earlier.at_ns for earlier, later in pairwise(lines)]
-    return round(max(pauses) / 1e9, 2) if pauses else None
+    """Return the longest time between two lines in seconds, or None if there are fewer than two."""
+    pauses_ns = [later.at_ns - earlier.at_ns for earlier, later in pairwise(lines)]
+    if not pauses_ns:
+        return None
+    longest_s = max(pauses_ns) / 1e9
+    return round(longest_s, 2)

@@ -53,7 +53,7 @@ class Ledger:
         return tuple(_line(text) for text in complete.splitlines())
 
     def attached_to(self) -> str | None:
-        """Return the machine to which the volume is attached, according to the storage."""
+        """Return the machine to which the volume is attached according to the storage, or None."""
         link = self.directory / "attached-to"
         return str(link.readlink()) if link.is_symlink() else None
 
@@ -65,10 +65,12 @@ def storage_driver(cluster: Cluster) -> Iterator[None]:
     The driver is removed at the end.
     """
     storage = cluster.world.place.storage
+    built_driver = build_storage_driver(Progress())
     # All machines can read the driver from this directory, even if they are launched later.
-    shutil.copytree(build_storage_driver(Progress()), storage / "programs", dirs_exist_ok=True)
+    shutil.copytree(built_driver, storage / "programs", dirs_exist_ok=True)
     manifest = storage / DRIVER.name
-    manifest.write_text(DRIVER.read_text().replace("API_ADDRESS", API_ADDRESS))
+    template = DRIVER.read_text()
+    manifest.write_text(template.replace("API_ADDRESS", API_ADDRESS))
     cluster.kubectl("apply", "-f", str(manifest))
     try:
         rollout = ("rollout", "status", "-n", "kube-system", f"--timeout={_READY_WITHIN_S}s")
@@ -81,19 +83,23 @@ def storage_driver(cluster: Cluster) -> Iterator[None]:
         )
         yield
     finally:
-        cluster.kubectl(
-            "delete", "--ignore-not-found", f"--timeout={_READY_WITHIN_S}s", "-f", str(manifest)
-        )
+        timeout = f"--timeout={_READY_WITHIN_S}s"
+        cluster.kubectl("delete", "--ignore-not-found", timeout, "-f", str(manifest))
         # Wait for the end of its pods, so that they do not disturb the next step. On a dead machine
         # they can stay, so ignore a failure.
-        pods = ("pod", "-n", "kube-system", f"--selector=app in ({', '.join(_DRIVER_APPS)})")
+        apps = ", ".join(_DRIVER_APPS)
+        pods = ("pod", "-n", "kube-system", f"--selector=app in ({apps})")
         cluster.kubectl("wait", "--for=delete", *pods, "--timeout=30s", check=False)
         manifest.unlink()
 
 
 @contextmanager
 def ledger(cluster: Cluster) -> Iterator[Ledger]:
-    """Make a volume, and a StatefulSet with a pod that writes to it. Remove both at the end."""
+    """Make a volume, and a StatefulSet with a pod that writes to it. Remove both at the end.
+
+    Use this inside `storage_driver`. The block begins when the pod is Ready and has written its
+    first line. At the end, the directory is deleted only after all VolumeAttachments are gone.
+    """
     volume = Ledger(cluster.world.place.storage / VOLUME)
     timeout = f"--timeout={_READY_WITHIN_S}s"
     # The directory already exists if an earlier drill was killed.
@@ -108,9 +114,10 @@ def ledger(cluster: Cluster) -> Iterator[Ledger]:
     finally:
         cluster.kubectl("delete", "--ignore-not-found", f"statefulset/{APP}")
         cluster.kubectl("wait", "--for=delete", f"pod/{VOLUME}", timeout)
-        cluster.kubectl("delete", "--ignore-not-found", f"pvc/data-{VOLUME}", f"pv/{VOLUME}")
+        claim = f"pvc/data-{VOLUME}"
+        cluster.kubectl("delete", "--ignore-not-found", claim, f"pv/{VOLUME}")
         wait_for(
-            "the volume, let go",
+            "the detachment of the volume",
             lambda: not _attachments(cluster),
             within_s=_PUT_BACK_WITHIN_S,
             every_s=0.5,
@@ -121,23 +128,28 @@ def ledger(cluster: Cluster) -> Iterator[Ledger]:
 def writer_of(cluster: Cluster) -> tuple[str, str]:
     """Return the uid of the pod that writes to the volume, and its machine."""
     columns = "jsonpath={.metadata.uid} {.spec.nodeName}"
-    uid, machine = cluster.kubectl("get", f"pod/{VOLUME}", "-o", columns).split()
+    output = cluster.kubectl("get", f"pod/{VOLUME}", "-o", columns)
+    uid, machine = output.split()
     return uid, machine
 
 
 def _attachments(cluster: Cluster) -> list[str]:
+    """Return the names of all VolumeAttachments in the cluster."""
     return cluster.kubectl("get", "volumeattachments", "-o", "name").split()
 
 
 def _known_everywhere(cluster: Cluster) -> bool:
     """Return whether the kubelet of every worker knows the storage driver."""
     template = "{range .items[*]}{.metadata.name} {.spec.drivers[*].name}{'\\n'}{end}"
-    lines = cluster.kubectl("get", "csinodes", "-o", f"jsonpath={template}").splitlines()
-    drivers = {node: names for node, *names in map(str.split, lines)}
+    output = cluster.kubectl("get", "csinodes", "-o", f"jsonpath={template}")
+    lines = output.splitlines()
+    rows = map(str.split, lines)
+    drivers = {node: names for node, *names in rows}
     members, _ = cluster.members()
     return all(DRIVER_NAME in drivers.get(machine, ()) for machine in members)
 
 
 def _line(text: str) -> Line:
+    """Read one line of the volume, which has the form `NUMBER POD_UID NANOSECONDS`."""
     number, writer, at_ns = text.split()
     return Line(int(number), writer, int(at_ns))

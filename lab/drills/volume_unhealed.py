@@ -44,6 +44,7 @@ def delete_the_node_first(cluster: Cluster, say: Callable[[str], None]) -> Unhea
     """
 
     def forget(victim: str, _witness: Witness) -> None:
+        """Delete the victim's Node, and then its pod by force."""
         cluster.kubectl("delete", "node", victim)
         cluster.kubectl("delete", "pod", VOLUME, "--force", "--grace-period=0")
 
@@ -56,6 +57,9 @@ def without_regrow(
     """Terminate the machine with the volume's pod while Regrow is switched off.
 
     `forget` then deletes Kubernetes objects of this machine, or waits until others have done so.
+    The Node counts as deleted when `forget` returns.
+
+    Raise WorldError if no other machine has the volume ATTACHED_WITHIN_S later.
     """
     witness = Witness(cluster.kubeconfig)
     witness.start()

@@ -51,7 +51,13 @@ The client's own models would take 5 ms for each event. Many changes at once wou
 
 @dataclass(frozen=True)
 class SeenNode:
-    """The last known state of a Node. `marks` are Regrow's annotations."""
+    """The last known state of a Node.
+
+    - `out_of_service` says that the Node has the taint OUT_OF_SERVICE.
+    - `unschedulable` says that the Node is cordoned.
+    - `excluded` says that the Node has the label that excludes it from load balancers of Services.
+    - `marks` has Regrow's annotations by their full names.
+    """
 
     name: str
     uid: str
@@ -63,6 +69,7 @@ class SeenNode:
 
     @property
     def draining(self) -> bool:
+        """Whether the Node has Regrow's annotation about a drain."""
         return DRAINING in self.marks
 
     @property
@@ -73,7 +80,14 @@ class SeenNode:
 
 @dataclass(frozen=True)
 class SeenPod:
-    """The last known state of a pod. `evicted` says that an eviction ended it, not a deletion."""
+    """The last known state of a pod.
+
+    - `node` is None until the pod is assigned to a Node.
+    - `ready` is False for a pod that is ending, whatever its condition says.
+    - `app` is the value of the label `app`. It is empty for a pod without this label.
+    - `evicted` says that an eviction ended the pod, not a deletion.
+    - `ending` says that the pod has a deletion timestamp.
+    """
 
     name: str
     uid: str
@@ -90,7 +104,10 @@ class SeenPod:
 class SeenRequest:
     """The last known state of a certificate request.
 
-    `node` is the Node in its subject, or None. `approved_because` is the reason in its approval.
+    - `user` is the user who has sent the request.
+    - `node` is the Node in its subject, or None.
+    - `approved_because` is the reason in its approval. It is None without an approval, and empty
+      for an approval without a reason.
     """
 
     name: str
@@ -103,10 +120,12 @@ class SeenRequest:
 
     @property
     def pending(self) -> bool:
+        """Whether the request is neither approved nor denied."""
         return self.approved_because is None and not self.denied
 
     @property
     def serving(self) -> bool:
+        """Whether the request is for a kubelet's serving certificate."""
         return self.signer == "kubernetes.io/kubelet-serving"
 
 
@@ -114,7 +133,8 @@ class SeenRequest:
 class SeenAttachment:
     """The last known state of a VolumeAttachment.
 
-    `attached` says that the driver has attached the volume.
+    `volume` is the name of the PersistentVolume. `attached` says that the driver has attached the
+    volume.
     """
 
     name: str
@@ -146,6 +166,9 @@ class Change:
 class Witness:
     """Watches the cluster from `start()` to `stop()`, and passes each change to `tell`.
 
+    `tell` is called in the threads of the witness. Only the pods in `namespace` are watched. Each
+    property returns a copy, so read the property again to see later changes.
+
     The thread that calls `start()` must be in the network of the world.
     """
 
@@ -161,7 +184,10 @@ class Witness:
     _stop: threading.Event = field(default_factory=threading.Event)
 
     def start(self) -> None:
-        """Start a thread for each kind of object. It lists all objects and then watches changes."""
+        """Start a thread for each kind of object. It lists all objects and then watches changes.
+
+        This does not wait for the lists, so the properties may be empty at first.
+        """
         self._api = config.new_client_from_config(str(self.kubeconfig))
         self._core = client.CoreV1Api(self._api)
         self._certificates = client.CertificatesV1Api(self._api)
@@ -172,7 +198,8 @@ class Witness:
             self._watch_requests,
             self._watch_attachments,
         ):
-            threading.Thread(target=self._repeat, args=(watch_objects,), daemon=True).start()
+            thread = threading.Thread(target=self._repeat, args=(watch_objects,), daemon=True)
+            thread.start()
 
     def stop(self) -> None:
         """Report nothing more. The watches themselves end at their next event."""
@@ -209,6 +236,7 @@ class Witness:
             return dict(self._attachments)
 
     def _repeat(self, watch_objects: Callable[[], None]) -> None:
+        """Run a watch until the witness stops, and start it again after a failed request."""
         while not self._stop.is_set():
             try:
                 watch_objects()
@@ -246,10 +274,18 @@ class Witness:
         read: Callable[[Any], Any],
         key: Callable[[Any], str],
     ) -> None:
-        """List all objects, and then watch their changes. `known` has the states by their keys."""
+        """List all objects, and then watch their changes.
+
+        - `list_objects` is the client's method for this kind of object. It gets `arguments`.
+        - `known` has the states by their keys, and is updated in place.
+        - `read` makes a state, such as a SeenNode, from the JSON of an object.
+        - `key` returns the key of a state in `known`.
+        """
         listed = list_objects(*arguments, _request_timeout=_ANSWERS_WITHIN)
-        states = [read(raw) for raw in self._api.sanitize_for_serialization(listed.items)]
-        self._replace(known, {key(state): state for state in states})
+        raw_objects = self._api.sanitize_for_serialization(listed.items)
+        states = [read(raw) for raw in raw_objects]
+        states_by_key = {key(state): state for state in states}
+        self._replace(known, states_by_key)
         version = listed.metadata.resource_version
         while not self._stop.is_set():
             events = watch.Watch(_AS_IT_IS_SENT).stream(
@@ -266,7 +302,8 @@ class Witness:
                     raw = event["object"]
                     state = read(raw)
                     version = raw["metadata"]["resourceVersion"]
-                    after = None if event["type"] == "DELETED" else state
+                    is_deleted = event["type"] == "DELETED"
+                    after = None if is_deleted else state
                     self._put(known, key(state), after, int(version))
             except ReadTimeoutError:
                 # Continue from the last resource version, so that no change is missed.
@@ -276,12 +313,18 @@ class Witness:
                 self._stop.wait(_AGAIN_AFTER_S)
 
     def _replace(self, known: dict[str, Any], listed: dict[str, Any]) -> None:
+        """Make `known` equal to a fresh list, and report each difference as a change."""
         for key in set(known) | set(listed):
             self._put(known, key, listed.get(key))
 
     def _put(
         self, known: dict[str, Any], key: str, after: Any, revision: int | None = None
     ) -> None:
+        """Store the new state of an object, and call `tell` if the state has changed.
+
+        `after` is None for a deleted object. `tell` runs outside the lock, so it may read the
+        properties.
+        """
         with self._lock:
             before = known.pop(key, None)
             if after is not None:
@@ -289,86 +332,109 @@ class Witness:
                 if isinstance(after, SeenRequest):
                     self._requests_ever[key] = after
         if before != after:
-            self.tell(Change(datetime.now(UTC), after or before, before, after, revision))
+            change = Change(datetime.now(UTC), after or before, before, after, revision)
+            self.tell(change)
 
 
 def _node(raw: dict[str, Any]) -> SeenNode:
+    """Read the state of a Node from its JSON."""
     metadata = raw["metadata"]
     spec = raw.get("spec", {})
     annotations = metadata.get("annotations", {}).items()
+    taint_keys = [taint["key"] for taint in spec.get("taints", ())]
+    labels = metadata.get("labels", {})
+    regrow_annotations = {name: text for name, text in annotations if name.startswith(MARK)}
     return SeenNode(
         name=metadata["name"],
         uid=metadata["uid"],
         ready=_is_ready(raw),
-        out_of_service=OUT_OF_SERVICE in [taint["key"] for taint in spec.get("taints", ())],
+        out_of_service=OUT_OF_SERVICE in taint_keys,
         unschedulable=spec.get("unschedulable", False),
-        excluded=EXCLUDED in metadata.get("labels", {}),
-        marks={name: text for name, text in annotations if name.startswith(MARK)},
+        excluded=EXCLUDED in labels,
+        marks=regrow_annotations,
     )
 
 
 def _pod(raw: dict[str, Any]) -> SeenPod:
+    """Read the state of a pod from its JSON."""
     metadata = raw["metadata"]
     ending = "deletionTimestamp" in metadata
     disruption = _conditions(raw).get("DisruptionTarget", {})
+    labels = metadata.get("labels", {})
+    phase = raw.get("status", {}).get("phase")
+    was_evicted = disruption.get("reason") == EVICTED_BY
     return SeenPod(
         name=metadata["name"],
         uid=metadata["uid"],
         node=raw["spec"].get("nodeName"),
         ready=_is_ready(raw) and not ending,
-        app=metadata.get("labels", {}).get("app", ""),
-        evicted=disruption.get("reason") == EVICTED_BY,
+        app=labels.get("app", ""),
+        evicted=was_evicted,
         ending=ending,
-        finished=raw.get("status", {}).get("phase") in ("Succeeded", "Failed"),
+        finished=phase in ("Succeeded", "Failed"),
     )
 
 
 def _request(raw: dict[str, Any]) -> SeenRequest:
+    """Read the state of a CertificateSigningRequest from its JSON."""
     spec = raw["spec"]
     conditions = _conditions(raw)
     approved = conditions.get("Approved")
+    metadata = raw["metadata"]
+    approval_reason = approved.get("reason", "") if approved else None
     return SeenRequest(
-        name=raw["metadata"]["name"],
-        uid=raw["metadata"]["uid"],
+        name=metadata["name"],
+        uid=metadata["uid"],
         user=spec.get("username", ""),
         signer=spec["signerName"],
         node=node_in_subject(spec["request"]),
-        approved_because=approved.get("reason", "") if approved else None,
+        approved_because=approval_reason,
         denied="Denied" in conditions,
     )
 
 
 def _attachment(raw: dict[str, Any]) -> SeenAttachment:
+    """Read the state of a VolumeAttachment from its JSON."""
     spec = raw["spec"]
+    status = raw.get("status", {})
+    volume = spec["source"].get("persistentVolumeName", "")
     return SeenAttachment(
         name=raw["metadata"]["name"],
-        volume=spec["source"].get("persistentVolumeName", ""),
+        volume=volume,
         node=spec["nodeName"],
-        attached=raw.get("status", {}).get("attached", False),
+        attached=status.get("attached", False),
     )
 
 
 def _conditions(raw: dict[str, Any]) -> dict[str, dict[str, Any]]:
     """Return the conditions of an object by their types, which are unique."""
-    conditions = raw.get("status", {}).get("conditions", [])
+    status = raw.get("status", {})
+    conditions = status.get("conditions", [])
     return {condition["type"]: condition for condition in conditions}
 
 
 def _is_ready(raw: dict[str, Any]) -> bool:
-    return _conditions(raw).get("Ready", {}).get("status") == "True"
+    """Return whether the condition Ready of a Node or a pod is true."""
+    ready_condition = _conditions(raw).get("Ready", {})
+    return ready_condition.get("status") == "True"
 
 
 def node_in_subject(request: str) -> str | None:
     """Return the Node in the subject of a certificate request, or None.
 
-    The request is PEM in base64, as in the API object.
+    The request is PEM in base64, as in the API object. It must be readable and have exactly one
+    common name, of the form `system:node:NAME`.
     """
     try:
-        subject = x509.load_pem_x509_csr(base64.b64decode(request)).subject
+        pem = base64.b64decode(request)
+        subject = x509.load_pem_x509_csr(pem).subject
     except (ValueError, binascii.Error, x509.InvalidVersion):
         return None
     attributes = subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     names = [str(attribute.value) for attribute in attributes]
-    if len(names) != 1 or not names[0].startswith(NODE_USER):
+    if len(names) != 1:
         return None
-    return names[0].removeprefix(NODE_USER)
+    (common_name,) = names
+    if not common_name.startswith(NODE_USER):
+        return None
+    return common_name.removeprefix(NODE_USER)

@@ -35,7 +35,11 @@ LONGEST_GAP_S = 12.0
 
 @dataclass(frozen=True)
 class Attempt:
-    """One write. `number` is the written value. The times are from the same monotonic clock."""
+    """One write. `number` is the written value. The times are from the same monotonic clock.
+
+    `failure` is None for a confirmed write. Otherwise it is a short name, such as `HTTP 500` or
+    `TimeoutError`.
+    """
 
     number: int
     began_s: float
@@ -45,21 +49,27 @@ class Attempt:
 
 @dataclass(frozen=True)
 class Writes:
-    """The results of all writes in their order, and the number that was read at the end."""
+    """The results of all writes in their order, and the number that was read at the end.
+
+    `read_back` is None if the number could not be read.
+    """
 
     attempts: tuple[Attempt, ...]
     read_back: int | None = None
 
     @property
     def confirmed(self) -> list[Attempt]:
+        """The writes that the API server has answered with success."""
         return [attempt for attempt in self.attempts if attempt.failure is None]
 
     @property
     def failed(self) -> int:
+        """The number of writes without a confirmation."""
         return len(self.attempts) - len(self.confirmed)
 
     @property
     def last_confirmed(self) -> int | None:
+        """The highest number that was confirmed, or None if no write was confirmed."""
         return max((attempt.number for attempt in self.confirmed), default=None)
 
     def failures(self) -> dict[str, int]:
@@ -75,10 +85,14 @@ class Writes:
         if not self.attempts:
             return None
         confirmed = [attempt.ended_s for attempt in self.confirmed]
-        times = [self.attempts[0].began_s, *confirmed, self.attempts[-1].ended_s]
-        return round(max(later - earlier for earlier, later in pairwise(times)), 2)
+        first_began_s = self.attempts[0].began_s
+        last_ended_s = self.attempts[-1].ended_s
+        times = [first_began_s, *confirmed, last_ended_s]
+        gaps_s = [later - earlier for earlier, later in pairwise(times)]
+        return round(max(gaps_s), 2)
 
     def figures(self) -> dict[str, float | None]:
+        """Return the numbers of all and of failed writes and the longest gap, for the record."""
         return {
             "writes": float(len(self.attempts)),
             "failed_writes": float(self.failed),
@@ -98,23 +112,31 @@ def judge_writes(writes: Writes, at_most_s: float | None = LONGEST_GAP_S) -> tup
 
 
 def _judge_loss(confirmed: int | None, read: int | None) -> Finding:
+    """Return a finding that the number at the end is at least the last confirmed number.
+
+    It may be higher, because a write can succeed although its answer was lost.
+    """
+    nothing_lost = confirmed is not None and read is not None and read >= confirmed
     return Finding(
         "no write that was confirmed is lost",
-        confirmed is not None and read is not None and read >= confirmed,
+        nothing_lost,
         f"{confirmed} confirmed, {read} read",
     )
 
 
 def _judge_gap(writes: Writes, at_most_s: float) -> Finding:
+    """Return a finding that the time without a confirmed write never exceeded `at_most_s`."""
     gap_s = writes.longest_gap_s()
-    failures = ", ".join(f"{count} x {failure}" for failure, count in writes.failures().items())
+    counted = [f"{count} x {failure}" for failure, count in writes.failures().items()]
+    failures = ", ".join(counted)
     seen = f"{gap_s} s; {writes.failed} of {len(writes.attempts)} failed"
     if failures:
         seen += f": {failures}"
+    in_time = bool(writes.confirmed) and gap_s is not None and gap_s <= at_most_s
     return Finding(
         f"a writer through the load balancer never waited longer than {at_most_s:.0f} s for "
         "a write",
-        bool(writes.confirmed) and gap_s is not None and gap_s <= at_most_s,
+        in_time,
         seen,
     )
 
@@ -133,9 +155,8 @@ class ApiServer:
 
         It connects to the load balancer, which the admin's kubeconfig names.
         """
-        kubeconfig = json.loads(
-            cluster.kubectl("config", "view", "--raw", "--flatten", "--output=json")
-        )
+        output = cluster.kubectl("config", "view", "--raw", "--flatten", "--output=json")
+        kubeconfig = json.loads(output)
         target = kubeconfig["clusters"][0]["cluster"]
         user = kubeconfig["users"][0]["user"]
         authority = base64.b64decode(target["certificate-authority-data"]).decode()
@@ -152,7 +173,8 @@ class ApiServer:
     def request(self, method: str, path: str, body: bytes | None = None) -> bytes:
         """Send a request over a new connection, and return the answer within TIMEOUT_S.
 
-        Raise OSError or HTTPException if it fails.
+        `body` is sent as a JSON merge patch. Raise OSError or HTTPException if the request fails.
+        Every status but 200 is a failure.
         """
         deadline = time.monotonic() + TIMEOUT_S
         plain = socket.create_connection((self.host, self.port), timeout=TIMEOUT_S)
@@ -193,6 +215,7 @@ class Writer:
         self._thread.start()
 
     def end(self) -> None:
+        """Stop writing, and wait for the last write. A second call does no harm."""
         self._over.set()
         self._thread.join()
 
@@ -208,27 +231,35 @@ class Writer:
         deadline = time.monotonic() + READ_WITHIN_S
         while time.monotonic() < deadline:
             try:
-                config_map = json.loads(self.api.request("GET", self._path))
-                return int(config_map.get("data", {}).get("number", 0))
+                answer = self.api.request("GET", self._path)
+                config_map = json.loads(answer)
+                data = config_map.get("data", {})
+                return int(data.get("number", 0))
             except (OSError, http.client.HTTPException, ValueError):
                 time.sleep(EVERY_S)
         return None
 
     @property
     def _path(self) -> str:
+        """The path of the ConfigMap in the API."""
         return f"/api/v1/namespaces/{self.namespace}/configmaps/{NAME}"
 
     def _write_repeatedly(self) -> None:
+        """Write 1, 2, 3 and so on, one write every EVERY_S. A slow write delays the next one."""
         number = 0
         while not self._over.is_set():
             number += 1
             attempt = self._write(number)
             self._attempts.append(attempt)
-            self._over.wait(max(0.0, attempt.began_s + EVERY_S - time.monotonic()))
+            next_write_s = attempt.began_s + EVERY_S
+            pause_s = max(0.0, next_write_s - time.monotonic())
+            self._over.wait(pause_s)
 
     def _write(self, number: int) -> Attempt:
+        """Write this number once. A failure is recorded in the result and not raised."""
         began_s = time.monotonic()
-        patch = json.dumps({"data": {"number": str(number)}}).encode()
+        change = {"data": {"number": str(number)}}
+        patch = json.dumps(change).encode()
         try:
             self.api.request("PATCH", self._path, patch)
         except (OSError, http.client.HTTPException) as error:
@@ -238,7 +269,11 @@ class Writer:
 
 @contextmanager
 def writing(cluster: Cluster) -> Iterator[Writer]:
-    """Write to the cluster while the block runs."""
+    """Write to the cluster while the block runs.
+
+    The ConfigMap of an earlier drill is replaced, so that the number begins at 0. The new one stays
+    afterwards.
+    """
     cluster.kubectl("delete", "configmap", NAME, "--ignore-not-found")
     cluster.kubectl("create", "configmap", NAME, "--from-literal=number=0")
     writer = Writer(ApiServer.of(cluster))
@@ -250,6 +285,7 @@ def writing(cluster: Cluster) -> Iterator[Writer]:
 
 
 def _remaining_s(deadline: float) -> float:
+    """Return the seconds until a monotonic deadline. Raise TimeoutError if it has passed."""
     remaining_s = deadline - time.monotonic()
     if remaining_s <= 0:
         raise TimeoutError
