@@ -35,6 +35,11 @@ STORMS = 1
 
 
 def main() -> int:
+    """Measure what the options ask for, and write the figures.
+
+    The flag of a part wins over `--preset`. If several parts are named, only the first in `PARTS`
+    runs. Without a part or a preset, everything is measured.
+    """
     arguments = _parser().parse_args()
     for part, take_part in PARTS.items():
         if getattr(arguments, part):
@@ -43,15 +48,17 @@ def main() -> int:
     if arguments.preset is None:
         take_all(arguments)
     else:
-        write(arguments.preset, take(arguments.preset, arguments.drills, alone=arguments.alone))
+        figures = take(arguments.preset, arguments.drills, alone=arguments.alone)
+        write(arguments.preset, figures)
     return 0
 
 
 def _parser() -> argparse.ArgumentParser:
+    """Return the parser. Each name in `PARTS` needs a flag here."""
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
     parser.add_argument("--preset", choices=PRESETS, help="take one preset's figures only")
     parser.add_argument(
-        "--drills", type=int, default=5, help="how many drills a median stands on (default: 5)"
+        "--drills", type=int, default=5, help="the number of drills for a median (default: 5)"
     )
     parser.add_argument(
         "--alone",
@@ -80,36 +87,46 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--state-machine", action="store_true", help="look for trouble that no test has yet"
     )
-    parser.add_argument("--seeds", type=int, default=5, help="with the last two: how many")
+    parser.add_argument(
+        "--seeds", type=int, default=5, help="with --simulations or --state-machine: how many seeds"
+    )
     parser.add_argument(
         "--nodes", type=int, default=memory.NODES, help="with --memory: of how many Nodes"
     )
     parser.add_argument(
-        "--rounds", type=int, default=5, help="how many drains, or losses, a median stands on"
+        "--rounds", type=int, default=5, help="the number of drains or losses for a median"
     )
     parser.add_argument(
-        "--world", help="with one part alone: use this world, which is up, and leave it so"
+        "--world", help="with a single part: use this running world, and keep it afterwards"
     )
     return parser
 
 
 def take_all(arguments: argparse.Namespace) -> None:
-    """Take each part in its own process, because a process cannot leave the network of a world."""
+    """Take each part in its own process, because a process cannot leave the network of a world.
+
+    The presets come first, then all `PARTS`. The first process that fails ends the run. Only
+    `--drills`, `--alone` and, for the drain, `--rounds` are passed on.
+    """
     drill_options = ["--drills", str(arguments.drills)]
     if arguments.alone:
         drill_options.append("--alone")
-    part_options = {"volume": drill_options, "drain": ["--rounds", str(arguments.rounds)]}
+    drain_options = ["--rounds", str(arguments.rounds)]
+    part_options = {"volume": drill_options, "drain": drain_options}
     runs = [["--preset", preset, *drill_options] for preset in PRESETS]
     for part in PARTS:
         flag = f"--{part.replace('_', '-')}"
-        runs.append([flag, *part_options.get(part, [])])
+        own_options = part_options.get(part, [])
+        runs.append([flag, *own_options])
     for options in runs:
-        subprocess.run([sys.executable, "-m", "lab.bench", *options], check=True)
+        command = [sys.executable, "-m", "lab.bench", *options]
+        subprocess.run(command, check=True)
 
 
 def take_drain(arguments: argparse.Namespace) -> dict[str, Any]:
     """Measure drains. No worker is needed, because the drained Node is only an API object."""
-    with _world("bench-drain", "instant", arguments.world, workers=0) as (cluster, progress):
+    world = _world("bench-drain", "instant", arguments.world, workers=0)
+    with world as (cluster, progress):
         return _about_run() | drain(cluster, arguments.rounds, progress.say)
 
 
@@ -132,7 +149,10 @@ def take_volume(arguments: argparse.Namespace) -> dict[str, Any]:
 
 
 def take_calls(arguments: argparse.Namespace) -> dict[str, Any]:
-    """Count API calls with the delays of AWS, because they decide how often a pass repeats."""
+    """Count API calls with the delays of AWS, because they decide how often a pass repeats.
+
+    This also calculates the cost of a month, and writes docs/calls.md.
+    """
     with _world("bench-calls", "aws", arguments.world) as (cluster, progress):
         counted = count_cases(cluster, CASES, progress.say)
         delays = cluster.delays
@@ -142,13 +162,20 @@ def take_calls(arguments: argparse.Namespace) -> dict[str, Any]:
 
 
 def take_memory(arguments: argparse.Namespace) -> dict[str, Any]:
-    with _world("bench-memory", "instant", arguments.world, workers=0) as (cluster, progress):
+    """Measure the functions' memory in a cluster with `--nodes` Nodes and no real worker."""
+    world = _world("bench-memory", "instant", arguments.world, workers=0)
+    with world as (cluster, progress):
         return _about_run() | memory.measure(cluster, arguments.nodes, progress.say)
 
 
 def take_storm(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Run the drill `storm`, in which many Spot instances are interrupted at once.
+
+    The milestones and the timeline of each run are left out of the figures.
+    """
     with _world("bench-storm", "aws", arguments.world) as (cluster, progress):
-        records = [run(cluster, KINDS["storm"], progress.say) for _ in range(STORMS)]
+        storm = KINDS["storm"]
+        records = [run(cluster, storm, progress.say) for _ in range(STORMS)]
     for record in records:
         del record["milestones"]
         del record["timeline"]
@@ -156,26 +183,31 @@ def take_storm(arguments: argparse.Namespace) -> dict[str, Any]:
 
 
 def take_control_plane(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Measure how fast a lost control plane is replaced, in a cluster with three of them."""
     world = _world("bench-quorum", "instant", arguments.world, workers=1, control_planes=3)
     with world as (cluster, progress):
         return _about_run() | lose_some(cluster, arguments.rounds, progress.say)
 
 
 def take_agent(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Measure how fast the agent on a machine repairs or reports faults."""
     with _world("bench-agent", "instant", arguments.world) as (cluster, progress):
         return _about_run() | look_after(cluster, progress.say)
 
 
 def take_commands(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Measure how long the command `regrow` takes on a cluster with many machines."""
     with _world("bench-commands", "instant", arguments.world) as (cluster, progress):
         return _about_run() | commands.measure(cluster, progress.say)
 
 
 def take_state_machine(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Test Regrow on simulated clusters with random faults. This needs no world."""
     return _about_run() | search_for_trouble(arguments.seeds, Progress().say)
 
 
 def take_simulations(arguments: argparse.Namespace) -> dict[str, Any]:
+    """Run the simulated outages. This needs no world."""
     return _about_run() | simulate(arguments.seeds, Progress().say)
 
 
@@ -203,11 +235,13 @@ def _world(
 ) -> Iterator[tuple[Cluster, Progress]]:
     """Start a world for one part and remove it afterwards.
 
-    If `running` names a running world, use that world and keep it.
+    `delays` is one of the `PRESETS`. If `running` names a running world, use that world and keep
+    it. The other parameters then have no effect.
     """
     progress = Progress()
     if running:
-        yield local_cluster.enter(World.find(running)), progress
+        world = World.find(running)
+        yield local_cluster.enter(world), progress
         return
     cluster = local_cluster.up(
         name, delays=delays, workers=workers, control_planes=control_planes, progress=progress
@@ -219,15 +253,19 @@ def _world(
 
 
 def take(preset: str, count: int, *, alone: bool) -> dict[str, Any]:
+    """Start a world with this preset's delays, and run `count` drills that kill a worker.
+
+    Cold starts and the package's size are measured only with the preset `instant`. With `alone`,
+    the figures also say how long Kubernetes needs without Regrow. The world is removed afterwards.
+    """
     progress = Progress()
     started = time.monotonic()
     cluster = local_cluster.up(f"bench-{preset}", delays=preset, progress=progress)
     try:
-        figures: dict[str, Any] = {
-            **_about_run(),
-            "up_s": round(time.monotonic() - started, 1),
-            "drills": measure.drills(cluster, count, progress.say),
-        }
+        figures = _about_run()
+        up_s = time.monotonic() - started
+        figures["up_s"] = round(up_s, 1)
+        figures["drills"] = measure.drills(cluster, count, progress.say)
         if preset == "instant":
             figures["cold_start_s"] = measure.cold_starts(cluster, count)
             figures["package_bytes"] = measure.package_bytes(cluster)
@@ -239,16 +277,26 @@ def take(preset: str, count: int, *, alone: bool) -> dict[str, Any]:
 
 
 def _about_run() -> dict[str, Any]:
-    return {
-        "at": datetime.now(UTC).isoformat(timespec="seconds"),
-        "host": f"{platform.system()} {platform.release()}, Python {platform.python_version()}",
-    }
+    """Return the present time and the host, which are stored with the figures of each part."""
+    now = datetime.now(UTC)
+    system = f"{platform.system()} {platform.release()}"
+    host = f"{system}, Python {platform.python_version()}"
+    return {"at": now.isoformat(timespec="seconds"), "host": host}
 
 
 def write(part: str, figures: dict[str, Any]) -> None:
-    kept = json.loads(FIGURES.read_text()) if FIGURES.exists() else {}
-    kept[part] = {**kept.get(part, {}), **figures}
-    FIGURES.write_text(json.dumps(kept, indent=2) + "\n")
+    """Merge a part's figures into figures.json, and print them.
+
+    Figures that this run has not measured keep their old values. So a run without `--alone` does
+    not erase the slow measurements.
+    """
+    stored: dict[str, Any] = {}
+    if FIGURES.exists():
+        stored = json.loads(FIGURES.read_text())
+    earlier_figures = stored.get(part, {})
+    stored[part] = {**earlier_figures, **figures}
+    text = json.dumps(stored, indent=2)
+    FIGURES.write_text(text + "\n")
     print(json.dumps(figures, indent=2))
 
 

@@ -64,6 +64,9 @@ def look_after(cluster: Cluster, say: Callable[[str], None]) -> dict[str, float]
 
     First break the disk and the clock of one worker, which only the operator can repair. Wait for
     their reports last, because these take longest.
+
+    The cluster needs two workers in service. The result has seconds, under names such as
+    `kubelet_hangs_to_mended_s` and `disk_full_to_reported_s`.
     """
     members, _ = cluster.members()
     in_service = [machine for machine, state in members.items() if state == "InService"]
@@ -75,10 +78,11 @@ def look_after(cluster: Cluster, say: Callable[[str], None]) -> dict[str, float]
     for name, (part, signal) in FAULTS.items():
         repaired_s = _repaired_after_s(cluster, worker, part, signal)
         figures[f"{name}_to_mended_s"] = repaired_s
-        say(f"{name}: mended after {repaired_s} s")
+        say(f"{name}: repaired after {repaired_s} s")
         time.sleep(SETTLED_S)
     figures |= _hanging_scheduler(cluster, say)
-    for name, condition in (("disk_full", "DiskAlmostFull"), ("clock_wrong", "ClockSkewed")):
+    conditions = {"disk_full": "DiskAlmostFull", "clock_wrong": "ClockSkewed"}
+    for name, condition in conditions.items():
         reported_s = _reported_after_s(cluster, broken, condition, began_s)
         figures[f"{name}_to_reported_s"] = reported_s
         say(f"{name}: reported after {reported_s} s")
@@ -87,18 +91,23 @@ def look_after(cluster: Cluster, say: Callable[[str], None]) -> dict[str, float]
 
 def _hanging_scheduler(cluster: Cluster, say: Callable[[str], None]) -> dict[str, float]:
     """Stop the scheduler's process. The agent reports it, and the kubelet's probes restart it."""
-    machine = cluster.group(cluster.control_plane_group)["Instances"][0]["InstanceId"]
+    control_planes = cluster.group(cluster.control_plane_group)["Instances"]
+    machine = control_planes[0]["InstanceId"]
     part = "kube-scheduler"
     began_s = time.monotonic()
     signal_part(cluster, machine, part, "SIGSTOP")
     reported_s = _reported_after_s(cluster, machine, "StaticPodUnhealthy", began_s)
     await_part(cluster, machine, part, within_s=REPORTED_WITHIN_S)
     repaired_s = round(time.monotonic() - began_s, 1)
-    say(f"scheduler_hangs: reported after {reported_s} s, mended after {repaired_s} s")
+    say(f"scheduler_hangs: reported after {reported_s} s, repaired after {repaired_s} s")
     return {"scheduler_hangs_to_reported_s": reported_s, "scheduler_hangs_to_mended_s": repaired_s}
 
 
 def _repaired_after_s(cluster: Cluster, machine: str, part: str, signal: str) -> float:
+    """Send a signal to a program on the machine, and return the seconds until it works again.
+
+    `part` is the name of the program's process, such as kubelet.
+    """
     began = time.monotonic()
     signal_part(cluster, machine, part, signal)
     await_part(cluster, machine, part, within_s=REPAIRED_WITHIN_S)
@@ -108,14 +117,19 @@ def _repaired_after_s(cluster: Cluster, machine: str, part: str, signal: str) ->
 def _reported_after_s(cluster: Cluster, machine: str, condition: str, began_s: float) -> float:
     """Return the seconds from `began_s` until the Node got this condition.
 
-    The transition time of the condition has whole seconds.
+    `began_s` is a value of `time.monotonic()`. The end is the condition's transition time, which
+    has whole seconds. So the result is right even if the Node got the condition long before this
+    call.
     """
-    core = client.CoreV1Api(config.new_client_from_config(str(cluster.kubeconfig)))
+    api = config.new_client_from_config(str(cluster.kubeconfig))
+    core = client.CoreV1Api(api)
     began_at = time.time() - (time.monotonic() - began_s)
     reported_at: list[float] = []
 
     def is_reported() -> bool:
-        conditions = {state.type: state for state in core.read_node(machine).status.conditions}
+        """Return whether the condition is true. If it is, note its transition time."""
+        node = core.read_node(machine)
+        conditions = {state.type: state for state in node.status.conditions}
         reported = conditions.get(condition)
         if reported is None or reported.status != "True":
             return False

@@ -52,15 +52,19 @@ class AuditLog:
         self._cluster = cluster
         self._machine = cluster.initialised_by() or ""
         self._lines_read = 0
-        manifest = yaml.safe_load(self._in_machine(["cat", _MANIFEST]))
+        manifest_text = self._in_machine(["cat", _MANIFEST])
+        manifest = yaml.safe_load(manifest_text)
         if _audits(manifest):
             return
         self._in_machine(["mkdir", "-p", _FOLDER])
-        self._in_machine(["tee", _POLICY], stdin=json.dumps(_RULES))
+        policy_text = json.dumps(_RULES)
+        self._in_machine(["tee", _POLICY], stdin=policy_text)
         # Write the manifest to another folder first, then move it. The kubelet reads the folder of
         # static pods at any time and could read an incomplete file there.
-        self._in_machine(["tee", f"{_FOLDER}/manifest"], stdin=yaml.safe_dump(with_audit(manifest)))
-        self._in_machine(["mv", f"{_FOLDER}/manifest", _MANIFEST])
+        draft = f"{_FOLDER}/manifest"
+        audited_text = yaml.safe_dump(with_audit(manifest))
+        self._in_machine(["tee", draft], stdin=audited_text)
+        self._in_machine(["mv", draft, _MANIFEST])
         wait_for(
             "an API server that writes an audit log",
             self._is_on,
@@ -69,9 +73,15 @@ class AuditLog:
         )
 
     def since_last(self) -> list[Asked]:
-        """Return the requests since the last call of this function."""
-        command = f"test ! -e {_LOG} || tail -n +{self._lines_read + 1} {_LOG}"
-        lines = self._in_machine(["sh", "-c", command]).splitlines()
+        """Return the requests since the last call of this function.
+
+        The first call returns all requests in the log. The list is empty while the log does not
+        exist.
+        """
+        first_new_line = self._lines_read + 1
+        command = f"test ! -e {_LOG} || tail -n +{first_new_line} {_LOG}"
+        output = self._in_machine(["sh", "-c", command])
+        lines = output.splitlines()
         self._lines_read += len(lines)
         return list(read(lines))
 
@@ -80,19 +90,30 @@ class AuditLog:
 
         The load balancer must also know that the API server is back. Five requests check that.
         """
-        if not self._in_machine(["sh", "-c", f"pgrep -f '^kube-apiserver.*{_POLICY}' || true"]):
+        search = f"pgrep -f '^kube-apiserver.*{_POLICY}' || true"
+        process_ids = self._in_machine(["sh", "-c", search])
+        if not process_ids:
             return False
-        readiness = ("get", "--raw", "/readyz")
-        return all(self._cluster.kubectl(*readiness, check=False) == "ok" for _ in range(5))
+        for _ in range(5):
+            readiness = self._cluster.kubectl("get", "--raw", "/readyz", check=False)
+            if readiness != "ok":
+                return False
+        return True
 
     def _in_machine(self, argv: list[str], *, stdin: str = "") -> str:
+        """Run a command on the control plane, and return its standard output.
+
+        Raises CalledProcessError if the command fails.
+        """
         command = self._cluster.world.machine_command(self._machine, argv)
         done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=True)
         return done.stdout
 
 
 def _audits(manifest: dict[str, Any]) -> bool:
-    flags = manifest["spec"]["containers"][0]["command"]
+    """Return whether the API server's manifest already enables an audit log."""
+    container = manifest["spec"]["containers"][0]
+    flags = container["command"]
     return any("--audit-log-path" in flag for flag in flags)
 
 
@@ -102,27 +123,30 @@ def with_audit(manifest: dict[str, Any]) -> dict[str, Any]:
     (container,) = spec["containers"]
     flags = [f"--audit-policy-file={_POLICY}", f"--audit-log-path={_LOG}"]
     mount = {"name": "audit", "mountPath": _FOLDER}
-    volume = {"name": "audit", "hostPath": {"path": _FOLDER, "type": "DirectoryOrCreate"}}
-    audited = {
-        **container,
-        "command": [*container["command"], *flags],
-        "volumeMounts": [*container["volumeMounts"], mount],
-    }
-    audited_spec = {**spec, "containers": [audited], "volumes": [*spec["volumes"], volume]}
+    host_path = {"path": _FOLDER, "type": "DirectoryOrCreate"}
+    volume = {"name": "audit", "hostPath": host_path}
+    command = [*container["command"], *flags]
+    mounts = [*container["volumeMounts"], mount]
+    audited = {**container, "command": command, "volumeMounts": mounts}
+    volumes = [*spec["volumes"], volume]
+    audited_spec = {**spec, "containers": [audited], "volumes": volumes}
     return {**manifest, "spec": audited_spec}
 
 
 def read(lines: Iterable[str]) -> Iterator[Asked]:
     """Yield the completed requests in an audit log's lines.
 
-    Other events belong to watches, which end much later. Regrow does not use watches.
+    Other events belong to watches, which end much later. Regrow does not use watches. A request
+    without a resource, such as `get /version`, is named by its URI.
     """
     for line in lines:
         event = json.loads(line)
         if event["stage"] != "ResponseComplete":
             continue
-        identity = event["user"]["username"].removeprefix(IDENTITY_PREFIX)
+        user = event["user"]["username"]
+        identity = user.removeprefix(IDENTITY_PREFIX)
         reference = event.get("objectRef", {})
         names = [reference[key] for key in ("resource", "subresource") if key in reference]
         target = "/".join(names) or event["requestURI"]
-        yield Asked(identity, f"{event['verb']} {target}")
+        action = f"{event['verb']} {target}"
+        yield Asked(identity, action)

@@ -40,7 +40,12 @@ Play = Callable[[Cluster], None]
 
 @dataclass(frozen=True)
 class Case:
-    """One kind of case. `groundwork` prepares the cluster for it and restores it afterwards."""
+    """One kind of case.
+
+    - `name` is its column in docs/calls.md, and `about` explains it there.
+    - `play` causes the case. It need not wait until Regrow is done.
+    - `groundwork` prepares the cluster for the case and restores it afterwards.
+    """
 
     name: str
     about: str
@@ -51,12 +56,17 @@ class Case:
 def count_cases(
     cluster: Cluster, cases: tuple[Case, ...], say: Callable[[str], None]
 ) -> dict[str, Tally]:
-    """Run each case in the cluster, and return the counted calls by name."""
+    """Run each case in the cluster, and return the counted calls by name.
+
+    The result also has a sweep with nothing to do, under `IDLE`. Scheduled rules are off during the
+    cases, so that no sweep adds to their counts.
+    """
     audit = AuditLog(cluster)
     witness = Witness(cluster.kubeconfig)
     witness.start()
-    counted: dict[str, Tally] = {IDLE: count_sweep(cluster, audit)}
-    say(f"{IDLE}: {counted[IDLE].calls.total()} calls")
+    idle = count_sweep(cluster, audit)
+    counted: dict[str, Tally] = {IDLE: idle}
+    say(f"{IDLE}: {idle.calls.total()} calls")
     try:
         with rules_disabled(cluster, schedules(cluster)):
             for case in cases:
@@ -68,7 +78,8 @@ def count_cases(
                     case.play(cluster)
                     _until_still(cluster)
                     counted[case.name] = count.read()
-                say(f"{case.name}: {counted[case.name].calls.total()} calls")
+                total = counted[case.name].calls.total()
+                say(f"{case.name}: {total} calls")
     finally:
         witness.stop()
     return counted
@@ -77,9 +88,13 @@ def count_cases(
 def count_sweep(cluster: Cluster, audit: AuditLog) -> Tally:
     """Count the calls of a sweep over 100 healthy machines.
 
-    The function is warm, because a sweep runs every minute.
+    The function is warm, because a sweep runs every minute. Fake machines fill the cluster up.
+
+    `Count` takes each query for one read unit, which is too little for 100 machines. So the units
+    of the sweep's three large queries are calculated from the sizes of their items.
     """
-    missing = MACHINES - sum(len(group["Instances"]) for group in cluster.groups())
+    present = sum(len(group["Instances"]) for group in cluster.groups())
+    missing = MACHINES - present
     rules = [*event_rules(cluster), *schedules(cluster)]
     with rules_disabled(cluster, rules), crowd(cluster, "idle", missing) as fake_machines:
         fake_machines.make_nodes()
@@ -109,9 +124,11 @@ def _units_of(cluster: Cluster, partition: str) -> int:
 
 def _item_bytes(item: Mapping[str, dict[str, Any]]) -> int:
     """Return the size of an item in DynamoDB's format, such as `{"pk": {"S": "machine"}}`."""
-    return sum(
-        len(name) + len(value) for name, attribute in item.items() for value in attribute.values()
-    )
+    size = 0
+    for name, attribute in item.items():
+        for value in attribute.values():
+            size += len(name) + len(value)
+    return size
 
 
 def chill(cluster: Cluster) -> None:
@@ -123,29 +140,34 @@ def chill(cluster: Cluster) -> None:
     client = cluster.client("lambda")
     for function in client.list_functions()["Functions"]:
         name = function["FunctionName"]
-        variables = client.get_function_configuration(FunctionName=name)["Environment"]["Variables"]
-        changed = {**variables, "REGROW_BENCH_TURN": str(time.time_ns())}
+        configuration = client.get_function_configuration(FunctionName=name)
+        variables = configuration["Environment"]["Variables"]
+        turn = str(time.time_ns())
+        changed = {**variables, "REGROW_BENCH_TURN": turn}
         client.update_function_configuration(FunctionName=name, Environment={"Variables": changed})
 
 
 def invoke_sweep(cluster: Cluster) -> None:
+    """Run one sweep and wait for its end. Raise RuntimeError if it fails."""
     payload = (
         b'{"version":"0","id":"bench","source":"aws.events","detail-type":"Scheduled '
         b'Event","account":"123456789012",'
     )
     payload += b'"time":"2026-01-01T00:00:00Z","region":"us-east-1","resources":[],"detail":{}}'
-    answer = cluster.client("lambda").invoke(
-        FunctionName=cluster.function("sweep"), Payload=payload
-    )
+    client = cluster.client("lambda")
+    answer = client.invoke(FunctionName=cluster.function("sweep"), Payload=payload)
     if "FunctionError" in answer:
-        raise RuntimeError(f"the sweep failed: {answer['Payload'].read()!r}")
+        error = answer["Payload"].read()
+        raise RuntimeError(f"the sweep failed: {error!r}")
 
 
 def _stranger_comes_and_goes(cluster: Cluster) -> None:
     """Start and end a machine that belongs to no cluster. EC2 sends events about both."""
     ec2 = cluster.client("ec2")
-    image = ec2.describe_images(Owners=["self"])["Images"][0]["ImageId"]
-    tags = [{"ResourceType": "instance", "Tags": [{"Key": ON_PAPER_TAG, "Value": "yes"}]}]
+    images = ec2.describe_images(Owners=["self"])["Images"]
+    image = images[0]["ImageId"]
+    fake_tag = {"Key": ON_PAPER_TAG, "Value": "yes"}
+    tags = [{"ResourceType": "instance", "Tags": [fake_tag]}]
     answer = ec2.run_instances(ImageId=image, MinCount=1, MaxCount=1, TagSpecifications=tags)
     machines = [answer["Instances"][0]["InstanceId"]]
     ec2.get_waiter("instance_running").wait(InstanceIds=machines)
@@ -154,25 +176,35 @@ def _stranger_comes_and_goes(cluster: Cluster) -> None:
 
 
 def _add_one(cluster: Cluster) -> None:
-    set_capacity(cluster, cluster.members()[1] + 1)
+    """Raise the desired capacity of the workers' group by one."""
+    _, desired = cluster.members()
+    set_capacity(cluster, desired + 1)
 
 
 def _remove_one(cluster: Cluster) -> None:
-    set_capacity(cluster, cluster.members()[1] - 1)
+    """Lower the desired capacity of the workers' group by one."""
+    _, desired = cluster.members()
+    set_capacity(cluster, desired - 1)
 
 
 def _interrupt_one(cluster: Cluster) -> None:
-    interrupt(cluster, spot_members(cluster)[:1])
-    before = set(cluster.members()[0])
+    """Interrupt one Spot worker, and wait until a machine has left the workers' group."""
+    victims = spot_members(cluster)[:1]
+    interrupt(cluster, victims)
+    members, _ = cluster.members()
+    before = set(members)
 
     def has_ended() -> bool:
-        return not before.issubset(cluster.members()[0])
+        present, _ = cluster.members()
+        return not before.issubset(present)
 
     wait_for("its end", has_ended, within_s=300, every_s=1.0)
 
 
 def _kill_one(cluster: Cluster) -> None:
-    machine = min(cluster.members()[0])
+    """Terminate the worker with the lowest id, without a shutdown."""
+    members, _ = cluster.members()
+    machine = min(members)
     cluster.client("ec2").terminate_instances(InstanceIds=[machine], SkipOsShutdown=True)
 
 
@@ -207,22 +239,26 @@ CASES = (
 
 def schedules(cluster: Cluster) -> list[str]:
     """Return the EventBridge rules that fire on a schedule, not on an event."""
-    return [
-        rule["Name"]
-        for rule in cluster.client("events").list_rules()["Rules"]
-        if not rule.get("EventPattern")
-    ]
+    rules = cluster.client("events").list_rules()["Rules"]
+    return [rule["Name"] for rule in rules if not rule.get("EventPattern")]
 
 
 def _until_still(cluster: Cluster) -> None:
-    """Wait until the cluster has had no work left for `STILL_FOR_S` seconds."""
+    """Wait until the cluster has had no work left for `STILL_FOR_S` seconds.
+
+    No work is left if the workers' group is complete, the functions are at rest, and no case is
+    open.
+    """
     still_since = time.monotonic()
 
     def is_still() -> bool:
+        """Return whether the last work is long enough ago. New work restarts the wait."""
         nonlocal still_since
-        if not _is_complete(cluster) or not at_rest(cluster) or cluster.query("case"):
+        is_busy = not _is_complete(cluster) or not at_rest(cluster) or cluster.query("case")
+        if is_busy:
             still_since = time.monotonic()
-        return time.monotonic() - still_since > STILL_FOR_S
+        still_s = time.monotonic() - still_since
+        return still_s > STILL_FOR_S
 
     wait_for("an end of the case", is_still, within_s=OVER_WITHIN_S, every_s=0.5)
 
@@ -230,17 +266,21 @@ def _until_still(cluster: Cluster) -> None:
 def _is_complete(cluster: Cluster) -> bool:
     """Return whether all desired workers are in service, and only they have Nodes."""
     members, desired = cluster.members()
-    if list(members.values()) != ["InService"] * desired:
+    states = list(members.values())
+    if states != ["InService"] * desired:
         return False
     workers = "!node-role.kubernetes.io/control-plane"
     nodes = cluster.kubectl("get", "nodes", "-l", workers, "-o", "name").split()
-    return set(nodes) == {f"node/{machine}" for machine in members}
+    wanted_nodes = {f"node/{machine}" for machine in members}
+    return set(nodes) == wanted_nodes
 
 
 def at_rest(cluster: Cluster) -> bool:
     """Return whether no function runs and no message waits in a queue."""
     logs = (cluster.world.place.log / "functions").iterdir()
-    return not any(map(_has_messages, _queues(cluster))) and not any(map(_is_running, logs))
+    if any(map(_has_messages, _queues(cluster))):
+        return False
+    return not any(map(_is_running, logs))
 
 
 def _is_running(log: Path) -> bool:
@@ -252,13 +292,19 @@ def _is_running(log: Path) -> bool:
 
 
 def _queues(cluster: Cluster) -> list[dict[str, Any]]:
+    """Return the attributes of each of Regrow's queues for this cluster."""
     sqs = cluster.client("sqs")
-    urls = sqs.list_queues(QueueNamePrefix=cluster.function("")).get("QueueUrls", [])
-    return [
-        sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["All"])["Attributes"] for url in urls
-    ]
+    prefix = cluster.function("")
+    urls = sqs.list_queues(QueueNamePrefix=prefix).get("QueueUrls", [])
+    queues = []
+    for url in urls:
+        answer = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["All"])
+        queues.append(answer["Attributes"])
+    return queues
 
 
 def _has_messages(attributes: dict[str, Any]) -> bool:
-    counts = ("", "NotVisible", "Delayed")
-    return any(int(attributes[f"ApproximateNumberOfMessages{kind}"]) for kind in counts)
+    """Return whether a queue's attributes count a visible, an invisible or a delayed message."""
+    kinds = ("", "NotVisible", "Delayed")
+    names = [f"ApproximateNumberOfMessages{kind}" for kind in kinds]
+    return any(int(attributes[name]) for name in names)

@@ -29,7 +29,8 @@ class CloudController:
     def deleted(self) -> tuple[str, ...]:
         """Return the names of the Nodes that it has deleted."""
         lines = self.log.read_text().splitlines()
-        return tuple(line.partition(_DELETES)[2] for line in lines if _DELETES in line)
+        deletions = [line for line in lines if _DELETES in line]
+        return tuple(line.partition(_DELETES)[2] for line in deletions)
 
 
 @contextmanager
@@ -66,8 +67,13 @@ def cloud_controller(cluster: Cluster, progress: Progress) -> Iterator[CloudCont
 
 
 def _config(cluster: Cluster) -> str:
+    """Return the controller's configuration file, which points it to the world's simulated EC2.
+
+    It names the region, a VPC and a subnet, because the controller runs on no instance here.
+    """
     region = cluster.session.region_name
-    subnet = cluster.client("ec2").describe_subnets()["Subnets"][0]
+    subnets = cluster.client("ec2").describe_subnets()["Subnets"]
+    subnet = subnets[0]
     return "\n".join(
         [
             "[Global]",

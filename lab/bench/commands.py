@@ -18,7 +18,11 @@ _REGROW = (sys.executable, "-m", "regrow")
 
 
 def measure(cluster: Cluster, say: Callable[[str], None]) -> dict[str, float]:
-    """Run each command once to warm it up, then take the median."""
+    """Return the median seconds of each command, in a cluster with 100 more machines.
+
+    These machines have Nodes but no kubelets. The measurement begins when Regrow has recorded all
+    of them, so that their passes do not slow the commands.
+    """
     commands = {
         "regrow_help_s": (*_REGROW, "--help"),
         "regrow_status_s": (*_REGROW, "status"),
@@ -31,20 +35,31 @@ def measure(cluster: Cluster, say: Callable[[str], None]) -> dict[str, float]:
             wait_for(
                 "records of all machines", lambda: _is_settled(cluster, machines), within_s=300
             )
-            return {name: _median_s(cluster, command, say) for name, command in commands.items()}
+            medians_s = {}
+            for name, command in commands.items():
+                medians_s[name] = _median_s(cluster, command, say)
+            return medians_s
 
 
 def _is_settled(cluster: Cluster, machines: Crowd) -> bool:
     """Return whether Regrow has recorded the new machines and has nothing else to do."""
-    recorded = {item["sk"]["S"] for item in cluster.query("machine")}
+    records = cluster.query("machine")
+    recorded = {item["sk"]["S"] for item in records}
     sqs = cluster.client("sqs")
-    queue_url = sqs.get_queue_url(QueueName=f"regrow-{cluster.name}-pass.fifo")["QueueUrl"]
+    queue = f"regrow-{cluster.name}-pass.fifo"
+    queue_url = sqs.get_queue_url(QueueName=queue)["QueueUrl"]
     answer = sqs.get_queue_attributes(QueueUrl=queue_url, AttributeNames=["All"])
     messages = [answer["Attributes"][count] for count in _MESSAGE_COUNTS]
-    return recorded.issuperset(machines.machines) and messages == ["0", "0"]
+    are_all_recorded = recorded.issuperset(machines.machines)
+    is_queue_empty = messages == ["0", "0"]
+    return are_all_recorded and is_queue_empty
 
 
 def _median_s(cluster: Cluster, command: tuple[str, ...], say: Callable[[str], None]) -> float:
+    """Run the command once to warm it up, and return the median seconds of the next runs.
+
+    Raises RuntimeError if the command ends with an exit code above 1.
+    """
     durations_s = []
     for _ in range(_ROUNDS + 1):
         began = time.monotonic()
@@ -52,7 +67,10 @@ def _median_s(cluster: Cluster, command: tuple[str, ...], say: Callable[[str], N
         durations_s.append(time.monotonic() - began)
         # `regrow status` exits with 1 if a machine is in trouble.
         if done.returncode > 1:
-            raise RuntimeError(f"{' '.join(command)}: {done.stderr.decode()}")
-    median_s = round(statistics.median(durations_s[1:]), 2)
-    say(f"{' '.join(command[-2:])}: {median_s} s")
+            command_line = " ".join(command)
+            raise RuntimeError(f"{command_line}: {done.stderr.decode()}")
+    warm_durations_s = durations_s[1:]
+    median_s = round(statistics.median(warm_durations_s), 2)
+    short_name = " ".join(command[-2:])
+    say(f"{short_name}: {median_s} s")
     return median_s

@@ -50,7 +50,8 @@ def lose_some(cluster: Cluster, rounds: int, say: Callable[[str], None]) -> dict
         runs = [run(cluster, kind, lambda _: None) for _ in range(rounds)]
         for number, record in enumerate(runs, start=1):
             measured = {figure: record[figure] for figure in FIGURES}
-            broken = [finding["promise"] for finding in record["findings"] if not finding["kept"]]
+            findings = record["findings"]
+            broken = [finding["promise"] for finding in findings if not finding["kept"]]
             warning = f", NOT kept: {broken}" if broken else ""
             say(f"{name}, {number} of {rounds}: {measured}{warning}")
         figures[name] = _summary(runs)
@@ -58,6 +59,7 @@ def lose_some(cluster: Cluster, rounds: int, say: Callable[[str], None]) -> dict
 
 
 def _summary(runs: Sequence[dict[str, Any]]) -> dict[str, Any]:
+    """Return the medians of one kind of drill, with each write gap and the longest of them."""
     *timed, write_gap = FIGURES
     gaps = [record[write_gap] for record in runs]
     return {

@@ -21,12 +21,17 @@ GB = 1e9
 FIFO_SENDERS = frozenset({"intake", "sweep"})
 """These functions send to the FIFO queue of passes. Passes send to the inbox, a standard queue."""
 CONSUMERS = {"remediate": "sqs_fifo", "intake": "sqs_standard"}
+"""The functions that receive from a queue, each with the name of that queue's price."""
 _DECRYPTED = frozenset({"ssm:GetParameter", "ssm:PutParameter"})
 
 
 @dataclass(frozen=True)
 class Month:
     """The events of one month.
+
+    - `cases` says how often each kind of case happens.
+    - `sweeps` is the number of sweeps. The default is one in each minute of 30 days.
+    - `architecture` is x86 or arm, and chooses Lambda's price.
 
     `pollers` is how many receivers Lambda keeps at each empty queue. Lambda begins with five and
     goes down to two if few messages come. Source: Lambda developer guide, scaling of SQS event
@@ -40,6 +45,11 @@ class Month:
 
 
 def prices() -> dict[str, Any]:
+    """Return the list prices in prices.json, which other functions here take as `listed`.
+
+    Its `prices` are paid by use, and its `fixed` prices do not depend on calls. Each entry has the
+    price in `usd`, the unit in `per`, and a `source`.
+    """
     content: dict[str, Any] = json.loads(PRICES.read_text())
     return content
 
@@ -50,16 +60,23 @@ def of_month(
     """Return the monthly USD of each service that is paid by use.
 
     `counted` has the calls of each kind of case, and those of a sweep under `idle sweep`.
+
+    Each key of the result names a cause, and a service or a function. Examples are `cases: SQS`,
+    `the sweep: Lambda` and `waiting at queues: intake`.
     """
     usd = unit_prices(listed)
     costs: defaultdict[str, float] = defaultdict(float)
-    for name, times in {**month.cases, "idle sweep": month.sweeps}.items():
+    occurrences = {**month.cases, "idle sweep": month.sweeps}
+    for name, times in occurrences.items():
         cause = "the sweep" if name == "idle sweep" else "cases"
-        for service, cost in of_tally(counted[name], usd, month.architecture).items():
-            costs[f"{cause}: {service}"] += times * cost
+        usd_by_service = of_tally(counted[name], usd, month.architecture)
+        for service, cost in usd_by_service.items():
+            item = f"{cause}: {service}"
+            costs[item] += times * cost
     polls = month.pollers * MINUTES * 60 / LONG_POLL_S
     for consumer, price in CONSUMERS.items():
-        costs[f"waiting at queues: {consumer}"] = polls * usd[price]
+        item = f"waiting at queues: {consumer}"
+        costs[item] = polls * usd[price]
     return {item: round(cost, 4) for item, cost in sorted(costs.items())}
 
 
@@ -69,17 +86,26 @@ def unit_prices(listed: Mapping[str, Any]) -> dict[str, float]:
 
 
 def of_tally(tally: Tally, usd: Mapping[str, float], architecture: str) -> dict[str, float]:
-    """Return the USD that one case costs, by service."""
+    """Return the USD that one case costs, by service.
+
+    `usd` comes from `unit_prices`. Each read or write of an SSM parameter counts as one request to
+    KMS.
+    """
     runs = tally.runs.values()
     invocations = sum(run.count for run in runs)
     gb_s = sum(run.billed_ms / 1000 * run.memory_mib / 1024 for run in runs)
-    decryptions = sum(_count(tally.calls, action).total() for action in _DECRYPTED)
+    decryptions = 0
+    for action in _DECRYPTED:
+        decryptions += _count(tally.calls, action).total()
     published = _count(tally.calls, "sns:Publish").total()
-    log_gb = sum(run.log_bytes for run in runs) / GB
+    log_bytes = sum(run.log_bytes for run in runs)
+    log_gb = log_bytes / GB
     reads_usd = tally.read_units * usd["dynamodb_read"]
     writes_usd = tally.write_units * usd["dynamodb_write"]
+    invocations_usd = invocations * usd["lambda_request"]
+    duration_usd = gb_s * usd[f"lambda_gb_s_{architecture}"]
     return {
-        "Lambda": invocations * usd["lambda_request"] + gb_s * usd[f"lambda_gb_s_{architecture}"],
+        "Lambda": invocations_usd + duration_usd,
         "SQS": _sqs_usd(tally, usd),
         "DynamoDB": reads_usd + writes_usd,
         "KMS": decryptions * usd["kms_request"],
@@ -89,14 +115,20 @@ def of_tally(tally: Tally, usd: Mapping[str, float], architecture: str) -> dict[
 
 
 def _sqs_usd(tally: Tally, usd: Mapping[str, float]) -> float:
+    """Return the USD for sending, receiving and deleting the messages of one case.
+
+    Polls of empty queues belong to no case, so `of_month` adds them.
+    """
     total = 0.0
-    for sender, messages in _count(tally.calls, "sqs:SendMessage").items():
+    messages_by_sender = _count(tally.calls, "sqs:SendMessage")
+    for sender, messages in messages_by_sender.items():
         price = "sqs_fifo" if sender in FIFO_SENDERS else "sqs_standard"
         total += messages * usd[price]
     # Lambda sends two more requests for each batch: one receives it and one deletes it.
     for consumer, price in CONSUMERS.items():
         if consumer in tally.runs:
-            total += 2 * tally.runs[consumer].count * usd[price]
+            batches = tally.runs[consumer].count
+            total += 2 * batches * usd[price]
     return total
 
 
@@ -105,11 +137,13 @@ def fixed_usd(
 ) -> dict[str, float]:
     """Return the costs of a month without any event.
 
-    AWS charges for a metric only in the hours in which it is sent. Metrics that only cases send
-    therefore cost at most this much.
+    `always_metrics` counts the metrics that every sweep sends. `other_metrics` counts those that
+    only cases send. AWS charges for a metric only in the hours in which it is sent. The other
+    metrics therefore cost at most this much.
     """
-    alarm_usd = listed["fixed"]["alarm"]["usd"]
-    metric_usd = listed["fixed"]["metric"]["usd"]
+    fixed_prices = listed["fixed"]
+    alarm_usd = fixed_prices["alarm"]["usd"]
+    metric_usd = fixed_prices["metric"]["usd"]
     costs = {
         f"{alarms} alarms": alarms * alarm_usd,
         f"{always_metrics} metrics that every sweep sends": always_metrics * metric_usd,

@@ -41,7 +41,10 @@ class Called:
 class Tally:
     """Everything that was counted in a period.
 
-    The units are DynamoDB's request units. A metric is the name of its function and its own name.
+    - `calls` says how often each kind of call was made.
+    - `runs` has the invocations of each function that ran.
+    - `read_units` and `write_units` are DynamoDB's request units.
+    - Each of the `metrics` is the name of a function and the name of a metric that it sent.
     """
 
     calls: Counter[Called] = field(default_factory=Counter)
@@ -68,51 +71,72 @@ class Count:
         the names of their functions. Example: the sweep uses the identity `remediate`, so its
         calls are counted with `read(remediate="sweep")`.
         """
-        to_api_server = to_kubernetes(self._audit.since_last(), callers)
-        entries = trail.read(self._new_lines(self._log / "trail.log"))
+        requests = self._audit.since_last()
+        to_api_server = to_kubernetes(requests, callers)
+        trail_lines = self._new_lines(self._log / "trail.log")
+        entries = trail.read(trail_lines)
         to_aws = [entry for entry in entries if self._function(entry.caller)]
         writes = [entry for entry in to_aws if entry.operation in _WRITES]
         runs: dict[str, Invocations] = {}
         metrics: set[tuple[str, str]] = set()
-        for file in sorted((self._log / "functions").glob("*.log")):
-            function = file.stem.removeprefix(self._cluster.function(""))
+        function_logs = (self._log / "functions").glob("*.log")
+        for file in sorted(function_logs):
+            prefix = self._cluster.function("")
+            function = file.stem.removeprefix(prefix)
             lines = list(self._new_lines(file))
             metrics.update((function, name) for name in metrics_in(lines))
             invocations = read_invocations(lines)
             if invocations.count:
                 runs[function] = invocations
+        calls = Counter([*self._to_aws(to_aws), *to_api_server])
+        units_read = sum(entry.operation in _READS for entry in to_aws)
+        units_written = sum(write_units(entry.operation, entry.request_bytes) for entry in writes)
         return Tally(
-            calls=Counter([*self._to_aws(to_aws), *to_api_server]),
+            calls=calls,
             runs=runs,
-            read_units=sum(entry.operation in _READS for entry in to_aws),
-            write_units=sum(write_units(entry.operation, entry.request_bytes) for entry in writes),
+            read_units=units_read,
+            write_units=units_written,
             metrics=frozenset(metrics),
         )
 
     def _to_aws(self, entries: Iterable[trail.Entry]) -> Iterator[Called]:
+        """Yield the call of each entry in the trail. A batch to SQS counts as one plain call."""
         for entry in entries:
             operation = entry.operation
             if entry.service == "sqs":
                 # SQS charges 64 kB as one request. A batch of ten reconcile requests is smaller.
                 operation = operation.removesuffix("Batch")
-            yield Called(self._function(entry.caller), "AWS", f"{entry.service}:{operation}")
+            function = self._function(entry.caller)
+            action = f"{entry.service}:{operation}"
+            yield Called(function, "AWS", action)
 
     def _function(self, caller: str) -> str:
         """Return the function's name without the cluster's name, or "" if a machine called."""
         prefix = self._cluster.function("")
-        return caller.removeprefix(prefix) if caller.startswith(prefix) else ""
+        if not caller.startswith(prefix):
+            return ""
+        return caller.removeprefix(prefix)
 
     def _new_lines(self, file: Path) -> Iterator[str]:
-        """Yield the complete lines that were added to the file since the last call."""
+        """Yield the complete lines that were added to the file since the last call.
+
+        A last line without its newline is still being written. The next call yields it.
+        """
         with file.open("rb") as log:
             log.seek(self._read_bytes[file])
             content = log.read()
-        complete = content[: content.rfind(b"\n") + 1]
+        end_of_last_line = content.rfind(b"\n") + 1
+        complete = content[:end_of_last_line]
         self._read_bytes[file] += len(complete)
         yield from complete.decode(errors="replace").splitlines()
 
 
 def to_kubernetes(requests: Iterable[Asked], callers: Mapping[str, str]) -> Iterator[Called]:
+    """Yield the call of each request in the audit log.
+
+    `callers` maps an identity to the function that used it. Any other identity is taken as the name
+    of its function.
+    """
     for request in requests:
         function = callers.get(request.identity, request.identity)
         yield Called(function, "Kubernetes", request.action)
@@ -130,12 +154,15 @@ def write_units(operation: str, request_bytes: int) -> int:
     write two small items, and a transaction costs twice as much.
     """
     units = max(1, math.ceil(request_bytes / 1024))
-    return 2 * max(2, units) if operation == "TransactWriteItems" else units
+    if operation == "TransactWriteItems":
+        return 2 * max(2, units)
+    return units
 
 
 def metrics_in(lines: Iterable[str]) -> Iterator[str]:
     """Yield the names of the metrics in a log. They are in CloudWatch's embedded metric format."""
     for line in lines:
         if line.startswith('{"_aws"'):
-            for directive in json.loads(line)["_aws"]["CloudWatchMetrics"]:
+            directives = json.loads(line)["_aws"]["CloudWatchMetrics"]
+            for directive in directives:
                 yield from (metric["Name"] for metric in directive["Metrics"])

@@ -42,21 +42,30 @@ METHOD = (
 
 
 def drain(cluster: Cluster, rounds: int, say: Callable[[str], None]) -> dict[str, Any]:
-    """Return the seconds of each of the `rounds` pairs of drains, and their medians."""
-    core = client.CoreV1Api(config.new_client_from_config(str(cluster.kubeconfig)))
+    """Return the seconds of each of the `rounds` pairs of drains, and their medians.
+
+    Each pair is one drain by kubectl and one by Regrow, in alternating order. An extra first pair
+    warms both up and is not counted.
+    """
+    api = config.new_client_from_config(str(cluster.kubeconfig))
+    core = client.CoreV1Api(api)
     parameter = f"/regrow/{cluster.name}/kubeconfig/remediate"
     kubernetes = KubernetesClient(lambda: read_credentials(cluster.client("ssm"), parameter))
     drains = {"kubectl": lambda: by_kubectl(cluster), "regrow": lambda: by_regrow(kubernetes)}
     runs_s: dict[str, list[float]] = {name: [] for name in drains}
     with _namespace(core):
         for number in range(rounds + 1):
-            for name in sorted(drains, reverse=bool(number % 2)):
+            is_counted = number > 0
+            is_regrow_first = number % 2 == 1
+            for name in sorted(drains, reverse=is_regrow_first):
                 duration_s = _drain_node(core, kubernetes, drains[name])
-                note = "" if number else ", not counted"
+                note = "" if is_counted else ", not counted"
                 say(f"round {number} of {rounds}: {name} {duration_s} s{note}")
-                if number:
+                if is_counted:
                     runs_s[name].append(duration_s)
-    medians_s = {name: round(statistics.median(runs), 3) for name, runs in runs_s.items()}
+    medians_s = {}
+    for name, runs in runs_s.items():
+        medians_s[name] = round(statistics.median(runs), 3)
     faster = round(medians_s["kubectl"] / medians_s["regrow"], 1)
     return {
         "pods": PODS,
@@ -68,20 +77,30 @@ def drain(cluster: Cluster, rounds: int, say: Callable[[str], None]) -> dict[str
 
 
 def by_kubectl(cluster: Cluster) -> None:
+    """Drain the Node with `kubectl drain`."""
     subprocess.run(KUBECTL, env=cluster.environment, check=True, capture_output=True)
 
 
 def by_regrow(kubernetes: KubernetesClient) -> None:
+    """Drain the Node with Regrow's passes, which run in this process.
+
+    Only Kubernetes is real. AWS and the table are the fakes of the unit tests, in which the machine
+    waits in its termination hook. The passes run until no further pass is queued.
+    """
     leaving = group(member(ONE, "Terminating:Wait"))
     world = World(now=NOW, instances={ONE: instance()}, groups={WORKERS: leaving})
     ports = replace(outside_of(world), kubernetes=kubernetes)
     world.passes.append(ReconcileRequest(ONE, "bench"))
     while world.passes:
-        run_pass(world.passes.pop(), ports, SETTINGS, lambda: datetime.now(UTC))
+        request = world.passes.pop()
+        run_pass(request, ports, SETTINGS, lambda: datetime.now(UTC))
 
 
 def _drain_node(core: Any, kubernetes: KubernetesClient, drain: Callable[[], None]) -> float:
-    """Make a full Node, drain it, and return the seconds that the drain took."""
+    """Make a full Node, drain it, and return the seconds that the drain took.
+
+    Raises RuntimeError if a pod is left, because an incomplete drain would look fast.
+    """
     with _full_node(core):
         started = time.monotonic()
         drain()
@@ -93,6 +112,7 @@ def _drain_node(core: Any, kubernetes: KubernetesClient, drain: Callable[[], Non
 
 @contextmanager
 def _namespace(core: Any) -> Iterator[None]:
+    """Keep the pods' namespace while the block runs. The block begins when it accepts pods."""
     core.create_namespace({"metadata": {"name": NAMESPACE}})
     try:
         wait_for(
@@ -107,13 +127,19 @@ def _namespace(core: Any) -> Iterator[None]:
 
 @contextmanager
 def _full_node(core: Any) -> Iterator[None]:
+    """Keep a Node with `PODS` running pods while the block runs.
+
+    The Node has the name and the address of the fake instance in `by_regrow`.
+    """
     core.create_node({"metadata": {"name": ONE}})
     try:
-        addresses = [{"type": "InternalIP", "address": instance().address}]
+        address = instance().address
+        addresses = [{"type": "InternalIP", "address": address}]
         core.patch_node_status(ONE, {"status": {"addresses": addresses}})
         names = [f"pod-{number}" for number in range(PODS)]
         with ThreadPoolExecutor(max_workers=4) as pool:
-            list(pool.map(partial(_run_pod, core), names))
+            run_pod = partial(_run_pod, core)
+            list(pool.map(run_pod, names))
         # Give the controllers time to process the new pods, so that they do not slow the drain.
         time.sleep(1)
         yield
@@ -122,6 +148,7 @@ def _full_node(core: Any) -> Iterator[None]:
 
 
 def _run_pod(core: Any, name: str) -> None:
+    """Create a pod on the Node, and mark it Running and Ready, because no kubelet does that."""
     spec = {
         "nodeName": ONE,
         "terminationGracePeriodSeconds": 0,
@@ -129,6 +156,8 @@ def _run_pod(core: Any, name: str) -> None:
         "automountServiceAccountToken": False,
         "tolerations": [{"operator": "Exists"}],
     }
-    core.create_namespaced_pod(NAMESPACE, {"metadata": {"name": name}, "spec": spec})
-    ready = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+    pod = {"metadata": {"name": name}, "spec": spec}
+    core.create_namespaced_pod(NAMESPACE, pod)
+    condition = {"type": "Ready", "status": "True"}
+    ready = {"phase": "Running", "conditions": [condition]}
     core.patch_namespaced_pod_status(name, NAMESPACE, {"status": ready})

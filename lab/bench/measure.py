@@ -36,11 +36,13 @@ HARMLESS: dict[str, Any] = {
     "approve": {},
     "drill": {"do": "report"},
 }
+"""An event for each function that gives it as little as possible to do."""
 BETWEEN = (
     "terminated_to_pods_ready",
     "requested_to_approved_client",
     "requested_to_approved_serving",
 )
+"""Times between two events of a drill. The drill's record has each name with the ending `_s`."""
 ALONE_WITHIN_S = 600.0
 
 
@@ -54,14 +56,21 @@ def drills(cluster: Cluster, count: int, say: Callable[[str], None]) -> dict[str
     for number in range(count):
         record = run(cluster, KINDS["worker"], lambda _: None)
         healed = "healed" if record["healed"] else "NOT healed"
-        say(f"drill {number + 1} of {count}: {healed} {record['milestones']}")
-        runs.append(record["milestones"] | {name: record[f"{name}_s"] for name in BETWEEN})
-    return {"median_s": medians(runs, runs[0]), "runs_s": runs}
+        milestones = record["milestones"]
+        say(f"drill {number + 1} of {count}: {healed} {milestones}")
+        intervals = {name: record[f"{name}_s"] for name in BETWEEN}
+        runs.append(milestones | intervals)
+    names = runs[0].keys()
+    return {"median_s": medians(runs, names), "runs_s": runs}
 
 
 def medians(runs: Sequence[Mapping[str, Any]], names: Iterable[str]) -> dict[str, float]:
-    """Return the median of each of these figures over all runs."""
-    return {name: round(statistics.median(run[name] for run in runs), 2) for name in names}
+    """Return the median of each of these figures over all runs, rounded to two decimals."""
+    by_name = {}
+    for name in names:
+        values = [figures[name] for figures in runs]
+        by_name[name] = round(statistics.median(values), 2)
+    return by_name
 
 
 def alone(cluster: Cluster, say: Callable[[str], None]) -> float:
@@ -72,16 +81,24 @@ def alone(cluster: Cluster, say: Callable[[str], None]) -> float:
     witness = Witness(cluster.kubeconfig)
     witness.start()
     try:
-        return round(_seconds_unhealed(cluster, witness, say), 1)
+        duration_s = _seconds_unhealed(cluster, witness, say)
+        return round(duration_s, 1)
     finally:
         witness.stop()
 
 
 def _seconds_unhealed(cluster: Cluster, witness: Witness, say: Callable[[str], None]) -> float:
+    """Kill a worker while all EventBridge rules are off, and wait for its pods elsewhere.
+
+    Without the rules, Regrow gets no event and runs no sweep. A dry run chooses the worker first,
+    so that its pods can be noted before the kill.
+    """
     prepare_workload(cluster, witness)
-    victim = invoke_drill(cluster, {"do": "drill", "dry_run": True})["machine"]
+    preview = invoke_drill(cluster, {"do": "drill", "dry_run": True})
+    victim = preview["machine"]
     before = before_kill(witness, victim)
-    every_rule = [rule["Name"] for rule in cluster.client("events").list_rules()["Rules"]]
+    rules = cluster.client("events").list_rules()["Rules"]
+    every_rule = [rule["Name"] for rule in rules]
     with rules_disabled(cluster, every_rule):
         say(f"killing {victim} with Regrow switched off; this takes six minutes")
         started = time.monotonic()
@@ -97,7 +114,8 @@ def _seconds_unhealed(cluster: Cluster, witness: Witness, say: Callable[[str], N
 def cold_starts(cluster: Cluster, count: int) -> dict[str, float]:
     """Return the median seconds of a cold invocation with nothing to do, for each function.
 
-    Only the sweep always has work, because it lists the whole cluster.
+    Only the sweep always has work, because it lists the whole cluster. Each function keeps `count`
+    MiB more memory afterwards, because a change of its memory makes it cold.
     """
     client = cluster.client("lambda")
     medians_s = {}
@@ -112,8 +130,10 @@ def cold_starts(cluster: Cluster, count: int) -> dict[str, float]:
             answer = client.invoke(FunctionName=name, Payload=json.dumps(payload).encode())
             durations_s.append(time.monotonic() - started)
             if "FunctionError" in answer:
-                raise RuntimeError(f"{name}: {answer['Payload'].read()!r}")
-        medians_s[function] = round(statistics.median(durations_s), 3)
+                error = answer["Payload"].read()
+                raise RuntimeError(f"{name}: {error!r}")
+        median_s = statistics.median(durations_s)
+        medians_s[function] = round(median_s, 3)
     return medians_s
 
 

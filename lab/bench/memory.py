@@ -34,7 +34,8 @@ NODES = 5000
 PODS = 110
 _MANIFEST = "kube-controller-manager.yaml"
 _LEASES = "kube-node-lease"
-_AHEAD, _LONG_AGO = timedelta(hours=2), -timedelta(minutes=10)
+_AHEAD = timedelta(hours=2)
+_LONG_AGO = -timedelta(minutes=10)
 _RESULT_KEYS = ("message", "verdict", "steps", "then", "looked_at", "held", "brakes")
 _RECORDS_AT_ONCE = 25
 """The limit of one BatchWriteItem request."""
@@ -43,7 +44,11 @@ _RECORDS_AT_ONCE = 25
 def measure(cluster: Cluster, nodes: int, say: Callable[[str], None]) -> dict[str, Any]:
     """Return the peak memory of each function in MiB.
 
-    The result also says what each way to read the Nodes costs.
+    One fake machine with 110 pods is copied until there are `nodes` machines. Each copy gets a
+    Node, a Lease and a record in the table. All EventBridge rules are off, so that only this
+    measurement invokes the functions.
+
+    Under `reading_nodes`, the result also says what each way to read the Nodes costs.
     """
     rules = [*event_rules(cluster), *schedules(cluster)]
     audit = AuditLog(cluster)
@@ -52,7 +57,8 @@ def measure(cluster: Cluster, nodes: int, say: Callable[[str], None]) -> dict[st
         (instance,) = on_paper.instances(cluster, crowd.machines)
         crowd.make_nodes()
         crowd.run_pods(PODS)
-        sample = Sample.of(cluster, machine, instance["PrivateIpAddress"], crowd.group)
+        address = instance["PrivateIpAddress"]
+        sample = Sample.of(cluster, machine, address, crowd.group)
         replayed = ReplayedMachines(sample, nodes)
         with without_controllers(cluster):
             say(f"making {nodes} Nodes")
@@ -69,7 +75,10 @@ def measure(cluster: Cluster, nodes: int, say: Callable[[str], None]) -> dict[st
 
 @contextmanager
 def _replaying(cluster: Cluster, replayed: ReplayedMachines) -> Iterator[None]:
-    """While the block runs, the functions get the answers of EC2 and Auto Scaling from here."""
+    """While the block runs, the functions get the answers of EC2 and Auto Scaling from here.
+
+    This holds for `remediate` and `sweep`. Their other calls still go to the world's AWS.
+    """
     server = serve(replayed)
     endpoint = f"http://127.0.0.1:{server.server_port}"
     aws = {"AWS_ENDPOINT_URL_EC2": endpoint, "AWS_ENDPOINT_URL_AUTO_SCALING": endpoint}
@@ -99,6 +108,7 @@ def _measure_functions(
     sweep = json.loads(reading.SWEEP_EVENT.read_text())
     chill(cluster)
     wait_for("the end of the passes that were ordered", lambda: at_rest(cluster), within_s=120)
+    # This discards the calls until now, so that the next count has only those of one sweep.
     _read_calls(count, replayed)
     figures["sweep"] = _invoke(cluster, "sweep", sweep)
     figures["sweep"]["calls"] = _read_calls(count, replayed)
@@ -115,7 +125,8 @@ def _measure_functions(
         figures[name] = _invoke(cluster, "remediate", request)
         say(f"{name}: {figures[name]}")
     chill(cluster)
-    foreign_request = _queue_event(machine="i-0" + "f" * 16)
+    foreign_machine = "i-0" + "f" * 16
+    foreign_request = _queue_event(machine=foreign_machine)
     figures["pass, foreign"] = _invoke(cluster, "remediate", foreign_request)
     _renew(leases, replayed.machines, _LONG_AGO)
     chill(cluster)
@@ -126,17 +137,20 @@ def _measure_functions(
 
 def _queue_event(**body: str) -> dict[str, Any]:
     """Return the event with which SQS invokes a function for one message."""
-    return {"Records": [{"receiptHandle": "bench", "body": json.dumps(body)}]}
+    message = {"receiptHandle": "bench", "body": json.dumps(body)}
+    return {"Records": [message]}
 
 
 def _renew(leases: Any, machines: Iterable[str], ahead: timedelta) -> None:
     """Write the Leases of these machines with a renewal time that is `ahead` of now.
 
-    A negative `ahead` makes the kubelets silent.
+    A negative `ahead` makes the kubelets silent. `leases` is a `CoordinationV1Api`.
     """
-    renewed_at = f"{datetime.now(UTC) + ahead:%Y-%m-%dT%H:%M:%S.%fZ}"
+    renewal = datetime.now(UTC) + ahead
+    renewed_at = f"{renewal:%Y-%m-%dT%H:%M:%S.%fZ}"
 
     def renew(machine: str) -> None:
+        """Patch the machine's Lease, or create it if it does not exist yet."""
         spec = {"holderIdentity": machine, "leaseDurationSeconds": 40, "renewTime": renewed_at}
         body = {"metadata": {"name": machine}, "spec": spec}
         try:
@@ -151,11 +165,17 @@ def _renew(leases: Any, machines: Iterable[str], ahead: timedelta) -> None:
 
 
 def _read_calls(count: Count, replayed: ReplayedMachines) -> dict[str, int]:
-    """Return the sweep's calls since the last time, as the called services counted them."""
+    """Return the sweep's calls since the last time, as the called services counted them.
+
+    The calls that the replaying server has answered are marked `played back`. Both counts begin
+    again at zero.
+    """
     calls = {}
-    for called, times in count.read(remediate="sweep").calls.items():
+    tally = count.read(remediate="sweep")
+    for called, times in tally.calls.items():
         if called.function == "sweep":
-            calls[f"{called.service} {called.action}"] = times
+            name = f"{called.service} {called.action}"
+            calls[name] = times
     for action, times in replayed.calls.items():
         calls[f"AWS, played back {action}"] = times
     replayed.calls.clear()
@@ -163,30 +183,49 @@ def _read_calls(count: Count, replayed: ReplayedMachines) -> dict[str, int]:
 
 
 def _invoke(cluster: Cluster, function: str, event: dict[str, Any]) -> dict[str, Any]:
-    """Invoke a function, and return its peak memory, its duration and its last log line."""
-    answer = cluster.client("lambda").invoke(
-        FunctionName=cluster.function(function), Payload=json.dumps(event).encode(), LogType="Tail"
-    )
+    """Invoke a function, and return its peak memory, its duration and its last log line.
+
+    `mib` is the peak of the function's process, so it covers earlier invocations of a warm function
+    too. `s` is the billed duration. `said` has some fields of the last log line.
+
+    Raises RuntimeError if the function failed or could not read everything. Its memory would then
+    look smaller than it is.
+    """
+    functions = cluster.client("lambda")
+    full_name = cluster.function(function)
+    payload = json.dumps(event).encode()
+    answer = functions.invoke(FunctionName=full_name, Payload=payload, LogType="Tail")
     log = base64.b64decode(answer["LogResult"]).decode()
     if "FunctionError" in answer:
-        raise RuntimeError(f"{function}: {answer['Payload'].read()!r} {log}")
-    billed_ms = int(log.rpartition("Billed Duration: ")[2].split()[0])
-    entries = [json.loads(line) for line in log.splitlines() if line.startswith('{"level"')]
-    result = {key: entries[-1].get(key) for key in _RESULT_KEYS} if entries else {}
+        error = answer["Payload"].read()
+        raise RuntimeError(f"{function}: {error!r} {log}")
+    _, _, after_label = log.rpartition("Billed Duration: ")
+    billed_ms = int(after_label.split()[0])
+    own_lines = [line for line in log.splitlines() if line.startswith('{"level"')]
+    entries = [json.loads(line) for line in own_lines]
+    result: dict[str, Any] = {}
+    if entries:
+        last_entry = entries[-1]
+        result = {key: last_entry.get(key) for key in _RESULT_KEYS}
     is_held = result.get("held") or result.get("verdict") == "held"
-    if is_held or "failed" in str(result.get("then")):
+    has_failed = "failed" in str(result.get("then"))
+    if is_held or has_failed:
         raise RuntimeError(
-            f"{function} has not read everything, so what it held says nothing: {result}"
+            f"{function} has not read everything, so its peak memory would be too low: {result}"
         )
     return {
-        "mib": peak_mib(cluster.function(function)),
+        "mib": peak_mib(full_name),
         "s": round(billed_ms / 1000, 1),
         "said": result,
     }
 
 
 def peak_mib(function: str) -> float:
-    """Return the peak memory of the function's Python process."""
+    """Return the peak memory of the function's Python process, in MiB.
+
+    `function` is the full name. If several of its processes run, the highest peak counts. The
+    result is 0 if none runs.
+    """
     peaks = [0.0]
     for process in Path("/proc").glob("[0-9]*"):
         try:
@@ -199,12 +238,19 @@ def peak_mib(function: str) -> float:
 
 
 def _runs_function(process: Path, function: str) -> bool:
+    """Return whether this folder of /proc belongs to the Python runtime of the function.
+
+    The programs that launch the runtime also have its name in their arguments, so they are left
+    out.
+    """
     command = (process / "cmdline").read_bytes().split(b"\0")
-    is_launcher = command[0].endswith((b"unshare", b"rie", b"setpriv"))
+    program = command[0]
+    is_launcher = program.endswith((b"unshare", b"rie", b"setpriv"))
     if is_launcher or b"awslambdaric" not in command:
         return False
     variables = (process / "environ").read_bytes().split(b"\0")
-    return f"AWS_LAMBDA_FUNCTION_NAME={function}".encode() in variables
+    name_variable = f"AWS_LAMBDA_FUNCTION_NAME={function}".encode()
+    return name_variable in variables
 
 
 def _read(cluster: Cluster, way: reading.Way, say: Callable[[str], None]) -> dict[str, Any]:
@@ -217,45 +263,60 @@ def _read(cluster: Cluster, way: reading.Way, say: Callable[[str], None]) -> dic
 
 
 def _make_nodes(core: Any, instance: dict[str, Any], replayed: ReplayedMachines) -> None:
+    """Create a Node for each replayed machine except the sample, which already has its Node.
+
+    `instance` is EC2's description of the sample. Each copy gets its own id and address.
+    """
+
     def make(machine: str) -> None:
         address = replayed.machines[machine]
         copy = {**instance, "InstanceId": machine, "PrivateIpAddress": address}
-        on_paper.post(core, "/api/v1/nodes", on_paper.node_of(copy))
+        node = on_paper.node_of(copy)
+        on_paper.post(core, "/api/v1/nodes", node)
 
-    others = [machine for machine in replayed.machines if machine != instance["InstanceId"]]
+    sample_id = instance["InstanceId"]
+    others = [machine for machine in replayed.machines if machine != sample_id]
     with ThreadPoolExecutor(max_workers=8) as pool:
         list(pool.map(make, others))
 
 
 def _record(cluster: Cluster, group: str, replayed: ReplayedMachines) -> None:
     """Write the record that the sweep makes when it sees a new machine, for all machines."""
+    now = datetime.now(UTC).isoformat()
     shared = {
         "pk": {"S": "machine"},
         "group": {"S": group},
         "role": {"S": "worker"},
         "node_uid": {"S": "0" * 36},
-        "first_seen": {"S": datetime.now(UTC).isoformat()},
+        "first_seen": {"S": now},
     }
-    items = [
-        {**shared, "sk": {"S": machine}, "node_name": {"S": machine}}
-        for machine in replayed.machines
-    ]
-    puts = [{"PutRequest": {"Item": item}} for item in items]
+    puts = []
+    for machine in replayed.machines:
+        item = {**shared, "sk": {"S": machine}, "node_name": {"S": machine}}
+        puts.append({"PutRequest": {"Item": item}})
+    table = f"regrow-{cluster.name}"
     for first in range(0, len(puts), _RECORDS_AT_ONCE):
         batch = puts[first : first + _RECORDS_AT_ONCE]
-        cluster.client("dynamodb").batch_write_item(RequestItems={f"regrow-{cluster.name}": batch})
+        cluster.client("dynamodb").batch_write_item(RequestItems={table: batch})
 
 
 @contextmanager
 def without_controllers(cluster: Cluster) -> Iterator[None]:
-    """Stop the kube-controller-manager while the block runs."""
+    """Stop the kube-controller-manager while the block runs.
+
+    Its manifest is moved out of the folder of static pods, and moved back afterwards. This function
+    does not wait until the controllers run again.
+    """
     machine = cluster.initialised_by() or ""
 
     def move(source: str, to: str) -> None:
-        command = cluster.world.machine_command(machine, ["mv", f"{source}/{_MANIFEST}", to])
+        """Move the manifest from one folder of the control plane to another."""
+        manifest = f"{source}/{_MANIFEST}"
+        command = cluster.world.machine_command(machine, ["mv", manifest, to])
         subprocess.run(command, check=True, capture_output=True)
 
     def have_ended() -> bool:
+        """Return whether no process of the kube-controller-manager is left."""
         search = "pgrep -x kube-controller || pgrep -f ^kube-controller-manager || true"
         command = cluster.world.machine_command(machine, ["sh", "-c", search])
         done = subprocess.run(command, capture_output=True, text=True, check=True)

@@ -26,7 +26,11 @@ METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v
 
 @dataclass(frozen=True)
 class Way:
-    """One way to read the Nodes. `read` returns their number."""
+    """One way to read the Nodes.
+
+    `name` is the argument WAY of this program. `read` gets a function that returns the credentials,
+    and returns the number of Nodes. It keeps all Nodes in a list, so that they count in its memory.
+    """
 
     name: str
     about: str
@@ -34,15 +38,19 @@ class Way:
 
 
 def _complete(page_size: int) -> Callable[[ReadCredentials], int]:
+    """Return a way that reads whole Nodes, in pages of this size."""
+
     def read(credentials: ReadCredentials) -> int:
         api = KubernetesApi(credentials, page_size=page_size)
-        nodes = [node_of(raw) for raw in api.list("list Nodes", "CoreV1Api", "list_node")]
+        listing = api.list("list Nodes", "CoreV1Api", "list_node")
+        nodes = [node_of(raw) for raw in listing]
         return len(nodes)
 
     return read
 
 
 def _as_the_client_does(credentials: ReadCredentials) -> int:
+    """Read the Nodes with the same code as the functions."""
     return len(KubernetesClient(credentials).nodes())
 
 
@@ -53,12 +61,15 @@ def _metadata(credentials: ReadCredentials) -> int:
     cordoned.
     """
     listing = _list(credentials, "Accept", METADATA_ONLY, page_size=500)
-    return len([_names_and_labels(raw) for raw in listing])
+    nodes = [_names_and_labels(raw) for raw in listing]
+    return len(nodes)
 
 
 def _compressed(credentials: ReadCredentials) -> int:
+    """Read whole Nodes in pages of 100, and ask the API server to compress them."""
     listing = _list(credentials, "Accept-Encoding", "gzip", page_size=100)
-    return len([node_of(raw) for raw in listing])
+    nodes = [node_of(raw) for raw in listing]
+    return len(nodes)
 
 
 def _list(
@@ -66,13 +77,17 @@ def _list(
 ) -> Iterator[dict[str, Any]]:
     """List the Nodes with a request header that Regrow's Kubernetes client does not send."""
     api = KubernetesApi(credentials, page_size=page_size)
-    api._connection()[0].set_default_header(header, value)
+    connection = api._connection()[0]
+    connection.set_default_header(header, value)
     return api.list("list Nodes", "CoreV1Api", "list_node")
 
 
 def _names_and_labels(raw: dict[str, Any]) -> tuple[str, dict[str, str], dict[str, str]]:
+    """Return the name, the labels and the annotations of a Node."""
     metadata = raw["metadata"]
-    return metadata["name"], metadata.get("labels", {}), metadata.get("annotations", {})
+    labels = metadata.get("labels", {})
+    annotations = metadata.get("annotations", {})
+    return metadata["name"], labels, annotations
 
 
 def _nothing(credentials: ReadCredentials) -> int:
@@ -93,26 +108,34 @@ WAYS = (
 
 
 def peak_mib(process: Path) -> float:
-    """Return the peak memory of a process, as the kernel counts it (VmHWM).
+    """Return the peak memory of a process in MiB, as the kernel counts it (VmHWM).
 
-    getrusage would include the memory of the parent process.
+    `process` is its folder in /proc. getrusage would include the memory of the parent process.
     """
     status = (process / "status").read_text()
-    return int(status.partition("VmHWM:")[2].split()[0]) / 1024
+    _, _, after_label = status.partition("VmHWM:")
+    peak_kib = int(after_label.split()[0])
+    return peak_kib / 1024
 
 
 def main(name: str, world: str) -> None:
+    """Read the Nodes in the way with this name, and print the seconds and the memory as JSON.
+
+    `world` is the cluster's name. The read uses the credentials of the function `remediate`.
+    """
     (way,) = (candidate for candidate in WAYS if candidate.name == name)
     ssm = boto3.Session().client("ssm")
+    parameter = f"/regrow/{world}/kubeconfig/remediate"
     started = time.monotonic()
-    count = way.read(lambda: read_credentials(ssm, f"/regrow/{world}/kubeconfig/remediate"))
+    count = way.read(lambda: read_credentials(ssm, parameter))
     duration_s = time.monotonic() - started
+    memory_mib = peak_mib(Path("/proc/self"))
     figures = {
         "way": name,
         "about": way.about,
         "nodes": count,
         "s": round(duration_s, 2),
-        "mib": round(peak_mib(Path("/proc/self")), 1),
+        "mib": round(memory_mib, 1),
     }
     print(json.dumps(figures))
 

@@ -104,5 +104,9 @@ _REASONS: Mapping[str, Mapping[str, str]] = {
 
 
 def reason_of(called: Called) -> str | None:
-    """Return the reason, or None if there is none."""
-    return _REASONS.get(called.function, {}).get(called.action) or _EVERYWHERE.get(called.action)
+    """Return why the function makes this call, or None if no reason is listed.
+
+    A function's own reason wins over a reason that holds for all functions.
+    """
+    own_reasons = _REASONS.get(called.function, {})
+    return own_reasons.get(called.action) or _EVERYWHERE.get(called.action)

@@ -24,7 +24,11 @@ _FIRST_ADDRESS = IPv4Address("10.78.0.1")
 
 @dataclass(frozen=True)
 class Sample:
-    """The answers of EC2 and Auto Scaling about one machine and its group, as XML."""
+    """The answers of EC2 and Auto Scaling about one machine and its group, as XML.
+
+    `machine`, `address` and `group` are the texts that a copy replaces. `reservation` is the XML of
+    the instance, and `group_text` is the XML of its group.
+    """
 
     machine: str
     address: str
@@ -34,6 +38,10 @@ class Sample:
 
     @classmethod
     def of(cls, cluster: Cluster, machine: str, address: str, group: str) -> Sample:
+        """Ask the world's AWS about the machine and its group, and keep the raw answers.
+
+        boto3 returns only parsed answers, so a handler takes the XML before it is parsed.
+        """
         bodies: list[str] = []
         ec2 = cluster.client("ec2")
         autoscaling = cluster.client("autoscaling")
@@ -43,7 +51,9 @@ class Sample:
             )
         ec2.describe_instances(InstanceIds=[machine])
         autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[group])
-        instances, groups = (re.sub(r">\s+<", "><", body) for body in bodies[-2:])
+        latest_bodies = bodies[-2:]
+        # The white space between the tags is removed, so that plain texts can be replaced.
+        instances, groups = (re.sub(r">\s+<", "><", body) for body in latest_bodies)
         return cls(
             machine,
             address,
@@ -54,24 +64,37 @@ class Sample:
 
 
 class ReplayedMachines:
-    """`count` machines like the sample, in groups of at most 500. They include the sample."""
+    """`count` machines like the sample, in groups of at most 500. They include the sample.
+
+    - `machines` maps the id of each machine to its address.
+    - `ended` has the machines that EC2 reports as terminated. The caller adds them.
+    - `calls` counts the requests to the server, by action.
+    """
 
     def __init__(self, sample: Sample, count: int) -> None:
         self._sample = sample
-        self.machines: dict[str, str] = {sample.machine: sample.address} | {
-            f"i-{number:017x}": str(_FIRST_ADDRESS + number) for number in range(count - 1)
-        }
+        self.machines: dict[str, str] = {sample.machine: sample.address}
+        for number in range(count - 1):
+            machine = f"i-{number:017x}"
+            self.machines[machine] = str(_FIRST_ADDRESS + number)
         self.ended: set[str] = set()
         self.calls: Counter[str] = Counter()
 
     def instances(self, instance_ids: Sequence[str], page_size: int, token: str) -> str:
+        """Return one page of the answer to DescribeInstances, as XML.
+
+        Without `instance_ids`, all machines are listed. Unknown ids are skipped. `token` is the
+        position of the page's first machine, or empty for the first page.
+        """
         names = list(self.machines)
         if instance_ids:
             names = [machine for machine in instance_ids if machine in self.machines]
         first = int(token or 0)
         end = first + page_size
-        next_token = f"<nextToken>{end}</nextToken>" if end < len(names) else ""
-        reservations = "".join(map(self._reservation, names[first:end]))
+        has_next_page = end < len(names)
+        next_token = f"<nextToken>{end}</nextToken>" if has_next_page else ""
+        page = names[first:end]
+        reservations = "".join(map(self._reservation, page))
         return (
             "<DescribeInstancesResponse "
             'xmlns="http://ec2.amazonaws.com/doc/2016-11-15/"><requestId>bench</requestId>'
@@ -80,12 +103,13 @@ class ReplayedMachines:
         )
 
     def groups(self) -> str:
+        """Return the answer to DescribeAutoScalingGroups, as XML. All groups are on one page."""
         names = list(self.machines)
         starts = range(0, len(names), GROUP_SIZE)
-        groups = "".join(
-            self._group(number, names[start : start + GROUP_SIZE])
-            for number, start in enumerate(starts)
-        )
+        groups = ""
+        for number, start in enumerate(starts):
+            members = names[start : start + GROUP_SIZE]
+            groups += self._group(number, members)
         return (
             "<DescribeAutoScalingGroupsResponse "
             'xmlns="http://autoscaling.amazonaws.com/doc/2011-01-01/">'
@@ -94,8 +118,10 @@ class ReplayedMachines:
         )
 
     def _reservation(self, machine: str) -> str:
-        text = self._sample.reservation.replace(self._sample.machine, machine)
-        text = text.replace(self._sample.address, self.machines[machine])
+        """Return the sample's reservation with this machine's id, address and state."""
+        sample = self._sample
+        text = sample.reservation.replace(sample.machine, machine)
+        text = text.replace(sample.address, self.machines[machine])
         if machine in self.ended:
             text = text.replace(
                 "<code>16</code><name>running</name>", "<code>48</code><name>terminated</name>"
@@ -103,6 +129,10 @@ class ReplayedMachines:
         return text
 
     def _group(self, number: int, members: Sequence[str]) -> str:
+        """Return the sample's group with these members, and a desired capacity that fits them.
+
+        Group 0 keeps the sample's name. The other groups have their number added to it.
+        """
         sample = self._sample
         member = _inside(sample.group_text, "Instances")
         instances = "".join(member.replace(sample.machine, machine) for machine in members)
@@ -111,7 +141,8 @@ class ReplayedMachines:
         text = re.sub(r"<DesiredCapacity>\d+</DesiredCapacity>", size, text)
         if number == 0:
             return text
-        return text.replace(sample.group, f"{sample.group}-{number}")
+        name = f"{sample.group}-{number}"
+        return text.replace(sample.group, name)
 
 
 def serve(machines: ReplayedMachines) -> ThreadingHTTPServer:
@@ -121,8 +152,11 @@ def serve(machines: ReplayedMachines) -> ThreadingHTTPServer:
         protocol_version = "HTTP/1.1"
 
         def do_POST(self) -> None:
-            content = self.rfile.read(int(self.headers["Content-Length"])).decode()
-            request = {name: values[0] for name, values in parse_qs(content).items()}
+            """Answer one call of the AWS API, with status 501 if its action is not replayed."""
+            length = int(self.headers["Content-Length"])
+            content = self.rfile.read(length).decode()
+            fields = parse_qs(content)
+            request = {name: values[0] for name, values in fields.items()}
             action = request["Action"]
             machines.calls[action] += 1
             answer = _answer(machines, request)
@@ -137,18 +171,24 @@ def serve(machines: ReplayedMachines) -> ThreadingHTTPServer:
             """Write nothing."""
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    threading.Thread(target=server.serve_forever, daemon=True).start()
+    thread = threading.Thread(target=server.serve_forever, daemon=True)
+    thread.start()
     return server
 
 
 def _answer(machines: ReplayedMachines, request: Mapping[str, str]) -> str | None:
+    """Return the XML for a request's action, or None if the action is not replayed.
+
+    Only instances and groups have content. The other Describe calls get empty lists.
+    """
     match request["Action"]:
         case "DescribeInstances":
             instance_ids = [
                 value for name, value in request.items() if name.startswith("InstanceId.")
             ]
             page_size = int(request.get("MaxResults", "1000"))
-            return machines.instances(instance_ids, page_size, request.get("NextToken", ""))
+            token = request.get("NextToken", "")
+            return machines.instances(instance_ids, page_size, token)
         case "DescribeAutoScalingGroups":
             return machines.groups()
         case "DescribeInstanceStatus":
@@ -173,6 +213,7 @@ def _answer(machines: ReplayedMachines, request: Mapping[str, str]) -> str | Non
 
 
 def _text(response: Mapping[str, Any]) -> str:
+    """Return the body of a raw answer of botocore."""
     body: bytes = response["body"]
     return body.decode()
 

@@ -35,17 +35,24 @@ SEARCH = settings(
     print_blob=True,
     suppress_health_check=list(HealthCheck),
 )
-MACHINES, IN_THE_ZONE = 1000, 500
+MACHINES = 1000
+IN_THE_ZONE = 500
 MISSING = (1, 2, 3)
 
 
 def simulate(seeds: int, say: Callable[[str], None]) -> dict[str, Any]:
-    """Run all simulations. Those with random events run once for each seed."""
+    """Run all simulations. Those with random events run once for each seed.
+
+    Flapping uses the seeds from 1 to `seeds`. Dropped events use ten times as many. The result sums
+    up the runs of each of these two.
+    """
     silent = _run(say, "zone falls silent", zone_falls_silent, MACHINES, IN_THE_ZONE)
     terminated = _run(say, "zone is terminated", zone_is_terminated, MACHINES, IN_THE_ZONE)
-    days = [_run(say, "24 hours of flapping", flapping, seed) for seed in range(1, seeds + 1)]
+    day_seeds = range(1, seeds + 1)
+    days = [_run(say, "24 hours of flapping", flapping, number) for number in day_seeds]
     joins = [_run(say, "never joins", never_joins, missing=missing) for missing in MISSING]
-    drops = [_run(say, "events dropped", events_dropped, seed) for seed in range(1, 10 * seeds + 1)]
+    drop_seeds = range(1, 10 * seeds + 1)
+    drops = [_run(say, "events dropped", events_dropped, number) for number in drop_seeds]
     return {
         "zone falls silent": silent,
         "zone is terminated": terminated,
@@ -62,32 +69,50 @@ def _run(
     *arguments: _Parameters.args,
     **options: _Parameters.kwargs,
 ) -> dict[str, Any]:
+    """Run one simulation with these arguments. Print its real duration, and return its figures."""
     started = time.monotonic()
     figures = simulation(*arguments, **options)
-    say(f"{name} ({time.monotonic() - started:.0f} s): {figures}")
+    duration_s = time.monotonic() - started
+    say(f"{name} ({duration_s:.0f} s): {figures}")
     return figures
 
 
 def _sum_of_days(days: Sequence[dict[str, Any]]) -> dict[str, Any]:
+    """Sum up the simulated days of flapping.
+
+    The machines flap below Regrow's thresholds, so `acts` should be 0. `seeds_with_acts` names the
+    seeds with which Regrow did act.
+    """
     flaps: Counter[str] = Counter()
+    acts = 0
+    seeds_with_acts = []
     for day in days:
         flaps += Counter(day["flaps"])
+        acts += sum(day["acts"].values())
+        if day["acts"]:
+            seeds_with_acts.append(day["seed"])
     return {
         "seeds": len(days),
         "hours": sum(day["hours"] for day in days),
         "machines": days[0]["machines"],
         "flaps": dict(flaps),
-        "acts": sum(sum(day["acts"].values()) for day in days),
-        "seeds_with_acts": [day["seed"] for day in days if day["acts"]],
+        "acts": acts,
+        "seeds_with_acts": seeds_with_acts,
     }
 
 
 def _sum_of_drops(runs: Sequence[dict[str, Any]]) -> dict[str, Any]:
+    """Sum up the runs in which machines die and no event arrives.
+
+    `found` counts the deaths that a pass has still noticed. `found_after_s_at_most` is the longest
+    time that this took in any run.
+    """
+    slowest_found_s = max(run["found_after_s_at_most"] for run in runs)
     return {
         "seeds": len(runs),
         "deaths": sum(run["deaths"] for run in runs),
         "found": sum(run["found"] for run in runs),
-        "found_after_s_at_most": max(run["found_after_s_at_most"] for run in runs),
+        "found_after_s_at_most": slowest_found_s,
         "whole": all(run["whole"] for run in runs),
         "violations": sum(run["violations"] for run in runs),
     }
@@ -102,9 +127,10 @@ def search_for_trouble(seeds: int, say: Callable[[str], None]) -> dict[str, Any]
     for number in range(1, seeds + 1):
         started = time.monotonic()
         try:
-            run_state_machine_as_test(
-                seed(number)(type("Clusters", (Clusters,), {})), settings=SEARCH
-            )
+            # Each seed gets a subclass of its own, so that `Clusters` itself stays without a seed.
+            subclass = type("Clusters", (Clusters,), {})
+            seeded = seed(number)(subclass)
+            run_state_machine_as_test(seeded, settings=SEARCH)
         # Any exception is a finding.
         except Exception:
             failed.append(number)

@@ -40,7 +40,8 @@ def volume_beside_cloud_controller(
     """Run the same drills while AWS's cloud controller runs, which also deletes Nodes."""
     with cloud_controller(cluster, progress) as controller:
         figures = volume(cluster, count, progress.say)
-        return {**figures, "nodes_deleted_by_cloud_controller": len(controller.deleted())}
+        deleted_nodes = controller.deleted()
+        return {**figures, "nodes_deleted_by_cloud_controller": len(deleted_nodes)}
 
 
 def volume_alone(cluster: Cluster, progress: Progress) -> dict[str, Any]:
@@ -53,9 +54,10 @@ def volume_alone(cluster: Cluster, progress: Progress) -> dict[str, Any]:
     machines = sum(group["DesiredCapacity"] for group in cluster.groups())
     # Regrow is on again and lets the replacement join.
     wait_until_ready(cluster, machines=machines, progress=progress)
+    deleted_first = delete_the_node_first(cluster, progress.say)
     return {
         "left_to_kubernetes": _as_data(left_to_kubernetes),
-        "node_deleted_first": _as_data(delete_the_node_first(cluster, progress.say)),
+        "node_deleted_first": _as_data(deleted_first),
     }
 
 
@@ -66,6 +68,7 @@ def _leave_it_to_kubernetes(cluster: Cluster, progress: Progress) -> Unhealed:
     """
 
     def wait_for_deletion(victim: str, witness: Witness) -> None:
+        """Wait until the cloud controller has deleted the Node of the killed machine."""
         wait_for(
             f"{victim}, deleted by the cloud controller",
             lambda: victim not in witness.nodes,
@@ -77,6 +80,7 @@ def _leave_it_to_kubernetes(cluster: Cluster, progress: Progress) -> Unhealed:
 
 
 def _as_data(unhealed: Unhealed) -> dict[str, float]:
+    """Return the seconds from the kill until the volume had moved and the Node was deleted."""
     return {
         "dead_to_attached_elsewhere_s": unhealed.attached_elsewhere_s,
         "node_deleted_s": unhealed.node_deleted_s,
