@@ -167,7 +167,8 @@ def serve(machines: ReplayedMachines) -> ThreadingHTTPServer:
             self.end_headers()
             self.wfile.write(body)
 
-        def log_message(self, format: str, *arguments: Any) -> None:  # noqa: A002 - the library's name
+        # The library has chosen the name `format`.
+        def log_message(self, format: str, *arguments: Any) -> None:  # noqa: A002
             """Write nothing."""
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
@@ -200,13 +201,15 @@ def _answer(machines: ReplayedMachines, request: Mapping[str, str]) -> str | Non
             return (
                 "<DescribeSpotInstanceRequestsResponse "
                 'xmlns="http://ec2.amazonaws.com/doc/2016-11-15/">'
-                "<requestId>bench</requestId><spotInstanceRequestSet/></DescribeSpotInstanceRequestsResponse>"
+                "<requestId>bench</requestId><spotInstanceRequestSet/>"
+                "</DescribeSpotInstanceRequestsResponse>"
             )
         case "DescribeAutoScalingInstances":
             return (
                 "<DescribeAutoScalingInstancesResponse "
                 'xmlns="http://autoscaling.amazonaws.com/doc/2011-01-01/">'
-                "<DescribeAutoScalingInstancesResult><AutoScalingInstances/></DescribeAutoScalingInstancesResult>"
+                "<DescribeAutoScalingInstancesResult><AutoScalingInstances/>"
+                "</DescribeAutoScalingInstancesResult>"
                 "</DescribeAutoScalingInstancesResponse>"
             )
     return None
