@@ -1036,17 +1036,25 @@ def test_after_one_silent_machine_the_others_are_asked_about_etcd_in_parallel() 
 
 def test_a_pass_does_not_wait_for_a_machine_that_never_answers_about_etcd() -> None:
     world = a_cluster(2, volumes=False, control_planes=3)
-    asked, pass_over = count(1), Event()
+    asked, pass_over, first_answered = count(1), Event(), Event()
+    # The pass ends at the first good answer. So neither answers before both were asked.
+    others_asked = Barrier(2, timeout=120)
 
-    def the_first_is_never_heard_of(call: Call) -> None:
-        if (call.service, call.method) == ("commands", "etcd") and next(asked) == 1:
-            assert pass_over.wait(120)
+    def hold_the_first_answer(call: Call) -> None:
+        if (call.service, call.method) != ("commands", "etcd"):
+            return
+        if next(asked) == 1:
+            pass_over.wait(120)
+            first_answered.set()
+        else:
+            others_asked.wait()
 
-    world.before = the_first_is_never_heard_of
+    world.before = hold_the_first_answer
     in_threads = replace(outside_of(world), thread_pool=ThreadPoolExecutor)
     run_control_plane_pass(
         ReconcileRequest(LINE, "a test"), in_threads, SETTINGS, lambda: world.now
     )
+    assert not first_answered.is_set()
     pass_over.set()
     assert [call.method for call in world.calls if call.service == "commands"] == ["etcd"] * 3
 
