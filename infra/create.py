@@ -239,8 +239,8 @@ def remove(
     autoscaling = session.client("autoscaling")
     functions.remove(cluster, session=session, build=build, progress=progress)
     for stack in worker_stacks(cluster, formation):
-        worker_group = stack.replace("-workers-", "-", 1)
-        remove_scale_in_protection(worker_group, autoscaling)
+        group = stack.removeprefix(stack_name(cluster, "workers-"))
+        remove_scale_in_protection(f"regrow-{cluster}-{group}", autoscaling)
         remove_stack(formation, stack, say)
     remove_scale_in_protection(f"regrow-{cluster}-control-plane", autoscaling)
     cluster_stack = stack_name(cluster, "cluster")
