@@ -143,6 +143,8 @@ def _values(field: str, first: int, last: int, names: Sequence[str] = ()) -> fro
         if not first <= low <= high <= last:
             raise ExpressionError(f"'{field}' is not within {first} to {last}.")
         step_size = _number(step, (), field) if step else 1
+        if step_size == 0:
+            raise ExpressionError(f"'{field}' has the step 0.")
         values.update(range(low, high + 1, step_size))
     return frozenset(values)
 

@@ -61,20 +61,23 @@ class Schedules:
         for name in self._planned.keys() - rules.keys():
             del self._planned[name]
         for rule in rules.values():
-            self._fire_if_due(rule, now)
+            try:
+                self._fire_if_due(rule, now)
+            except ExpressionError as error:
+                self._planned.pop(rule.name, None)
+                if rule.scheduled_expression not in self._refused:
+                    self._refused.add(rule.scheduled_expression)
+                    log.error("The rule %s does not fire: %s", rule.name, error)
 
     def _fire_if_due(self, rule: Rule, now: datetime) -> None:
-        """Fire the rule if it is due, and plan its next time. Missed times are skipped."""
+        """Fire the rule if it is due, and plan its next time. Missed times are skipped.
+
+        Raise ExpressionError if its expression is invalid, or if it has no next time.
+        """
         expression = rule.scheduled_expression or ""
         planned = self._planned.get(rule.name)
         if planned is None or planned.expression != expression:
-            try:
-                schedule = parse(expression)
-            except ExpressionError as error:
-                if expression not in self._refused:
-                    self._refused.add(expression)
-                    log.error("The rule %s never fires: %s", rule.name, error)
-                return
+            schedule = parse(expression)
             begin = now
         elif planned.due <= now:
             self._bus.deliver(rule, scheduled_event(rule.arn, planned.due))

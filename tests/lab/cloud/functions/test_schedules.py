@@ -69,3 +69,15 @@ def test_missed_periods_fire_only_once(aws: LocalAws) -> None:
     schedules.fire_due(NOON + timedelta(hours=1))
     schedules.fire_due(NOON + timedelta(hours=1, seconds=1))
     assert len(aws.bus.deliveries(lambda delivery: delivery.rule == "slept")) == 1
+
+
+def test_a_rule_with_a_last_time_fires_once_and_does_not_block_other_rules(aws: LocalAws) -> None:
+    events, schedules = aws.client("events"), Schedules(aws.bus)
+    target = {"Id": "1", "Arn": aws.deploy("after-the-last-time")}
+    for name, expression in (("once", "cron(1 12 1 3 ? 2026)"), ("other", "rate(1 minute)")):
+        events.put_rule(Name=name, ScheduleExpression=expression)
+        events.put_targets(Rule=name, Targets=[target])
+    for minutes in (0, 1, 2):
+        schedules.fire_due(NOON + timedelta(minutes=minutes))
+    assert len(aws.bus.deliveries(lambda delivery: delivery.rule == "once")) == 1
+    assert len(aws.bus.deliveries(lambda delivery: delivery.rule == "other")) == 2

@@ -50,6 +50,7 @@ def test_a_cron_expression_fires_at_the_next_matching_time(
         "cron(* * * * *)",
         "cron(0 0 * * * *)",
         "cron(60 0 * * ? *)",
+        "cron(0/0 * * * ? *)",
         "cron(0 0 L * ? *)",
         "every minute",
     ],
