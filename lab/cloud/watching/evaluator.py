@@ -99,7 +99,8 @@ class Watch:
     def _change(self, alarm: Alarm, state: State, reason: str, now: datetime) -> None:
         """Store the new state, publish its event, and notify the alarm's actions if enabled."""
         before = State(alarm.state_value)
-        change = notifications.Change(alarm, before, alarm.state_reason, state, reason, now)
+        since = alarm.state_updated_timestamp
+        change = notifications.Change(alarm, before, alarm.state_reason, since, state, reason, now)
         alarm.update_state(reason, "{}", state.value)
         log.info("%s is %s: %s", alarm.name, state.value, reason)
         location = Location(ACCOUNT, REGION)

@@ -25,6 +25,7 @@ class Change:
     alarm: Alarm
     before: State
     reason_before: str
+    before_since: datetime
     after: State
     reason: str
     at: datetime
@@ -36,7 +37,7 @@ def event(change: Change, location: Location) -> Event:
     detail = {
         "alarmName": alarm.name,
         "state": _state(change.after, change.reason, change.at),
-        "previousState": _state(change.before, change.reason_before, alarm.state_updated_timestamp),
+        "previousState": _state(change.before, change.reason_before, change.before_since),
         "configuration": {"description": alarm.description, "metrics": [_metric(alarm)]},
     }
     return envelope(
