@@ -105,22 +105,16 @@ def _parser() -> argparse.ArgumentParser:
 def take_all(arguments: argparse.Namespace) -> None:
     """Take each part in its own process, because a process cannot leave the network of a world.
 
-    The presets come first, then all `PARTS`. The first process that fails ends the run. Only
-    `--drills`, `--alone` and, for the drain, `--rounds` are passed on.
+    The presets come first, then all `PARTS`. The first process that fails ends the run.
     """
-    drill_options = ["--drills", str(arguments.drills)]
+    counts = ("drills", "rounds", "seeds", "nodes")
+    options = [f"--{name}={getattr(arguments, name)}" for name in counts]
     if arguments.alone:
-        drill_options.append("--alone")
-    drain_options = ["--rounds", str(arguments.rounds)]
-    part_options = {"volume": drill_options, "drain": drain_options}
-    runs = [["--preset", preset, *drill_options] for preset in PRESETS]
-    for part in PARTS:
-        flag = f"--{part.replace('_', '-')}"
-        own_options = part_options.get(part, [])
-        runs.append([flag, *own_options])
-    for options in runs:
-        command = [sys.executable, "-m", "lab.bench", *options]
-        subprocess.run(command, check=True)
+        options.append("--alone")
+    presets = [f"--preset={preset}" for preset in PRESETS]
+    parts = [f"--{part.replace('_', '-')}" for part in PARTS]
+    for selection in presets + parts:
+        subprocess.run([sys.executable, "-m", "lab.bench", selection, *options], check=True)
 
 
 def take_drain(arguments: argparse.Namespace) -> dict[str, Any]:
