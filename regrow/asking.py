@@ -33,7 +33,7 @@ class Confirmation:
 
         Raises ClickException if the user declines, or if the input ends without an answer.
         """
-        self._show(plan)
+        self.show(plan)
         if self.yes:
             return
         try:
@@ -56,18 +56,18 @@ class Confirmation:
         `what` completes the sentence "This removes …". Raises ClickException if the user types
         anything else.
         """
-        self._show(f"This removes {what}.")
+        self.show(f"This removes {what}.")
         if self.yes:
             return
         try:
             typed = click.prompt("Type its name to go on", err=True)
         except click.Abort as error:
-            message = "Nothing was removed. To remove it unasked: --yes"
+            message = "Nothing was removed. To skip the question: --yes"
             raise click.ClickException(message) from error
         if typed != name:
             raise click.ClickException("This is not its name. Nothing was removed.")
 
-    def _show(self, plan: str) -> None:
+    def show(self, plan: str) -> None:
         """Show the plan. A dry run ends here, and the plan is its result."""
         if not self.dry_run:
             click.echo(plan, err=True)

@@ -89,7 +89,7 @@ def install(
     _check(cluster, api, target.account)
     plan = _plan(cluster, mode)
     if folder:
-        click.echo(plan, err=True)
+        confirmation.show(plan)
         _write(cluster, target.account, folder, alarm_email)
         return
     confirmation.ask(plan, "Install?")
@@ -294,5 +294,5 @@ def _unreachable(problem: str, cluster: ExistingCluster) -> str:
         f"They run {place}, and use the API at {cluster.api.url}. The security group of the API "
         f"must allow its port from {caller}.\n"
         "If the functions need another address: regrow install --api HOST:PORT\n"
-        "Then run `regrow install` again. It goes on where it stopped."
+        "Then run `regrow install` again. It continues where it stopped."
     )

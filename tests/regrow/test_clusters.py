@@ -84,7 +84,7 @@ def test_a_named_profile_wins_over_the_login_of_the_environment(
     ],
 )
 @pytest.mark.parametrize(
-    ("answer", "says"), [("prod\n", "This is not its name."), ("", "To remove it unasked: --yes")]
+    ("answer", "says"), [("prod\n", "This is not its name."), ("", "To skip the question: --yes")]
 )
 def test_nothing_is_removed_without_the_name(
     aws: Server, command: tuple[str, ...], answer: str, says: str
