@@ -6,6 +6,8 @@ Otherwise it has only the `reason`, and the functions of this module must not be
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from rich.console import Group, RenderableType
 from rich.text import Text
 
@@ -69,6 +71,8 @@ def members(control_plane: Answer) -> RenderableType:
     if has_lost_quorum(etcd):
         spare = _QUORUM_LOST
     snapshot = control_plane["snapshot_at"] or "none"
+    if isinstance(snapshot, Mapping):
+        snapshot = f"unknown ({snapshot['reason']})"
     return Group(rows, "", spare, f"last snapshot: {snapshot}")
 
 
