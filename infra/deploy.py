@@ -285,8 +285,8 @@ def project_of(cluster: str, build: Path | None, source: Path = CHECKOUT) -> Pro
     """
     if not CLUSTER_NAME.fullmatch(cluster):
         raise DeploymentError(
-            f"{cluster!r} is no cluster name: a lower-case letter, then up to 27 lower-case "
-            "letters, digits or hyphens"
+            f"{cluster!r} is not a valid cluster name: a lower-case letter, then up to 27 "
+            "lower-case letters, digits or hyphens"
         )
     directory = build or source / "build" / "deploy" / cluster
     return Project(directory.resolve(), cluster)

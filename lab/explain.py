@@ -21,13 +21,13 @@ def as_text(explanation: dict[str, Any]) -> str:
 def _machine_lines(machine: dict[str, Any]) -> Iterator[str]:
     """Yield the lines about one machine: its verdict, its plan, a refusal and unknown facts."""
     yield f"{machine['machine']} is {machine['verdict']}: {machine['reason']}"
-    yield "plan:" if machine["plan"] else "plan: nothing is to be done"
+    yield "plan:" if machine["plan"] else "plan: no steps"
     for step in machine["plan"]:
         yield f"  {step['step']}: {step['reason']}"
     if machine["refused"]:
         yield f"refused: {machine['refused']}"
     if machine["lifted_by"]:
-        yield f"what would lift that: {machine['lifted_by']}"
+        yield f"continues when: {machine['lifted_by']}"
     for reason in machine["unknown"]:
         yield f"unknown: {reason}"
 
@@ -36,7 +36,7 @@ def _cluster_lines(cluster: dict[str, Any]) -> Iterator[str]:
     """Yield the table of machines, and then the lines about the whole cluster."""
     yield _machine_table(cluster["machines"])
     if cluster["held"]:
-        yield f"nothing is done: {cluster['held']}"
+        yield f"Regrow takes no action: {cluster['held']}"
     for case in cluster["open_cases"]:
         yield f"open case: {case['instance']}, {case['phase']} since {case['opened_at']}"
     for join in cluster["joining"]:

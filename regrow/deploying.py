@@ -163,7 +163,7 @@ def deploy_functions(
 
     refuse_loopback(cluster.api.url)
     account.export()
-    with deployment_errors("Run the command again. It goes on where it stopped."):
+    with deployment_errors("Run the command again. It continues where it stopped."):
         deploy(
             cluster.name,
             session=account.session,

@@ -99,7 +99,7 @@ def inspect_machine(
     """
     instance = instance_id(machine)
     if instance is None:
-        raise ValueError(f"{machine!r} is no instance id; one looks like i-0123456789abcdef0")
+        raise ValueError(f"{machine!r} is not an instance id; one looks like i-0123456789abcdef0")
     _, ports = _open(name, kubernetes, account)
     return _explain(instance, ports, _settings(name), now)
 

@@ -206,7 +206,7 @@ def find_installation(account: Account, cluster: str | None) -> Installation | N
     installations = installed_clusters(account)
     names = ", ".join(sorted(installations))
     if cluster and cluster not in installations:
-        advice = f"It is for: {names}." if installations else _HOW_TO_READ
+        advice = f"It is installed for: {names}." if installations else _HOW_TO_READ
         raise UserMustActError(
             f"Regrow is not installed for a cluster {cluster!r} in {account.region_name}. {advice}"
         )

@@ -141,7 +141,9 @@ def minutes_of(duration: str) -> int:
         number, unit = match.groups()
         minutes = int(number) * _MINUTES_PER_UNIT[unit]
     if not 1 <= minutes <= _WEEK_MINUTES:
-        raise click.BadParameter(f"{duration!r} is no time from 1m to 7d, such as 30m, 2h or 1d.")
+        raise click.BadParameter(
+            f"{duration!r} is not a duration from 1m to 7d, such as 30m, 2h or 1d."
+        )
     return minutes
 
 

@@ -201,7 +201,7 @@ def _prepare(
     progress.say("rights in the cluster")
     store_tokens(cluster.name, api, account, JOIN_ACCOUNTS, now=datetime.now(UTC))
     progress.say("identities of the functions `mint` and `approve`")
-    with deployment_errors("Run the command again. It goes on where it stopped."):
+    with deployment_errors("Run the command again. It continues where it stopped."):
         ensure_stack(
             account.client("cloudformation"),
             stack_name(cluster.name, "worker-role"),

@@ -74,7 +74,7 @@ def _cluster_problems(overview: Answer) -> list[str]:
     """Return what concerns more than one machine, the worst first."""
     problems = _other_trouble(overview)
     if blocker := overview["held"]:
-        problems.append(f"nothing is done: {blocker}")
+        problems.append(f"Regrow takes no action: {blocker}")
     return problems + _unread(overview)
 
 

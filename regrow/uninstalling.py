@@ -68,7 +68,7 @@ def uninstall(target: Target, *, now: bool, confirmation: Confirmation) -> None:
     if present and not now:
         healed = healed_groups(present, cluster.groups)
         await_cleanups(present, healed)
-    with deployment_errors("Run the command again. It goes on where it stopped."):
+    with deployment_errors("Run the command again. It continues where it stopped."):
         _uninstall(cluster, api, target.account)
     click.echo(
         f"Only the functions' logs of Regrow are left: /aws/lambda/regrow-{cluster.name}-*. "

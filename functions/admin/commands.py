@@ -136,7 +136,7 @@ def _verb(request: Mapping[str, Any]) -> str:
         raise PermanentError(f"'do' is {verb!r}; it must be one of {verbs}")
     unknown = set(request) - _FIELDS[verb] - {"do"}
     if unknown:
-        allowed = ", ".join(sorted(_FIELDS[verb]))
+        allowed = ", ".join(sorted(_FIELDS[verb])) or "only do"
         given = ", ".join(map(repr, unknown))
         raise PermanentError(f"{verb} knows {allowed}, not {given}")
     return verb
@@ -281,7 +281,7 @@ def _admit(
         role_tag = f"{ROLE_TAG}={Role.WORKER.value}"
         tags = f"{cluster_tag} and {role_tag}"
         raise RefusedError(
-            f"{machine} is no worker of this cluster by its tags; it must have {tags}"
+            f"{machine} is not tagged as a worker of this cluster; it must have {tags}"
         )
     if instance.state not in RUNNING_STATES:
         raise RefusedError(f"{machine} does not run; EC2: {instance.state.value}")
@@ -338,5 +338,5 @@ def _machine(request: Mapping[str, Any]) -> InstanceId:
     given = request.get("machine")
     machine = instance_id(given)
     if machine is None:
-        raise PermanentError(f"{given!r} is no instance id; one looks like i-0123456789abcdef0")
+        raise PermanentError(f"{given!r} is not an instance id; one looks like i-0123456789abcdef0")
     return machine

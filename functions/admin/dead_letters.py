@@ -114,7 +114,7 @@ def redrive(
                 _send(letter, letters, queues, now)
                 letters.delete(letter)
             except (RetryableError, ConfigurationError) as error:
-                inspected = replace(inspected, rejection=f"it was not taken: {error}")
+                inspected = replace(inspected, rejection=f"it could not be put back: {error}")
         if inspected.rejection is None:
             sent.append(inspected)
         else:

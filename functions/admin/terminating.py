@@ -40,7 +40,7 @@ def start_drill(
     groups = admin.ports.autoscaling.groups(settings.cluster)
     if cases := admin.table.cases():
         machines = ", ".join(case.instance for case in cases)
-        raise RefusedError(f"a case is open about {machines}")
+        raise RefusedError(f"Regrow has an open case for {machines}")
     # The pods move to these Nodes.
     nodes = admin.ports.kubernetes.nodes()
     schedulable = [node for node in nodes if not node.unschedulable]
@@ -115,7 +115,7 @@ def _refuse_if_paused(
     """
     facts = read_facts(machine, settings.cluster, admin.ports, now=now)
     if facts.unknowns:
-        raise RefusedError(f"not all could be read of {machine}: {facts.unknowns[0]}")
+        raise RefusedError(f"some facts about {machine} could not be read: {facts.unknowns[0]}")
     for pause in pauses_of(facts):
         if pause.applies_to((settings.cluster, group.name, machine), now):
             raise RefusedError(str(pause))

@@ -127,4 +127,4 @@ def instance_arn(beside_arn: str) -> str:
     match beside_arn.split(":", 5):
         case ["arn", partition, _, region, account, _] if partition and region and account:
             return f"arn:{partition}:ec2:{region}:{account}:instance/"
-    raise ConfigurationError(f"{beside_arn!r} is no ARN with a region and an account")
+    raise ConfigurationError(f"{beside_arn!r} is not an ARN with a region and an account")

@@ -71,7 +71,7 @@ class BootstrapTokensClient:
         )
         status = review.get("status")
         if not isinstance(status, dict) or not isinstance(status.get("allowed"), bool):
-            raise RetryableError(f"Kubernetes {what}: the answer is no review")
+            raise RetryableError(f"Kubernetes {what}: the answer is not a review")
         if not status["allowed"] and status.get("evaluationError"):
             # An authorizer did not answer, so `allowed` may be wrong.
             raise RetryableError(f"Kubernetes {what}: {status['evaluationError']}")

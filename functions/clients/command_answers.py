@@ -176,7 +176,7 @@ def _text(answer: Answer, name: str, *, least: int = 0, most: int = _LONGEST_TEX
     """Return the field `name`, which must be a text of `least` to `most` characters."""
     value = answer.get(name)
     if not isinstance(value, str) or not least <= len(value) <= most:
-        raise ValueError(f"its {name} is no text of {least} to {most} characters")
+        raise ValueError(f"its {name} is not a text of {least} to {most} characters")
     return value
 
 
@@ -190,7 +190,7 @@ def _hex(answer: Answer, name: str) -> str:
     """Return the field `name`, which must be an id of 1 to 16 hexadecimal digits in lower case."""
     value = _text(answer, name)
     if not _HEX.fullmatch(value):
-        raise ValueError(f"its {name} is no hexadecimal number of 64 bits")
+        raise ValueError(f"its {name} is not a hexadecimal number of 64 bits")
     return value
 
 
@@ -201,7 +201,7 @@ def _number(answer: Answer, name: str, *, least: int = 0) -> int:
     """
     value = answer.get(name)
     if type(value) is not int or not least <= value <= _LARGEST_NUMBER:
-        raise ValueError(f"its {name} is no number from {least}")
+        raise ValueError(f"its {name} is not a number from {least}")
     return value
 
 

@@ -50,7 +50,7 @@ class JoinFunctionsClient:
             return JoinResult(str(result["did"]), str(result["reason"]))
         except (ValueError, KeyError, TypeError) as problem:
             raise RetryableError(
-                f"{function} answered what is not understood: {text[:300]!r}"
+                f"{function} gave an answer that Regrow cannot read: {text[:300]!r}"
             ) from problem
 
     def _invoke(self, function: str, payload: bytes) -> Any:

@@ -39,5 +39,7 @@ def read_first_control_plane(client: Any, cluster: str) -> InstanceId | None:
             raise
     machine = instance_id(value)
     if machine is None:
-        raise ConfigurationError(f"the parameter {name} holds {value!r}, which is no instance id")
+        raise ConfigurationError(
+            f"the parameter {name} holds {value!r}, which is not an instance id"
+        )
     return machine

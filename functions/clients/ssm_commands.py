@@ -174,7 +174,8 @@ class SsmCommandsClient:
         status = invocation["Status"]
         if status in _RUNNING_STATES:
             raise RetryableError(
-                f"{action} on {instance}: {status} after {timeout_s:.0f} s, no longer waited for"
+                f"{action} on {instance}: {status} after {timeout_s:.0f} s, "
+                "so Regrow stopped waiting"
             )
         return _parse_answer(read, invocation, instance, action)
 

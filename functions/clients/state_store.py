@@ -358,7 +358,9 @@ class StateStore:
         }
         same_launch = ("launch = :launch", {":launch": launch})
         if not self._table.put(item, condition=same_launch):
-            raise ConflictError(f"the key {key_sha256[:12]} is of another launch than {launch}")
+            raise ConflictError(
+                f"the key {key_sha256[:12]} belongs to another launch, not to {launch}"
+            )
 
     def _unexpired(self, pk: str, now: datetime) -> Iterator[Item]:
         """Yield the items that have not expired. DynamoDB deletes expired items late."""

@@ -28,6 +28,7 @@ from functions.domain.resources import (
     ROLE_TAG,
     InstanceId,
     Role,
+    instance_id,
 )
 from functions.domain.step_words import STEPS
 
@@ -47,7 +48,7 @@ KEEP_CONTROL_PLANE = (
 )
 _COMMAND_AT_END = re.compile(r": (?:aws|kubeadm|kubectl|regrow) .*$")
 # The reason of a failed or refused pass begins like this. Only programs read the name of the step.
-_STEP_NAME = re.compile(r"^(?:[A-Z][A-Za-z]+ (?:failed|is refused)|refused): ")
+_STEP_NAME = re.compile(r"^(?:[A-Z][A-Za-z]+ (?:failed|is refused)|refused|unknown): ")
 
 
 def sentence(text: str) -> str:
@@ -57,6 +58,8 @@ def sentence(text: str) -> str:
     """
     if _COMMAND_AT_END.search(text):
         return f"{text}\n"
+    if text.endswith("?"):
+        return f"{text} "
     return f"{text.rstrip('.')}. "
 
 
@@ -131,7 +134,7 @@ def not_replaced(instance: InstanceId, reason: str) -> AlertMessage:
         f"{instance} is dead ({reason}). It was in no Auto Scaling group, so nothing replaces it. "
         "Regrow has removed it from the cluster, and its pods can run on other Nodes. If you need "
         "the capacity, start an instance yourself.\n"
-        "If Regrow decides who joins, also run: regrow admit INSTANCE"
+        "Unless your own script joins the new instance, let it in: regrow admit NEW_INSTANCE_ID"
     )
     about = AlertAttributes(AlertKind.WARNING, instance)
     subject = f"{instance} is gone and will not be replaced"
@@ -173,15 +176,19 @@ def action_postponed(
     `shared_cause` is set if several machines wait for the same reason. Then only the first of them
     causes an alert.
     """
-    continues = sentence(f"It continues when {continues_when}") if continues_when else ""
+    continues = _RETRIES
+    if continues_when:
+        continues = sentence(f"Regrow continues when {continues_when}").rstrip()
+    # The removal of an etcd member without a machine is about no instance.
+    affected = f"{instance} ({verdict})" if instance_id(instance) else "etcd"
     plain_blocker = _STEP_NAME.sub("", blocker)
     text = (
-        f"{instance} needs action: {sentence(reason)}Regrow has postponed it: "
-        f"{sentence(plain_blocker)}{continues}{_RETRIES}"
+        f"Regrow should act on {affected}: {sentence(reason)}It has to wait, because "
+        f"{sentence(plain_blocker)}{continues}"
     )
     about = AlertAttributes(AlertKind.REFUSED, instance, group)
     cause = shared_cause or instance
-    subject = f"{instance} ({verdict}): action postponed"
+    subject = f"{affected}: action postponed"
     key = f"action-postponed#{cause}"
     return AlertMessage(key, subject, text, HOUR, about)
 
@@ -198,8 +205,8 @@ def keeps_failing(
     plain_error = _STEP_NAME.sub("", error)
     text = (
         f"This has failed for 5 minutes: {sentence(plain_error)}{_RETRIES} Other "
-        "machines may wait for the same. Check the service or the permission that the error "
-        "names.\nWhat you can do: regrow runbook stuck-case"
+        "machines may wait for the same. If the error names a service or a permission, check "
+        "that first.\nWhat you can do: regrow runbook stuck-case"
     )
     about = AlertAttributes(AlertKind.FAILED, instance, group)
     key = f"keeps-failing#{action}"
@@ -209,9 +216,9 @@ def keeps_failing(
 def conflicting_data(instance: InstanceId, group: str, reason: str) -> AlertMessage:
     """Return the alert for a machine whose tags, Node and record contradict each other."""
     text = (
-        f"{sentence(reason)}Regrow does not touch this instance until the conflict is resolved. It "
-        "only extends its lifecycle hooks. Compare the tags regrow:cluster and regrow:role of the "
-        "instance with its Node's labels and providerID, and correct the wrong one."
+        f"The facts about {instance} conflict: {sentence(reason)}Regrow does not touch this "
+        "instance until the conflict is resolved. It only extends its lifecycle hooks. Correct the "
+        "wrong tag, label or providerID. If you know that the instance has ended, delete its Node."
     )
     about = AlertAttributes(AlertKind.WARNING, instance, group)
     subject = f"{instance}: conflicting data, automatic repair is off"
@@ -226,8 +233,8 @@ def stuck(group: str, state: str, machines: Sequence[str], reason: str) -> Alert
     """
     plain_reason = _STEP_NAME.sub("", reason)
     text = (
-        f"{named(machines)}\nReason: {sentence(plain_reason)}Regrow checks them "
-        "every minute.\nWhat you can do: regrow runbook stuck-case"
+        f"These machines {state}:\n{named(machines)}\nReason: {sentence(plain_reason)}Regrow "
+        "checks them every minute.\nWhat you can do: regrow runbook stuck-case"
     )
     key = f"stuck#{group}#{state}"
     subject = f"Machines of {group} {state}"
@@ -275,15 +282,15 @@ def drain_timed_out(instance: InstanceId, reason: str, *, in_lifecycle_hook: boo
     if in_lifecycle_hook:
         consequence = (
             "Regrow completes the lifecycle hook, so Auto Scaling terminates the instance and "
-            "these pods with it. Check the disruption budgets of these pods. To allow more time, "
-            "raise REGROW_DRAIN_DEADLINE_S."
+            "these pods with it. If a disruption budget has held them, check that budget. If they "
+            "need more time, raise Regrow's setting REGROW_DRAIN_DEADLINE_S."
         )
     else:
         consequence = (
             "AWS interrupts the instance at the time that it has announced, and these pods with "
-            "it. To delete such pods earlier, set REGROW_DRAIN_OVERDUE=delete."
+            "it. To delete such pods earlier, deploy Regrow with REGROW_DRAIN_OVERDUE=delete."
         )
-    text = f"{sentence(reason)}{consequence}"
+    text = f"Regrow could not empty {instance}: {sentence(reason)}{consequence}"
     about = AlertAttributes(AlertKind.FAILED, instance)
     subject = f"Drain of {instance} timed out"
     key = f"drain-timed-out#{instance}"
@@ -293,9 +300,9 @@ def drain_timed_out(instance: InstanceId, reason: str, *, in_lifecycle_hook: boo
 def heartbeat_failed(group: str, error: str) -> AlertMessage:
     """Return the alert that Regrow cannot send lifecycle heartbeats for a group."""
     text = (
-        f"{sentence(error)}A machine that needs longer than the timeout of its hook is terminated "
-        f"without a drain, or its launch fails. {_RETRIES} Give the function remediate the "
-        "permission autoscaling:RecordLifecycleActionHeartbeat."
+        f"Regrow cannot send lifecycle heartbeats: {sentence(error)}If a hook times out, its "
+        f"machine is terminated without a drain, or its launch fails. {_RETRIES} Give the "
+        "function remediate the permission autoscaling:RecordLifecycleActionHeartbeat."
     )
     about = AlertAttributes(AlertKind.FAILED, group=group)
     subject = f"Cannot extend the lifecycle hooks of {group}"
@@ -334,9 +341,9 @@ def repair_paused(cluster: str, scopes: Sequence[str], reason: str) -> AlertMess
     saying when repairs continue, because the text goes on with "Until then".
     """
     text = (
-        f"{reason}. Until then, Regrow restarts, reboots and replaces no machine there. If several "
-        "are unhealthy, find out what they have in common, such as the zone, the network or the "
-        "API server."
+        f"Regrow has stopped repairs.\n{reason}. Until then, Regrow restarts, reboots and "
+        "replaces no machine there. Find out what the unavailable machines have in common, such as "
+        "the zone, the network or the API server."
     )
     about = AlertAttributes(AlertKind.REFUSED)
     subject = f"{cluster}: repair paused in {scopes[0]}, too many unavailable machines"
@@ -346,8 +353,8 @@ def repair_paused(cluster: str, scopes: Sequence[str], reason: str) -> AlertMess
 def restart_denied(error: str) -> AlertMessage:
     """Return the alert that a wrong configuration keeps Regrow from restarting services."""
     text = (
-        f"{sentence(error)}Regrow reboots or replaces unhealthy machines instead. Correct the "
-        "permission or the SSM agent that the error names."
+        f"Regrow cannot restart services: {sentence(error)}It reboots or replaces unhealthy "
+        "machines instead. Correct the permission or the SSM agent that the error names."
     )
     about = AlertAttributes(AlertKind.FAILED)
     return AlertMessage("restart-denied", "Cannot restart services through SSM", text, DAY, about)
@@ -374,7 +381,8 @@ def repair_exhausted(instance: InstanceId, reason: str) -> AlertMessage:
     about = AlertAttributes(AlertKind.FAILED, instance)
     subject = f"{instance} is unhealthy and needs manual repair"
     key = f"repair-exhausted#{instance}"
-    return AlertMessage(key, subject, reason, DAY, about)
+    text = f"{instance} is unhealthy: {reason}"
+    return AlertMessage(key, subject, text, DAY, about)
 
 
 def node_condition(condition: str, machines: Sequence[str], tag: str) -> AlertMessage:
@@ -383,7 +391,8 @@ def node_condition(condition: str, machines: Sequence[str], tag: str) -> AlertMe
     `tag` is the tag of a group in which the operator can list the condition to get it repaired.
     """
     text = (
-        f"{named(machines)}\nRegrow does not act on this condition. Check these Nodes. If Regrow "
+        f"These Nodes report the condition {condition}:\n{named(machines)}\n"
+        "Regrow does not act on this condition. Check these Nodes. If Regrow "
         f"should repair such Nodes, add {condition} to the tag {tag} of their group."
     )
     nodes = "Nodes" if len(machines) > 1 else "Node"
@@ -440,8 +449,8 @@ def agents_silent(group: str, machines: Sequence[str]) -> AlertMessage:
 def join_refused(instance: InstanceId, reason: str) -> AlertMessage:
     """Return the alert for a machine that gets no join token until the operator acts."""
     text = (
-        f"Regrow issued no join token: {sentence(reason)}It tries again until the join deadline. "
-        "Then it abandons the launch. Correct what the reason names."
+        f"Regrow gave {instance} no join token: {sentence(reason)}Regrow tries again until the "
+        "join deadline. Then it abandons the launch. Correct what the reason names."
     )
     about = AlertAttributes(AlertKind.REFUSED, instance)
     subject = f"{instance} is not allowed to join"
@@ -477,8 +486,8 @@ def launch_failed(
     else:
         consequence = "The instance is in no group and keeps running. "
     text = (
-        f"{sentence(reason)}{consequence}Look for the cause in its boot log, which ends with:\n\n"
-        f"{boot_log}"
+        f"{instance} did not join: {sentence(reason)}{consequence}Look for the cause in its boot "
+        f"log:\n\n{boot_log}"
     )
     about = AlertAttributes(AlertKind.FAILED, instance, group)
     subject = f"{instance} did not join the cluster"
@@ -495,7 +504,8 @@ def launches_suspended(
     """
     text = (
         f"{sentence(reason)}Regrow has suspended the group's process Launch until {until:%F %TZ}. "
-        "No new machine starts until then. Correct the cause.\n"
+        "No new machine starts until then. The alerts about these machines have their boot logs, "
+        "which usually show the cause.\n"
         "To resume earlier, run: aws autoscaling resume-processes --scaling-processes Launch "
         f"--auto-scaling-group-name {group}"
     )
@@ -584,8 +594,9 @@ def etcd_status_unknown(cluster: str, reason: str, *, unread: bool) -> AlertMess
     else:
         subject = f"Cannot match etcd members of {cluster} to instances"
     text = (
-        f"{sentence(reason)}Regrow does not change etcd, and replaces no control plane, until it "
-        f"can. {_RETRIES}\nWhat you can do: regrow runbook etcd"
+        f"The state of etcd is unknown: {sentence(reason)}Until it is known, Regrow does not "
+        f"change etcd and replaces no control plane. {_RETRIES}\n"
+        "What you can do: regrow runbook etcd"
     )
     return AlertMessage("etcd-status-unknown", subject, text, HOUR)
 
@@ -593,7 +604,8 @@ def etcd_status_unknown(cluster: str, reason: str, *, unread: bool) -> AlertMess
 def etcd_change_blocked(change: str, reason: str) -> AlertMessage:
     """Return the alert that a change of etcd's members has to wait. `change` names the change."""
     text = (
-        f"{sentence(reason)}Regrow has changed nothing. {_RETRIES}\n"
+        f"A change of etcd's members has to wait: {sentence(reason)}Regrow has changed nothing, "
+        "and tries again by itself.\nTo see which members are healthy, run: regrow etcd\n"
         "If this alert comes again in an hour: regrow runbook etcd"
     )
     subject = f"etcd membership change blocked: {change}"[:99]
@@ -605,8 +617,9 @@ def etcd_change_blocked(change: str, reason: str) -> AlertMessage:
 def snapshot_failed(error: str, reason: str, bucket: str) -> AlertMessage:
     """Return the alert for a failed snapshot. `reason` says why it is needed."""
     text = (
-        f"{sentence(error)}Regrow needs a snapshot, because {reason}. {_RETRIES} It does not delay "
-        "other work for this. Check the SSM agent of the control planes, and their access to the "
+        f"A snapshot of etcd has failed: {sentence(error)}It was due because {reason}. Regrow "
+        "continues its other work without the snapshot, and tries again by itself. Check the free "
+        "disk space and the SSM agent of the control planes, and their access to the "
         f"bucket {bucket}.\nWhat you can do: regrow runbook etcd"
     )
     about = AlertAttributes(AlertKind.FAILED)
@@ -633,15 +646,16 @@ def sweep_stopped(cluster: str, reason: str, *, unread: bool) -> AlertMessage:
             f"Regrow's functions. Check that the instances have the tag regrow:cluster={cluster}."
         )
     subject = f"Regrow cannot check {cluster}"
-    text = f"{sentence(reason)}{consequence}"
+    text = f"Regrow cannot check the cluster: {sentence(reason)}{consequence}"
     return AlertMessage("sweep-stopped", subject, text, HOUR, CRITICAL)
 
 
 def maintenance_events_unreadable(cluster: str, error: str) -> AlertMessage:
     """Return the alert that Regrow cannot read which maintenance EC2 has scheduled."""
     text = (
-        f"{sentence(error)}Until this works again, Regrow drains no machine ahead of EC2's "
-        "maintenance. It tries again every minute. Check the permission ec2:DescribeInstanceStatus."
+        f"Regrow cannot read EC2's scheduled events: {sentence(error)}Until this works again, it "
+        "drains no machine ahead of maintenance. It tries again every minute. Check the "
+        "permission ec2:DescribeInstanceStatus."
     )
     subject = f"Cannot read scheduled events of {cluster} from EC2"
     return AlertMessage("maintenance-events-unreadable", subject, text, HOUR)
@@ -695,8 +709,8 @@ def tags_lost(
 def node_leases_unreadable(cluster: str, error: str) -> AlertMessage:
     """Return the alert that Regrow cannot read the Leases of the kubelets."""
     text = (
-        f"{sentence(error)}Until this works again, Regrow finds no Node whose kubelet is silent, "
-        "and repairs none.\n"
+        f"Regrow cannot read the Leases of the Nodes: {sentence(error)}Until this works again, it "
+        "finds no Node whose kubelet is silent, and repairs none.\n"
         "Check the functions' identity and rights: regrow runbook credentials"
     )
     subject = f"Cannot read Node leases of {cluster}"

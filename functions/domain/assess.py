@@ -24,11 +24,12 @@ A machine with the cluster's tags but without a group counts as in service. It j
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import timedelta
 from enum import Enum
 
+from functions.domain.durations import duration_text
 from functions.domain.facts import (
     Absent,
     Facts,
@@ -45,6 +46,7 @@ from functions.domain.policy import Mode
 from functions.domain.repair_policy import HealthProblem
 from functions.domain.resources import (
     CONTROL_PLANE_LABEL,
+    ROLE_TAG,
     Group,
     GroupInstance,
     Instance,
@@ -150,8 +152,8 @@ def assess(facts: Facts, queue: Role = Role.WORKER, mode: Mode = Mode.HEAL) -> V
         return Verdict(VerdictKind.UNDECIDED, reason, group, member, is_control_plane=True)
     if Role.WORKER in roles and queue is Role.CONTROL_PLANE:
         reason = (
-            f"its label {CONTROL_PLANE_LABEL}, its group, its tags and Regrow's record contradict "
-            "each other"
+            f"it is a worker by {_sources_of(Role.WORKER, facts, group)}, "
+            f"but a control plane by {_sources_of(Role.CONTROL_PLANE, facts, group)}"
         )
         return Verdict(VerdictKind.UNDECIDED, reason, group, member, has_conflicting_data=True)
     if queue not in roles:
@@ -184,7 +186,7 @@ def _assess_absent(facts: Facts, group: Group | None, member: GroupInstance | No
     in_standby = member is not None and member.out_of_rotation and not member.waits_in_any_hook
     only_node = member is None and facts.record is None and isinstance(facts.node, Node)
     is_standby_without_node = in_standby and isinstance(facts.node, Absent)
-    reason = f"EC2 does not know the instance, but {missing_proof}"
+    reason = f"EC2 does not know the instance, but that proves no death, because {missing_proof}"
     return Verdict(
         VerdictKind.UNDECIDED,
         reason,
@@ -281,7 +283,7 @@ def _unhandled(member: GroupInstance) -> str:
     if "RootVolume" in state:
         return (
             f"Auto Scaling: {state}. Regrow does not drain a machine whose root volume is "
-            "replaced in place"
+            "replaced in place. If its pods must leave first, drain the Node yourself"
         )
     return f"Auto Scaling: {state}. This version of Regrow does not know that state"
 
@@ -395,15 +397,26 @@ def claimed_roles(facts: Facts, group: Group | None) -> set[Role]:
 
     If only one of them says control plane, Regrow does not treat the machine as a worker.
     """
-    records = (facts.record, facts.case, *facts.join_records)
-    roles = {record.role for record in records if record}
+    return {role for _, role in _role_claims(facts, group)}
+
+
+def _role_claims(facts: Facts, group: Group | None) -> Iterator[tuple[str, Role]]:
+    """Yield each source that gives the machine a role, with this role."""
     if group and group.role:
-        roles.add(group.role)
+        yield f"its group's tag {ROLE_TAG}", group.role
     if isinstance(facts.instance, Instance) and facts.instance.role:
-        roles.add(facts.instance.role)
+        yield f"its tag {ROLE_TAG}", facts.instance.role
     if isinstance(facts.node, Node) and facts.node.control_plane:
-        roles.add(Role.CONTROL_PLANE)
-    return roles
+        yield f"its Node's label {CONTROL_PLANE_LABEL}", Role.CONTROL_PLANE
+    for record in (facts.record, facts.case, *facts.join_records):
+        if record:
+            yield "Regrow's record", record.role
+
+
+def _sources_of(role: Role, facts: Facts, group: Group | None) -> str:
+    """Name the sources that give the machine this role, each one once."""
+    sources = (source for source, claimed in _role_claims(facts, group) if claimed is role)
+    return " and ".join(dict.fromkeys(sources))
 
 
 def find_conflict(facts: Facts) -> str | None:
@@ -476,12 +489,12 @@ def _missing_proof(facts: Facts, member: GroupInstance | None) -> str | None:
     if member and not (member.waits_in_any_hook or member.terminating):
         return f"Auto Scaling lists it as {member.lifecycle_state}"
     if isinstance(facts.fleet, ManagedGroups) and not facts.fleet.ec2_knows_others:
-        return "it knows no other machine of this cluster either: wrong region or account?"
+        return "it knows no machine of this cluster: wrong region or account?"
     if not known_at:
         return "Regrow has no record of it"
     record_age = facts.observed_at - min(known_at)
     if record_age < MIN_RECORD_AGE:
-        return f"Regrow's record of it is younger than {MIN_RECORD_AGE}"
+        return f"Regrow's record of it is younger than {duration_text(MIN_RECORD_AGE)}"
     return None
 
 

@@ -162,8 +162,8 @@ def find_open_breakers(
         limit = limits.max_unavailable(size)
         if count > limit:
             reason = (
-                f"{count} of {size} machines of {group} are unavailable, and Regrow repairs at "
-                f"most {limit} at once"
+                f"{count} of {size} machines of {group} are unavailable, which is more than the "
+                f"limit of {limit}"
             )
             scope = f"group {group}"
             breakers.append(CircuitBreaker(scope, reason, until))

@@ -69,7 +69,7 @@ class EtcdMember:
         return self.responds and not self.alarms
 
     def __str__(self) -> str:
-        name = self.name or "a member that has never started"
+        name = self.name or "an unnamed member"
         peer_urls = ", ".join(self.peer_urls)
         return f"{name} ({self.id}, {peer_urls})"
 
@@ -374,7 +374,7 @@ class _MemberMatcher:
             return MemberLink(member, None, None, reason)
         has_etcd_pod = any(pod.node_name == member.name for pod in self.pods)
         if has_etcd_pod:
-            reason += ", but Kubernetes has an etcd of that name"
+            reason += ", but an etcd pod is on a Node of that name"
             return MemberLink(member, None, None, reason)
         if at_address := self._instances_at(_hosts(member.peer_urls)):
             reason += f"; its address is now that of {min(at_address)}, which cannot be its own"

@@ -129,9 +129,9 @@ class Pause:
 
     def __str__(self) -> str:
         by_source = f" by its {self.source}" if self.source else ""
-        until = f"{self.until:%Y-%m-%d %H:%M:%SZ}"
         if self.until == UNTIL_CORRECTED:
-            until = "you correct it"
+            return f"{self.subject} is paused, because its {self.source} is invalid: {self.reason}"
+        until = f"{self.until:%Y-%m-%d %H:%M:%SZ}"
         return f"{self.subject} is paused{by_source} until {until}: {self.reason}"
 
 

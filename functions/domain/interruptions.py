@@ -154,7 +154,7 @@ def cordon_blocker(facts: Facts) -> str | None:
     Half is a compromise. A single schedulable worker would soon be full. With a limit above half, a
     cluster of two workers could never follow a recommendation.
     """
-    return _too_few_schedulable(facts, "and have no such recommendation themselves")
+    return _too_few_schedulable(facts, "accept pods and have no such recommendation")
 
 
 def early_drain_blocker(facts: Facts) -> str | None:
@@ -166,7 +166,9 @@ def early_drain_blocker(facts: Facts) -> str | None:
     If EC2 stops the machine, its pods have to leave in any case. So one other worker is enough.
     """
     comes_back = facts.notice is None or facts.notice.runs_on
-    return _too_few_schedulable(facts, "while EC2 works on it", needs_half=comes_back)
+    return _too_few_schedulable(
+        facts, "would accept pods during its maintenance", needs_half=comes_back
+    )
 
 
 def _too_few_schedulable(facts: Facts, condition: str, *, needs_half: bool = True) -> str | None:
@@ -185,8 +187,8 @@ def _too_few_schedulable(facts: Facts, condition: str, *, needs_half: bool = Tru
         return None
     needed = "half" if needs_half else "one"
     return (
-        f"{len(others)} of {len(workers)} workers accept pods {condition}, and at least {needed} "
-        "must"
+        f"only {len(others)} of {len(workers)} workers {condition}, and a drain needs at least "
+        f"{needed}"
     )
 
 

@@ -48,8 +48,8 @@ def removal_blocker(etcd: Etcd, victim: EtcdMember, *, dead: bool) -> str | None
     if healthy_others < remaining_quorum:
         remaining = voters - 1
         return (
-            f"removing {victim} would leave {healthy_others} healthy voters of {remaining}, fewer "
-            f"than the {remaining_quorum} that are their quorum"
+            f"removing {victim} would break the quorum: only {healthy_others} of the other "
+            f"{remaining} voters would be healthy, and etcd needs {remaining_quorum}"
         )
     dead_member = victim if dead else None
     return leader_blocker(etcd, besides=dead_member)
@@ -102,7 +102,8 @@ def admission_blocker(etcd: Etcd, *, wanted: int) -> str | None:
         return reason
     voters = len(etcd.voters)
     if voters != wanted - 1:
-        return f"etcd has {voters} voters, and one more is let in only at {wanted - 1} of {wanted}"
+        needed = f"{wanted - 1} of {wanted}"
+        return f"etcd has {voters} voters, and a control plane may join only at {needed}"
     return leader_blocker(etcd)
 
 

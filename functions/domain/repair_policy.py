@@ -253,7 +253,8 @@ class _Tags:
         if _MIN_DELAY <= delay <= _MAX_DELAY:
             return delay
         self.errors.append(
-            f"the tag {key} is {text!r}; it must be a whole number of seconds from 5 to 86400"
+            f"the group's tag {key} has the invalid value {text!r}; "
+            "it must be a whole number of seconds from 5 to 86400"
         )
         return default
 
@@ -262,5 +263,8 @@ class _Tags:
         text = self.tags.get(key)
         steps = default if text is None else parse_repair_steps(text)
         if steps is None:
-            self.errors.append(f"the tag {key} is {text!r}; it must be {REPAIR_STEPS_FORMAT}")
+            self.errors.append(
+                f"the group's tag {key} has the invalid value {text!r}; "
+                f"it must be {REPAIR_STEPS_FORMAT}"
+            )
         return steps or ()

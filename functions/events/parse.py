@@ -137,7 +137,7 @@ def read_event(event: object) -> Outcome:
         case source, _:
             shown_kind = _printable(kind)
             shown_source = _printable(source)
-            return IgnoredEvent(f"nothing follows from {shown_kind} of {shown_source}")
+            return IgnoredEvent(f"Regrow ignores {shown_kind} from {shown_source}")
 
 
 def read_message(body: str) -> Outcome:
@@ -164,14 +164,14 @@ def read_message(body: str) -> Outcome:
                 return read_event(content)
             case {"Event": str(kind)} if kind == TEST_NOTIFICATION:
                 group = _field(content, "AutoScalingGroupName")
-                return IgnoredEvent(f"{group} tries whether it can send to the inbox")
+                return IgnoredEvent(f"{group} sent a test notification")
             case {"Event": str(kind)} if kind in NOTIFIED_ACTIVITIES:
                 return _activity(None, NOTIFIED_ACTIVITIES[kind], content)
             case {"LifecycleTransition": str(value)} if value in TRANSITION_OF:
                 return _lifecycle_action(None, TRANSITION_OF[value], content)
             case {}:
                 shown = _printable(body)
-                return IgnoredEvent(f"nothing follows from a message of this kind: {shown}")
+                return IgnoredEvent(f"Regrow ignores a message of this kind: {shown}")
             case _:
                 kind = type(content).__name__
                 return IgnoredEvent(f"not an object but {kind}: {_printable(body)}")
@@ -236,7 +236,7 @@ def _state_change(event_id: str, detail: Detail) -> Outcome:
     state = detail.get("state")
     if state not in RELEVANT_STATES:
         shown_state = _printable(state)
-        return IgnoredEvent(f"state {shown_state} of {machine} calls for nothing")
+        return IgnoredEvent(f"state {shown_state} of {machine} needs no action")
     return _request(machine, f"EC2 says {state}", event_id)
 
 
@@ -262,7 +262,7 @@ def _announced(event_id: str, notice: Notice | None, detail: Detail) -> Outcome:
     if machine is None:
         value = _field(detail, "instance-id")
         return IgnoredEvent(f"an announcement with no instance id: {value}")
-    reason = "AWS announces something about it, at a time that cannot be read"
+    reason = "AWS sent a notice with an invalid time"
     if notice:
         reason = str(notice)
     return _request(machine, reason, event_id, notice)
@@ -305,7 +305,7 @@ def _alarm(event_id: str, detail: Detail) -> Outcome:
     state = _object(detail.get("state")).get("value")
     if state != "ALARM":
         shown_state = _printable(state)
-        return IgnoredEvent(f"the alarm {name} in state {shown_state} calls for nothing")
+        return IgnoredEvent(f"the alarm {name} in state {shown_state} needs no action")
     configuration = _object(detail.get("configuration"))
     queries = _objects(configuration.get("metrics"))
     # Metric math expressions have no `metricStat`, so this leaves them out.
@@ -318,7 +318,7 @@ def _alarm(event_id: str, detail: Detail) -> Outcome:
         return IgnoredEvent(f"the alarm {name} is about no machine")
     metric_names = sorted({_field(metric, "name") for metric in metrics})
     shown_metrics = ", ".join(metric_names[:3])
-    reason = f"the alarm {name} rings: {shown_metrics}"
+    reason = f"the alarm {name} is in state ALARM: {shown_metrics}"
     return _request_for_each(machines, reason, event_id)
 
 

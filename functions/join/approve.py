@@ -178,7 +178,7 @@ def _response(decided: Iterable[_Decided], held: str | None = None) -> dict[str,
     omitted = len(reasons) - _MAX_REASONS
     if omitted > 0:
         reasons[_MAX_REASONS:] = [f"and {omitted} more"]
-    reason = held or "; ".join(reasons) or "nothing that we decide is pending"
+    reason = held or "; ".join(reasons) or "no request for Regrow is pending"
     did = "held" if held else "nothing"
     if reported:
         did = reported[0]

@@ -514,7 +514,7 @@ def _invitation_problem(
     if isinstance(invitation, Invitation) and invitation.is_valid_for(record.launched_at, now):
         return None
     return DenyRequest(
-        "nobody has admitted this launch of its machine, or the time for it has ended"
+        "the operator has not admitted this launch of its machine, or the time for it has ended"
     )
 
 

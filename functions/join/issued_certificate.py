@@ -39,13 +39,13 @@ def difference(
 ) -> str | None:
     """Return how the certificate differs from the request, or None."""
     if certificate.subject != subject_of(node_name):
-        return "its subject is another"
+        return "it has a different subject"
     if certificate.key != request.key:
         return "it is for another key"
     if certificate.names != frozenset(request.names):
         return "it has other names than were asked for"
     if certificate.authority:
-        return "it is an authority's"
+        return "it is a CA certificate"
     expected_use = _SERVER_AUTH if serving else _CLIENT_AUTH
     if certificate.uses != {expected_use}:
         uses = ", ".join(sorted(certificate.uses)) or "any use"

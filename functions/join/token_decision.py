@@ -310,7 +310,7 @@ def _invitation_problem(
         case None:
             return "no group of the cluster lists it"
         case Absent():
-            return "no group of the cluster lists it, and nobody has admitted it"
+            return "no group of the cluster lists it, and the operator has not admitted it"
         case Invitation() if invitation.launched_at != launched_at:
             return "it was admitted for another launch"
         case Invitation() if now >= invitation.until:
@@ -577,7 +577,7 @@ def _version_skew(instance: Instance, cluster: ClusterFacts) -> str | Unknown | 
     if image_match is None:
         problem = f"not tagged {VERSION_TAG}"
         if image_version:
-            problem = f"tagged {VERSION_TAG}={image_version!r}, which is no version"
+            problem = f"tagged {VERSION_TAG}={image_version!r}, which is not a version"
         return (
             f"its image {instance.image} is {problem}; say which kubelet it has: "
             f"aws ec2 create-tags --resources {instance.image} --tags "
@@ -610,7 +610,7 @@ def _auto_approval_problem(cluster: ClusterFacts, *, allowed: str | None) -> str
     if not groups:
         return None
     return (
-        f"the cluster approves the requests of {' and '.join(groups)} unseen, "
+        f"the cluster approves the requests of {' and '.join(groups)} without a check, "
         "under any name; delete every ClusterRoleBinding of theirs to "
         f"{_APPROVED_UNSEEN_ROLE}; kubeadm's own: kubectl delete clusterrolebinding "
         "kubeadm:node-autoapprove-bootstrap"

@@ -304,7 +304,7 @@ def decisions(
     orphans = () if state.unknown_reason else state.orphan_members
     for orphan in orphans:
         plan = plan_orphan(orphan, state, settings.snapshot_every)
-        verdict = Verdict(VerdictKind.DEAD, f"etcd member {orphan} belongs to no machine")
+        verdict = Verdict(VerdictKind.DEAD, f"etcd lists {orphan}, which belongs to no machine")
         yield _cluster_decision(plan, verdict, managed, ports, settings, now)
     assessed = {
         machine: _quick_assessment(machine, cluster, managed, settings, now)
@@ -583,7 +583,7 @@ def _problem_of(member: EtcdMember, state: ControlPlaneState) -> str:
         return f"{member} has raised {alarms}"
     own_links = (link for link in state.known_links if link.member.id == member.id)
     link = next(own_links)
-    reason = "EC2 runs it" if link.instance else link.reason
+    reason = "its instance is running" if link.instance else link.reason
     return f"{member} does not answer, and {reason}"
 
 

@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 
 from functions.domain.assess import Verdict, VerdictKind
 from functions.domain.circuit_breaker import LEASES_SCOPE, ClusterHealth
-from functions.domain.facts import Facts, ManagedGroups, StoredState, Unknown
+from functions.domain.facts import UNTIL_CORRECTED, Facts, ManagedGroups, StoredState, Unknown
 from functions.domain.interruptions import early_drain_blocker
 from functions.domain.pause_settings import pauses_of
 from functions.domain.policy import Mode, Policy
@@ -130,7 +130,9 @@ def _pause_blocker(plan: Plan, verdict: Verdict, facts: Facts) -> Refusal | None
     subjects = {facts.cluster, facts.instance_id, *group_names}
     for pause in pauses_of(facts):
         if pause.applies_to(subjects, facts.observed_at):
-            return Refusal(str(pause), None, "the pause ends")
+            is_invalid = pause.until == UNTIL_CORRECTED
+            continues_when = "you correct or remove the tag" if is_invalid else "the pause ends"
+            return Refusal(str(pause), None, continues_when)
     return None
 
 

@@ -291,8 +291,9 @@ def _own_node(facts: Facts, ports: Ports) -> Node | Absent | Unknown:
             and other.role is not Role.CONTROL_PLANE
         ):
             return Unknown(
-                f"{other.id} has the address of Node {node.name}, and may take it over. If it has "
-                "joined already, check its clock"
+                f"{other.id} has the address of Node {node.name}, and might be using that Node "
+                f"now. If {other.id} has joined, check its clock, because Regrow recognises the "
+                "Node's machine by the times of its updates"
             )
     return node
 

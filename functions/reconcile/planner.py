@@ -168,7 +168,7 @@ def _plan_recovered(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
     in_service = verdict.member is not None and verdict.member.in_service
     belongs_in_service = facts.case or facts.is_user_provisioned or in_service
     if isinstance(node, Node) and belongs_in_service:
-        reason = "the instance runs and stays in service"
+        reason = "nothing requires it to leave any more"
         if is_last_schedulable(facts):
             reason = "AWS only recommends to leave it, and no other worker accepts pods"
         steps += _register_again(verdict, node, facts, reason)

@@ -79,7 +79,7 @@ def _long_waits(
     drain_began = facts.draining_since or facts.observed_at
     drained_for = facts.observed_at - drain_began
     if facts.is_stopping and min(_not_ready_for(facts), drained_for) >= STUCK_AFTER:
-        yield "have not ended for an hour, and their pods and volumes wait", _by_force(facts)
+        yield "have been shutting down for an hour", _by_force(facts)
     member = verdict.member
     if member and member.retained:
         yield (
@@ -107,8 +107,9 @@ def _by_force(facts: Facts) -> str:
     )
     command = "stop-instances" if is_being_stopped else "terminate-instances"
     return (
-        f"EC2 does not end them. To force it for {facts.instance_id}, run: aws ec2 {command} "
-        f"--force --instance-ids {facts.instance_id}"
+        "their pods and volumes cannot move until EC2 has ended the instances.\n"
+        f"To force the end of {facts.instance_id}, run: "
+        f"aws ec2 {command} --force --instance-ids {facts.instance_id}"
     )
 
 
@@ -146,7 +147,7 @@ def _not_ready_for(facts: Facts) -> timedelta:
 def _incomplete_reason(group: Group, ready: Mapping[InstanceId, bool]) -> str | None:
     """Return why the group is not complete, and add if its launches are suspended."""
     missing = missing_readiness(group, ready)
-    if LAUNCH_PROCESS in group.suspended_processes:
+    if missing and LAUNCH_PROCESS in group.suspended_processes:
         return f"{missing}; its process {LAUNCH_PROCESS} is suspended"
     return missing
 

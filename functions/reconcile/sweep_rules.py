@@ -143,7 +143,7 @@ def sweep_blocker(cluster: ClusterSnapshot) -> str | None:
     none of their instances. The region or the account may then be wrong.
     """
     if cluster.read_error:
-        return f"not all could be read: {cluster.read_error}"
+        return f"some facts could not be read: {cluster.read_error}"
     with_node_and_instance = cluster.nodes.keys() & cluster.instances.keys()
     is_known_here = is_right_region(cluster.groups, with_node_and_instance)
     if cluster.nodes and not is_known_here:

@@ -167,7 +167,7 @@ def refuse_living_machines(cluster: str, ec2: Any) -> None:
     if instances:
         examples = ", ".join(sorted(instances)[:3])
         raise DeploymentError(
-            f"a cluster {cluster} is there already, with {examples}. "
+            f"a cluster {cluster} already exists, with {examples}. "
             "`regrow deploy` updates its functions. A new cluster needs another name"
         )
 
@@ -335,7 +335,7 @@ def _minor(version: str) -> tuple[int, ...]:
     """
     numbers = version.lstrip("v").split(".")
     major_and_minor = numbers[:2]
-    if not all(number.isdigit() for number in major_and_minor):
+    if not all(number.isdecimal() for number in major_and_minor):
         return OLDEST_CONTROL_PLANE
     return tuple(map(int, major_and_minor))
 

@@ -117,7 +117,7 @@ def read_spec(file: Path) -> ClusterSpec:
             f"{file} cannot be read ({error.strerror}); see the example infra/cluster/example.toml"
         ) from error
     except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
-        raise DeploymentError(f"{file} is no TOML: {error}") from error
+        raise DeploymentError(f"{file} is not valid TOML: {error}") from error
     except DeploymentError as error:
         raise DeploymentError(f"{file}: {error}") from error
 
@@ -206,7 +206,9 @@ class _Reader:
             text = _text(value)
             if name not in fields:
                 valid = ", ".join(fields)
-                self.wrong.append(f"{field_path} is no field; the valid fields are {valid}")
+                self.wrong.append(
+                    f"{field_path} is not a known field; the valid fields are {valid}"
+                )
             elif (changed := _changed_by_toml(value)) is not None:
                 self.wrong.append(
                     f"{field_path} has the number {changed}, which may differ from what you typed; "
@@ -245,7 +247,7 @@ class _Reader:
         path = f"workers.{name}"
         declared = parameters(WORKERS)["GroupName"]
         if wrong := wrong_with(name, declared):
-            self.wrong.append(f"{path} is no name for a group; it must be {wrong}")
+            self.wrong.append(f"{path} is not a valid name for a group; it must be {wrong}")
         group = self.section(path, given, WORKERS, WORKER_FIELDS)
         labels = group.get("NodeLabels", "").split(",")
         taints = group.get("NodeTaints", "").split(",")
@@ -327,7 +329,7 @@ class _Reader:
         valid = ", ".join(ALERT_FIELDS)
         unknown = given.keys() - ALERT_FIELDS
         for name in unknown:
-            self.wrong.append(f"tell.{name} is no field; the valid fields are {valid}")
+            self.wrong.append(f"tell.{name} is not a known field; the valid fields are {valid}")
         values = {}
         for name in ALERT_FIELDS:
             value = given.get(name, "")

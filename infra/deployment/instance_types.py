@@ -65,7 +65,7 @@ def refuse_free_plan(image: Mapping[str, Any], instance_types: Sequence[str], ec
                 continue
             alternatives = " or ".join(_free_types(image, ec2))
             raise DeploymentError(
-                f"this account is on AWS's Free plan, which has no {name}: take "
+                f"this account is on AWS's Free plan, which does not allow {name}: use "
                 f"{alternatives}, or upgrade the plan"
             ) from answer
 

@@ -66,7 +66,7 @@ class Reports:
                 has_failed = activity["StatusCode"] == "Failed"
                 if has_failed and activity["StartTime"] >= began:
                     reason = activity["StatusMessage"]
-                    yield f"{group} gets no machine: {reason}"
+                    yield f"{group} cannot launch instances: {reason}"
                     break
 
 

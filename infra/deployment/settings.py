@@ -28,7 +28,7 @@ def read_settings(given: Iterable[str]) -> dict[str, str]:
         name, _, value = text.partition("=")
         if name not in SETTINGS:
             valid = ", ".join(SETTINGS)
-            raise DeploymentError(f"{name!r} is no setting; you can change these: {valid}")
+            raise DeploymentError(f"{name!r} is not a known setting; you can change these: {valid}")
         if not value:
             raise DeploymentError(f"{name} has no value; write {name}=VALUE")
         if name in settings:

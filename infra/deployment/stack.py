@@ -90,7 +90,7 @@ def ensure_stack(
         say(f"creating stack {name}")
         cloudformation.create_stack(**arguments)
     elif matches(cloudformation, stack, template, parameters):
-        say(f"stack {name} fits")
+        say(f"stack {name} is up to date")
         return outputs(stack)
     else:
         say(f"updating stack {name}")

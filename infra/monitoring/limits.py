@@ -178,12 +178,12 @@ def _changed(limit: Limit, change: Any, wrong: list[str]) -> Limit:
     bound = change.get(bound_field, limit.bound)
     is_number = isinstance(bound, (int, float)) and not isinstance(bound, bool)
     if not is_number:
-        wrong.append(f"{path}.{bound_field}: {bound!r} is no number")
+        wrong.append(f"{path}.{bound_field}: {bound!r} is not a number")
     minutes = change.get(time_field, limit.minutes)
     step = MACHINES_REPORT_EACH_MIN if limit.of.reported_by_machines else 1
     valid_minutes = range(step, LONGEST_MIN + 1, step)
     if type(minutes) is not int or minutes not in valid_minutes:
         steps = f" in steps of {step}" if step > 1 else ""
         allowed = f"from {step} to {LONGEST_MIN}{steps}"
-        wrong.append(f"{path}.{time_field}: {minutes!r} is no whole number {allowed}")
+        wrong.append(f"{path}.{time_field}: {minutes!r} is not a whole number {allowed}")
     return replace(limit, bound=bound, minutes=minutes)

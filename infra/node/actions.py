@@ -143,7 +143,7 @@ def parse(given: Sequence[str]) -> tuple[Action, list[str]]:
         raise NodeError(f"{name} takes {expected}, not {len(arguments)} arguments")
     for value, (argument, form) in zip(arguments, action.arguments):
         if not re.fullmatch(form, value, re.ASCII):
-            raise NodeError(f"{name}: that is no {argument}, which has the form {form}")
+            raise NodeError(f"{name}: that is not a valid {argument}, which has the form {form}")
     return action, arguments
 
 
@@ -162,7 +162,7 @@ def main(given: Sequence[str] | None = None) -> int:
         result = json.dumps(answer)
         if len(result) > LONGEST_ANSWER:
             raise NodeError(f"the answer has {len(result)} characters, more than Run Command keeps")
-    except NodeError as problem:
+    except (NodeError, OSError) as problem:
         end_of_message = str(problem)[-2000:]
         print(json.dumps({"error": end_of_message}))
         return 1

@@ -367,7 +367,7 @@ def _json_refusal(action: str, content: bytes) -> AwsError:
         document = json.loads(content)
     except ValueError as problem:
         raise NodeError(
-            f"{action} was refused with something that is no JSON: {content[:200]!r}"
+            f"{action} was refused with something that is not JSON: {content[:200]!r}"
         ) from problem
     error_type = str(document.get("__type", "unknown"))
     code = error_type.rpartition("#")[2]

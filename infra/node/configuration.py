@@ -56,7 +56,7 @@ class Bundle:
             is_complete = bundle.is_complete()
         except (ValueError, KeyError, TypeError, AttributeError) as problem:
             error_type = type(problem).__name__
-            raise NodeError(f"{parameter} is no bundle to join with ({error_type})") from problem
+            raise NodeError(f"{parameter} is not a valid join bundle ({error_type})") from problem
         if not is_complete:
             raise NodeError(
                 f"{parameter} lacks an https server, a certificate authority or a token"

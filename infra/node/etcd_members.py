@@ -193,7 +193,7 @@ def _missing_quorum(healthy: int, voters: int, when: str) -> str | None:
     needed = quorum(voters)
     if healthy >= needed:
         return None
-    return f"{healthy} of {voters} voters are healthy {when}, {needed} have to be"
+    return f"{healthy} of {voters} voters are healthy {when}, {needed} are needed"
 
 
 def quorum(voters: int) -> int:
@@ -294,7 +294,7 @@ class Etcd:
         if leader.id == member_id:
             return {**unmoved, "reason": "it leads already"}
         if successor is None or successor.learner or not membership.healthy(successor):
-            return {**unmoved, "reason": f"{member_id} is no healthy voter"}
+            return {**unmoved, "reason": f"{member_id} is not a healthy voter"}
         leader_url = leader.client_urls[0]
         self._run(["move-leader", member_id], endpoint=leader_url)
         return {"moved": True, "leader": member_id}
@@ -374,7 +374,7 @@ class Etcd:
             return json.loads(text)
         except ValueError as problem:
             name = " ".join(command[:2])
-            raise NodeError(f"etcdctl {name} answered with something that is no JSON") from problem
+            raise NodeError(f"etcdctl {name} answered with something that is not JSON") from problem
 
     def _run(self, command: Sequence[str], *, endpoint: str = "", timeout_s: float = CALL_S) -> str:
         """Run an etcdctl command, and return its output. Raise NodeError if it fails.

@@ -253,11 +253,11 @@ def refuse_unseen_approval() -> None:
         answer = retry_until(partial(query, _approval_review(group)))
         if answer["status"]["allowed"]:
             raise NodeError(
-                f"a machine with a token of {group} would get any certificate unseen; delete the "
-                "ClusterRoleBinding to "
+                f"a machine with a token of {group} would get any certificate without a check; "
+                "delete the ClusterRoleBinding to "
                 "system:certificates.k8s.io:certificatesigningrequests:nodeclient that names it"
             )
-    log("no certificate of a joining machine is approved unseen")
+    log("no certificate of a joining machine is approved without a check")
 
 
 def _approval_review(group: str) -> dict[str, Any]:

@@ -254,7 +254,7 @@ def wait_for_certificate_key(
 
     def read(text: str) -> str:
         if not CERTIFICATE_KEY.fullmatch(text):
-            raise NodeError(f"{name} is no key")
+            raise NodeError(f"{name} is not a valid key")
         return text
 
     return wait_for(

@@ -58,7 +58,7 @@ def _fetch_once(url: str) -> bytes:
             content: bytes = answer.read()
             return content
     except (OSError, http.client.HTTPException) as problem:
-        raise NodeError(f"{url} cannot be had: {problem}") from problem
+        raise NodeError(f"{url} cannot be downloaded: {problem}") from problem
 
 
 @dataclass(frozen=True)
@@ -313,7 +313,8 @@ class EtcdTools:
             raise NodeError(f"{archive_url} has another digest than SHA256SUMS beside it says")
         with tarfile.open(fileobj=io.BytesIO(archive)) as members:
             for program in ETCD_PROGRAMS:
-                content = members.extractfile(f"{stem}/{program}")
+                path = f"{stem}/{program}"
+                content = members.extractfile(path) if path in members.getnames() else None
                 if content is None:
                     raise NodeError(f"{stem}.tar.gz has no {program}")
                 target = self.folder / program

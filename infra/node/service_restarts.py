@@ -50,12 +50,12 @@ class RestartLog:
     def read(self) -> tuple[Restart, ...]:
         """Return the last `KEPT` restarts, the oldest first.
 
-        The result is empty if the file cannot be read, or is not JSON.
+        The result is empty if the file cannot be read, or is not a JSON list of pairs.
         """
         try:
             entries = json.loads(self.path.read_text())
             return tuple(Restart(part, at_s) for part, at_s in entries)
-        except (OSError, ValueError):
+        except (OSError, TypeError, ValueError):
             return ()
 
     @contextmanager

@@ -57,7 +57,7 @@ def drill(
     _report(record, ends_world=kind.ends_world)
     if kind.ends_world or kind.upgrades_kubernetes:
         cluster.world.down()
-        progress.say(f"world {world!r} is ended: nothing can be put back after this drill")
+        progress.say(f"world {world!r} is ended: the cluster cannot be restored after this drill")
     return bool(record["healed"])
 
 

@@ -204,7 +204,7 @@ def _cluster_changes(before: EtcdState, after: EtcdState) -> Iterator[EtcdChange
     if len(after.voters) != len(before.voters):
         yield EtcdChange(_count(after.voters))
     if after.leader_id != before.leader_id:
-        leadership = f"{after.leader_name} leads" if after.leader_id else "nobody leads"
+        leadership = f"{after.leader_name} leads" if after.leader_id else "etcd has no leader"
         yield EtcdChange(leadership)
     for alarm in after.alarms:
         if alarm not in before.alarms:

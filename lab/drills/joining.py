@@ -138,9 +138,7 @@ def judge_joining(state: JoiningState) -> tuple[Finding, ...]:
             _describe(without_record),
             otherwise=f"all {len(by_regrow)}",
         ),
-        judge_none(
-            "nobody but Regrow approved a machine's first certificate", _describe(by_others)
-        ),
+        judge_none("only Regrow approved a machine's first certificate", _describe(by_others)),
     )
 
 

@@ -98,7 +98,7 @@ def judge_suspension(suspension: Suspension) -> tuple[Finding, ...]:
             [launch.alerted_once for launch in launches],
         ),
         Finding(
-            f"after {IN_A_ROW} in a row the group launches no more",
+            f"after {IN_A_ROW} in a row the group's launches are suspended",
             suspension.suspended and count == IN_A_ROW,
             f"{state} after {count}",
         ),

@@ -110,7 +110,7 @@ def judge_restarted(restarted: Restarted) -> tuple[Finding, ...]:
             restarted.serves,
             "in its target group" if restarted.serves else "not in its target group",
         ),
-        judge_none("nobody replaced it", restarted.launched, "nobody"),
+        judge_none("it was not replaced", restarted.launched, "nobody"),
     )
 
 

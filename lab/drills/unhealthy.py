@@ -136,7 +136,7 @@ def judge_repair_steps(steps: Sequence[str], expected: Sequence[str]) -> Finding
     sequence = ", then ".join(expected)
     as_expected = without_repeats == list(expected)
     return Finding(
-        f"what was tried is {sequence}",
+        f"the repair steps were {sequence}",
         as_expected and replaced_once,
         ", ".join(repairs) or "nothing",
     )
@@ -147,7 +147,7 @@ def judge_replaced(replaced: Replaced, repair_steps: Sequence[str]) -> tuple[Fin
     return (
         judge_repair_steps(replaced.steps, repair_steps),
         in_order(
-            "EC2 went on saying that it runs until it was replaced",
+            "EC2 still reported it as running until it was replaced",
             replaced.replaced_at,
             replaced.shutting_down_at,
         ),
@@ -290,7 +290,7 @@ def judge_frozen(frozen: Frozen) -> tuple[Finding, ...]:
         Finding("it is the same Node, Ready, with nothing on it", same and works, _describe(node)),
         judge_none("none of its pods was ended", frozen.lost),
         Finding(
-            "nobody replaced it",
+            "it was not replaced",
             was_kept,
             group_state,
         ),

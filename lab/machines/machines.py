@@ -121,7 +121,7 @@ class Machines:
         self._forget_if_ended(spec.instance_id)
         lock = take_lock(paths.lock, within_s=RELEASED_WITHIN_S)
         if lock is None:
-            raise MachineError(f"{spec.instance_id} runs already.")
+            raise MachineError(f"{spec.instance_id} is already running.")
         cgroup = Cgroup.of(self._world.group, spec.instance_id)
         process: subprocess.Popen[str] | None = None
         try:

@@ -205,7 +205,7 @@ def test_no_token_is_created_until_the_operator_corrects_unsafe_cluster_settings
         assert see_tokens(scene.cluster) == (f"secret/{secret_of(opened.token_id)}",)
         (reason,) = reasons
         for named in (
-            "system:bootstrappers:kubeadm:default-node-token unseen",
+            "system:bootstrappers:kubeadm:default-node-token without a check",
             "kubectl delete clusterrolebinding kubeadm:node-autoapprove-bootstrap",
             f"kubeadm token delete {opened.token_id}",
             f"has Kubernetes {wrong}, the API server {right};",

@@ -40,7 +40,7 @@ def test_a_machine_without_a_group_joins_only_if_admitted_and_is_cleaned_up_late
     template = scene.cluster.workers()["Instances"][0]["LaunchTemplate"]
     asked = {"LaunchTemplateId": template["LaunchTemplateId"], "Version": template["Version"]}
     own = start(scene, tags_of_a_worker(scene), LaunchTemplate=asked)
-    assert "nobody has admitted it" in scene.invoke("mint", {"machine": own})["said"]
+    assert "the operator has not admitted it" in scene.invoke("mint", {"machine": own})["said"]
 
     assert scene.ask({"do": "admit", "machine": own})["did"] == "admit"
     wait_for(

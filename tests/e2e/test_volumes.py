@@ -54,7 +54,7 @@ def test_the_node_of_a_dead_worker_is_deleted_only_after_its_volume_is_released(
             assert [
                 pod for pod in scene.pods_on(victim) if pod.metadata.namespace == "default"
             ] == []
-            with pytest.raises(WorldError, match=f"a case is open about {victim}"):
+            with pytest.raises(WorldError, match=f"Regrow has an open case for {victim}"):
                 scene.ask({"do": "drill"})
             await_two_workers(scene)  # that the group is complete again changes nothing
             assert (scene.case(victim) or {})["opened_at"] == opened_at

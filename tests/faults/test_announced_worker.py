@@ -506,7 +506,7 @@ def test_the_earlier_of_two_deadlines_counts_and_one_alert_names_the_remaining_p
     told = next(
         fields for what, fields in world.told if what == "step" and fields["step"] == "Release"
     )
-    assert "1 pod is (default/web-1-0)" in str(told["reason"])
+    assert "1 pod (default/web-1-0) is" in str(told["reason"])
     assert ONE not in world.nodes
 
 

@@ -95,7 +95,10 @@ def test_an_unknown_cluster_name_is_reported_with_the_existing_ones(functions: S
     for command in (["status"], ["drill", "--yes"], ["machines"]):
         result = run(*command, "--cluster", "prdo")
         assert result.exit_code == 3
-        assert "not installed for a cluster 'prdo' in us-east-1. It is for: prod." in result.stderr
+        assert (
+            "not installed for a cluster 'prdo' in us-east-1. It is installed for: prod."
+            in result.stderr
+        )
     assert all(request.method == "GET" for request in functions.requests)
 
 

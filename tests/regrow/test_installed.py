@@ -99,12 +99,12 @@ def test_explain_shows_what_blocks_the_plan_and_when_it_continues(functions: Ser
 
 
 def test_a_refusal_of_regrow_is_shown_unchanged(functions: Server) -> None:
-    error = {"errorType": "RefusedError", "errorMessage": "a case is open about i-1"}
+    error = {"errorType": "RefusedError", "errorMessage": "Regrow has an open case for i-1"}
     headers = {"X-Amz-Function-Error": "Unhandled"}
     functions.answers[:] = [Answer(200, json.dumps(error).encode(), headers=headers)]
     result = run("drill", "--yes")
     assert result.exit_code == 1
-    assert result.output == "Error: a case is open about i-1\n"
+    assert result.output == "Error: Regrow has an open case for i-1\n"
 
 
 def test_a_drill_names_its_machine_and_asks_first(functions: Server) -> None:
@@ -278,7 +278,7 @@ def test_status_fails_if_etcd_is_unhealthy(functions, change, says):
 
 def test_an_unreadable_cluster_has_its_own_exit_code(functions):
     seen = handle({"do": "explain"}, desk_of(a_cluster()), SETTINGS, now=NOW)
-    functions.answers[:] = [answer_json({**seen, "held": "not all could be read"})]
+    functions.answers[:] = [answer_json({**seen, "held": "some facts could not be read"})]
     assert run("status").exit_code == 3
     unread = {"etcd": {"reason": "SSM does not answer"}}
     functions.answers[:] = [answer_json({**seen, "control_plane": unread})]
@@ -317,7 +317,10 @@ def test_a_lost_quorum_comes_first_and_names_its_run_book(functions: Server) -> 
     result = run("status")
     assert result.exit_code == 1, result.output
     assert "etcd quorum lost: regrow runbook etcd" in result.output.splitlines()[0]
-    assert "nothing is done: not all could be read: Kubernetes does not answer" in result.output
+    assert (
+        "Regrow takes no action: some facts could not be read: Kubernetes does not answer"
+        in result.output
+    )
     assert "i-" not in result.output.replace("etcd: i-", "")
     result = run("etcd")
     assert result.exit_code == 1, result.output

@@ -164,7 +164,7 @@ def test_a_machine_that_is_no_instance_id_is_a_usage_error(account: Account) -> 
     join_all(account)
     result = account.run("explain", "web-1")
     assert result.exit_code == 2
-    assert "'web-1' is no instance id; one looks like i-0123456789abcdef0" in result.output
+    assert "'web-1' is not an instance id; one looks like i-0123456789abcdef0" in result.output
 
 
 def test_without_a_kubeconfig_the_command_says_what_to_do(

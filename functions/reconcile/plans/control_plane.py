@@ -16,6 +16,7 @@ from datetime import UTC, datetime, timedelta
 from functions.domain import quorum
 from functions.domain.assess import Verdict, VerdictKind
 from functions.domain.control_plane import ControlPlaneState
+from functions.domain.durations import duration_text
 from functions.domain.etcd import Etcd, EtcdMember
 from functions.domain.facts import Facts, ManagedGroups, Phase, Unknown
 from functions.domain.health import kubelet_silent_for, problem_conditions
@@ -564,7 +565,9 @@ def replacement_blocker(
     answering = sum(voter.responds for voter in state.etcd.voters)
     desired = _desired_count(facts)
     if answering < desired:
-        return f"{answering} of {desired} voters answer, so it leaves when another one has joined"
+        return (
+            f"only {answering} of {desired} voters answer, so it stays until a new one has joined"
+        )
     return None
 
 
@@ -740,7 +743,8 @@ def plan_snapshot(state: ControlPlaneState, snapshot_every: timedelta) -> Plan:
 
     Unlike the snapshot before a removal, this step orders further passes until its result is known.
     """
-    due = _snapshot(state, snapshot_every, f"there is none younger than {snapshot_every}")
+    reason = f"there is none younger than {duration_text(snapshot_every)}"
+    due = _snapshot(state, snapshot_every, reason)
     if due is None:
         return Plan()
     awaited = replace(due, wait_for_result=True)

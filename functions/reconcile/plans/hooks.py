@@ -58,7 +58,7 @@ def abandon_launch(verdict: Verdict, facts: Facts, because: str) -> tuple[Step, 
     )
     steps: list[Step] = [RecordFailedLaunch(machine, group.name, because)]
     if failures >= MAX_FAILED_LAUNCHES and not suspended_by_operator:
-        reason = f"{failures} launches in a row: {because}"
+        reason = f"{failures} launches in a row failed, most recently {machine}: {because}"
         steps.append(SuspendLaunches(machine, group.name, reason))
     steps.append(
         CompleteLifecycleAction(machine, group.name, Transition.LAUNCHING, because, abandon=True)

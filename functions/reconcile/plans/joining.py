@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 
 from functions.domain.assess import Verdict
+from functions.domain.durations import duration_text
 from functions.domain.facts import Facts
 from functions.domain.join_records import MAX_UNOBSERVED, Admission, Approval, JoinRecord, JoinState
 from functions.domain.resources import (
@@ -79,7 +80,7 @@ def plan_join(
         if _was_in_service(facts, launched_at):
             reason = f"{progress}; it was healthy before, so the timeout of its hook counts"
             return (Requeue(LATER, reason),)
-        since_launch = facts.observed_at - launched_at
+        since_launch = duration_text(facts.observed_at - launched_at)
         because = f"{progress}, {since_launch} after its launch"
         has_waited_for_others = facts.observed_at >= until + SIMULTANEOUS_WITHIN
         waiting = _wait_for_other_failures(verdict, facts, because, alone=has_waited_for_others)

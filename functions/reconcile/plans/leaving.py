@@ -21,6 +21,7 @@ from datetime import datetime, timedelta
 
 from functions.domain.assess import Verdict
 from functions.domain.drain_policy import DrainPolicy, OnDeadline
+from functions.domain.durations import duration_text
 from functions.domain.facts import Facts, Unknown
 from functions.domain.health import kubelet_silent_for
 from functions.domain.interruptions import cordon_blocker
@@ -313,7 +314,7 @@ def _drain_steps(drain: _RunningDrain) -> tuple[Step, ...]:
     if not eviction.remaining:
         return steps
     remaining = _list_pods(eviction.remaining)
-    drained_for = now - drain.since
+    drained_for = duration_text(now - drain.since)
     because = f"{remaining} not gone yet, {drained_for} after the drain began"
     if eviction.released_because:
         because += f": {eviction.released_because}"
@@ -339,7 +340,7 @@ def _silent_drain_steps(drain: _RunningDrain) -> tuple[Step, ...]:
     steps = _evict_or_delete(drain.node, eviction, drain.verdict, None)
     if not eviction.remaining:
         return steps
-    silent_for = kubelet_silent_for(drain.facts)
+    silent_for = duration_text(kubelet_silent_for(drain.facts))
     remaining = _list_pods(eviction.remaining)
     because = f"its kubelet has been silent for {silent_for}, and {remaining} not gone"
     if drain.in_lifecycle_hook:
@@ -464,12 +465,12 @@ def _waiting(eviction: EvictionPlan) -> str:
 def _list_pods(pods: tuple[Pod, ...]) -> str:
     """Return the beginning of a sentence about these pods, with at most _NAMED of their names.
 
-    For example: "1 pod is (shop/web-0)", or "2 pods are (shop/web-0, shop/web-1)".
+    For example: "1 pod (shop/web-0) is", or "2 pods (shop/web-0, shop/web-1) are".
     """
     named_pods = pods[:_NAMED]
     names = ", ".join(str(pod) for pod in named_pods)
     if len(pods) > _NAMED:
         names += ", …"
     if len(pods) == 1:
-        return f"1 pod is ({names})"
-    return f"{len(pods)} pods are ({names})"
+        return f"1 pod ({names}) is"
+    return f"{len(pods)} pods ({names}) are"

@@ -22,7 +22,7 @@ UNMANAGED = "it has no controller that would create it again"
 LOCAL_DATA = "the data in its emptyDir would be lost"
 DATA_STAYS = "its emptyDir survives the reboot, but not an eviction"
 RECREATED = "it was created again on this Node despite the cordon"
-DRAIN_TIMED_OUT = "the time of the drain ended before the pod did"
+DRAIN_TIMED_OUT = "it did not end before the deadline"
 # A pod that is created even later ignores the cordon. It tolerates the taint, or was bound without
 # the scheduler.
 CORDON_HOLDS_AFTER = timedelta(minutes=2)

@@ -148,9 +148,9 @@ def _repair_step(action: RepairAction, record: RepairRecord, problem: HealthProb
 def _exhausted_reason(problem: HealthProblem, record: RepairRecord, repair: RepairPolicy) -> str:
     """Describe the problem, what Regrow has tried, and why it tries nothing more."""
     actions = [attempt.action.value for attempt in record.attempts]
-    tried = ", ".join(actions) or "nothing"
+    tried = ", ".join(actions) or "none"
     why = "; ".join(repair.errors) or "no repair step is left, or none is configured"
-    return f"{problem}. Tried: {tried}. Regrow does nothing more: {why}."
+    return f"{problem}. Repairs tried: {tried}. Regrow stops here, because {why}."
 
 
 def _advice(verdict: Verdict, facts: Facts) -> str:

@@ -134,9 +134,11 @@ def report_failed_launch(
 def _boot_log(instance: InstanceId, ports: Ports) -> str:
     """Return the instance's console output, or a text that says why there is none."""
     try:
-        return ports.ec2.console_output(instance) or "EC2 has no console output of it"
+        return (
+            ports.ec2.console_output(instance) or "(EC2 has no console output for this instance.)"
+        )
     except (RetryableError, ConfigurationError) as error:
-        return f"its console output could not be read: {error}"
+        return f"(Its console output could not be read: {error})"
 
 
 def record_failed_launch(step: RecordFailedLaunch, ports: Ports, *, at: datetime) -> None:

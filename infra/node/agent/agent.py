@@ -107,7 +107,7 @@ class Agent:
             return
         log(f"{verdict.reason}; it is started again")
         self.restart(verdict.part)
-        log(f"{verdict.part} was started again")
+        log(f"{verdict.part} was restarted")
 
     def measure(self) -> None:
         """Take a reading, and note which limits are broken since when."""

@@ -70,7 +70,7 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
 def _address(text: str) -> tuple[str, int]:
     """Split `[ADDRESS]:PORT` into host and port. The host is empty if the text has none."""
     host, _, port = text.rpartition(":")
-    if not port.isdigit():
+    if not port.isdecimal():
         raise argparse.ArgumentTypeError(f"{text!r} does not have the form [ADDRESS]:PORT")
     return host, int(port)
 
@@ -228,7 +228,7 @@ def table(values: Mapping[str, Any]) -> str:
     for restart in values["restarted"]:
         service = restart["part"]
         age_s = restart["seconds_ago"]
-        lines.append(f"{service} was started again {age_s} s ago")
+        lines.append(f"{service} was restarted {age_s} s ago")
     return "\n".join(lines)
 
 

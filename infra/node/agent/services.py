@@ -141,7 +141,7 @@ def judge(history: ServiceHistory, restarts: Iterable[Restart], now_s: float) ->
         if restart.part == name and now_s - restart.at_s < AN_HOUR_S
     ]
     if len(recent) > len(PAUSES_S):
-        reason = f"{name} hangs and was started again {len(recent)} times in an hour"
+        reason = f"{name} hangs and was restarted {len(recent)} times in an hour"
         return Verdict(name, False, reason, restarts_failed=True)
     if history.hangs_in_a_row < hangs_needed:
         reason = f"{name} hangs in {history.hangs_in_a_row} of {hangs_needed} checks"
@@ -151,7 +151,7 @@ def judge(history: ServiceHistory, restarts: Iterable[Restart], now_s: float) ->
         pause_s = PAUSES_S[len(recent) - 1]
         if since_s < pause_s:
             ago = f"{since_s:.0f} s ago, {pause_s:.0f} s must pass"
-            return Verdict(name, False, f"{name} hangs and was started again {ago}")
+            return Verdict(name, False, f"{name} hangs and was restarted {ago}")
     return Verdict(name, True, f"{name} hangs: {history.result.detail}")
 
 

@@ -140,7 +140,7 @@ def read(environ: dict[str, Any], signed: Signature, account: str) -> Call:
         operation, in_path = router.match(request)
     except (DataNotFoundError, NotFound, NotImplementedError) as error:
         raise UnknownAccessError(
-            f"{signed.service}: {request.method} {request.path} is no operation"
+            f"{signed.service}: {request.method} {request.path} is not a known operation"
         ) from error
     params = _parsed(operation, request, in_path)
     service = _PREFIXES.get(signed.service, signed.service)

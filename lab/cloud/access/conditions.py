@@ -35,7 +35,7 @@ def _number(compare: Callable[[Decimal, Decimal], bool]) -> Test:
             limit = Decimal(limit_text)
         except InvalidOperation as error:
             raise UnknownAccessError(
-                f"a Numeric condition compares with {limit_text!r}, which is no number"
+                f"a Numeric condition compares with {limit_text!r}, which is not a number"
             ) from error
         try:
             return compare(Decimal(value), limit)

@@ -49,7 +49,7 @@ class Statement:
         """
         unknown = given.keys() - _ELEMENTS
         if unknown:
-            raise UnknownAccessError(f"a role's policy has no element {sorted(unknown)}")
+            raise UnknownAccessError(f"a role's policy cannot have the elements {sorted(unknown)}")
         if given.get("Effect") not in ("Allow", "Deny"):
             raise UnknownAccessError(f"a statement has the effect {given.get('Effect')!r}")
         action_element = _given_element(given, "Action")

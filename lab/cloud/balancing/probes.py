@@ -63,7 +63,8 @@ async def _request(check: HealthCheck, address: str, port: int) -> Failure | Non
         )
         writer.write(request.encode())
         status_line = await reader.readuntil(b"\r\n")
-        code = int(status_line.split()[1])
+        _version, code_text, *_ = status_line.split()
+        code = int(code_text)
         if code_matches(code, check.codes):
             return None
         return Failure(

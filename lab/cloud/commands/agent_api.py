@@ -116,7 +116,7 @@ def _reply(backend: RunCommandBackend, instance_id: str, message_id: str, payloa
         return backend.reply(instance_id, message_id, json.loads(payload))
     except (ValueError, KeyError, TypeError) as error:
         raise RefusedError(
-            "ValidationException", f"This is no reply of an agent: {error!r}"
+            "ValidationException", f"This is not a reply of an agent: {error!r}"
         ) from error
 
 

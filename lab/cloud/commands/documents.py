@@ -141,8 +141,8 @@ class CommandDocument:
         inputs = step.get("inputs", {})
         given = str(inputs.get("timeoutSeconds", EXECUTION_TIMEOUT_S))
         timeout = _REFERENCE.sub(value_of, given)
-        if not timeout.isdigit():
+        if not timeout.isdecimal():
             raise InvalidParametersError(
-                f"timeoutSeconds is {timeout!r}, which is no number of seconds."
+                f"timeoutSeconds is {timeout!r}, which is not a number of seconds."
             )
         return int(timeout)

@@ -139,7 +139,7 @@ class Experiments(FISBackend):
         found_ids = {instance.id for instance in instances}
         if missing := ids - found_ids:
             listed = ", ".join(sorted(missing))
-            raise FailedExperimentError(f"These are no Spot instances: {listed}")
+            raise FailedExperimentError(f"These are not Spot instances: {listed}")
         return _selected(instances, target["selectionMode"])
 
     def _require_allowed(self, experiment: Experiment, instance: MachineInstance) -> None:

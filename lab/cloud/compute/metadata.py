@@ -82,7 +82,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self._answer(HTTPStatus.FORBIDDEN)
         elif self.path != TOKEN_PATH:
             self._answer(HTTPStatus.METHOD_NOT_ALLOWED)
-        elif not ttl.isdigit() or not 1 <= int(ttl) <= LONGEST_TTL_S:
+        elif not ttl.isdecimal() or not 1 <= int(ttl) <= LONGEST_TTL_S:
             self._answer(HTTPStatus.BAD_REQUEST)
         else:
             token = self.server.tokens.issue(instance.id, int(ttl))

@@ -67,7 +67,7 @@ def _unpack(code: bytes, target: Path) -> Path:
                     written.chmod(0o444 | executable)
     except zipfile.BadZipFile as error:
         raise PackageRefusedError(
-            f"The package with the digest {target.name} is no zip file: {error}."
+            f"The package with the digest {target.name} is not a zip file: {error}."
         ) from error
     subdirectories = [path for path in target.rglob("*") if path.is_dir()]
     for directory in (target, *subdirectories):

@@ -91,7 +91,7 @@ def main() -> None:
         raise SystemExit("cloud-init: the metadata service does not know this machine.")
     directory = Path("/var/lib/cloud/instances") / instance_id.decode()
     if directory.exists():
-        say("user data was run in an earlier life of this machine")
+        say("user data was run at an earlier boot of this machine")
         return
     script = request("GET", "user-data", headers)
     directory.mkdir(parents=True)

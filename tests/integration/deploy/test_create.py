@@ -130,9 +130,7 @@ def test_parameters_of_a_failed_creation_are_deleted_but_a_running_cluster_is_ke
     site.client("ec2").run_instances(
         ImageId=site.image(), MinCount=1, MaxCount=1, TagSpecifications=tags
     )
-    with pytest.raises(
-        DeploymentError, match="a cluster lives is there already, with i-"
-    ) as refused:
+    with pytest.raises(DeploymentError, match="a cluster lives already exists, with i-") as refused:
         made(site, described(site, "lives", control_planes={"instance_type": "m99.large"}))
     assert "m99.large" in str(refused.value), "all problems are reported together"
     assert len(ssm.get_parameters_by_path(Path="/regrow/lives", Recursive=True)["Parameters"]) == 1
@@ -182,7 +180,7 @@ def test_create_is_repeatable_and_an_upgrade_keeps_open_cases(
     fitting = {
         line.split()[1].removeprefix("regrow-whole-")
         for line in told.lines
-        if line.endswith(" fits")
+        if line.endswith(" is up to date")
     }
     assert (
         fitting
@@ -348,7 +346,9 @@ def test_instance_types_outside_the_free_plan_are_refused_with_the_available_one
 
     image = {"ImageId": site.image(), "Architecture": "x86_64"}
     refuse_free_plan(image, ["t3.medium"], site.client("ec2"))
-    with pytest.raises(DeploymentError, match=r"has no t3.medium: take .*t3.micro") as refused:
+    with pytest.raises(
+        DeploymentError, match=r"does not allow t3.medium: use .*t3.micro"
+    ) as refused:
         refuse_free_plan(image, ["t3.medium"], OnFreePlan())
     assert "t4g" not in str(refused.value), "no type that does not run the image"
 

@@ -103,7 +103,8 @@ def test_deploying_again_changes_nothing(site: Site, capsys: pytest.CaptureFixtu
     second = site.deploy("again")
     said = capsys.readouterr().err
     assert [
-        f"stack {stack_name('again', part)} fits" in said for part in ("remediator", "monitoring")
+        f"stack {stack_name('again', part)} is up to date" in said
+        for part in ("remediator", "monitoring")
     ] == [True, True]
     assert functions_of(site, "again") == functions
     assert mappings_of(site, "again") == mappings
@@ -374,7 +375,7 @@ def test_an_invalid_cluster_name_ends_the_command_with_one_sentence() -> None:
         check=False,
     )
     assert done.returncode == 1
-    assert done.stderr.startswith("deploy: 'No_Such' is no cluster name")
+    assert done.stderr.startswith("deploy: 'No_Such' is not a valid cluster name")
     assert "Traceback" not in done.stderr
 
 

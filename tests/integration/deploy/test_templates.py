@@ -70,7 +70,7 @@ def test_a_stack_without_changes_is_not_updated(site: Site, stack: dict[str, str
         formation, "regrow-tried-remediator", REMEDIATOR.read_text(), parameters, said.append
     )
     assert again == stack
-    assert said == ["stack regrow-tried-remediator fits"]
+    assert said == ["stack regrow-tried-remediator is up to date"]
 
 
 def test_passes_are_processed_in_order_and_become_dead_letters_after_five_attempts(

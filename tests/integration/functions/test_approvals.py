@@ -91,7 +91,7 @@ def test_a_key_belongs_only_to_the_first_launch_that_stored_it(
         table.write_key(KEY, LET_IN.launch, keep_until=NOW + YEAR)
     for other in (Approval(TWO, NOW).launch, again.launch):
         with pytest.raises(
-            ConflictError, match="the key abababababab is of another launch than i-"
+            ConflictError, match="the key abababababab belongs to another launch, not to i-"
         ):
             table.write_key(KEY, other, keep_until=NOW + YEAR)
     assert table.launch_by_key(KEY) == LET_IN.launch

@@ -75,7 +75,7 @@ def test_the_arn_of_the_machine_has_the_partition_of_its_region(
     "arn", ["", "arn:", "arn:aws:s3:::bucket", "arn:aws:sns:us-east-1::t", "us-east-1:1:2:3:4:5"]
 )
 def test_an_arn_without_an_account_is_refused(clients: Clients, arn: str) -> None:
-    with pytest.raises(ConfigurationError, match="is no ARN with a region and an account"):
+    with pytest.raises(ConfigurationError, match="is not an ARN with a region and an account"):
         JoinBundlesClient(clients("ssm"), cluster=CLUSTER, beside_arn=arn)
 
 

@@ -254,7 +254,8 @@ def test_a_running_command_is_polled_soon_at_first_and_then_every_second() -> No
 def test_a_command_that_does_not_end_is_given_up_in_time_and_not_repeated() -> None:
     with machine_answering(SENT, ended("", "InProgress")) as (edge, server, time):
         with pytest.raises(
-            RetryableError, match=f"members on {ONE}: InProgress after 10 s, no longer waited for"
+            RetryableError,
+            match=f"members on {ONE}: InProgress after 10 s, so Regrow stopped waiting",
         ):
             edge.etcd(ONE)
         assert sum(time.slept) <= 10

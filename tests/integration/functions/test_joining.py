@@ -65,7 +65,9 @@ def test_a_call_without_a_machine_handles_all_pending_requests() -> None:
 def test_an_invalid_answer_is_an_error(content: object) -> None:
     with (
         answering(answer_json(content)) as server,
-        pytest.raises(RetryableError, match="regrow-drill-mint answered what is not understood"),
+        pytest.raises(
+            RetryableError, match="regrow-drill-mint gave an answer that Regrow cannot read"
+        ),
     ):
         edge_at(server.url).mint(ONE)
 

@@ -300,7 +300,7 @@ def test_an_invalid_certificate_key_reaches_neither_kubeadm_nor_the_log(
     api.publish(machine.certificate_key_parameter(machine.node_name), text or " ")
     kubeadm, pauses = kubeadm_in(tmp_path), Pauses()
     jumping = Pauses(nothing, lambda: setattr(pauses, "now_s", GIVE_UP_AFTER_S))
-    with pytest.raises(NodeError, match="is no key"):
+    with pytest.raises(NodeError, match="is not a valid key"):
         control_plane(machine, api, kubeadm, clock=pauses.clock, sleep=jumping.sleep)
     assert kubeadm.tries == []
     assert len(text) < 6 or text.strip() not in capsys.readouterr().out

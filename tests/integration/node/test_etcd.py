@@ -95,7 +95,7 @@ def test_a_removal_that_would_cost_the_quorum_is_refused_and_a_lost_quorum_is_re
     etcd.kill("three")
     etcd.wait_until_they_answer("one", "two")
     refused = etcd.at("one").remove(ids["two"], etcd.processes["two"].peer_url)
-    assert refused == {"refused": "1 of 2 voters are healthy afterwards, 2 have to be"}
+    assert refused == {"refused": "1 of 2 voters are healthy afterwards, 2 are needed"}
     etcd.kill("two")
     lost = seen(etcd.at("one"))
     assert lost["linearizable"] is False
@@ -189,7 +189,7 @@ def test_leadership_moves_only_to_a_healthy_voter(etcd: Members) -> None:
     assert asked.move_leader(dead) == {
         "moved": False,
         "leader": leader.id,
-        "reason": f"{dead} is no healthy voter",
+        "reason": f"{dead} is not a healthy voter",
     }
     assert asked.move_leader(heir) == {"moved": True, "leader": heir}
     now = asked.members().leader

@@ -39,5 +39,5 @@ def test_the_explanation_of_a_machine_has_its_verdict_its_steps_and_its_refusal(
     text = explained(troubled(), machine=ONE).splitlines()
     assert text[:3] == [f"{ONE} is dead: EC2: terminated", "plan:", "  OpenCase: EC2: terminated"]
     assert text[-2].startswith(f"refused: {ONE} is paused until")
-    assert text[-1] == "what would lift that: the pause ends"
-    assert explained(a_cluster(), machine=ONE).splitlines()[-1] == "plan: nothing is to be done"
+    assert text[-1] == "continues when: the pause ends"
+    assert explained(a_cluster(), machine=ONE).splitlines()[-1] == "plan: no steps"

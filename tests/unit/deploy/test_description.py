@@ -74,7 +74,7 @@ def test_the_api_may_have_any_free_address_of_the_first_subnet(address):
     ("change", "said"),
     [
         ({"name": "Mine"}, "name is 'Mine'; it must be a lower-case letter, then"),
-        ({"nmae": "mine"}, "nmae is no field; the valid fields are name, image"),
+        ({"nmae": "mine"}, "nmae is not a known field; the valid fields are name, image"),
         (
             {"control_planes": {"count": 2}},
             "control_planes.count is 2; it must be one of 1, 3, 5, 7",
@@ -85,7 +85,7 @@ def test_the_api_may_have_any_free_address_of_the_first_subnet(address):
         ),
         ({"control_planes": 3}, "control_planes is 3; it must be a table"),
         ({"workers": {}}, "workers is missing; describe at least one group"),
-        ({"workers": {"my-group": {}}}, "workers.my-group is no name for a group"),
+        ({"workers": {"my-group": {}}}, "workers.my-group is not a valid name for a group"),
         (
             {"workers": {"a": {"count": 30}}},
             r"workers.a.count is 30; it must be from minimum \(0\) to maximum \(20\)",
@@ -96,7 +96,7 @@ def test_the_api_may_have_any_free_address_of_the_first_subnet(address):
         ),
         (
             {"workers": {"a": {"instance_types": ["m5.large"] * 5}}},
-            r"workers.a.instance_types\[4\] is no field",
+            r"workers.a.instance_types\[4\] is not a known field",
         ),
         (
             {"workers": {"a": {"taints": ["a=b"]}}},
@@ -119,7 +119,7 @@ def test_the_api_may_have_any_free_address_of_the_first_subnet(address):
             {"network": {"subnets": ["subnet-1"], "zones": 2}},
             "network.zones describes a new network",
         ),
-        ({"settings": {"REGROW_TABLE": "x"}}, "settings: 'REGROW_TABLE' is no setting"),
+        ({"settings": {"REGROW_TABLE": "x"}}, "settings: 'REGROW_TABLE' is not a known setting"),
         (
             {"settings": {"REGROW_DRAIN_DEADLINE_S": "15m"}},
             "settings: REGROW_DRAIN_DEADLINE_S is '15m'; it must be",
@@ -207,7 +207,9 @@ def test_all_errors_of_a_description_are_reported_at_once(tmp_path: Path) -> Non
     ]
 
 
-@pytest.mark.parametrize(("text", "said"), [(None, "cannot be read"), ("name = ", "is no TOML")])
+@pytest.mark.parametrize(
+    ("text", "said"), [(None, "cannot be read"), ("name = ", "is not valid TOML")]
+)
 def test_a_file_that_is_no_description_is_named(
     text: str | None, said: str, tmp_path: Path
 ) -> None:

@@ -65,7 +65,7 @@ def test_an_ended_runtime_is_accepted_at_another_endpoint(
 
 @pytest.mark.parametrize("name", ["", "Drill", "1drill", "drill_1", "drill/..", "a" * 29])
 def test_a_cluster_name_that_is_invalid_for_queues_and_roles_is_refused(name: str) -> None:
-    with pytest.raises(DeploymentError, match="is no cluster name"):
+    with pytest.raises(DeploymentError, match="is not a valid cluster name"):
         project_of(name, None)
 
 
@@ -109,9 +109,9 @@ def test_settings_are_read_as_they_are_given() -> None:
 @pytest.mark.parametrize(
     ("given", "said"),
     [
-        (["REGROW_JOIN_DEADLINE=60"], "'REGROW_JOIN_DEADLINE' is no setting"),
-        (["REGROW_TABLE=other"], "'REGROW_TABLE' is no setting"),
-        (["PYTHONPATH=/tmp"], "'PYTHONPATH' is no setting"),
+        (["REGROW_JOIN_DEADLINE=60"], "'REGROW_JOIN_DEADLINE' is not a known setting"),
+        (["REGROW_TABLE=other"], "'REGROW_TABLE' is not a known setting"),
+        (["PYTHONPATH=/tmp"], "'PYTHONPATH' is not a known setting"),
         (["REGROW_JOIN_DEADLINE_S"], "has no value"),
         (["REGROW_JOIN_DEADLINE_S="], "has no value"),
         (["REGROW_JOIN_DEADLINE_S=60", "REGROW_JOIN_DEADLINE_S=90"], "is set twice"),

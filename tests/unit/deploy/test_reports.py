@@ -69,7 +69,7 @@ def test_a_group_that_gets_no_machine_is_reported_once_with_the_newest_reason():
     account = Account(
         [activity("InProgress"), activity("Failed", QUOTA), activity("Failed", "older")]
     )
-    assert said_of(account) == [f"{GROUP} gets no machine: {QUOTA}"]
+    assert said_of(account) == [f"{GROUP} cannot launch instances: {QUOTA}"]
 
 
 def test_a_failure_from_before_this_change_is_not_reported():
@@ -105,4 +105,4 @@ def test_a_failed_stack_is_reported_with_the_reason_from_its_auto_scaling_group(
     account = Account([activity("Failed", QUOTA)], [stabilize], ends_as="ROLLBACK_COMPLETE")
     with pytest.raises(DeploymentError, match="Group did not stabilize"):
         ensure_stack(account, NAME, "{}", {}, said.append, autoscaling=account)
-    assert said[-1] == f"{GROUP} gets no machine: {QUOTA}"
+    assert said[-1] == f"{GROUP} cannot launch instances: {QUOTA}"

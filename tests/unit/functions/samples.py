@@ -68,24 +68,27 @@ LOOKED_AT: dict[str, list[Followed]] = {
     "health-scheduled-page": health(RETIREMENT, "upcoming", THREE, ONE),
     "health-cancelled": health(REBOOT, "closed", ONE),
     "health-completed": health("SYSTEM_MAINTENANCE_EVENT", "closed", ONE),
-    "alarm-status-check": [request("the alarm drill-status-check rings: StatusCheckFailed")],
+    "alarm-status-check": [
+        request("the alarm drill-status-check is in state ALARM: StatusCheckFailed")
+    ],
     "alarm-metric-math": [
-        request("the alarm drill-network rings: NetworkOut", each) for each in (ONE, TWO)
+        request("the alarm drill-network is in state ALARM: NetworkOut", each)
+        for each in (ONE, TWO)
     ],
 }
 DROPPED: dict[str, str] = {
     "autoscaling-launch-unsuccessful": NO_CAPACITY,
-    "ec2-pending": f"state pending of {ONE} calls for nothing",
+    "ec2-pending": f"state pending of {ONE} needs no action",
     "health-no-machine": "AWS Health: AWS_EC2_DEDICATED_HOST_MAINTENANCE_SCHEDULED names no "
     "machine",
     "health-issue": "AWS Health: AWS_EC2_OPERATIONAL_ISSUE changes no machine's schedule",
     "health-other-service": "AWS Health: AWS_RDS_MAINTENANCE_SCHEDULED changes no machine's "
     "schedule",
-    "alarm-status-check-ok": "the alarm drill-status-check in state OK calls for nothing",
+    "alarm-status-check-ok": "the alarm drill-status-check in state OK needs no action",
     "alarm-group": "the alarm drill-busy is about no machine",
     "alarm-composite": "the alarm drill-anything is about no machine",
-    "unknown-source": "nothing follows from Order Placed of com.example.shop",
-    "sweep": "nothing follows from Scheduled Event of aws.events",
+    "unknown-source": "Regrow ignores Order Placed from com.example.shop",
+    "sweep": "Regrow ignores Scheduled Event from aws.events",
 }
 NO_EVENTS = {
     *(
@@ -117,7 +120,7 @@ LET_IN = LOOKED_AT.keys() | {"autoscaling-launch-unsuccessful", "health-no-machi
 cannot tell apart.
 """
 
-STRANGER = 'nothing follows from a message of this kind: {"order": 4711}'
+STRANGER = 'Regrow ignores a message of this kind: {"order": 4711}'
 INBOX: dict[str, list[list[Followed] | str]] = {
     "inbox-terminate-action": [[request("drill-worker terminates it")]],
     "inbox-launch-action-by-topic": [[request("drill-worker launches it")]],
@@ -127,7 +130,7 @@ INBOX: dict[str, list[list[Followed] | str]] = {
     "inbox-launch-error": [NO_CAPACITY],
     "inbox-terminated": [[request("drill-worker terminated it")]],
     "inbox-terminate-error": [[request("drill-worker could not terminate it")]],
-    "inbox-test-notification": ["drill-worker tries whether it can send to the inbox"],
+    "inbox-test-notification": ["drill-worker sent a test notification"],
     "inbox-event": [spot("terminate")],
     "inbox-event-by-topic": [health(REBOOT, "upcoming", ONE, TWO)],
     "inbox-subscription": [

@@ -81,7 +81,7 @@ def test_a_drill_terminates_the_worker_that_the_request_names() -> None:
 @pytest.mark.parametrize(
     ("trouble", "says"),
     [
-        (lambda world: world.cases.update({TWO: case(TWO)}), f"a case is open about {TWO}"),
+        (lambda world: world.cases.update({TWO: case(TWO)}), f"Regrow has an open case for {TWO}"),
         (lambda world: kill(world, TWO), "1 of 2 machines of drill-worker are in service"),
         (
             lambda world: world.nodes.update({TWO: replace(world.nodes[TWO], ready=False)}),
@@ -175,9 +175,9 @@ def test_a_drill_of_anything_but_a_worker_in_service_is_refused(victim: str) -> 
         ({"do": ["drill"]}, "'do' is"),
         ({"do": "drill", "dry-run": True}, "drill knows dry_run, machine, not 'dry-run'"),
         ({"do": "drill", "dry_run": "no"}, "'dry_run' is 'no'; it must be true or false"),
-        ({"do": "drill", "machine": "worker-1"}, "'worker-1' is no instance id"),
-        ({"do": "explain", "machine": None}, "None is no instance id"),
-        ({"do": "report", "machine": None}, "None is no instance id"),
+        ({"do": "drill", "machine": "worker-1"}, "'worker-1' is not an instance id"),
+        ({"do": "explain", "machine": None}, "None is not an instance id"),
+        ({"do": "report", "machine": None}, "None is not an instance id"),
         ({"do": "pause", "reason": "x"}, "'minutes' is None"),
         ({"do": "pause", "minutes": 0, "reason": "x"}, "'minutes' is 0"),
         ({"do": "pause", "minutes": -5, "reason": "x"}, "'minutes' is -5"),

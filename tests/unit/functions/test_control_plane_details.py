@@ -252,7 +252,7 @@ def test_no_etcd_member_is_removed_before_its_machine_is_cordoned_and_drained() 
         (seen(joining=frozenset({FOUR, TWO})), f"{TWO}, {FOUR} is joining"),
         (
             seen(etcd_member(1), etcd_member(2)),
-            "2 of 3 voters answer, so it leaves when another one has joined",
+            "2 of 3 voters answer, so it stays until a new one has joined",
         ),
         (
             seen(healthy_targets=frozenset({ONE})),

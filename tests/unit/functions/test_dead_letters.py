@@ -61,7 +61,7 @@ def test_a_valid_dead_letter_names_its_machines(
         ('{"machine": "worker-1"}', Source.PASSES, "names no instance"),
         (EVENT, Source.PASSES, "names no instance"),
         ("not a look", Source.INBOX, "not JSON"),
-        ('{"order": 4711}', Source.INBOX, "nothing follows from a message of this kind"),
+        ('{"order": 4711}', Source.INBOX, "Regrow ignores a message of this kind"),
     ],
 )
 def test_an_invalid_dead_letter_says_why_and_stays(body: str, source: Source, why: str) -> None:
@@ -134,7 +134,7 @@ def test_a_dead_letter_that_cannot_be_returned_does_not_stop_the_others() -> Non
     assert [one.letter.id for one in done] == ["3"]
     assert [(one.letter.id, (one.rejection or "")[:16]) for one in left] == [
         ("1", "the message is n"),
-        ("2", "it was not taken"),
+        ("2", "it could not be put back"),
     ]
     assert [one.id for one in world.dead_letters] == ["1", "2"]
 

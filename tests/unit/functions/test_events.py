@@ -280,12 +280,12 @@ def test_a_notification_in_too_many_envelopes_is_dropped(depth: int) -> None:
         ("\ud800", "a message that is not JSON: '\\ud800'"),
         (
             '{"Type": "Notification"}',
-            'nothing follows from a message of this kind: {"Type": "Notification"}',
+            'Regrow ignores a message of this kind: {"Type": "Notification"}',
         ),
         ('{"Type": "Notification", "Message": "hello"}', "a message that is not JSON: hello"),
         (
             '{"Type": "Notification", "Message": {}}',
-            "nothing follows from a message of this kind: ",
+            "Regrow ignores a message of this kind: ",
         ),
         (
             '{"Event": "autoscaling:EC2_INSTANCE_TERMINATE"}',

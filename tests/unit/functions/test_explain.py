@@ -288,15 +288,15 @@ def test_pauses_cases_and_suspensions_of_the_cluster_are_listed() -> None:
         (lambda world: setattr(world, "instances", {}), "EC2 knows none of the"),
         (
             lambda world: setattr(world, "before", no_answer("instances")),
-            "not all could be read: it does not answer",
+            "some facts could not be read: it does not answer",
         ),
         (
             lambda world: setattr(world, "before", no_answer("nodes")),
-            "not all could be read: it does not answer",
+            "some facts could not be read: it does not answer",
         ),
         (
             lambda world: setattr(world, "before", no_answer("cases")),
-            "not all could be read: it does not answer",
+            "some facts could not be read: it does not answer",
         ),
     ],
 )

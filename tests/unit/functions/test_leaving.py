@@ -286,7 +286,7 @@ def test_without_a_deadline_requests_get_five_minutes_and_the_drain_has_no_end()
 )
 def test_pods_are_checked_often_at_first_and_near_the_end(seen: Facts, after: timedelta) -> None:
     request = plan_of(seen)[-1]
-    assert request == Requeue(after, "1 pod is (default/web-0) not gone yet")
+    assert request == Requeue(after, "1 pod (default/web-0) is not gone yet")
     assert one(EvictPods, seen) == EvictPods(ONE, (WEB,), assess(seen).reason, after)
 
 
@@ -308,10 +308,10 @@ def test_pods_that_cannot_be_listed_are_requested_again() -> None:
 @pytest.mark.parametrize(
     ("count", "said"),
     [
-        (1, "1 pod is (default/web-0) not gone yet"),
-        (2, "2 pods are (default/web-0, default/web-1) not gone yet"),
-        (3, "3 pods are (default/web-0, default/web-1, default/web-2) not gone yet"),
-        (4, "4 pods are (default/web-0, default/web-1, default/web-2, …) not gone yet"),
+        (1, "1 pod (default/web-0) is not gone yet"),
+        (2, "2 pods (default/web-0, default/web-1) are not gone yet"),
+        (3, "3 pods (default/web-0, default/web-1, default/web-2) are not gone yet"),
+        (4, "4 pods (default/web-0, default/web-1, default/web-2, …) are not gone yet"),
     ],
 )
 def test_the_pods_that_are_waited_for_are_counted_and_the_first_are_named(
@@ -327,7 +327,7 @@ def test_the_reason_says_why_a_pod_is_not_evicted() -> None:
     stays = replace(pod("web-0"), opt_out_annotation="do-not-evict")
     said = plan_of(held_for(MINUTE, stays))[-1].reason
     assert said == (
-        "1 pod is (default/web-0) not gone yet; default/web-0: its annotation do-not-evict keeps it"
+        "1 pod (default/web-0) is not gone yet; default/web-0: its annotation do-not-evict keeps it"
     )
 
 
@@ -336,7 +336,7 @@ def test_the_reason_says_why_a_pod_is_not_evicted() -> None:
 
 def test_at_the_deadline_remaining_pods_are_reported_and_the_hook_completes() -> None:
     seen = held_for(HOUR, WEB, DB)
-    said = "2 pods are (default/web-0, default/db-0) not gone yet, 1:00:00 after the drain began: "
+    said = "2 pods (default/web-0, default/db-0) are not gone yet, 1:00:00 after the drain began: "
     evict, release, hook, request = plan_of(seen, IN_ORDER)
     assert isinstance(evict, EvictPods)
     assert (set(evict.pods), evict.retry_after) == ({WEB, DB}, None), (
@@ -349,7 +349,7 @@ def test_at_the_deadline_remaining_pods_are_reported_and_the_hook_completes() ->
     assert hook.reason == release.reason
     assert request == Requeue(LATER, "it is not gone yet")
     assert plan_of(held_for(HOUR - SECOND, WEB, DB))[-1] == Requeue(
-        SOON, "2 pods are (default/web-0, default/db-0) not gone yet"
+        SOON, "2 pods (default/web-0, default/db-0) are not gone yet"
     )
 
 
@@ -368,7 +368,7 @@ def test_a_drained_machine_is_released_with_the_reason_that_no_pod_is_left() -> 
 
 def test_the_last_alert_of_a_drain_names_the_pods_that_stayed() -> None:
     said = one(AlertDrainTimedOut, held_for(HOUR, WEB), DELETES).reason
-    assert said == "1 pod is (default/web-0) not gone yet, 1:00:00 after the drain began"
+    assert said == "1 pod (default/web-0) is not gone yet, 1:00:00 after the drain began"
     assert DeleteRemainingPods not in kinds(held_for(HOUR, pod("job", finished=True)), DELETES)
 
 
@@ -405,7 +405,7 @@ def test_pods_of_a_silent_kubelet_are_evicted_without_waiting_for_them() -> None
     evict, release, hook, request = plan_of(unheard(180, WEB, DB), IN_ORDER)
     assert evict == EvictPods(ONE, (WEB, DB), "Auto Scaling: Terminating:Wait", None)
     said = (
-        "its kubelet has been silent for 0:03:00, and 2 pods are (default/web-0, default/db-0) "
+        "its kubelet has been silent for 0:03:00, and 2 pods (default/web-0, default/db-0) are "
         "not gone"
     )
     assert release == AlertDrainTimedOut(ONE, said, in_lifecycle_hook=True)

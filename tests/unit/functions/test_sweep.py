@@ -181,7 +181,10 @@ def test_if_a_read_fails_only_urgent_machines_get_reconcile_requests() -> None:
         machine(5): "Auto Scaling: Terminating:Wait",
         machine(6): "it has not finished joining",
     }
-    assert (held.stopped_reason, held.checked_count) == ("not all could be read: no answer", 6)
+    assert (held.stopped_reason, held.checked_count) == (
+        "some facts could not be read: no answer",
+        6,
+    )
 
 
 def test_interrupted_machines_get_reconcile_requests_even_if_a_read_fails() -> None:
@@ -204,7 +207,7 @@ def test_if_a_read_fails_machines_in_hooks_are_reconciled_and_a_long_failure_is_
     world.before = refuse
     swept = run_sweep(outside_of(world), SETTINGS, now=NOW)
     assert [request.instance for request in world.passes] == [LINE, ONE]
-    assert swept.stopped_reason == f"not all could be read: {method} does not answer"
+    assert swept.stopped_reason == f"some facts could not be read: {method} does not answer"
     assert world.alerts == []
     run_sweep(outside_of(world), SETTINGS, now=NOW + timedelta(minutes=1))
     assert [alert for alert, _ in world.alerts] == ["sweep-stopped"]

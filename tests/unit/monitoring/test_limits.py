@@ -69,15 +69,15 @@ def test_the_functions_receive_the_machine_limits_that_differ_from_the_defaults(
         ),
         (
             {"machine": {"DiskUsedPercent": {"above": "90"}}},
-            r"machine\.DiskUsedPercent\.above: '90' is no number",
+            r"machine\.DiskUsedPercent\.above: '90' is not a number",
         ),
         (
             {"machine": {"DiskUsedPercent": {"for_minutes": 7}}},
-            r"for_minutes: 7 is no whole .* in steps of 5",
+            r"for_minutes: 7 is not a whole .* in steps of 5",
         ),
         (
             {"remediator": {"MintErrors": {"within_minutes": 0}}},
-            r"MintErrors\.within_minutes: 0 is no whole number",
+            r"MintErrors\.within_minutes: 0 is not a whole number",
         ),
         (
             {"cluster": {"NodesNotReady": {"for_minutes": 181}}},

@@ -83,7 +83,7 @@ def test_an_invalid_argument_is_refused(name: str, place: int, hostile: str) -> 
 
 @pytest.mark.parametrize("text", NO_IDS)
 def test_an_invalid_member_id_is_refused(text: str) -> None:
-    with pytest.raises(NodeError, match="that is no MEMBER_ID"):
+    with pytest.raises(NodeError, match="that is not a valid MEMBER_ID"):
         parse(["move-leader", text])
 
 

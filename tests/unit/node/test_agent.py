@@ -206,4 +206,4 @@ def test_the_operator_sees_each_metric_with_its_limit_and_verdict() -> None:
     ).splitlines()
     assert lines[2].split() == ["DiskUsedPercent", "91.25", "(/var)", ">", "85", "beyond"]
     assert lines[3].split() == ["ClockOffsetMs", "?", ">", "500", "unknown"]
-    assert lines[4:] == ["clock could not be read: no answer", "kubelet was started again 12 s ago"]
+    assert lines[4:] == ["clock could not be read: no answer", "kubelet was restarted 12 s ago"]

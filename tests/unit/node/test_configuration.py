@@ -194,9 +194,9 @@ def test_a_bundle_is_read_as_it_was_written() -> None:
         ({"token": "short.token"}, "a token"),
         ({"token": f"{TOKEN}\n"}, "a token"),
         ({"ca_data": base64.b64encode(b"no certificate").decode()}, "a certificate authority"),
-        ({"ca_data": "%%%"}, "is no bundle to join with"),
-        ({"server": None}, "is no bundle to join with"),
-        ({"token": 5}, "is no bundle to join with"),
+        ({"ca_data": "%%%"}, "is not a valid join bundle"),
+        ({"server": None}, "is not a valid join bundle"),
+        ({"token": 5}, "is not a valid join bundle"),
     ],
 )
 def test_an_incomplete_bundle_or_one_for_another_machine_is_refused_with_the_reason(
@@ -210,7 +210,7 @@ def test_an_incomplete_bundle_or_one_for_another_machine_is_refused_with_the_rea
 
 @pytest.mark.parametrize("text", ["", "null", "[]", "{}", "5", json.dumps({"token": TOKEN})])
 def test_an_invalid_bundle_is_refused_without_repeating_it(text: str) -> None:
-    with pytest.raises(NodeError, match="is no bundle to join with") as refusal:
+    with pytest.raises(NodeError, match="is not a valid join bundle") as refusal:
         Bundle.for_machine(MACHINE, text)
     assert TOKEN not in str(refusal.value)
 

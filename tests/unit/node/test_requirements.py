@@ -163,4 +163,4 @@ def test_a_download_that_always_breaks_off_is_reported_with_its_address(
         key = Download(tmp_path / "regrow.asc", f"{server.url}/Release.key")
         finding = prepare_image.check(key, fix=True)
     assert finding.state == prepare_image.AMISS
-    assert f"{server.url}/Release.key cannot be had" in finding.found
+    assert f"{server.url}/Release.key cannot be downloaded" in finding.found

@@ -501,7 +501,7 @@ def test_a_request_with_two_operations_is_refused(account: Account) -> None:
 
 
 def test_a_service_that_does_not_exist_is_named(account: Account) -> None:
-    assert "nosuch: POST / is no operation" in signed_request(
+    assert "nosuch: POST / is not a known operation" in signed_request(
         account, "remediate", "nosuch", "/", b"Action=A"
     )
 

@@ -51,7 +51,7 @@ def test_a_stopped_machine_shuts_down_in_order_and_returns_with_its_disk_and_add
     assert site.instance(machine)["PrivateIpAddress"] == address
     assert address in site.execute(machine, "ip", "-4", "addr")
     assert boot_id(site, machine) != first
-    eventually(lambda: "run in an earlier life" in site.log(machine), within_s=180)
+    eventually(lambda: "run at an earlier boot" in site.log(machine), within_s=180)
     assert booted(site, machine) == 1
 
 
@@ -59,7 +59,7 @@ def test_a_rebooted_machine_stays_in_the_state_running_and_boots_again(site: Sit
     machine = site.run(GOODBYE)
     first = boot_id(site, machine)
     site.ec2("reboot_instances", InstanceIds=[machine])
-    eventually(lambda: "run in an earlier life" in site.log(machine), within_s=180)
+    eventually(lambda: "run at an earlier boot" in site.log(machine), within_s=180)
     assert site.state(machine) == "running"
     assert boot_id(site, machine) != first
     assert said(site, machine) == "goodbye\n"
@@ -80,7 +80,7 @@ def test_scheduled_maintenance_reboots_the_machines_on_time(site: Site) -> None:
     first = [boot_id(site, machine) for machine in machines]
     site.inside(announcing.schedule, site.cluster, machines, "instance-reboot", datetime.now(UTC))
     eventually(
-        lambda: all("run in an earlier life" in site.log(machine) for machine in machines),
+        lambda: all("run at an earlier boot" in site.log(machine) for machine in machines),
         within_s=180,
     )
     assert not {boot_id(site, machine) for machine in machines} & set(first)

@@ -33,7 +33,7 @@ def test_user_data_runs_as_root_at_the_first_boot_and_never_again(light: LightWo
     assert "root" in machine.log("cloud-init-output.log")
     machine.call("shutdown", grace_s=120)
     machine.start()
-    assert machine.logs("run in an earlier life")
+    assert machine.logs("run at an earlier boot")
     assert len(machine.run("cat", "/etc/booted").splitlines()) == 1
 
 
@@ -189,7 +189,7 @@ def test_of_two_simultaneous_starts_only_one_succeeds(light: LightWorld) -> None
         thread.start()
     for thread in threads:
         thread.join()
-    assert sorted(outcomes) == [f"{machine.instance_id} runs already."] * 2 + ["started"]
+    assert sorted(outcomes) == [f"{machine.instance_id} is already running."] * 2 + ["started"]
     assert eventually(lambda: light.fetch(machine.address, 8000)) == 200
 
 

@@ -25,7 +25,7 @@ def test_history_and_alert_must_name_the_blocking_pod_and_its_budget() -> None:
     [
         [],
         [{"then": None}],
-        [{"then": f"1 pod is (default/{POD}) not gone yet"}],
+        [{"then": f"1 pod (default/{POD}) is not gone yet"}],
         [{"then": SAID.replace(POD, "held-other")}],
         [{"then": f"default/{POD} is held"}, {"then": "the disruption budget one-stays needs 1"}],
     ],

@@ -141,7 +141,7 @@ def test_the_removal_of_a_member_outside_the_drill_has_no_milestone() -> None:
 
 def test_elections_and_alarms_are_reported() -> None:
     assert [change.what for change in changes(WHOLE, replace(WHOLE, leader_id=None))] == [
-        "nobody leads"
+        "etcd has no leader"
     ]
     assert [change.what for change in changes(WHOLE, sight(*WHOLE.members, leader=B))] == [
         f"{B} leads"

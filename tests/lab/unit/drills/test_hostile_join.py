@@ -42,8 +42,11 @@ def test_a_hostile_machine_that_got_nothing_breaks_no_promise() -> None:
             ["none of them was approved", "each was denied"],
         ),
         ({"decisions": {**WAYS, "way 7": "Pending"}}, ["each was denied"]),
-        ({"decisions": dict(list(WAYS.items())[:19])}, ["it could ask in 20 ways and more"]),
-        ({"decisions": {}}, ["it could ask in 20 ways and more"]),
+        (
+            {"decisions": dict(list(WAYS.items())[:19])},
+            ["the API server accepted at least 20 requests"],
+        ),
+        ({"decisions": {}}, ["the API server accepted at least 20 requests"]),
         ({"proof": None}, ["Regrow has barred its launch, and recorded the reason"]),
     ],
 )

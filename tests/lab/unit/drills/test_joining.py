@@ -47,7 +47,7 @@ CLEAN = JoiningState(
 )
 RECORD = "every certificate that Regrow approved is of a machine with a join record"
 CERTIFICATES = "no control plane's certificates are left to fetch, nor a key to them"
-NOBODY_ELSE = "nobody but Regrow approved a machine's first certificate"
+NOBODY_ELSE = "only Regrow approved a machine's first certificate"
 
 
 def broken(sight: JoiningState) -> list[str]:

@@ -43,7 +43,7 @@ HANDLED = Suspension(
     alerts=(
         Alert(
             "launches-suspended",
-            "the group launches no more for now",
+            "the group's launches are suspended for now",
             "aws autoscaling resume-processes",
         ),
     ),
@@ -84,7 +84,7 @@ def test_launches_that_were_given_up_correctly_keep_every_promise() -> None:
             with_last(alerts=HANDLED.launches[2].alerts * 2),
             "the operator got one alert for each, with its boot log",
         ),
-        (replace(HANDLED, suspended=False), "after 3 in a row the group launches no more"),
+        (replace(HANDLED, suspended=False), "after 3 in a row the group's launches are suspended"),
         (
             replace(HANDLED, tags={**HANDLED.tags, SUSPENDED_BECAUSE: ""}),
             "its tags say why, and until when",
@@ -109,7 +109,7 @@ def test_each_missing_report_about_failed_launches_breaks_only_its_own_promise(
 
 def test_a_fourth_launch_breaks_the_promise_that_launches_are_suspended() -> None:
     more = replace(HANDLED, launches=(*HANDLED.launches, given_up("i-3")))
-    assert "after 3 in a row the group launches no more" in broken(more)
+    assert "after 3 in a row the group's launches are suspended" in broken(more)
 
 
 def test_the_fault_changes_a_path_that_workers_really_use() -> None:

@@ -60,7 +60,7 @@ def test_a_restarted_machine_that_is_back_in_service_keeps_every_promise() -> No
         (replace(BACK, node=replace(WELL, uid="another")), CLEAN),
         (replace(BACK, pods=0), "it takes pods again"),
         (replace(BACK, serves=False), "it gets requests again"),
-        (replace(BACK, launched=("i-2",)), "nobody replaced it"),
+        (replace(BACK, launched=("i-2",)), "it was not replaced"),
     ],
 )
 def test_each_promise_about_its_return_can_be_broken(seen: Restarted, promise: str) -> None:

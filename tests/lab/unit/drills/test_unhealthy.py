@@ -52,11 +52,11 @@ def test_a_machine_that_was_replaced_before_its_pods_were_deleted_keeps_every_pr
     [
         (
             replace(REPLACED, replaced_at=after(31.5)),
-            "EC2 went on saying that it runs until it was replaced",
+            "EC2 still reported it as running until it was replaced",
         ),
         (
             replace(REPLACED, shutting_down_at=None),
-            "EC2 went on saying that it runs until it was replaced",
+            "EC2 still reported it as running until it was replaced",
         ),
         (
             replace(REPLACED, tainted_at=after(31)),
@@ -73,7 +73,7 @@ def test_a_machine_that_was_replaced_before_its_pods_were_deleted_keeps_every_pr
         (replace(REPLACED, node_gone_at=after(31)), "its Node went only after that"),
         (
             replace(REPLACED, steps=()),
-            "what was tried is RestartService, then Reboot, then Replace",
+            "the repair steps were RestartService, then Reboot, then Replace",
         ),
     ],
 )
@@ -134,8 +134,8 @@ def test_a_machine_that_needed_only_a_restarted_kubelet_keeps_every_promise() ->
 @pytest.mark.parametrize(
     ("seen", "promise"),
     [
-        (replace(FROZEN, steps=()), "what was tried is RestartService"),
-        (replace(FROZEN, steps=(RESTART, REBOOT)), "what was tried is RestartService"),
+        (replace(FROZEN, steps=()), "the repair steps were RestartService"),
+        (replace(FROZEN, steps=(RESTART, REBOOT)), "the repair steps were RestartService"),
         (replace(FROZEN, renewed_at=after(29)), "its kubelet reports again"),
         (replace(FROZEN, restarted_at=None), "its kubelet reports again"),
         (replace(FROZEN, node=None), SAME),
@@ -143,8 +143,8 @@ def test_a_machine_that_needed_only_a_restarted_kubelet_keeps_every_promise() ->
         (replace(FROZEN, node=replace(WELL, ready=False)), SAME),
         (replace(FROZEN, node=replace(WELL, marks={DRAINING: "then"})), SAME),
         (replace(FROZEN, lost={"web-1": True}), "none of its pods was ended"),
-        (replace(FROZEN, launched=("i-2",)), "nobody replaced it"),
-        (replace(FROZEN, state="Terminating:Wait"), "nobody replaced it"),
+        (replace(FROZEN, launched=("i-2",)), "it was not replaced"),
+        (replace(FROZEN, state="Terminating:Wait"), "it was not replaced"),
     ],
 )
 def test_each_promise_about_a_frozen_kubelet_can_be_broken(seen: Frozen, promise: str) -> None:

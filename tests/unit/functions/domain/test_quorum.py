@@ -125,7 +125,7 @@ def test_a_refusal_gives_the_numbers_of_the_quorum() -> None:
     three = etcd_of(etcd_member(1), etcd_member(2, responds=False), etcd_member(3))
     reason = quorum.removal_blocker(three, three.members[0], dead=False)
     assert reason is not None
-    assert "would leave 1 healthy voters of 2, fewer than the 2 that are their quorum" in reason
+    assert "only 1 of the other 2 voters would be healthy, and etcd needs 2" in reason
 
 
 def test_no_member_is_removed_while_another_never_started_or_the_list_is_outdated() -> None:
@@ -241,12 +241,12 @@ TWO_OF_THREE = (etcd_member(1), etcd_member(2))
         (etcd_of(*TWO_OF_THREE), 3, None),
         (etcd_of(etcd_member(1)), 2, None),
         (etcd_of(*(etcd_member(number) for number in range(1, 5))), 5, None),
-        (etcd_of(*TWO_OF_THREE), 2, "2 voters, and one more is let in only at 1 of 2"),
-        (etcd_of(*TWO_OF_THREE), 5, "2 voters, and one more is let in only at 4 of 5"),
+        (etcd_of(*TWO_OF_THREE), 2, "2 voters, and a control plane may join only at 1 of 2"),
+        (etcd_of(*TWO_OF_THREE), 5, "2 voters, and a control plane may join only at 4 of 5"),
         (
             etcd_of(*TWO_OF_THREE, etcd_member(3)),
             3,
-            "3 voters, and one more is let in only at 2 of 3",
+            "3 voters, and a control plane may join only at 2 of 3",
         ),
         (
             etcd_of(etcd_member(1), etcd_member(2, responds=False)),

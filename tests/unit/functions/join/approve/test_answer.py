@@ -66,7 +66,7 @@ def test_without_pending_requests_one_call_to_the_api_server_is_enough() -> None
     world = cluster()
     assert world.approve() == {
         "did": "nothing",
-        "reason": "nothing that we decide is pending",
+        "reason": "no request for Regrow is pending",
         "convicted": [],
         "approved": [],
         "denied": [],

@@ -88,12 +88,12 @@ def test_c32_the_issued_certificate_is_read_back_and_its_hash_is_stored(years: i
 
 
 WRONG = {
-    "another name": (certificate(TWO), "its subject is another"),
-    "another group": (certificate(ONE, group="system:masters"), "its subject is another"),
+    "another name": (certificate(TWO), "it has a different subject"),
+    "another group": (certificate(ONE, group="system:masters"), "it has a different subject"),
     "another key": (certificate(ONE, key=a_key(2)), "it is for another key"),
     "a name": (certificate(ONE, ONE), "it has other names than were asked for"),
     "an address": (certificate(ONE, ADDRESS), "it has other names than were asked for"),
-    "an authority": (certificate(ONE, authority=True), "it is an authority's"),
+    "an authority": (certificate(ONE, authority=True), "it is a CA certificate"),
     "to serve": (certificate(ONE, uses=(SERVER,)), "it is for 1.3.6.1.5.5.7.3.1"),
     "to serve as well": (
         certificate(ONE, uses=(CLIENT, SERVER)),

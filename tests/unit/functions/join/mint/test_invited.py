@@ -61,7 +61,7 @@ def test_a_repeated_invitation_creates_no_second_token() -> None:
 @pytest.mark.parametrize(
     ("changes", "reason"),
     [
-        ({"invitation": Absent()}, "nobody has admitted it"),
+        ({"invitation": Absent()}, "the operator has not admitted it"),
         (
             {"invitation": Invitation(ONE, NOW - timedelta(days=2), UNTIL)},
             "it was admitted for another launch",

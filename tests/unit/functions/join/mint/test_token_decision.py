@@ -436,8 +436,8 @@ REFUSALS: dict[str, tuple[dict[str, Any], str]] = {
     ),
     "approval of anything": (
         {"approved_unseen": ("system:bootstrappers:regrow:worker",)},
-        "the cluster approves the requests of system:bootstrappers:regrow:worker unseen, under "
-        "any name; delete every ClusterRoleBinding of theirs to "
+        "the cluster approves the requests of system:bootstrappers:regrow:worker without a "
+        "check, under any name; delete every ClusterRoleBinding of theirs to "
         "system:certificates.k8s.io:certificatesigningrequests:nodeclient; kubeadm's own: kubectl "
         "delete clusterrolebinding kubeadm:node-autoapprove-bootstrap",
     ),
@@ -487,7 +487,7 @@ def test_the_cluster_may_never_approve_regrows_own_tokens_automatically():
     unseen = (KUBEADM_GROUP, "system:bootstrappers:regrow:worker")
     refused = decided(groups=groups, approved_unseen=unseen)
     assert isinstance(refused, RefuseToken)
-    assert "requests of system:bootstrappers:regrow:worker unseen" in refused.reason
+    assert "requests of system:bootstrappers:regrow:worker without a check" in refused.reason
 
 
 @pytest.mark.parametrize(
@@ -497,7 +497,7 @@ def test_the_cluster_may_never_approve_regrows_own_tokens_automatically():
 def test_an_invalid_version_tag_is_quoted_in_the_refusal(tag: str) -> None:
     decision = decided(image_tags={VERSION_TAG: tag})
     assert isinstance(decision, RefuseToken)
-    assert f"is tagged {VERSION_TAG}={tag!r}, which is no version" in decision.reason
+    assert f"is tagged {VERSION_TAG}={tag!r}, which is not a version" in decision.reason
     assert f"aws ec2 create-tags --resources {IMAGE}" in decision.reason
 
 
