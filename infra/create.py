@@ -214,12 +214,12 @@ def worker_stacks(cluster: str, formation: Any) -> list[str]:
     """
     pages = formation.get_paginator("describe_stacks").paginate()
     of_cluster = {"ParameterKey": "ClusterName", "ParameterValue": cluster}
-    names = [
-        stack["StackName"]
-        for page in pages
-        for stack in page["Stacks"]
-        if of_cluster in stack.get("Parameters", ())
-    ]
+    names = []
+    for page in pages:
+        for stack in page["Stacks"]:
+            parameters = stack.get("Parameters", ())
+            if of_cluster in parameters:
+                names.append(stack["StackName"])
     name_pattern = re.compile(f"regrow-{cluster}-workers-[a-z0-9]+")
     return sorted(filter(name_pattern.fullmatch, names))
 
@@ -269,11 +269,11 @@ def remove_scale_in_protection(name: str, autoscaling: Any) -> None:
     """
     answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])
     for group in answer["AutoScalingGroups"]:
-        protected = [
-            instance["InstanceId"]
-            for instance in group["Instances"]
-            if instance["LifecycleState"] in PROTECTED_IN and instance["ProtectedFromScaleIn"]
-        ]
+        protected = []
+        for instance in group["Instances"]:
+            is_changeable = instance["LifecycleState"] in PROTECTED_IN
+            if is_changeable and instance["ProtectedFromScaleIn"]:
+                protected.append(instance["InstanceId"])
         if protected:
             autoscaling.set_instance_protection(
                 AutoScalingGroupName=name, InstanceIds=protected, ProtectedFromScaleIn=False
@@ -299,7 +299,10 @@ def delete_parameters(cluster: str, ssm: Any, say: Say) -> None:
     prefix = f"/regrow/{cluster}/"
     paginator = ssm.get_paginator("get_parameters_by_path")
     pages = paginator.paginate(Path=prefix, Recursive=True)
-    names = [parameter["Name"] for page in pages for parameter in page["Parameters"]]
+    parameters = []
+    for page in pages:
+        parameters.extend(page["Parameters"])
+    names = [parameter["Name"] for parameter in parameters]
     # One call deletes at most 10 parameters.
     for begin in range(0, len(names), 10):
         batch = names[begin : begin + 10]

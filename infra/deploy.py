@@ -56,6 +56,7 @@ from infra.monitoring.template import template as monitoring
 
 CHECKOUT = Path(__file__).resolve().parents[1]
 CLUSTER_NAME = re.compile(r"[a-z][a-z0-9-]{0,27}")
+"""A valid name of a cluster. It is also chalice's stage, and a part of each stack's name."""
 
 
 @dataclass(frozen=True)
@@ -92,7 +93,8 @@ class Progress:
 
     def say(self, text: str) -> None:
         """Print one line to standard error, such as `[  12.3 s] creating stack …`."""
-        line = f"[{self.elapsed_s():6.1f} s] {text}"
+        elapsed_s = self.elapsed_s()
+        line = f"[{elapsed_s:6.1f} s] {text}"
         print(line, file=sys.stderr, flush=True)
 
     def elapsed_s(self) -> float:
@@ -154,9 +156,10 @@ def deploy(
                     f"this version does not know these settings, and drops them: {unknown}"
                 )
         else:
-            kept = {
-                name: previous.settings[name] for name in kept_settings if name in previous.settings
-            }
+            kept = {}
+            for name in kept_settings:
+                if name in previous.settings:
+                    kept[name] = previous.settings[name]
             settings = {**kept, **settings}
         mode = settings.get("REGROW_MODE", Mode.HEAL.value)
         parameters = {
@@ -171,7 +174,8 @@ def deploy(
         )
         write_project(source, project)
         network = network or network_of(cluster, session) or previous.network
-        limits = read_limits() if limits is None else limits
+        if limits is None:
+            limits = read_limits()
         monitoring_stack = stack_name(cluster, "monitoring")
         keeps_limits = keeps_limits and bool(describe(formation, monitoring_stack))
         if keeps_limits:
@@ -346,18 +350,29 @@ def table(deployment: Deployment) -> str:
         timeout = f"{function.timeout_s} s"
         wakes = ", ".join(function.wakes)
         rows.append((function.name, function.runtime, memory, timeout, wakes))
+    lines = _aligned(rows)
+    lines.append("")
+    size = f"{deployment.package.size_mb:.1f} MB"
+    duration = f"{deployment.duration_s:.1f} s"
+    lines.append(f"package {size}, {duration}")
+    if deployment.untold:
+        lines.append(deployment.untold)
+    return "\n".join(lines)
+
+
+def _aligned(rows: Sequence[Sequence[str]]) -> list[str]:
+    """Return a line for each row, with each column as wide as its longest cell.
+
+    Two spaces separate the columns. All rows must have the same number of cells.
+    """
     columns = zip(*rows, strict=True)
     widths = [max(map(len, column)) for column in columns]
     lines = []
     for row in rows:
         cells = [cell.ljust(width) for cell, width in zip(row, widths, strict=True)]
-        lines.append("  ".join(cells).rstrip())
-    lines.append("")
-    summary = f"package {deployment.package.size_mb:.1f} MB, {deployment.duration_s:.1f} s"
-    lines.append(summary)
-    if deployment.untold:
-        lines.append(deployment.untold)
-    return "\n".join(lines)
+        line = "  ".join(cells)
+        lines.append(line.rstrip())
+    return lines
 
 
 def parse(arguments: list[str] | None = None) -> argparse.Namespace:
@@ -422,8 +437,13 @@ def main(arguments: list[str] | None = None) -> int:
         listeners = AlertTargets(*targets) if targets else None
         if listeners:
             listeners.refuse_incoming_webhook()
-        network = Network(*map(_split, network_ids)) if network_ids else None
-        settings = read_settings(options.setting) if options.setting else None
+        network = None
+        if network_ids:
+            subnet_ids, security_group_ids = network_ids
+            network = Network(_split(subnet_ids), _split(security_group_ids))
+        settings = None
+        if options.setting:
+            settings = read_settings(options.setting)
         deployment = deploy(
             options.cluster,
             session=session,

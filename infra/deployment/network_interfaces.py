@@ -12,6 +12,9 @@ from infra.deployment.errors import DeploymentError
 WITHIN_S = 2700.0
 """Lambda usually releases the network interfaces of a deleted function within twenty minutes."""
 
+_Network = tuple[str, frozenset[str]]
+"""A subnet's id and the ids of security groups. Functions with equal pairs share an interface."""
+
 
 def await_interfaces_gone(project: Project, session: Any, say: Callable[[str], None]) -> None:
     """Wait until Lambda has released the network interfaces of this cluster's deleted functions.
@@ -50,10 +53,12 @@ def await_interfaces_gone(project: Project, session: Any, say: Callable[[str], N
         time.sleep(10.0)
 
 
-def _networks_in_use(functions: Any) -> set[tuple[str, frozenset[str]]]:
+def _networks_in_use(functions: Any) -> set[_Network]:
     """Return each subnet of a function in this account, with the function's security groups."""
     pages = functions.get_paginator("list_functions").paginate()
-    described = [function for page in pages for function in page["Functions"]]
+    described = []
+    for page in pages:
+        described.extend(page["Functions"])
     in_use = set()
     for function in described:
         network = function.get("VpcConfig", {})
@@ -63,7 +68,7 @@ def _networks_in_use(functions: Any) -> set[tuple[str, frozenset[str]]]:
     return in_use
 
 
-def _network_of(interface: Mapping[str, Any]) -> tuple[str, frozenset[str]]:
+def _network_of(interface: Mapping[str, Any]) -> _Network:
     """Return the interface's subnet and security groups, in the form of `_networks_in_use`."""
     groups = frozenset(group["GroupId"] for group in interface["Groups"])
     return interface["SubnetId"], groups

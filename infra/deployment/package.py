@@ -40,7 +40,9 @@ Say = Callable[[str], None]
 # This is part of every cache key. Change it when the content of a package changes.
 LAYOUT = "3"
 SIZE_LIMIT_MB = 15.0
+"""The largest zip that `build_package` accepts, in millions of bytes."""
 EXCLUDED = {"tests", "test", "testing", "bin", "docs"}
+"""Folders with these names are deleted from the requirements, at any depth."""
 UNUSED_DEPENDENCIES = (
     # chalice does this job. The functions only use Logger and Metrics.
     "aws_lambda_powertools/event_handler",
@@ -54,6 +56,7 @@ UNUSED_DEPENDENCIES = (
 )
 """Parts of the requirements that nothing here imports. Together they have some megabytes."""
 RUNTIME = f"python{sys.version_info[0]}.{sys.version_info[1]}"
+"""The functions' runtime, such as `python3.12`. It follows the Python that runs the deployment."""
 EPOCH = (1980, 1, 1, 0, 0, 0)
 """The date and time of every entry in the zip."""
 
@@ -185,20 +188,27 @@ def _write_zip(path: Path, project: Project, dependencies: Path) -> None:
         app = Path(temporary)
         chalice_folder = app / "chalice"
         chalice_folder.mkdir()
-        shutil.copyfile(inspect.getfile(chalice), chalice_folder / "__init__.py")
-        shutil.copyfile(inspect.getfile(chalice.app), chalice_folder / "app.py")
+        chalice_init = inspect.getfile(chalice)
+        shutil.copyfile(chalice_init, chalice_folder / "__init__.py")
+        chalice_app = inspect.getfile(chalice.app)
+        shutil.copyfile(chalice_app, chalice_folder / "app.py")
         shutil.copyfile(project.directory / "app.py", app / "app.py")
         shutil.copytree(project.directory / "vendor", app, dirs_exist_ok=True)
         _compile(app)
         with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED, compresslevel=9) as package:
-            for root in (app, dependencies):
-                for file in _files(root):
-                    name_in_zip = str(file.relative_to(root))
-                    entry = zipfile.ZipInfo(name_in_zip, EPOCH)
-                    # The upper 16 bits are the Unix mode: a regular file with rw-r--r--.
-                    entry.external_attr = 0o100644 << 16
-                    entry.compress_type = zipfile.ZIP_DEFLATED
-                    package.writestr(entry, file.read_bytes())
+            _add_files(package, app)
+            _add_files(package, dependencies)
+
+
+def _add_files(package: zipfile.ZipFile, root: Path) -> None:
+    """Add all files below `root` to the zip, under their paths relative to `root`."""
+    for file in _files(root):
+        name_in_zip = str(file.relative_to(root))
+        entry = zipfile.ZipInfo(name_in_zip, EPOCH)
+        # The upper 16 bits are the Unix mode: a regular file with rw-r--r--.
+        entry.external_attr = 0o100644 << 16
+        entry.compress_type = zipfile.ZIP_DEFLATED
+        package.writestr(entry, file.read_bytes())
 
 
 def _compile(folder: Path) -> None:
@@ -253,7 +263,8 @@ def _tree_digest(directory: Path, key: str) -> str:
     the cache key of the requirements.
     """
     parts: list[str | bytes] = [key]
-    sources = [directory / "app.py", *_files(directory / "vendor")]
+    vendored = _files(directory / "vendor")
+    sources = [directory / "app.py", *vendored]
     for path in sources:
         name = str(path.relative_to(directory))
         parts += [name, path.read_bytes()]

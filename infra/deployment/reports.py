@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from datetime import datetime
 from typing import Any
 
 from botocore.exceptions import ClientError
 
 GROUP = "AWS::AutoScaling::AutoScalingGroup"
 IN_PROGRESS = ("CREATE_IN_PROGRESS", "UPDATE_IN_PROGRESS", "DELETE_IN_PROGRESS")
+"""The states with which a change of a stack begins."""
 ROLLING_BACK = ("ROLLBACK_IN_PROGRESS", "UPDATE_ROLLBACK_IN_PROGRESS")
+"""The states with which the rollback of a failed creation or update begins."""
+
+StackEvents = list[dict[str, Any]]
+"""Entries of DescribeStackEvents, the newest first. Each is about a resource or the stack."""
 
 
 class Reports:
@@ -35,7 +41,8 @@ class Reports:
             failures = list(self._failed_resources(stack))
             failures += self._failed_launches(stack)
         except ClientError as error:
-            failures = [f"cannot read what stack {stack['StackName']} waits for: {error}"]
+            name = stack["StackName"]
+            failures = [f"cannot read what stack {name} waits for: {error}"]
         for failure in failures:
             if failure not in self._reported:
                 self._reported.add(failure)
@@ -61,16 +68,24 @@ class Reports:
             group = resource.get("PhysicalResourceId")
             if resource["ResourceType"] != GROUP or not group:
                 continue
-            answer = self._autoscaling.describe_scaling_activities(AutoScalingGroupName=group)
-            for activity in answer["Activities"]:
-                has_failed = activity["StatusCode"] == "Failed"
-                if has_failed and activity["StartTime"] >= began:
-                    reason = activity["StatusMessage"]
-                    yield f"{group} cannot launch instances: {reason}"
-                    break
+            if failure := self._failed_launch(group, began):
+                yield failure
+
+    def _failed_launch(self, group: str, began: datetime) -> str | None:
+        """Return a message about the group's newest failed scaling activity, or None.
+
+        Only activities that started at `began` or later count.
+        """
+        answer = self._autoscaling.describe_scaling_activities(AutoScalingGroupName=group)
+        for activity in answer["Activities"]:
+            has_failed = activity["StatusCode"] == "Failed"
+            if has_failed and activity["StartTime"] >= began:
+                reason = activity["StatusMessage"]
+                return f"{group} cannot launch instances: {reason}"
+        return None
 
 
-def latest_change(events: list[dict[str, Any]], first: tuple[str, ...]) -> list[dict[str, Any]]:
+def latest_change(events: StackEvents, first: tuple[str, ...]) -> StackEvents:
     """Return the events since the stack's latest change began. AWS lists the newest event first.
 
     `first` are the states with which a change of the stack begins. The result keeps the order, and
@@ -84,7 +99,10 @@ def latest_change(events: list[dict[str, Any]], first: tuple[str, ...]) -> list[
 
 
 def describe_event(event: Mapping[str, Any]) -> str:
-    """Return the resource of the event, and why it failed."""
+    """Return the resource of the event, and why it failed, as `NAME (TYPE): REASON`.
+
+    `NAME` is the logical name in the template. The event must have a `ResourceStatusReason`.
+    """
     name = event["LogicalResourceId"]
     resource_type = event["ResourceType"]
     reason = event["ResourceStatusReason"]

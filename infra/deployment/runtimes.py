@@ -19,7 +19,10 @@ def ended_runtime(version: tuple[int, ...], today: date) -> str | None:
     `version` is a pair such as (3, 12). A version that is newer than all in ENDS counts as
     supported. An older version that ENDS does not list counts as ended.
     """
-    supported = [known for known, ends in ENDS.items() if today < ends]
+    supported = []
+    for known, ends in ENDS.items():
+        if today < ends:
+            supported.append(known)
     if version in supported or version > max(ENDS):
         return None
     python = ".".join(map(str, version))

@@ -21,7 +21,12 @@ from infra.deployment.reports import (
 )
 
 Say = Callable[[str], None]
+"""Shows one line of progress to the user."""
+Stack = dict[str, Any]
+"""A stack's entry of DescribeStacks, with keys such as `StackId`, `StackStatus` and `Outputs`."""
+
 STABLE = ("CREATE_COMPLETE", "UPDATE_COMPLETE", "UPDATE_ROLLBACK_COMPLETE", "IMPORT_COMPLETE")
+"""A stack in these states is complete, and no change is in progress."""
 EMPTY_SHELL = ("ROLLBACK_COMPLETE", "REVIEW_IN_PROGRESS")
 """A stack in these states was never complete. `ensure_stack` deletes it and starts over."""
 # In these states a stack is stuck. Correct the cause, then run this AWS command (CloudFormation
@@ -34,10 +39,13 @@ STUCK = {
 WAIT_S = 4500.0
 """Longer than CloudFormation waits for a group's machines, which is an hour."""
 REPORTED_EVERY_S = 5.0
+"""The longest pause between two reads of a changing stack. Failures are reported at this pace."""
 DELETED_RECENTLY = re.compile(r"QueueDeletedRecently|must wait \d+ seconds after deleting a queue")
 """The error code of SQS, and its message, which CloudFormation may report without the code."""
 FREE_AGAIN_S = 60
+"""How long `ensure_stack` waits for SQS to free the name of a deleted queue."""
 NAMED_ROLES = ["CAPABILITY_NAMED_IAM"]
+"""The capabilities with which each stack is created or updated."""
 
 
 def ensure_stack(
@@ -62,24 +70,10 @@ def ensure_stack(
     Raises DeploymentError with the first failure if the change fails. It also does so if the stack
     is STUCK, and then names the command that frees the stack.
     """
-    stack = stable_stack(cloudformation, name, say)
-    if stack is not None and stack["StackStatus"] in EMPTY_SHELL:
-        if stack["StackStatus"] == "ROLLBACK_COMPLETE":
-            reason = first_failure(cloudformation, name)
-            say(f"stack {name} could not be created: {reason}")
-        say(f"deleting stack {name}, because its creation has failed")
-        remove_stack(cloudformation, name, say)
-        stack = None
-    if stack is not None and stack["StackStatus"] in STUCK:
-        status = stack["StackStatus"]
-        reason = first_failure(cloudformation, name, of_rollback=True)
-        remedy = f"aws cloudformation {STUCK[status]} --stack-name {name}"
-        raise DeploymentError(
-            f"stack {name} is {status}: {reason}. Correct that, then run: {remedy}"
-        )
-    entries = [
-        {"ParameterKey": key, "ParameterValue": value} for key, value in sorted(parameters.items())
-    ]
+    stack = _stack_to_update(cloudformation, name, say)
+    entries = []
+    for key, value in sorted(parameters.items()):
+        entries.append({"ParameterKey": key, "ParameterValue": value})
     arguments = {
         "StackName": name,
         "TemplateBody": template,
@@ -119,6 +113,32 @@ def ensure_stack(
     raise DeploymentError(f"stack {name} ended as {status}: {reason}")
 
 
+def _stack_to_update(cloudformation: Any, name: str, say: Say) -> Stack | None:
+    """Return the stack once it can be updated, or None if it must be created.
+
+    A stack in a state of EMPTY_SHELL is deleted first. Raises DeploymentError if it is STUCK.
+    """
+    stack = stable_stack(cloudformation, name, say)
+    if stack is None:
+        return None
+    status = stack["StackStatus"]
+    if status in EMPTY_SHELL:
+        if status == "ROLLBACK_COMPLETE":
+            reason = first_failure(cloudformation, name)
+            say(f"stack {name} could not be created: {reason}")
+        say(f"deleting stack {name}, because its creation has failed")
+        remove_stack(cloudformation, name, say)
+        return None
+    if status in STUCK:
+        reason = first_failure(cloudformation, name, of_rollback=True)
+        command = STUCK[status]
+        remedy = f"aws cloudformation {command} --stack-name {name}"
+        raise DeploymentError(
+            f"stack {name} is {status}: {reason}. Correct that, then run: {remedy}"
+        )
+    return stack
+
+
 def remove_stack(cloudformation: Any, name: str, say: Say, *, iam: Any = None) -> None:
     """Delete the stack and wait until it is gone. It is no error if it does not exist.
 
@@ -140,12 +160,15 @@ def remove_stack(cloudformation: Any, name: str, say: Say, *, iam: Any = None) -
         detach_policies(stack_id, cloudformation, iam)
     cloudformation.delete_stack(StackName=name)
     remaining = wait_until_stable(cloudformation, stack_id, may_vanish=True)
-    if remaining and remaining["StackStatus"] != "DELETE_COMPLETE":
+    if not remaining:
+        return
+    status = remaining["StackStatus"]
+    if status != "DELETE_COMPLETE":
         reason = first_failure(cloudformation, stack_id)
-        raise DeploymentError(f"stack {name} ended as {remaining['StackStatus']}: {reason}")
+        raise DeploymentError(f"stack {name} ended as {status}: {reason}")
 
 
-def describe(cloudformation: Any, name: str) -> dict[str, Any] | None:
+def describe(cloudformation: Any, name: str) -> Stack | None:
     """Return the stack's entry of DescribeStacks, or None if it does not exist or is deleted.
 
     `name` may also be the stack's id. The stack may be in any other state, even that of a failed
@@ -163,7 +186,7 @@ def describe(cloudformation: Any, name: str) -> dict[str, Any] | None:
 
 def stable_stack(
     cloudformation: Any, name: str, say: Say, *, may_vanish: bool = False
-) -> dict[str, Any] | None:
+) -> Stack | None:
     """Wait until no change is in progress. Return the stack, or None if there is none.
 
     If the stack is deleted during the wait, the result is None with `may_vanish`. Without it,
@@ -182,7 +205,7 @@ def stable_stack(
 
 def wait_until_stable(
     cloudformation: Any, name: str, reports: Reports | None = None, *, may_vanish: bool = False
-) -> dict[str, Any]:
+) -> Stack:
     """Return the stack once no change is in progress, whether the change has succeeded or not.
 
     If `may_vanish` is set and the stack is gone, the result is empty. `reports` shows failures
@@ -223,9 +246,9 @@ def matches(
     if status not in STABLE or status == "UPDATE_ROLLBACK_COMPLETE":
         return False
     current = parameters_of(stack)
-    has_other_parameters = any(current.get(key) != value for key, value in parameters.items())
-    if has_other_parameters:
-        return False
+    for key, value in parameters.items():
+        if current.get(key) != value:
+            return False
     answer = cloudformation.get_template(StackName=stack["StackName"], TemplateStage="Original")
     body = answer["TemplateBody"]
     # boto3 returns a JSON template as data, not as text.
@@ -251,7 +274,9 @@ def first_failure(cloudformation: Any, name: str, *, of_rollback: bool = False) 
     With `of_rollback`, return what stopped the rollback. If no resource has failed, return the
     reason for which the rollback began. AWS lists the latest events first.
     """
-    starting_states = IN_PROGRESS + ROLLING_BACK if of_rollback else IN_PROGRESS
+    starting_states: tuple[str, ...] = IN_PROGRESS
+    if of_rollback:
+        starting_states += ROLLING_BACK
     events = cloudformation.describe_stack_events(StackName=name)["StackEvents"]
     oldest_first = reversed(latest_change(events, starting_states))
     with_reason = [event for event in oldest_first if event.get("ResourceStatusReason")]

@@ -17,6 +17,11 @@ CLUSTER = INFRA / "cluster" / "template.yaml"
 WORKERS = INFRA / "workers" / "template.yaml"
 REMEDIATOR = INFRA / "remediator" / "template.yaml"
 
+Template = dict[str, Any]
+"""A whole template. Its keys are the sections, such as `Parameters`, `Resources` and `Outputs`."""
+Declarations = dict[str, dict[str, Any]]
+"""The section `Parameters` of a template: each parameter's declaration by the parameter's name."""
+
 
 class _Loader(yaml.SafeLoader):
     """Reads a template and drops the tags of CloudFormation's short forms: `!Ref X` becomes `X`."""
@@ -57,26 +62,26 @@ def _long_form(loader: _LongForms, tag: str, node: yaml.Node) -> dict[str, Any]:
 _LongForms.add_multi_constructor("!", _long_form)
 
 
-def with_long_names(text: str) -> dict[str, Any]:
+def with_long_names(text: str) -> Template:
     """Return a template's text as data that can be written as JSON and deployed.
 
     Each call returns new data, which the caller may change.
     """
-    template: dict[str, Any] = yaml.load(text, _LongForms)  # noqa: S506 - a safe one
+    template: Template = yaml.load(text, _LongForms)  # noqa: S506 - a safe one
     return template
 
 
-def parse(text: str) -> dict[str, Any]:
+def parse(text: str) -> Template:
     """Return a template's text as data, for reading and comparing only.
 
     The result cannot be deployed, because `!Ref X` has become `X`. Use `with_long_names` for that.
     """
-    template: dict[str, Any] = yaml.load(text, _Loader)  # noqa: S506 - a safe one
+    template: Template = yaml.load(text, _Loader)  # noqa: S506 - a safe one
     return template
 
 
 @cache
-def read(template: Path) -> dict[str, Any]:
+def read(template: Path) -> Template:
     """Return the whole template, as `parse` reads it.
 
     The file is read once, and all callers share the result. So do not change it, or the results of
@@ -91,12 +96,12 @@ def resources(template: Path) -> dict[str, Any]:
     return by_name
 
 
-def parameters(template: Path) -> dict[str, dict[str, Any]]:
+def parameters(template: Path) -> Declarations:
     """Return the template's parameters by their names, each as it is declared.
 
     A declaration has `Type`, and may have `Default` and constraints. A default may be a number.
     """
-    by_name: dict[str, dict[str, Any]] = read(template)["Parameters"]
+    by_name: Declarations = read(template)["Parameters"]
     return by_name
 
 
@@ -111,9 +116,7 @@ def wrong_with(value: str, declared: Mapping[str, Any]) -> str | None:
     """
     is_number = declared["Type"] == "Number"
     if is_number and not _is_in_range(value, declared):
-        least = f" from {declared['MinValue']}" if "MinValue" in declared else ""
-        most = f" to {declared['MaxValue']}" if "MaxValue" in declared else ""
-        return f"a whole number{least}{most}"
+        return _describe_range(declared)
     allowed_values = declared.get("AllowedValues", ())
     allowed = [str(allowed_value) for allowed_value in allowed_values]
     if allowed and value not in allowed:
@@ -123,6 +126,19 @@ def wrong_with(value: str, declared: Mapping[str, Any]) -> str | None:
         fallback = f"of the form {pattern}"
         return str(declared.get("ConstraintDescription", fallback))
     return None
+
+
+def _describe_range(declared: Mapping[str, Any]) -> str:
+    """Return the numbers that a parameter accepts, such as `a whole number from 1 to 5`.
+
+    The text leaves out a bound that the parameter does not declare.
+    """
+    text = "a whole number"
+    if "MinValue" in declared:
+        text += f" from {declared['MinValue']}"
+    if "MaxValue" in declared:
+        text += f" to {declared['MaxValue']}"
+    return text
 
 
 def _is_in_range(value: str, declared: Mapping[str, Any]) -> bool:

@@ -17,6 +17,17 @@ from infra.deployment.errors import DeploymentError
 from infra.deployment.package import Package
 
 WAIT_S = 120.0
+"""How long `verify` waits for each function to become active and to finish its update."""
+
+_Record = Mapping[str, Any]
+"""A resource that chalice has deployed, as an entry of `deployed_state`.
+
+Its `resource_type` says which other keys it has. This module reads three types:
+
+- `lambda_function`: `name` and `lambda_arn`
+- `sqs_event`, a queue mapping: `event_uuid`, `queue`, `queue_arn` and `lambda_arn`
+- `cloudwatch_event`, a rule: `rule_name`, and as `name` the function's name with `-event`
+"""
 
 
 @dataclass(frozen=True)
@@ -49,9 +60,7 @@ def verify(project: Project, package: Package, session: Any) -> list[Deployed]:
     resources = deployed_state(project)
     wakes = _wakes(resources, functions, events)
     _event_rule(events, project.stage)
-    # Lambda reports the digest in base64, not in hexadecimal.
-    raw_digest = bytes.fromhex(package.sha256)
-    digest = base64.b64encode(raw_digest).decode()
+    digest = _code_digest(package)
     deployed = []
     for function in FUNCTIONS:
         arn = _function_arn(resources, function.name)
@@ -78,9 +87,13 @@ def verify(project: Project, package: Package, session: Any) -> list[Deployed]:
     return deployed
 
 
-def _wakes(
-    resources: Sequence[Mapping[str, Any]], functions: Any, events: Any
-) -> Mapping[str, list[str]]:
+def _code_digest(package: Package) -> str:
+    """Return the package's digest as Lambda reports it: in base64, not in hexadecimal."""
+    raw_digest = bytes.fromhex(package.sha256)
+    return base64.b64encode(raw_digest).decode()
+
+
+def _wakes(resources: Sequence[_Record], functions: Any, events: Any) -> Mapping[str, list[str]]:
     """Check queue mappings and rules, and return what invokes each function, by its ARN.
 
     `resources` are chalice's records. A function without a mapping or a rule has no entry.
@@ -89,11 +102,13 @@ def _wakes(
     for resource in resources:
         if resource["resource_type"] == "sqs_event":
             arn = resource["lambda_arn"]
-            wakes[arn].append(_mapping(functions, resource))
+            queue = _mapping(functions, resource)
+            wakes[arn].append(queue)
         if resource["resource_type"] == "cloudwatch_event":
             function = resource["name"].removesuffix("-event")
             arn = _function_arn(resources, function)
-            wakes[arn].append(_rule(events, resource, arn))
+            rule = _rule(events, resource, arn)
+            wakes[arn].append(rule)
     return wakes
 
 
@@ -132,7 +147,11 @@ def _differences(deployed: Mapping[str, Any], stage: Mapping[str, Any], function
         "subnets": (subnets, wanted_subnets),
         "security groups": (security_groups, wanted_security_groups),
     }
-    return [name for name, (current, expected) in pairs.items() if current != expected]
+    different = []
+    for aspect, (current, expected) in pairs.items():
+        if current != expected:
+            different.append(aspect)
+    return different
 
 
 def recursive_loops(arn: str, functions: Any) -> str:
@@ -149,7 +168,7 @@ def recursive_loops(arn: str, functions: Any) -> str:
         raise
 
 
-def _function_arn(resources: Sequence[Mapping[str, Any]], name: str) -> str:
+def _function_arn(resources: Sequence[_Record], name: str) -> str:
     """Return the ARN that chalice has recorded for a short name, or raise DeploymentError."""
     for resource in resources:
         is_function = resource["resource_type"] == "lambda_function"
@@ -174,13 +193,20 @@ def _active(functions: Any, arn: str) -> Mapping[str, Any]:
             return found
         has_failed = "Failed" in (state, update)
         if has_failed or time.monotonic() >= deadline:
-            reason = found.get("LastUpdateStatusReason") or found.get("StateReason")
-            explanation = reason or "no reason given"
+            explanation = _reason_of(found)
             raise DeploymentError(f"{arn} is {state}, its update {update}: {explanation}")
         time.sleep(1.0)
 
 
-def _mapping(functions: Any, resource: Mapping[str, Any]) -> str:
+def _reason_of(configuration: Mapping[str, Any]) -> str:
+    """Return Lambda's reason for the status of a function's update, or else for its state."""
+    for field in ("LastUpdateStatusReason", "StateReason"):
+        if reason := configuration.get(field):
+            return str(reason)
+    return "no reason given"
+
+
+def _mapping(functions: Any, resource: _Record) -> str:
     """Check a queue mapping that chalice has recorded, and return `queue NAME`.
 
     Raises DeploymentError if it connects another queue or function. The mapping must also be
@@ -215,7 +241,7 @@ def _event_rule(events: Any, cluster: str) -> None:
         )
 
 
-def _rule(events: Any, resource: Mapping[str, Any], function_arn: str) -> str:
+def _rule(events: Any, resource: _Record, function_arn: str) -> str:
     """Check a rule that chalice has recorded, and return its schedule, or else `rule NAME`.
 
     Raises DeploymentError unless the rule is enabled and has the function as a target.

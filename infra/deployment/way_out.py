@@ -8,6 +8,7 @@ from typing import Any
 from infra.deployment.errors import DeploymentError
 
 INTERNET = "0.0.0.0/0"
+"""The destination of the default route for IPv4."""
 CALLED_BY_FUNCTIONS = frozenset(
     {"autoscaling", "dynamodb", "ec2", "elasticloadbalancing", "lambda", "sns", "sqs", "ssm"}
 )
@@ -50,7 +51,9 @@ def _without_way_out(subnets: Sequence[str], vpc: str, ec2: Any) -> list[str]:
     pages = ec2.get_paginator("describe_route_tables").paginate(Filters=of_vpc)
     closed_by_subnet: dict[str, bool] = {}
     main_is_closed = False
-    route_tables = [table for page in pages for table in page["RouteTables"]]
+    route_tables = []
+    for page in pages:
+        route_tables.extend(page["RouteTables"])
     for table in route_tables:
         is_closed = _has_no_way_out(table)
         for association in table["Associations"]:
@@ -67,8 +70,14 @@ def _has_no_way_out(route_table: Mapping[str, Any]) -> bool:
     Blackhole routes are ignored. If there is a default route, it alone decides. Without a default
     route, a route to another network is enough, because that network may have the endpoints.
     """
-    routes = [route for route in route_table["Routes"] if route.get("State") != "blackhole"]
-    default_routes = [route for route in routes if route.get("DestinationCidrBlock") == INTERNET]
+    routes = []
+    default_routes = []
+    for route in route_table["Routes"]:
+        if route.get("State") == "blackhole":
+            continue
+        routes.append(route)
+        if route.get("DestinationCidrBlock") == INTERNET:
+            default_routes.append(route)
     deciding_routes = default_routes or routes
     return all(map(_is_useless, deciding_routes))
 
@@ -102,5 +111,10 @@ def _endpoints(vpc: str, ec2: Any) -> set[str]:
     """Return the services with an endpoint in the VPC, by the last part of their names: `sqs`."""
     of_vpc = [{"Name": "vpc-id", "Values": [vpc]}]
     pages = ec2.get_paginator("describe_vpc_endpoints").paginate(Filters=of_vpc)
-    names = [endpoint["ServiceName"] for page in pages for endpoint in page["VpcEndpoints"]]
-    return {name.rpartition(".")[2] for name in names}
+    services = set()
+    for page in pages:
+        for endpoint in page["VpcEndpoints"]:
+            full_name = endpoint["ServiceName"]
+            short_name = full_name.rpartition(".")[2]
+            services.add(short_name)
+    return services

@@ -21,11 +21,14 @@ from infra.monitoring.limits import Limit
 from infra.monitoring.template import template as monitoring
 
 CODE = "functions.zip"
+"""The file with the functions' code, as a path relative to the template."""
 _QUEUES = {"intake": "InboxQueue", "remediate": "PassQueue"}
 """The functions that read a queue, each with the queue's logical name in the template."""
 _ALLOWED_IN_VPC = "StandInTheVpc"
+"""The logical name of the policy that lets Lambda create the functions' network interfaces."""
 
 Resources = dict[str, Any]
+"""A part of the template's section `Resources`: each resource by its logical name."""
 
 
 def whole_template(
@@ -53,7 +56,9 @@ def whole_template(
     parameters["ExistingCluster"]["Default"] = "files"
     parameters["AlarmEmail"]["Default"] = alarm_email
     # These values are not resolved yet, so the functions refer to the template's own resources.
-    outputs = {name: output["Value"] for name, output in template["Outputs"].items()}
+    outputs = {}
+    for name, output in template["Outputs"].items():
+        outputs[name] = output["Value"]
     settings = {**settings, "REGROW_MODE": {"Ref": "Mode"}}
     chalice_configuration = configuration(cluster, outputs, network, settings)
     stage = chalice_configuration["stages"][cluster]

@@ -13,6 +13,7 @@ from infra.deployment.template_files import CLUSTER, with_long_names
 _ROLE = "WorkerRole"
 _PROFILE = "WorkerInstanceProfile"
 _POLICIES = ("RunCommand", "MachineMetrics")
+"""The logical names of the policies that the workers' role has in the cluster's template."""
 
 
 def worker_role_template() -> str:
@@ -23,7 +24,9 @@ def worker_role_template() -> str:
     """
     cluster = with_long_names(CLUSTER.read_text())
     logical_names = (_ROLE, _PROFILE, *_POLICIES)
-    resources: dict[str, Any] = {name: cluster["Resources"][name] for name in logical_names}
+    resources: dict[str, Any] = {}
+    for name in logical_names:
+        resources[name] = cluster["Resources"][name]
     for policy in _POLICIES:
         resources[policy]["Properties"]["Roles"] = [{"Ref": _ROLE}]
     parameters = {"ClusterName": cluster["Parameters"]["ClusterName"]}

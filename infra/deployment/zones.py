@@ -58,6 +58,21 @@ def _offering(instance_types: Sequence[str], ec2: Any) -> list[str]:
         {"Name": "state", "Values": ["available"]},
     ]
     zones = ec2.describe_availability_zones(Filters=usual)["AvailabilityZones"]
+    types_by_zone = _types_by_zone(instance_types, ec2)
+    names = {zone["ZoneName"] for zone in zones}
+    suitable = []
+    for name in names:
+        offered = types_by_zone[name]
+        if offered.issuperset(instance_types):
+            suitable.append(name)
+    return sorted(suitable)
+
+
+def _types_by_zone(instance_types: Sequence[str], ec2: Any) -> defaultdict[str, set[str]]:
+    """Return which of these instance types each zone offers, by the zone's name.
+
+    Looking up a zone that offers none of them gives an empty set.
+    """
     of_types = [{"Name": "instance-type", "Values": list(instance_types)}]
     paginator = ec2.get_paginator("describe_instance_type_offerings")
     pages = paginator.paginate(LocationType="availability-zone", Filters=of_types)
@@ -66,6 +81,4 @@ def _offering(instance_types: Sequence[str], ec2: Any) -> list[str]:
         for offering in page["InstanceTypeOfferings"]:
             location = offering["Location"]
             types_by_zone[location].add(offering["InstanceType"])
-    names = {zone["ZoneName"] for zone in zones}
-    suitable = [name for name in names if types_by_zone[name].issuperset(instance_types)]
-    return sorted(suitable)
+    return types_by_zone

@@ -47,8 +47,10 @@ def _row(limit: Limit) -> str:
     # Links on the page are relative, and the run-books are in a folder beside it.
     advice = re.sub(r"docs/(\S+)\.md", r"[\1](\1.md)", limit.do)
     cells = [f"`{limit.name}`", limit.text, source_of(limit), limit.because, advice]
-    return f"| {' | '.join(cells)} |"
+    joined_cells = " | ".join(cells)
+    return f"| {joined_cells} |"
 
 
 if __name__ == "__main__":
-    PAGE.write_text(with_limits(PAGE.read_text()))
+    new_page = with_limits(PAGE.read_text())
+    PAGE.write_text(new_page)

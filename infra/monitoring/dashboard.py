@@ -12,8 +12,11 @@ from typing import Any
 from infra.monitoring.limits import MACHINES_REPORT_EACH_MIN, Limit, LimitScope
 from infra.monitoring.metrics import metric_of, restarts_of_machines, worst_of_machines
 
-# A row has its height, the width of each widget, and the widgets.
-_Row = tuple[int, int, list[dict[str, Any]]]
+_Widget = dict[str, Any]
+"""A widget's `type` and `properties`. `_placed` adds its position and its size."""
+_Row = tuple[int, int, list[_Widget]]
+"""A row's height, the width of each widget in columns, and the widgets from left to right."""
+
 # A dashboard has this many columns.
 _FULL_WIDTH = 24
 _GRAPHS_A_ROW = 4
@@ -49,28 +52,44 @@ def dashboard(
         (3, _FULL_WIDTH, [heading]),
         (6, _FULL_WIDTH, [states]),
     ]
-    cluster_limits = [limit for limit in limits if limit.of is LimitScope.CLUSTER]
+    cluster_limits = _limits_of(LimitScope.CLUSTER, limits)
     if cluster_limits:
         series = [_series(limit, cluster) for limit in cluster_limits]
         now = _metrics("Now", region, series, view="singleValue", period=60)
         rows.append((3, _FULL_WIDTH, [now]))
-    graph_width = _FULL_WIDTH // _GRAPHS_A_ROW
     for scope, title in _TITLES.items():
-        scope_limits = [limit for limit in limits if limit.of is scope]
-        graphs = [_graph(limit, cluster, region) for limit in scope_limits]
+        graphs = [_graph(limit, cluster, region) for limit in _limits_of(scope, limits)]
         if scope is LimitScope.MACHINE:
             restarts = restarts_of_machines(cluster)
-            graphs.append(_group_graph("AgentRestarts", restarts, region))
-        if graphs:
-            section_heading = _text(f"## {title}")
-            rows.append((1, _FULL_WIDTH, [section_heading]))
-        for first in range(0, len(graphs), _GRAPHS_A_ROW):
-            in_row = graphs[first : first + _GRAPHS_A_ROW]
-            rows.append((5, graph_width, in_row))
-    return {"widgets": list(_placed(rows))}
+            restarts_graph = _group_graph("AgentRestarts", restarts, region)
+            graphs.append(restarts_graph)
+        rows += _section(title, graphs)
+    widgets = list(_placed(rows))
+    return {"widgets": widgets}
 
 
-def _placed(rows: Iterable[_Row]) -> Iterator[dict[str, Any]]:
+def _limits_of(scope: LimitScope, limits: Sequence[Limit]) -> list[Limit]:
+    """Return the limits of this scope, in their given order."""
+    return [limit for limit in limits if limit.of is scope]
+
+
+def _section(title: str, graphs: list[_Widget]) -> list[_Row]:
+    """Return the rows of a section: its heading, and then its graphs, _GRAPHS_A_ROW in each row.
+
+    A section without graphs has no rows, so that the dashboard shows no empty heading.
+    """
+    if not graphs:
+        return []
+    heading = _text(f"## {title}")
+    rows = [(1, _FULL_WIDTH, [heading])]
+    graph_width = _FULL_WIDTH // _GRAPHS_A_ROW
+    for first in range(0, len(graphs), _GRAPHS_A_ROW):
+        in_row = graphs[first : first + _GRAPHS_A_ROW]
+        rows.append((5, graph_width, in_row))
+    return rows
+
+
+def _placed(rows: Iterable[_Row]) -> Iterator[_Widget]:
     """Yield each widget with its position and its size. Each row begins below the previous row."""
     top = 0
     for height, width, widgets in rows:
@@ -80,7 +99,7 @@ def _placed(rows: Iterable[_Row]) -> Iterator[dict[str, Any]]:
         top += height
 
 
-def _graph(limit: Limit, cluster: str, region: str) -> dict[str, Any]:
+def _graph(limit: Limit, cluster: str, region: str) -> _Widget:
     """Return the graph of a limit's value, with the bound as a horizontal line.
 
     Values of machines get a line for each group. A summed limit shows the sum over its minutes, as
@@ -99,7 +118,7 @@ def _graph(limit: Limit, cluster: str, region: str) -> dict[str, Any]:
     )
 
 
-def _group_graph(title: str, query: str, region: str, **more: Any) -> dict[str, Any]:
+def _group_graph(title: str, query: str, region: str, **more: Any) -> _Widget:
     """Return a graph of the values of machines, with a line for each group.
 
     `query` is a Metrics Insights query without GROUP BY. `more` are further widget properties.
@@ -123,7 +142,7 @@ def _series(limit: Limit, cluster: str) -> list[Any]:
     return [metric.namespace, metric.name, *dimensions, display]
 
 
-def _metrics(title: str, region: str, series: list[Any], **more: Any) -> dict[str, Any]:
+def _metrics(title: str, region: str, series: list[Any], **more: Any) -> _Widget:
     """Return a widget that shows these series. `more` are further properties, such as `view`."""
     return {
         "type": "metric",
@@ -131,6 +150,6 @@ def _metrics(title: str, region: str, series: list[Any], **more: Any) -> dict[st
     }
 
 
-def _text(markdown: str) -> dict[str, Any]:
+def _text(markdown: str) -> _Widget:
     """Return a widget that shows this text."""
     return {"type": "text", "properties": {"markdown": markdown}}

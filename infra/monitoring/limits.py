@@ -16,6 +16,7 @@ FILE = Path(__file__).parents[1] / "node" / "limits.json"
 # An alarm on a Metrics Insights query sees the last three hours (CloudWatch user guide, "Limits").
 LONGEST_MIN = 180
 MACHINES_REPORT_EACH_MIN = 5
+"""How often a machine reports its values. The minutes of its limits must be a multiple of this."""
 _BOUNDS = ("above", "below")
 _TIMES = ("for_minutes", "within_minutes")
 """The names of fields in the file. `Limit.below` indexes _BOUNDS, and `Limit.summed` _TIMES."""
@@ -94,18 +95,19 @@ def limits_with(changes: object) -> tuple[Limit, ...]:
     """
     if not isinstance(changes, Mapping):
         raise DeploymentError('it must be an object such as {"machine": {…}}')
-    sections = {scope: limits for scope, limits in changes.items() if isinstance(limits, Mapping)}
-    invalid_scopes = [scope for scope in changes if scope not in sections]
-    wrong = [f"{scope}: must be an object of limits" for scope in invalid_scopes]
+    sections = {}
+    wrong = []
+    for scope, section in changes.items():
+        if isinstance(section, Mapping):
+            sections[scope] = section
+        else:
+            wrong.append(f"{scope}: must be an object of limits")
     limits = {(limit.of, limit.name): limit for limit in _defaults()}
     for scope, section in sections.items():
         for name, change in section.items():
             limit = limits.get((scope, name))
             if limit is None:
-                known = [other_name for other_scope, other_name in limits if other_scope == scope]
-                message = f"{scope}.{name}: there is no such limit"
-                if known:
-                    message += f"; there are {', '.join(known)}"
+                message = _no_such_limit(scope, name, limits.values())
                 wrong.append(message)
             elif change is None or change is False:
                 del limits[limit.of, name]
@@ -116,6 +118,19 @@ def limits_with(changes: object) -> tuple[Limit, ...]:
     return tuple(limits.values())
 
 
+def _no_such_limit(scope: str, name: str, limits: Iterable[Limit]) -> str:
+    """Return the error for a limit that does not exist, with the names that the scope does have.
+
+    If the scope itself is unknown, the message lists no names.
+    """
+    message = f"{scope}.{name}: there is no such limit"
+    known = [limit.name for limit in limits if limit.of == scope]
+    if known:
+        names = ", ".join(known)
+        message += f"; there are {names}"
+    return message
+
+
 def changed_of_machines(limits: Iterable[Limit]) -> list[str]:
     """Return the names of the limits of the scope `machine` that are changed or removed.
 
@@ -123,8 +138,8 @@ def changed_of_machines(limits: Iterable[Limit]) -> list[str]:
     differs from that copy, or there is no alarm.
     """
     changed = set(_defaults()).difference(limits)
-    of_machines = [limit for limit in changed if limit.of is LimitScope.MACHINE]
-    return sorted(limit.name for limit in of_machines)
+    names = [limit.name for limit in changed if limit.of is LimitScope.MACHINE]
+    return sorted(names)
 
 
 def _defaults() -> tuple[Limit, ...]:
@@ -160,6 +175,13 @@ def _limit(scope: LimitScope, name: str, fields: Mapping[str, Any]) -> Limit:
     )
 
 
+def _is_number(value: object) -> bool:
+    """Return whether the value is a JSON number. Python alone would count true and false too."""
+    if isinstance(value, bool):
+        return False
+    return isinstance(value, (int, float))
+
+
 def _changed(limit: Limit, change: Any, wrong: list[str]) -> Limit:
     """Return the limit with the given changes, and add each invalid value to `wrong`.
 
@@ -176,14 +198,14 @@ def _changed(limit: Limit, change: Any, wrong: list[str]) -> Limit:
         wrong.append(f"{path}: must be an object with {bound_field} or {time_field}, or null")
         return limit
     bound = change.get(bound_field, limit.bound)
-    is_number = isinstance(bound, (int, float)) and not isinstance(bound, bool)
-    if not is_number:
+    if not _is_number(bound):
         wrong.append(f"{path}.{bound_field}: {bound!r} is not a number")
     minutes = change.get(time_field, limit.minutes)
     step = MACHINES_REPORT_EACH_MIN if limit.of.reported_by_machines else 1
     valid_minutes = range(step, LONGEST_MIN + 1, step)
     if type(minutes) is not int or minutes not in valid_minutes:
-        steps = f" in steps of {step}" if step > 1 else ""
-        allowed = f"from {step} to {LONGEST_MIN}{steps}"
+        allowed = f"from {step} to {LONGEST_MIN}"
+        if step > 1:
+            allowed += f" in steps of {step}"
         wrong.append(f"{path}.{time_field}: {minutes!r} is not a whole number {allowed}")
     return replace(limit, bound=bound, minutes=minutes)

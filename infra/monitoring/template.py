@@ -49,7 +49,8 @@ def template(limits: Sequence[Limit], *, cluster: str, topic_arn: str) -> str:
 
 def alarm_name(limit: Limit, cluster: str) -> str:
     """Return a name such as `regrow-mine-nodes-not-ready` for the limit `NodesNotReady`."""
-    name = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "-", limit.name).lower()
+    hyphenated = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "-", limit.name)
+    name = hyphenated.lower()
     return f"regrow-{cluster}-{name}"
 
 
@@ -59,10 +60,11 @@ def _alarm(limit: Limit, cluster: str, topic_arn: str) -> dict[str, Any]:
     Its description says what has happened, what the operator must do, and when the alarm fires.
     """
     condition = f"This alarm fires when {limit.name} is {limit.text}."
+    description = f"{limit.because} {limit.do} {condition}"
     comparison = "LessThanThreshold" if limit.below else "GreaterThanThreshold"
     return {
         "AlarmName": alarm_name(limit, cluster),
-        "AlarmDescription": f"{limit.because} {limit.do} {condition}",
+        "AlarmDescription": description,
         "ComparisonOperator": comparison,
         "Threshold": limit.bound,
         **_watched(limit, cluster),
