@@ -16,7 +16,10 @@ def lose_a_worker(drill: DrillContext) -> DrillResult:
 
 
 def lose_a_worker_unheard(drill: DrillContext) -> DrillResult:
-    """Terminate a worker while no event reaches Regrow. Only the sweep can notice it."""
+    """Terminate a worker while no event reaches Regrow. Only the sweep can notice it.
+
+    The event rules stay disabled until the cluster has healed or the time is over.
+    """
     rules = event_rules(drill.cluster)
     drill.show(f"{len(rules)} event rules are disabled: only the sweep can find out now")
     with rules_disabled(drill.cluster, rules):
@@ -33,7 +36,8 @@ def kill_a_worker(drill: DrillContext) -> Before:
     before = before_kill(drill.witness, victim)
     drill.news.about(before)
     pod_count = len(before.pods)
-    drill.show(f"killing {victim} of {plan['group']}, which runs {pod_count} of {REPLICAS} pods")
+    group = plan["group"]
+    drill.show(f"killing {victim} of {group}, which runs {pod_count} of {REPLICAS} pods")
     invoke_drill(drill.cluster, {"do": "drill", "machine": victim})
     return before
 
@@ -46,6 +50,7 @@ def _lose(drill: DrillContext, *, events: bool) -> DrillResult:
     before = kill_a_worker(drill)
 
     def judge_all() -> tuple[Finding, ...]:
+        """Check that the cluster has healed, the case is closed and the new machine has joined."""
         healed = judge(before, drill.state(), events_allowed=events)
         case_closed = drill.reached("closed", "its case is closed")
         return (*healed, case_closed, *drill.judge_join())

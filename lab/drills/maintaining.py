@@ -19,6 +19,8 @@ from lab.drills.targets import Targets, deregistrations, target_group
 from lab.drills.witness import Change, SeenNode
 
 CODE = "instance-reboot"
+"""The kind of maintenance that EC2 schedules."""
+
 AHEAD = timedelta(minutes=30)
 """How far the maintenance is in the future.
 
@@ -26,8 +28,13 @@ By default, Regrow allows an hour for a drain. So it starts to drain both machin
 """
 
 CORDONED_WITHIN_S = 60.0
+"""The time limit from the event of AWS Health until Regrow has cordoned the Node."""
+
 DRAINED_WITHIN_S = 360.0
+"""How long the drill waits until both machines are empty."""
+
 SWEPT_WITHIN_S = 240.0
+"""How long the drill waits for each later change, such as the uncordon after the cancellation."""
 
 
 @dataclass(frozen=True)
@@ -38,6 +45,7 @@ class Drained:
     - `cordoned_at` is when the Node got Regrow's annotation about a drain. The cordon itself would
       not show Regrow's work, because the operator has cordoned one machine before.
     - `out_of_targets_at` is the last check that still found the machine in its target group.
+    - `first_ended_at` is when its first pod ended.
     - `node` is None if the machine has no Node.
     - `pods` has the pods that still run on it.
     - `state` is its lifecycle state, or `gone`.
@@ -117,7 +125,11 @@ def judge_restored(restored: Restored) -> tuple[Finding, ...]:
 
 
 def _marks_of(node: SeenNode | None) -> str:
-    """Return everything that is unusual about a Node."""
+    """Return everything that is unusual about a Node.
+
+    Example: `cordoned, kept from load balancers`. The names of Regrow's annotations follow. The
+    result is `clean` if nothing is unusual.
+    """
     if node is None:
         return "no Node"
     marks = []
@@ -166,7 +178,10 @@ def _announce(
     cluster = drill.cluster
     published_at = drill.news.published_at
     machines = [watcher.machine for watcher in watchers]
-    expected = sum(len(before_kill(drill.witness, machine).pods) for machine in machines)
+    expected = 0
+    for machine in machines:
+        before = before_kill(drill.witness, machine)
+        expected += len(before.pods)
     draining_since: dict[str, datetime] = {}
 
     def on_change(change: Change) -> None:
@@ -206,11 +221,15 @@ def _announce(
             for watcher in watchers:
                 findings += judge_drained(drained(watcher))
                 lost |= watcher.lost
-            ready = [watcher.least_ready for watcher in watchers if watcher.least_ready is not None]
-            least_ready = min(ready, default=None)
-            return (*findings, *judge_evictions(lost, expected, least_ready))
+            return (*findings, *judge_evictions(lost, expected, _least_ready(watchers)))
 
         return event, drill.until(judge_all, within_s=DRAINED_WITHIN_S)
+
+
+def _least_ready(watchers: Sequence[Watcher]) -> int | None:
+    """Return the lowest number of Ready pods that any watcher saw, or None if none has a number."""
+    counts = [watcher.least_ready for watcher in watchers if watcher.least_ready is not None]
+    return min(counts, default=None)
 
 
 def _cancel(
@@ -246,13 +265,16 @@ def _complete_another(drill: DrillContext, machine: str, targets: Targets) -> Fi
     event = schedule(drill.cluster, [machine], CODE, reboot_at)
 
     def is_draining() -> bool:
+        """Return whether the Node has Regrow's annotation about a drain."""
         node = drill.witness.nodes.get(machine)
         return node is not None and node.draining
 
     def is_restored() -> bool:
         """Return whether the Node has no change of Regrow left and gets requests again."""
         node = drill.witness.nodes.get(machine)
-        return node is not None and node.untouched and machine in targets.machines()
+        if node is None or not node.untouched:
+            return False
+        return machine in targets.machines()
 
     drained = drill.expect("closed", is_draining, within_s=SWEPT_WITHIN_S)
     complete(drill.cluster, event)

@@ -25,10 +25,13 @@ from lab.machines.fake_machines import ON_PAPER_TAG
 from lab.versions import chosen
 
 SUBNETS = {"a": "10.77.64.0/18", "b": "10.77.128.0/18"}
+"""The address blocks of the fake machines, by the last letter of the Availability Zone."""
 NAMESPACE = "crowd"
+"""The namespace of the fake pods. It is deleted together with the crowd."""
 IMAGES = 50
 """How many images a kubelet lists in its Node (kubelet configuration, nodeStatusMaxImages)."""
 _AT_ONCE = 8
+"""How many requests `_each` sends to the API server at the same time."""
 _BEAT_EVERY_S = 10.0
 """How often a kubelet renews its Lease."""
 
@@ -314,11 +317,15 @@ def _image(number: int) -> dict[str, Any]:
 
 
 def _hash(text: str) -> str:
+    """Return 64 hexadecimal digits, from which fake IDs and image digests are made."""
     return hashlib.sha256(text.encode()).hexdigest()
 
 
 def _run_pod(core: Any, machine: str, number: int) -> None:
-    """Create a pod on the machine, and report it as Running and Ready in place of a kubelet."""
+    """Create a pod on the machine, and report it as Running and Ready in place of a kubelet.
+
+    The pod is called `MACHINE-NUMBER`. It tolerates every taint, and no container really runs.
+    """
     name = f"{machine}-{number}"
     spec = {
         "nodeName": machine,

@@ -18,12 +18,23 @@ from lab.drills.losing import kill_a_worker
 from lab.drills.news import NOT_LAUNCHED
 
 JOIN_DEADLINE_S = 60
+"""The time that Regrow gives a new machine to join during this drill."""
+
 IN_A_ROW = 3
+"""The number of failed launches after which Regrow must suspend the group's launches."""
+
 STAYS_SUSPENDED_S = 15.0
+"""How long the drill waits after the suspension, before it checks that launches stay suspended."""
+
 SUSPENDED_UNTIL = "regrow:launch-suspended-until"
+"""The tag of the group that has the end of the suspension, as a time in UTC."""
+
 SUSPENDED_BECAUSE = "regrow:launch-suspended-because"
+"""The tag of the group that has the reason for the suspension."""
+
 RIGHT_PATH = "node/boot.py"
 WRONG_PATH = "node/no-such-boot.py"
+"""The path that replaces RIGHT_PATH in the user data. A boot log with it shows the fault."""
 
 
 @dataclass(frozen=True)
@@ -42,9 +53,11 @@ class GivenUp:
     @property
     def recorded(self) -> bool:
         """Whether the history has the reason and the boot log, which names the wrong path."""
-        given_up = [entry for entry in self.history if entry.get("gave_up")]
-        boot_logs = [str(entry.get("boot_log")) for entry in given_up]
-        return any(WRONG_PATH in boot_log for boot_log in boot_logs)
+        for entry in self.history:
+            boot_log = str(entry.get("boot_log"))
+            if entry.get("gave_up") and WRONG_PATH in boot_log:
+                return True
+        return False
 
     @property
     def alerted_once(self) -> bool:
@@ -165,7 +178,11 @@ def launch_what_never_joins(drill: DrillContext) -> DrillResult:
 
 
 def _await_suspension(drill: DrillContext) -> tuple[Finding, ...]:
-    """Wait until Regrow has suspended launches, and check that it does not resume them."""
+    """Wait until Regrow has suspended launches, and check that it does not resume them.
+
+    The findings come from a second check, STAYS_SUSPENDED_S after the wait. So a suspension that
+    ends at once, or a further launch, breaks a promise.
+    """
     within_s = IN_A_ROW * (JOIN_DEADLINE_S + 40.0) + drill.healed_within_s
     drill.until(lambda: judge_suspension(see_suspension(drill)), within_s=within_s)
     drill.wait(STAYS_SUSPENDED_S)

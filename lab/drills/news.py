@@ -1,6 +1,14 @@
 """Add everything that happens during a drill to its timeline.
 
-The entries are about events, passes with their steps, Nodes, certificate requests and pods.
+The entries are about events, passes with their steps, Nodes, certificate requests and pods. They
+have three sources:
+
+- The log of the simulated AWS has the events, and their deliveries to the targets of rules.
+- Regrow's table has the joins, and the history of each machine.
+- The witness reports the changes of objects in Kubernetes.
+
+Some entries reach a milestone, such as `terminated` or `ready`. Drills use the milestones for their
+findings and figures. The victim is the machine that the drill is about.
 """
 
 from __future__ import annotations
@@ -33,14 +41,19 @@ _VICTIM_MILESTONES = {
     "stopped": "stopped",
     "running": "started",
 }
+"""The milestones of the victim, by the type of an event or the new state of the instance."""
+
 _LAUNCH_MILESTONES = {
     "pending": "launched",
     LAUNCH_ACTION: "hook",
     LAUNCHED: "in_service",
     NOT_LAUNCHED: "abandoned",
 }
+"""The milestones of a new machine, by the type of an event or the new state of the instance."""
 
 _STEP_MILESTONES = {"CloseCase": "closed", "SuspendLaunch": "suspended"}
+"""The milestones that a step of Regrow reaches on any machine, by the name of the step."""
+
 _VICTIM_STEP_MILESTONES = {
     **_STEP_MILESTONES,
     "NoteDoubt": "noticed",
@@ -48,8 +61,14 @@ _VICTIM_STEP_MILESTONES = {
     "Reboot": "rebooted",
     "Replace": "replaced",
 }
+"""The milestones that a step of Regrow reaches on the victim, by the name of the step."""
 
 Query = Callable[[str], list[dict[str, Any]]]
+"""Returns the items of one partition of Regrow's table, such as `join`.
+
+The items have DynamoDB's format. For example, the sort key of an item is `item["sk"]["S"]`.
+"""
+
 Changes = Iterator[tuple[str, str | None]]
 """Descriptions of changes, each with its milestone or None."""
 
@@ -58,10 +77,12 @@ class Observed(Protocol):
     """The part of the witness that `News` needs."""
 
     @property
-    def nodes(self) -> Mapping[str, SeenNode]: ...
+    def nodes(self) -> Mapping[str, SeenNode]:
+        """The current Nodes, by name."""
 
     @property
-    def pods(self) -> Mapping[str, SeenPod]: ...
+    def pods(self) -> Mapping[str, SeenPod]:
+        """The current pods, by uid."""
 
 
 class News:
@@ -83,10 +104,15 @@ class News:
         # Skip the events before this drill.
         self._log.new()
         self._events: dict[str, dict[str, Any]] = {}
+        """The published events by their ID, which their deliveries refer to."""
         self._history_read: set[tuple[str, str]] = set()
+        """The machine and the sort key of each history entry that was already read."""
         self._join_states: dict[str, str] = {}
+        """The last known state of each join, by the sort key of its record."""
         self._old_nodes = frozenset(witness.nodes)
+        """The names of the Nodes from before the drill. Every other Node counts as new."""
         self._before = Before(0, "", "", frozenset())
+        """The state before the fault. The victim's name is empty until `about` is called."""
         self.launched: list[str] = []
         """The machines that were launched since the drill began, in the order of their launch."""
         self.published_at: dict[tuple[str, str], datetime] = {}
@@ -94,7 +120,9 @@ class News:
         self.histories: defaultdict[str, list[dict[str, Any]]] = defaultdict(list)
         """The entries of Regrow's history since the drill began, by machine."""
         self.listeners: list[Callable[[Change], None]] = []
+        """Functions that get each change after the timeline. A drill appends its own."""
         self.events_delivered = 0
+        """The number of successful deliveries of events about the victim."""
 
     def about(self, before: Before) -> None:
         """Set the machine that leaves the cluster in this drill.
@@ -183,12 +211,17 @@ class News:
         return None
 
     def _on_delivered(self, delivery: dict[str, Any]) -> None:
-        """Count and record the delivery of an event about the victim. Ignore other deliveries."""
+        """Count and record the delivery of an event about the victim. Ignore other deliveries.
+
+        `delivery` names its event only by ID. An event from before the drill is unknown here, so
+        its deliveries are also ignored. The entry names the target by the last part of its ARN.
+        """
         event = self._events.get(delivery["event_id"])
         if event is None or self._before.victim not in machines_of(event):
             return
         self.events_delivered += 1
-        target = delivery["target_arn"].rsplit(":", 1)[-1]
+        target_arn = delivery["target_arn"]
+        target = target_arn.rsplit(":", 1)[-1]
         at = datetime.fromisoformat(delivery["at"])
         what = f"{delivery['detail_type']} -> {target}"
         self._timeline.add(at, "event", what, milestone="event")
@@ -207,16 +240,25 @@ class News:
             if machine not in self.launched or before == state:
                 continue
             self._join_states[key] = state
-            has_token = state == "issued" or "secret_uid" in item
-            if has_token and before in (None, "minting"):
-                issued_at = datetime.fromisoformat(item["issued_at"]["S"])
-                self._timeline.add(issued_at, "join", f"{machine} issued", milestone="minted")
-            if state != "issued":
-                what = f"{machine} {state}"
-                if "ended_because" in item:
-                    reason = item["ended_because"]["S"]
-                    what += f": {reason}"
-                self._timeline.note(what, source="join")
+            self._on_join(machine, item, before)
+
+    def _on_join(self, machine: str, item: dict[str, Any], before: str | None) -> None:
+        """Add the new state of a join to the timeline.
+
+        `item` is the join record. `before` is its state at the last read, or None for a new record.
+        A record with `secret_uid` has had a token, even if no read saw the state `issued`.
+        """
+        state = item["state"]["S"]
+        has_token = state == "issued" or "secret_uid" in item
+        if has_token and before in (None, "minting"):
+            issued_at = datetime.fromisoformat(item["issued_at"]["S"])
+            self._timeline.add(issued_at, "join", f"{machine} issued", milestone="minted")
+        if state != "issued":
+            what = f"{machine} {state}"
+            if "ended_because" in item:
+                reason = item["ended_because"]["S"]
+                what += f": {reason}"
+            self._timeline.note(what, source="join")
 
     def _read_history(self, machine: str, began_at: datetime) -> None:
         """Add the new entries of a machine's history to `histories` and to the timeline.
@@ -234,16 +276,29 @@ class News:
             entry = json.loads(item["entry"]["S"])
             dated_entry = {"at": key, **entry}
             self.histories[machine].append(dated_entry)
-            for step in entry.get("steps", ()):
-                self._on_step(machine, step)
-            if "gave_up" in entry:
-                what = f"{machine} given up: {entry['gave_up']}"
-                self._timeline.add(at, "pass", what)
-            if "verdict" in entry:
-                what = f"{machine} {entry['verdict']} ({entry['reason']})"
-                if entry.get("then"):
-                    what += f", then: {entry['then']}"
-                self._timeline.add(at, "pass", what)
+            self._on_history_entry(machine, at, entry)
+
+    def _on_history_entry(self, machine: str, at: datetime, entry: dict[str, Any]) -> None:
+        """Add one entry of a machine's history to the timeline.
+
+        Each of these keys is optional:
+
+        - `steps` has Regrow's steps. Each step has its own time, which is used in place of `at`.
+        - `gave_up` says that Regrow gave up.
+        - `verdict` comes with a `reason`, and sometimes with `then`.
+        """
+        for step in entry.get("steps", ()):
+            self._on_step(machine, step)
+        if "gave_up" in entry:
+            what = f"{machine} given up: {entry['gave_up']}"
+            self._timeline.add(at, "pass", what)
+        if "verdict" in entry:
+            verdict = entry["verdict"]
+            reason = entry["reason"]
+            what = f"{machine} {verdict} ({reason})"
+            if entry.get("then"):
+                what += f", then: {entry['then']}"
+            self._timeline.add(at, "pass", what)
 
     def _on_step(self, machine: str, step: dict[str, str]) -> None:
         """Add a step of Regrow to the timeline. Repair steps are milestones only for the victim."""
@@ -295,6 +350,13 @@ class News:
         was_evicted = before and before.evicted
         if pod.node == victim and pod.evicted and not was_evicted:
             self._timeline.add(at, "pods", f"{pod.name} is evicted", milestone="evicted")
+        self._check_pod_milestones(victim, at)
+
+    def _check_pod_milestones(self, victim: str, at: datetime) -> None:
+        """Add `drained` and `pods_ready` to the timeline, if the current pods first reach them.
+
+        `at` is the time of the change that caused this check. It becomes the milestone's time.
+        """
         milestones = self._timeline.milestones
         pods = self._witness.pods
         nodes_with_pods = {other.node for other in pods.values() if not other.finished}
@@ -369,5 +431,7 @@ def steps_of(history: Sequence[Mapping[str, Any]]) -> tuple[str, ...]:
     `history` is a value of `News.histories`. Example of a result:
     `("NoteDoubt", "RestartService")`.
     """
-    steps = [step for entry in history for step in entry.get("steps", ())]
+    steps: list[Mapping[str, str]] = []
+    for entry in history:
+        steps += entry.get("steps", ())
     return tuple(step["step"] for step in steps)

@@ -29,6 +29,7 @@ class Watcher:
     least_ready: int | None = None
     first_ended_at: datetime | None = None
     _ready: set[str] = field(default_factory=set)
+    """The uids of the budget's pods that are Ready now."""
 
     def begin(self, pods: Iterable[SeenPod]) -> None:
         """Remember which pods of the budget are Ready before the first change."""
@@ -66,7 +67,11 @@ class Watcher:
 
 
 def watch(drill: DrillContext, machine: str) -> Watcher:
-    """Watch the pods of this machine from now on."""
+    """Watch the pods of this machine from now on.
+
+    Call this before the fault. The threads of the witness update the returned watcher until the
+    drill ends.
+    """
     watcher = Watcher(machine)
     watcher.begin(drill.witness.pods.values())
     drill.news.listeners.append(watcher.on_change)

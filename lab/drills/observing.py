@@ -20,8 +20,10 @@ _STEPS_OF_INSTALL = (
     "] verified: ",
     "] tags",
 )
+"""Lines of progress of `regrow install`. The drill kills the command after each of them."""
+
 _STEPS_OF_UNINSTALL = ("] deleting stack", "] chalice: Deleting", "] rights in the cluster deleted")
-"""Lines of progress. The drill kills the command after each of them."""
+"""Lines of progress of `regrow uninstall`, which the drill uses in the same way."""
 
 
 def observe_only(drill: ExistingDrill) -> None:
@@ -89,6 +91,7 @@ def _expect_step(drill: ExistingDrill, machine: str, step: str, words: str) -> N
     """
 
     def is_recorded() -> bool:
+        """Read the machine's history again, and return whether any observation has the step."""
         history_json = drill.regrow("history", machine, "-o", "json")
         report = json.loads(history_json)
         return any(step in observation["steps"] for observation in report["observed"])

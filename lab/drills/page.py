@@ -29,21 +29,21 @@ _SUMMARY = (
 def drill_page(record: Mapping[str, Any]) -> Page:
     """Return the page of a record that `run` has made.
 
-    The summary and the phases leave out the milestones that the drill has not reached.
+    The summary and the phases leave out the milestones that the drill has not reached. The page
+    needs these keys of the record:
+
+    - `drill` and `machine` make the title.
+    - `healed` and `milestones` make the summary. The phases also come from `milestones`.
+    - `timeline`, `findings` and `alerts` become the events, the checks and the alerts.
     """
-    result = "The cluster healed." if record["healed"] else "The cluster did not heal."
     reached = record["milestones"]
-    times = []
-    for name, what in _SUMMARY:
-        if name in reached:
-            times.append(f"{what} after {reached[name]:.0f} s.")
+    summary = _summary(reached, healed=record["healed"])
     events = [Event(entry["s"], entry["who"], entry["what"]) for entry in record["timeline"]]
     checks = [
         (finding["promise"], finding["kept"], finding["seen"]) for finding in record["findings"]
     ]
     alerts = [(alert["subject"], alert["text"]) for alert in record["alerts"]]
     title = f"Drill {record['drill']}: {record['machine']}"
-    summary = " ".join([result, *times])
     return Page(
         title=title,
         summary=summary,
@@ -53,6 +53,20 @@ def drill_page(record: Mapping[str, Any]) -> Page:
         checks=tuple(checks),
         alerts=tuple(alerts),
     )
+
+
+def _summary(milestones: Mapping[str, float], *, healed: bool) -> str:
+    """Return the result of the drill, and a sentence for each main milestone that was reached.
+
+    Example: `The cluster healed. The machine was terminated after 2 s.`
+    """
+    result = "The cluster healed." if healed else "The cluster did not heal."
+    sentences = [result]
+    for name, what in _SUMMARY:
+        if name in milestones:
+            after_s = milestones[name]
+            sentences.append(f"{what} after {after_s:.0f} s.")
+    return " ".join(sentences)
 
 
 def _phases(milestones: Mapping[str, float]) -> Iterator[Phase]:

@@ -25,7 +25,10 @@ At least one more sweep runs in this time. It must change nothing and send no ot
 """
 
 QUORUM_LOST = "etcd-quorum-lost"
+"""The name of the only alert that Regrow may send in this drill."""
+
 RUN_BOOK = "regrow runbook etcd"
+"""The command that this alert must name."""
 
 
 @dataclass(frozen=True)
@@ -79,7 +82,11 @@ def judge_lost(lost: Lost) -> tuple[Finding, ...]:
 
 
 def _hooks_wait(lost: Lost) -> bool:
-    """Return whether all killed machines and all replacements still wait in their hooks."""
+    """Return whether all killed machines and all replacements still wait in their hooks.
+
+    A replacement is any machine in the group that is neither the survivor nor a killed machine. The
+    group need not have a replacement. A killed machine that has left the group gives False.
+    """
     killed = {lost.group.get(machine) for machine in lost.lost}
     replacements = lost.group.keys() - {lost.survivor, *lost.lost}
     if killed != {"Terminating:Wait"}:
@@ -99,9 +106,16 @@ def lose_the_quorum(drill: DrillContext) -> DrillResult:
         victims = planes.followers()[:2]
         survivor = next(member.name for member in before.voters if member.name not in victims)
         planes.kill(victims)
+
+        def is_alerted() -> bool:
+            """Return whether etcd gives no answer and the alert about the quorum has arrived."""
+            if etcd.last is not None:
+                return False
+            return bool(drill.alerts.heard(name=QUORUM_LOST))
+
         drill.expect(
             "etcd has stopped answering, and the operator got an alert",
-            lambda: etcd.last is None and bool(drill.alerts.heard(name=QUORUM_LOST)),
+            is_alerted,
             within_s=ALERTED_WITHIN_S,
         )
         drill.wait(WATCHED_S)

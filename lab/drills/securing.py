@@ -17,7 +17,13 @@ from lab.drills.findings import Finding
 from lab.drills.stolen_token import run_in
 
 _CHANGE = "aws ec2 create-launch-template-version"
-_OLD_VERSION, _NEWEST_VERSION = "1", "$Latest"
+"""The start of the command that `regrow secure-joins` prints for the new user data."""
+
+_OLD_VERSION = "1"
+"""The version of the workers' launch template from before the change."""
+
+_NEWEST_VERSION = "$Latest"
+"""The version with the user data that `regrow secure-joins` has printed."""
 
 
 def secure_the_joins(drill: ExistingDrill) -> None:
@@ -44,13 +50,7 @@ def secure_the_joins(drill: ExistingDrill) -> None:
     _use_version(drill, _NEWEST_VERSION)
     drill.regrow("secure-joins", plain.GROUP, "--yes")
 
-    status = _status_with_old_token()
-    is_accepted = status != 401
-    drill.findings.append(Finding("kubeadm's token is accepted", is_accepted, f"{status}"))
-    drill.regrow("secure-joins", "--finish", "--yes")
-    drill.check(
-        "kubeadm's token is refused after --finish", lambda: _status_with_old_token() == 401
-    )
+    _finish(drill)
     _replace_a_worker(drill, "after --finish")
 
     refusal = drill.regrow("uninstall", "--yes", may_fail=True)
@@ -64,6 +64,20 @@ def secure_the_joins(drill: ExistingDrill) -> None:
     for _ in drill.workers():
         _replace_a_worker(drill, "after the undo of --finish")
     uninstall(drill)
+
+
+def _finish(drill: ExistingDrill) -> None:
+    """Run `regrow secure-joins --finish`. Add findings about kubeadm's token before and after it.
+
+    Only the status 401 means that the token is refused. Any other status counts as accepted.
+    """
+    status = _status_with_old_token()
+    is_accepted = status != 401
+    drill.findings.append(Finding("kubeadm's token is accepted", is_accepted, f"{status}"))
+    drill.regrow("secure-joins", "--finish", "--yes")
+    drill.check(
+        "kubeadm's token is refused after --finish", lambda: _status_with_old_token() == 401
+    )
 
 
 def _open_kubeadms_way_in(drill: ExistingDrill) -> None:

@@ -34,12 +34,18 @@ EMPTY_WITHIN_S = 100.0
 """The time limit until all machines are empty: two minutes of notice, less a margin."""
 
 SPOT = {"InstanceMarketOptions": {"MarketType": "spot"}}
+"""The settings of a launch template that make its instances Spot instances."""
+
 _FUNCTIONS = ("intake", "remediate")
+"""The short names of the Lambda functions whose invocations the drill counts."""
 
 
 @dataclass(frozen=True)
 class Storm:
-    """When EC2 announced each interruption, and when the witness saw each Node cordoned."""
+    """When EC2 announced each interruption, and when the witness saw each Node cordoned.
+
+    Both mappings have the instance ID as their key. A machine is missing until its time is known.
+    """
 
     warned_at: Mapping[str, datetime]
     cordoned_at: Mapping[str, datetime]
@@ -51,8 +57,11 @@ class Storm:
         A machine is left out until both of its times are known.
         """
         machines = self.warned_at.keys() & self.cordoned_at.keys()
-        waits = [self.cordoned_at[machine] - self.warned_at[machine] for machine in machines]
-        return sorted(wait.total_seconds() for wait in waits)
+        waits_s = []
+        for machine in machines:
+            wait = self.cordoned_at[machine] - self.warned_at[machine]
+            waits_s.append(wait.total_seconds())
+        return sorted(waits_s)
 
 
 def judge_storm(storm: Storm, machines: int, pods_left: int) -> tuple[Finding, ...]:
@@ -65,7 +74,9 @@ def judge_storm(storm: Storm, machines: int, pods_left: int) -> tuple[Finding, .
     p50_s = percentile(waits_s, 50)
     p99_s = percentile(waits_s, 99)
     in_time = all_seen and p99_s is not None and p99_s <= CORDONED_WITHIN_S
-    percentiles = f"p50 {p50_s:.1f} s, p99 {p99_s:.1f} s" if waits_s else "none yet"
+    percentiles = "none yet"
+    if waits_s:
+        percentiles = f"p50 {p50_s:.1f} s, p99 {p99_s:.1f} s"
     return (
         Finding(
             "every machine was announced and is cordoned", all_seen, f"{len(waits_s)} of {machines}"
@@ -109,32 +120,46 @@ def interrupt_many(drill: DrillContext, machines: int = MACHINES) -> DrillResult
 
         def storm() -> Storm:
             """Return the warnings and the cordons that have been seen so far."""
-            published_at = drill.news.published_at.items()
-            warned_at = {machine: at for (machine, what), at in published_at if what == WARNING}
+            warned_at = {}
+            for (machine, what), at in drill.news.published_at.items():
+                if what == WARNING:
+                    warned_at[machine] = at
             return Storm(warned_at, cordoned_at)
 
         findings = drill.until(
             lambda: judge_storm(storm(), machines, _pods_left(workers)), within_s=EMPTY_WITHIN_S
         )
-        waits_s = storm().waits_s
-        longest_wait_s = waits_s[-1] if waits_s else None
-        figures: dict[str, float | None] = {
-            "warned_to_cordoned_p50_s": percentile(waits_s, 50),
-            "warned_to_cordoned_p99_s": percentile(waits_s, 99),
-            "warned_to_cordoned_most_s": longest_wait_s,
-        }
+        figures = _cordon_figures(storm().waits_s)
         for name, size in log_sizes.items():
             runs = _invocations(cluster, name, size)
             drill.show(
                 f"{name}: {runs.count} invocations, {runs.cold} cold, {runs.at_once} at once"
             )
-            figures |= {
-                f"{name}_invocations": float(runs.count),
-                f"{name}_cold": float(runs.cold),
-                f"{name}_at_once": float(runs.at_once),
-                f"{name}_slowest_ms": float(runs.slowest_ms),
-            }
+            figures |= _invocation_figures(name, runs)
     return DrillResult(f"{machines} Spot machines", findings, figures)
+
+
+def _cordon_figures(waits_s: Sequence[float]) -> dict[str, float | None]:
+    """Return the median, the 99th percentile and the longest time from a warning to its cordon.
+
+    `waits_s` must be in ascending order. If it is empty, all figures are None.
+    """
+    longest_wait_s = waits_s[-1] if waits_s else None
+    return {
+        "warned_to_cordoned_p50_s": percentile(waits_s, 50),
+        "warned_to_cordoned_p99_s": percentile(waits_s, 99),
+        "warned_to_cordoned_most_s": longest_wait_s,
+    }
+
+
+def _invocation_figures(function: str, runs: Invocations) -> dict[str, float | None]:
+    """Return the figures of a function's invocations, with names such as `intake_cold`."""
+    return {
+        f"{function}_invocations": float(runs.count),
+        f"{function}_cold": float(runs.cold),
+        f"{function}_at_once": float(runs.at_once),
+        f"{function}_slowest_ms": float(runs.slowest_ms),
+    }
 
 
 @contextmanager
@@ -148,6 +173,7 @@ def spot_crowd(cluster: Cluster, machines: int) -> Iterator[tuple[Crowd, Callabl
     rules = all_rules(cluster)
 
     def enable_rules() -> None:
+        """Let events reach Regrow again, until the block ends."""
         for rule in rules:
             events.enable_rule(Name=rule)
 
@@ -180,6 +206,7 @@ def _record_cordons(cordoned_at: dict[str, datetime]) -> Callable[[Change], None
     """Return a listener that records when the witness first saw each Node cordoned."""
 
     def on_change(change: Change) -> None:
+        """Keep the time of this change if it is the first that shows a Node as cordoned."""
         if isinstance(change.after, SeenNode) and change.after.unschedulable:
             cordoned_at.setdefault(change.after.name, change.at)
 
@@ -207,9 +234,14 @@ def _log(cluster: Cluster, function: str) -> Path:
 
 
 def _log_size(cluster: Cluster, function: str) -> int:
-    """Return the size of the function's log in bytes, or 0 if there is no log yet."""
+    """Return the size of the function's log in bytes, or 0 if there is no log yet.
+
+    Pass this size to `_invocations` later, to leave out the invocations before this moment.
+    """
     log = _log(cluster, function)
-    return log.stat().st_size if log.exists() else 0
+    if not log.exists():
+        return 0
+    return log.stat().st_size
 
 
 def _invocations(cluster: Cluster, function: str, since: int) -> Invocations:

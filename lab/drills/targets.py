@@ -15,11 +15,15 @@ from typing import Any
 from lab.cluster import Cluster
 
 _CHECK_EVERY_S = 0.1
+"""The pause between two checks of `deregistrations`. It limits how exact the recorded times are."""
 
 
 @dataclass(frozen=True)
 class Targets:
-    """A target group of Elastic Load Balancing."""
+    """A target group of Elastic Load Balancing.
+
+    `client` is the boto3 client `elbv2`. Each method asks AWS again, so drills can poll with it.
+    """
 
     client: Any
     arn: str
@@ -36,7 +40,11 @@ class Targets:
         """
         described = self.client.describe_target_health(TargetGroupArn=self.arn)
         targets = described["TargetHealthDescriptions"]
-        return {target["Target"]["Id"]: target["TargetHealth"]["State"] for target in targets}
+        states = {}
+        for target in targets:
+            machine = target["Target"]["Id"]
+            states[machine] = target["TargetHealth"]["State"]
+        return states
 
 
 def api_targets(cluster: Cluster) -> Targets:

@@ -29,16 +29,23 @@ from lab.drills.volume_setup import VOLUME, ledger, storage_driver, writer_of
 from lab.drills.witness import Change, SeenNode, SeenPod
 from lab.paths import WorldError
 
-RESTART, REBOOT, REPLACE = "RestartService", "Reboot", "Replace"
+RESTART = "RestartService"
+REBOOT = "Reboot"
+REPLACE = "Replace"
 REPAIR_STEPS = (RESTART, REBOOT, REPLACE)
 """All repair steps, with their names in the history of a machine."""
 
 TAG = "regrow:"
+"""The prefix of the tags that set Regrow's policy for an Auto Scaling group."""
+
 SOON = {"impaired-after": "5", "silent-after": "25"}
+"""Tags for `policy` that shorten the time until Regrow treats a machine as unhealthy."""
+
 SHORT_PAUSES = "restart=5 reboot=8 replace"
 """A repair sequence with short pauses. The pause after the reboot is just longer than a reboot."""
 
 LEASES = "kube-node-lease"
+"""The namespace of the kubelets' Leases. Each Lease has the name of its Node."""
 
 
 @contextmanager
@@ -54,7 +61,11 @@ def policy(cluster: Cluster, wanted: Mapping[str, str], *, group: str = "") -> I
     group = group or cluster.worker_group
     tags = {f"{TAG}{name}": value for name, value in wanted.items()}
     group_tags = cluster.group(group)["Tags"]
-    before = {tag["Key"]: tag["Value"] for tag in group_tags if tag["Key"] in tags}
+    before = {}
+    for tag in group_tags:
+        key = tag["Key"]
+        if key in tags:
+            before[key] = tag["Value"]
     new_keys = tags.keys() - before.keys()
     new = dict.fromkeys(new_keys, "")
 
@@ -166,12 +177,18 @@ def judge_replaced(replaced: Replaced, repair_steps: Sequence[str]) -> tuple[Fin
 
 
 def lose_a_host(drill: DrillContext) -> DrillResult:
-    """Let the host of a worker die. Only EC2's status checks show that."""
+    """Let the host of a worker die. Only EC2's status checks show that.
+
+    Regrow must replace the machine without trying a restart or a reboot first.
+    """
     return _fail(drill, host_dies, "the host of {} dies", SOON, (REPLACE,))
 
 
 def cut_off_a_worker(drill: DrillContext) -> DrillResult:
-    """Disconnect a worker from the network. It continues to run, and restarts do not help."""
+    """Disconnect a worker from the network. It continues to run, and restarts do not help.
+
+    Regrow must take all three repair steps in their order: restart, reboot and replace.
+    """
     tags = {**SOON, "ladder-impaired": SHORT_PAUSES, "ladder-silent": SHORT_PAUSES}
     return _fail(drill, network_fails, "the network of {} fails", tags, REPAIR_STEPS)
 
@@ -242,14 +259,24 @@ def _fail(
             host_is_mended(cluster, victim)
     reached = drill.timeline.milestone_seconds()
     figures = {
-        "failed_to_noticed_s": reached.get("noticed"),
-        "failed_to_replaced_s": reached.get("replaced"),
-        "failed_to_pods_ready_s": reached.get("pods_ready"),
-        "failed_to_closed_s": reached.get("closed"),
+        **_repair_figures(reached),
         "not_written_s": silence_s(lines),
         **drill.approval_figures(),
     }
     return DrillResult(victim, findings, figures)
+
+
+def _repair_figures(reached: Mapping[str, float]) -> dict[str, float | None]:
+    """Return the seconds from the fault to each stage of a replacement.
+
+    `reached` has the seconds of the milestones. A figure is None if its milestone is missing.
+    """
+    return {
+        "failed_to_noticed_s": reached.get("noticed"),
+        "failed_to_replaced_s": reached.get("replaced"),
+        "failed_to_pods_ready_s": reached.get("pods_ready"),
+        "failed_to_closed_s": reached.get("closed"),
+    }
 
 
 @dataclass(frozen=True)

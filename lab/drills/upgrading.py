@@ -50,6 +50,7 @@ def upgrade(drill: DrillContext) -> DrillResult:
             members, _ = cluster.members()
 
         def go_back() -> None:
+            """Deploy the released version over this checkout's version."""
             drill.show(f"going back to {RELEASED}")
             _deploy(cluster, released)
 
@@ -97,7 +98,9 @@ def workers_image(
 ) -> Iterator[Callable[[], None]]:
     """Register a machine image with these tags, and deregister it at the end.
 
-    The yielded function makes the workers' group use this image for new machines.
+    The yielded function makes the workers' group use this image for new machines. The group keeps
+    its old image until this function is called. The end of the block does not change the group
+    back.
     """
     ec2 = cluster.client("ec2")
     image = ec2.register_image(Name=name)["ImageId"]
@@ -137,8 +140,11 @@ def _lose(
         "its case was open when the version changed", is_open, "open" if is_open else "closed"
     )
     healed = drill.until(lambda: drill.judge_healed(before), within_s=drill.healed_within_s)
-    findings = (survived, *healed)
-    return tuple(replace(finding, promise=f"{when}: {finding.promise}") for finding in findings)
+    findings = []
+    for finding in (survived, *healed):
+        promise = f"{when}: {finding.promise}"
+        findings.append(replace(finding, promise=promise))
+    return tuple(findings)
 
 
 def _launched_last(cluster: Cluster, machines: list[str]) -> str:

@@ -21,12 +21,16 @@ from lab.progress import Progress
 from lab.versions import UPGRADED_TO
 
 _UNSEEN_APPROVAL = "kubeadm:node-autoapprove-bootstrap"
+"""The ClusterRoleBinding that the drill deletes after the upgrade of the control plane."""
+
 _NOT_IN_A_LOCAL_CLUSTER = (
     "SystemVerification",
     "CoreDNSUnsupportedPlugins",
     "CoreDNSMigration",
     "CreateJob",
 )
+"""The preflight checks whose errors `kubeadm upgrade apply` ignores in this drill."""
+
 _INSTALL = f"""
 cat > /var/lib/kube-upgraded
 chmod 755 /var/lib/kube-upgraded
@@ -100,7 +104,10 @@ def _upgrade(cluster: Cluster, machine: str, programs: Path) -> None:
 
 
 def _run(cluster: Cluster, machine: str, script: str, file: Path = Path("/dev/null")) -> None:
-    """Run the script as root in the machine, with the file as its standard input."""
+    """Run the script as root in the machine, with the file as its standard input.
+
+    The script stops at its first failing command. Then raise WorldError with the script's output.
+    """
     command = cluster.world.machine_command(machine, ["sh", "-ec", script])
     with file.open("rb") as stdin:
         done = subprocess.run(command, stdin=stdin, capture_output=True, text=True, check=False)
@@ -117,7 +124,9 @@ def _versions(cluster: Cluster) -> dict[str, str]:
     """
     output = cluster.kubectl("get", "nodes", "-o", "json", check=False)
     nodes = json.loads(output or "{}")
-    return {
-        node["metadata"]["name"]: node["status"]["nodeInfo"]["kubeletVersion"]
-        for node in nodes.get("items", ())
-    }
+    versions = {}
+    for node in nodes.get("items", ()):
+        name = node["metadata"]["name"]
+        node_info = node["status"]["nodeInfo"]
+        versions[name] = node_info["kubeletVersion"]
+    return versions

@@ -70,7 +70,11 @@ class VolumeMoves:
 
 
 def lose_a_volumes_machine(drill: DrillContext) -> DrillResult:
-    """Terminate the machine on which the pod with the volume runs."""
+    """Terminate the machine on which the pod with the volume runs.
+
+    The drill installs the storage driver and the StatefulSet, and removes both at the end. It waits
+    until the cluster has healed and a new pod continues to write to the volume.
+    """
     cluster = drill.cluster
     with storage_driver(cluster), ledger(cluster) as volume:
         writer, victim = writer_of(cluster)
@@ -106,15 +110,22 @@ def lose_a_volumes_machine(drill: DrillContext) -> DrillResult:
 
         findings = drill.until(judge_all, within_s=drill.healed_within_s)
         lines = volume.lines()
-    between = drill.timeline.between
-    reached = drill.timeline.milestone_seconds()
-    figures = {
+    return DrillResult(victim, findings, _figures(drill.timeline, lines))
+
+
+def _figures(timeline: Timeline, lines: Sequence[Line]) -> dict[str, float | None]:
+    """Return how long the move of the volume took, for the record of the drill.
+
+    `not_written_s` is the outage that the application had: the longest pause between two lines.
+    The other figures come from the timeline, and are None if a milestone was not reached.
+    """
+    reached = timeline.milestone_seconds()
+    return {
         "dead_to_attached_elsewhere_s": reached.get("attached_elsewhere"),
-        "detached_to_attached_elsewhere_s": between("detached", "attached_elsewhere"),
+        "detached_to_attached_elsewhere_s": timeline.between("detached", "attached_elsewhere"),
         "not_written_s": silence_s(lines),
         "killed_to_closed_s": reached.get("closed"),
     }
-    return DrillResult(victim, findings, figures)
 
 
 def ready_writer(drill: DrillContext) -> str | None:
@@ -149,10 +160,7 @@ def judge_lines(lines: Sequence[Line], *, first: str, second: str | None) -> tup
     """
     writers = [line.writer for line in lines]
     turns = [writer for writer, _ in groupby(writers)]
-    numbers = [line.number for line in lines]
-    times = [line.at_ns for line in lines]
-    expected_numbers = list(range(1, len(lines) + 1))
-    in_sequence = numbers == expected_numbers and times == sorted(times)
+    in_sequence = _is_in_sequence(lines)
     no_writer_returned = len(turns) == len(set(turns))
     in_turn = in_sequence and no_writer_returned
     if in_turn:
@@ -169,6 +177,15 @@ def judge_lines(lines: Sequence[Line], *, first: str, second: str | None) -> tup
             f"{len(turns)} writers",
         ),
     )
+
+
+def _is_in_sequence(lines: Sequence[Line]) -> bool:
+    """Return whether the lines have the numbers 1, 2, 3 and so on, and time never goes back."""
+    for expected_number, line in enumerate(lines, start=1):
+        if line.number != expected_number:
+            return False
+    times = [line.at_ns for line in lines]
+    return times == sorted(times)
 
 
 def silence_s(lines: Sequence[Line]) -> float | None:

@@ -17,15 +17,20 @@ from lab.cluster import API_ADDRESS, Cluster, wait_for
 from lab.progress import Progress
 
 DRIVER = Path(__file__).with_name("volume_driver.yaml")
+"""The template of the driver's manifest. `storage_driver` fills in `API_ADDRESS`."""
 WRITER = Path(__file__).with_name("volume_writer.yaml")
+"""The manifest of the StatefulSet that writes to the volume."""
 DRIVER_NAME = "volumes.regrow.dev"
+"""The name under which the CSINode of a worker lists the driver."""
 CONTROLLER = "deployment/regrow-volumes-controller"
 _DRIVER_APPS = ("regrow-volumes-controller", "regrow-volumes-node")
+"""The values of the label `app` on the driver's pods."""
 APP = "ledger"
 VOLUME = "ledger-0"
 """The name of the volume, of its PersistentVolume and of its pod."""
 _READY_WITHIN_S = 180
 _PUT_BACK_WITHIN_S = 180.0
+"""How long the cleanup waits for the detachment of the volume."""
 
 
 @dataclass(frozen=True)
@@ -39,7 +44,11 @@ class Line:
 
 @dataclass(frozen=True)
 class Ledger:
-    """The volume, read directly from the storage and not through the cluster."""
+    """The volume, read directly from the storage and not through the cluster.
+
+    `directory` is the volume's directory. The pod writes to its file `data/lines`. Its symbolic
+    link `attached-to` has the name of a machine while the volume is attached.
+    """
 
     directory: Path
 
@@ -55,7 +64,9 @@ class Ledger:
     def attached_to(self) -> str | None:
         """Return the machine to which the volume is attached according to the storage, or None."""
         link = self.directory / "attached-to"
-        return str(link.readlink()) if link.is_symlink() else None
+        if not link.is_symlink():
+            return None
+        return str(link.readlink())
 
 
 @contextmanager
@@ -142,9 +153,10 @@ def _known_everywhere(cluster: Cluster) -> bool:
     """Return whether the kubelet of every worker knows the storage driver."""
     template = "{range .items[*]}{.metadata.name} {.spec.drivers[*].name}{'\\n'}{end}"
     output = cluster.kubectl("get", "csinodes", "-o", f"jsonpath={template}")
-    lines = output.splitlines()
-    rows = map(str.split, lines)
-    drivers = {node: names for node, *names in rows}
+    drivers = {}
+    for line in output.splitlines():
+        node, *names = line.split()
+        drivers[node] = names
     members, _ = cluster.members()
     return all(DRIVER_NAME in drivers.get(machine, ()) for machine in members)
 

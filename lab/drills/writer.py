@@ -26,9 +26,13 @@ from lab.cluster import Cluster
 from lab.drills.findings import Finding
 
 NAME = "regrow-writer"
+"""The name of the ConfigMap. Its key `number` has the last written value."""
 EVERY_S = 0.2
+"""The time from the start of one write to the start of the next, unless a write takes longer."""
 TIMEOUT_S = 2.0
+"""The time limit of one request, including the connection and the TLS handshake."""
 READ_WITHIN_S = 60.0
+"""How long the writer tries to read the number back after the last write."""
 LONGEST_GAP_S = 12.0
 """The longest time without a successful write that Regrow's promises allow."""
 
@@ -74,8 +78,11 @@ class Writes:
 
     def failures(self) -> dict[str, int]:
         """Return how often each kind of failure happened, the most frequent first."""
-        failures = [attempt.failure for attempt in self.attempts if attempt.failure is not None]
-        return dict(Counter(failures).most_common())
+        counts: Counter[str] = Counter()
+        for attempt in self.attempts:
+            if attempt.failure is not None:
+                counts[attempt.failure] += 1
+        return dict(counts.most_common())
 
     def longest_gap_s(self) -> float | None:
         """Return the longest time without a confirmed write, or None if there was no attempt.
@@ -125,7 +132,11 @@ def _judge_loss(confirmed: int | None, read: int | None) -> Finding:
 
 
 def _judge_gap(writes: Writes, at_most_s: float) -> Finding:
-    """Return a finding that the time without a confirmed write never exceeded `at_most_s`."""
+    """Return a finding that the time without a confirmed write never exceeded `at_most_s`.
+
+    The promise is also broken if no write was confirmed at all. Example of the text in `seen`: `4.2
+    s; 2 of 300 failed: 2 x TimeoutError`.
+    """
     gap_s = writes.longest_gap_s()
     counted = [f"{count} x {failure}" for failure, count in writes.failures().items()]
     failures = ", ".join(counted)
@@ -211,6 +222,7 @@ class Writer:
     _over: threading.Event = field(default_factory=threading.Event)
 
     def start(self) -> None:
+        """Begin to write in the background. Call this once, before `end()`."""
         self._thread = threading.Thread(target=self._write_repeatedly, name="writer", daemon=True)
         self._thread.start()
 
@@ -295,4 +307,6 @@ def _remaining_s(deadline: float) -> float:
 def _kind_of(error: Exception) -> str:
     """Return a short name for the kind of failure, because the full texts always differ."""
     text = str(error)
-    return text if text.startswith("HTTP ") else type(error).__name__
+    if text.startswith("HTTP "):
+        return text
+    return type(error).__name__
