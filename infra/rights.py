@@ -16,11 +16,15 @@ from infra.deployment.template_files import resources
 
 CHECKOUT = Path(__file__).resolve().parents[1]
 PAGE = CHECKOUT / "docs" / "rights.md"
+"""`main` overwrites this file, so edits by hand are lost."""
 _INFRA = CHECKOUT / "infra"
 _KUBERNETES = _INFRA / "kubernetes"
 TEMPLATES = sorted(_INFRA.glob("*/template.yaml"))
+"""The CloudFormation templates whose IAM roles and managed policies the page shows."""
 MANIFESTS = sorted(_KUBERNETES.glob("*.yaml"))
+"""The roles and bindings that the page's first table for the cluster shows."""
 INSTALLED = sorted(_KUBERNETES.glob("installed/*.yaml"))
+"""The additional rights on a cluster that Regrow did not make. They get a table of their own."""
 _OF_ALL_ARNS = ("arn:${AWS::Partition}:", "${AWS::Region}:${AWS::AccountId}:")
 """The page leaves out these parts of ARNs, so that its tables stay narrow."""
 _HEAD = """# Permissions
@@ -43,6 +47,19 @@ _INSTALLED = (
     "`approve`. Each account has the rights above, and these:"
 )
 
+Statement = dict[str, Any]
+"""One statement of an IAM policy, as a template has it.
+
+The page shows its `Effect`, its `Action` or `NotAction`, its `Resource` and any `Condition`.
+"""
+Manifest = dict[str, Any]
+"""One Kubernetes object, such as a Role or a RoleBinding."""
+RulesByRole = dict[tuple[str, str, str], Any]
+"""The RBAC rules of each role.
+
+A key has the role's kind, name and namespace. The namespace of a ClusterRole is an empty text.
+"""
+
 
 def page() -> str:
     """Return the whole page as Markdown.
@@ -52,20 +69,29 @@ def page() -> str:
     """
     lines = [_HEAD, "## In AWS: a role for each function and each kind of machine", ""]
     for name, statements in sorted(of_roles()):
-        lines += [f"### {name}", "", "| | actions | on | if |", "|---|---|---|---|"]
-        lines += map(_row, statements)
-        lines.append("")
+        lines += _policy_section(name, statements)
     lines += ["## In the cluster", "", _NARROWED, ""]
-    table_head = ["| who | may | what | where |", "|---|---|---|---|"]
-    lines += table_head
-    lines += _cluster_rows(MANIFESTS)
+    lines += _cluster_table(MANIFESTS)
     lines += ["", _INSTALLED, ""]
-    lines += table_head
-    lines += _cluster_rows(INSTALLED)
+    lines += _cluster_table(INSTALLED)
     return "\n".join(lines) + "\n"
 
 
-def of_roles(templates: Iterable[Path] = TEMPLATES) -> Iterator[tuple[str, list[dict[str, Any]]]]:
+def _policy_section(heading: str, statements: Iterable[Statement]) -> list[str]:
+    """Return the lines for one IAM role or managed policy: a heading, a table and an empty line."""
+    lines = [f"### {heading}", "", "| | actions | on | if |", "|---|---|---|---|"]
+    lines += map(_row, statements)
+    lines.append("")
+    return lines
+
+
+def _cluster_table(manifests: Iterable[Path]) -> list[str]:
+    """Return the lines of the table that shows who may do what, according to these files."""
+    head = ["| who | may | what | where |", "|---|---|---|---|"]
+    return [*head, *_cluster_rows(manifests)]
+
+
+def of_roles(templates: Iterable[Path] = TEMPLATES) -> Iterator[tuple[str, list[Statement]]]:
     """Yield the heading and the statements of each role and each managed policy.
 
     The heading has the name in IAM, where CLUSTER stands for the cluster's name. The statements are
@@ -85,7 +111,7 @@ def of_roles(templates: Iterable[Path] = TEMPLATES) -> Iterator[tuple[str, list[
                 yield f"`{name}`", statements
 
 
-def _role_statements(role: str, stack: Mapping[str, Any]) -> list[dict[str, Any]]:
+def _role_statements(role: str, stack: Mapping[str, Any]) -> list[Statement]:
     """Return the statements of the role's inline policies and of the policies that name the role.
 
     `stack` has the resources of one template by their logical names, and `role` is such a name.
@@ -103,13 +129,13 @@ def _role_statements(role: str, stack: Mapping[str, Any]) -> list[dict[str, Any]
     return statements
 
 
-def _statements(policy: Mapping[str, Any]) -> list[dict[str, Any]]:
+def _statements(policy: Mapping[str, Any]) -> list[Statement]:
     """Return the statements of a policy. `policy` is the mapping that has `PolicyDocument`."""
-    statements: list[dict[str, Any]] = policy["PolicyDocument"]["Statement"]
+    statements: list[Statement] = policy["PolicyDocument"]["Statement"]
     return statements
 
 
-def _with_condition(policy: Mapping[str, Any]) -> list[dict[str, Any]]:
+def _with_condition(policy: Mapping[str, Any]) -> list[Statement]:
     """Return the statements, with the stack's condition under which the policy exists.
 
     `policy` is a whole resource of a template. Its condition is added to each statement in the form
@@ -133,23 +159,37 @@ def _of_any_cluster(name: str) -> str:
 
 def _row(statement: Mapping[str, Any]) -> str:
     """Return an IAM statement as a row with four cells: effect, actions, resources, conditions."""
+    conditions = _conditions(statement)
+    actions = _actions(statement)
+    effect = "may" if statement["Effect"] == "Allow" else "**never**"
+    targets = _listing(statement["Resource"])
+    cells = (effect, actions, targets, conditions)
+    # In Markdown, a vertical bar would end the cell.
+    safe_cells = [cell.replace("|", "/") for cell in cells]
+    row = " | ".join(safe_cells)
+    return f"| {row} |"
+
+
+def _conditions(statement: Mapping[str, Any]) -> str:
+    """Return the statement's conditions with semicolons between them, or an empty text.
+
+    Each condition reads as its operator, its key and its values, in this order.
+    """
     conditions = []
     by_operator = statement.get("Condition", {})
     for operator, pairs in by_operator.items():
         for key, value in pairs.items():
             values = _listing(value)
             conditions.append(f"{operator} {key} {values}")
+    return "; ".join(conditions)
+
+
+def _actions(statement: Mapping[str, Any]) -> str:
+    """Return the statement's actions. A `NotAction` reads "all but", followed by its actions."""
     if "Action" in statement:
-        actions = ", ".join(_texts(statement["Action"]))
-    else:
-        exceptions = ", ".join(_texts(statement["NotAction"]))
-        actions = f"all but {exceptions}"
-    effect = "may" if statement["Effect"] == "Allow" else "**never**"
-    targets = _listing(statement["Resource"])
-    cells = (effect, actions, targets, "; ".join(conditions))
-    # In Markdown, a vertical bar would end the cell.
-    safe_cells = [cell.replace("|", "/") for cell in cells]
-    return f"| {' | '.join(safe_cells)} |"
+        return ", ".join(_texts(statement["Action"]))
+    exceptions = ", ".join(_texts(statement["NotAction"]))
+    return f"all but {exceptions}"
 
 
 def _texts(value: object) -> list[str]:
@@ -181,10 +221,24 @@ def _cluster_rows(manifests: Iterable[Path]) -> Iterator[str]:
     - If the role's name begins with `regrow:`, the binding gets no row.
     - Any other role counts as built into Kubernetes, and gets one row with its name.
     """
-    objects: list[dict[str, Any]] = []
-    for manifest in manifests:
-        documents = yaml.safe_load_all(manifest.read_text())
+    objects = _read_objects(manifests)
+    rules = _rules_by_role(objects)
+    for manifest in objects:
+        if manifest["kind"].endswith("RoleBinding"):
+            yield from _binding_rows(manifest, rules)
+
+
+def _read_objects(files: Iterable[Path]) -> list[Manifest]:
+    """Return the Kubernetes objects of these YAML files in order, without empty documents."""
+    objects: list[Manifest] = []
+    for file in files:
+        documents = yaml.safe_load_all(file.read_text())
         objects += filter(None, documents)
+    return objects
+
+
+def _rules_by_role(objects: Iterable[Manifest]) -> RulesByRole:
+    """Return the rules of the roles among these objects. Any object with `rules` is a role."""
     rules = {}
     for definition in objects:
         if "rules" in definition:
@@ -192,27 +246,32 @@ def _cluster_rows(manifests: Iterable[Path]) -> Iterator[str]:
             name = definition["metadata"]["name"]
             role = (kind, name, _namespace(definition))
             rules[role] = definition["rules"]
-    for binding in objects:
-        if not binding["kind"].endswith("RoleBinding"):
-            continue
-        subject_names = [subject["name"] for subject in binding["subjects"]]
-        subjects = ", ".join(f"`{subject}`" for subject in subject_names)
-        namespace = _namespace(binding)
-        where = namespace or "everywhere"
-        kind = binding["roleRef"]["kind"]
-        name = binding["roleRef"]["name"]
-        role_namespace = namespace if kind == "Role" else ""
-        role = (kind, name, role_namespace)
-        # The rows of such a role are in the table of the manifest that defines it.
-        if role not in rules and name.startswith("regrow:"):
-            continue
-        if role not in rules:
+    return rules
+
+
+def _binding_rows(binding: Manifest, rules: RulesByRole) -> Iterator[str]:
+    """Yield the rows of one binding, as `_cluster_rows` describes them.
+
+    A Role is looked up in the binding's namespace. A binding without a namespace applies
+    "everywhere".
+    """
+    subject_names = [subject["name"] for subject in binding["subjects"]]
+    subjects = ", ".join(f"`{subject}`" for subject in subject_names)
+    namespace = _namespace(binding)
+    where = namespace or "everywhere"
+    kind = binding["roleRef"]["kind"]
+    name = binding["roleRef"]["name"]
+    role_namespace = namespace if kind == "Role" else ""
+    role = (kind, name, role_namespace)
+    if role not in rules:
+        # The rows of Regrow's own role are in the table of the manifest that defines it.
+        if not name.startswith("regrow:"):
             yield f"| {subjects} | what Kubernetes' own `{name}` may | | {where} |"
-            continue
-        for rule in rules[role]:
-            verbs = ", ".join(rule["verbs"])
-            targets = _resources(rule)
-            yield f"| {subjects} | {verbs} | {targets} | {where} |"
+        return
+    for rule in rules[role]:
+        verbs = ", ".join(rule["verbs"])
+        targets = _resources(rule)
+        yield f"| {subjects} | {verbs} | {targets} | {where} |"
 
 
 def _resources(rule: Mapping[str, Any]) -> str:

@@ -14,6 +14,7 @@ from infra.deployment.errors import DeploymentError
 from infra.deployment.template_files import REMEDIATOR, parameters, wrong_with
 
 _MAIL = re.compile(r"[^@\s]+@[^@\s]+")
+"""A loose check of an email address: one `@` with text on both sides, and no white space."""
 
 
 @dataclass(frozen=True)
@@ -128,12 +129,7 @@ def unconfirmed(subscriptions: Sequence[Mapping[str, str]], topic_arn: str, *, s
     ]
     if has_receiver and not pending:
         return ""
-    example = {"Protocol": "email", "Endpoint": "YOU@example.org"}
-    first = pending[0] if pending else example
-    subscribe = (
-        f"aws sns subscribe --topic-arn {topic_arn} --protocol {first['Protocol']} "
-        f"--notification-endpoint '{first['Endpoint']}'"
-    )
+    subscribe = _subscribe_command(topic_arn, pending)
     if not pending:
         return f"alerts have no receiver. To subscribe: {subscribe}"
     pending_endpoints = sorted(subscription["Endpoint"] for subscription in pending)
@@ -143,3 +139,16 @@ def unconfirmed(subscriptions: Sequence[Mapping[str, str]], topic_arn: str, *, s
     if not has_receiver:
         state = f"alerts have no receiver yet: {state}"
     return f"{state}; use the link that AWS sent there, or have it sent again: {subscribe}"
+
+
+def _subscribe_command(topic_arn: str, pending: Sequence[Mapping[str, str]]) -> str:
+    """Return the command that repeats the first pending subscription, or an example command."""
+    protocol = "email"
+    endpoint = "YOU@example.org"
+    if pending:
+        protocol = pending[0]["Protocol"]
+        endpoint = pending[0]["Endpoint"]
+    return (
+        f"aws sns subscribe --topic-arn {topic_arn} --protocol {protocol} "
+        f"--notification-endpoint '{endpoint}'"
+    )

@@ -22,6 +22,7 @@ Say = Callable[[str], None]
 GONE_WITHIN_S = 600.0
 """Lambda may take minutes to delete a queue mapping."""
 LOOPS = "Allow"
+"""The functions' `RecursiveLoop` setting. `allow_recursive_invocation` gives the reason."""
 NO_LOOP_DETECTION = (
     "InvalidParameterValueException",
     "UnknownOperationException",
@@ -33,7 +34,9 @@ UNKNOWN_CALL = "Unable to determine service/operation name to be authorized"
 SWEEP_IS_NOT_REPEATED = {"MaximumRetryAttempts": 0, "MaximumEventAgeInSeconds": 60}
 """The next sweep starts within a minute and checks everything again."""
 LOGS_KEPT_DAYS = 180
+"""The retention for each function's log group that has no retention yet."""
 CHALICE = [sys.executable, "-c", "import sys; from chalice.cli import main; sys.exit(main())"]
+"""Starts chalice with the Python that runs Regrow, so that it need not be on the PATH."""
 
 
 def deploy(project: Project, session: Any, say: Say) -> None:
@@ -145,11 +148,7 @@ def repair_deployed_state(project: Project, session: Any, say: Say) -> None:
     if deployed_state(project) and not existing_functions(project, session):
         say("deleting chalice's records, because this account does not have their functions")
         project.state_file.unlink()
-    recorded = {
-        resource["event_uuid"]
-        for resource in deployed_state(project)
-        if resource["resource_type"] == "sqs_event"
-    }
+    recorded = _recorded_mappings(project)
     for mapping in mappings(project, session):
         is_recorded = mapping["UUID"] in recorded
         if is_recorded and not _is_leaving(mapping):
@@ -158,6 +157,15 @@ def repair_deployed_state(project: Project, session: Any, say: Say) -> None:
         say(f"deleting the mapping of {queue}, which chalice will create again")
         delete_mapping(mapping, functions)
         wait_until_deleted(mapping["UUID"], functions)
+
+
+def _recorded_mappings(project: Project) -> set[str]:
+    """Return the UUIDs of the queue mappings that chalice has recorded for this stage."""
+    uuids = set()
+    for resource in deployed_state(project):
+        if resource["resource_type"] == "sqs_event":
+            uuids.add(resource["event_uuid"])
+    return uuids
 
 
 def delete_mapping(mapping: Mapping[str, Any], functions: Any) -> None:

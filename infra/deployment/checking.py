@@ -26,6 +26,11 @@ from infra.deployment.way_out import refuse_closed_subnets
 from infra.deployment.zones import choose_zones, zones_of
 
 Say = Callable[[str], None]
+"""Shows one line of progress to the user."""
+Parameters = Mapping[str, str]
+"""The parameters of one stack, by their names in its template, such as `ImageId`."""
+Image = Mapping[str, Any]
+"""One image, as EC2's DescribeImages returns it."""
 ALIVE = ["pending", "running", "stopping", "stopped"]
 """In these states, an instance still counts as a machine of its cluster."""
 OLDEST_CONTROL_PLANE = (1, 34)
@@ -44,9 +49,9 @@ class Checked:
     """
 
     new: bool
-    cluster: Mapping[str, str]
-    workers: Mapping[str, Mapping[str, str]]
-    vpc: Mapping[str, str] = field(default_factory=dict)
+    cluster: Parameters
+    workers: Mapping[str, Parameters]
+    vpc: Parameters = field(default_factory=dict)
     zones: tuple[str, ...] = ()
 
 
@@ -89,23 +94,23 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
     formation = session.client("cloudformation")
     ec2 = session.client("ec2")
     problems = Problems()
-    cluster_stack = standing(f"regrow-{description.name}-cluster", formation)
+    cluster_stack = _stack_of(description, "cluster", formation)
     new = cluster_stack is None
     with problems.collected():
         refuse_what_no_update_can_do(description, session)
     if new:
         with problems.collected():
             refuse_living_machines(description.name, ec2)
-    cluster: Mapping[str, str] = {}
+    cluster: Parameters = {}
     with problems.collected():
         cluster = image_of(template_files.CLUSTER, description.cluster, ec2, say, controls=new)
-    workers: dict[str, Mapping[str, str]] = {}
+    workers: dict[str, Parameters] = {}
     for group, given in description.workers.items():
         default_image = description.cluster["ImageId"]
         parameters = {"GroupName": group, "ImageId": default_image, **given}
         with problems.collected():
             workers[group] = image_of(template_files.WORKERS, parameters, ec2, say)
-    vpc: Mapping[str, str] = {}
+    vpc: Parameters = {}
     zones: tuple[str, ...] = ()
     with problems.collected():
         if description.subnets:
@@ -130,7 +135,8 @@ def check_subnets(description: ClusterSpec, ec2: Any, say: Say) -> dict[str, str
     (first_subnet,) = answer["Subnets"]
     vpc_cidr = vpc["VpcCidr"]
     subnet_cidr = first_subnet["CidrBlock"]
-    if wrong := list(wrong_addresses(description.cluster, vpc_cidr, subnet_cidr)):
+    wrong = list(wrong_addresses(description.cluster, vpc_cidr, subnet_cidr))
+    if wrong:
         raise DeploymentError("; ".join(wrong))
     with if_allowed(say):
         refuse_closed_subnets(description.subnets, vpc["VpcId"], ec2)
@@ -160,10 +166,10 @@ def refuse_living_machines(cluster: str, ec2: Any) -> None:
         {"Name": "instance-state-name", "Values": ALIVE},
     ]
     pages = ec2.get_paginator("describe_instances").paginate(Filters=of_cluster)
-    reservations = [reservation for page in pages for reservation in page["Reservations"]]
     instances: list[str] = []
-    for reservation in reservations:
-        instances += [instance["InstanceId"] for instance in reservation["Instances"]]
+    for page in pages:
+        for reservation in page["Reservations"]:
+            instances += [instance["InstanceId"] for instance in reservation["Instances"]]
     if instances:
         examples = ", ".join(sorted(instances)[:3])
         raise DeploymentError(
@@ -183,21 +189,38 @@ def refuse_what_no_update_can_do(description: ClusterSpec, session: Any) -> None
     that are protected from scale-in.
     """
     formation = session.client("cloudformation")
-    network = standing(f"regrow-{description.name}-network", formation)
+    network = _stack_of(description, "network", formation)
     if network and not description.subnets:
         _refuse_smaller_network(parameters_of(network), description.network)
     wanted = defaults(template_files.CLUSTER) | description.cluster
-    cluster_stack = standing(f"regrow-{description.name}-cluster", formation)
+    cluster_stack = _stack_of(description, "cluster", formation)
     current = parameters_of(cluster_stack or {})
+    _refuse_other_api_address(current, wanted)
+    count = int(wanted["ControlPlaneCount"])
+    _refuse_fewer_control_planes(description.name, count, session)
+
+
+def _refuse_other_api_address(current: Parameters, wanted: Parameters) -> None:
+    """Raise DeploymentError if the file changes, adds or removes the address of the API.
+
+    `current` is empty for a new cluster, which may have any address.
+    """
     wanted_address = wanted["ApiAddress"]
     current_address = current.get("ApiAddress", wanted_address)
     if current_address != wanted_address:
+        shown_address = current_address or "not given"
         raise DeploymentError(
-            f"api_address is {current_address or 'not given'!r} in the existing cluster. It "
+            f"api_address is {shown_address!r} in the existing cluster. It "
             "cannot change, because all machines use it"
         )
-    count = int(wanted["ControlPlaneCount"])
-    name = f"regrow-{description.name}-control-plane"
+
+
+def _refuse_fewer_control_planes(cluster: str, count: int, session: Any) -> None:
+    """Raise DeploymentError if `count` is below the desired capacity of the control planes.
+
+    Any count passes if their group does not exist yet.
+    """
+    name = f"regrow-{cluster}-control-plane"
     autoscaling = session.client("autoscaling")
     answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])
     groups = answer["AutoScalingGroups"]
@@ -209,7 +232,7 @@ def refuse_what_no_update_can_do(description: ClusterSpec, session: Any) -> None
         )
 
 
-def _refuse_smaller_network(current: Mapping[str, str], given: Mapping[str, str]) -> None:
+def _refuse_smaller_network(current: Parameters, given: Parameters) -> None:
     """Raise DeploymentError if the file asks for fewer zones or for another CIDR block.
 
     `current` are the parameters of the existing stack, and `given` are those of the file. If the
@@ -229,6 +252,11 @@ def _refuse_smaller_network(current: Mapping[str, str], given: Mapping[str, str]
         )
 
 
+def _stack_of(description: ClusterSpec, part: str, formation: Any) -> dict[str, Any] | None:
+    """Return the cluster's stack `regrow-CLUSTER-PART`, or None if `standing` finds none."""
+    return standing(f"regrow-{description.name}-{part}", formation)
+
+
 def standing(stack_name: str, formation: Any) -> dict[str, Any] | None:
     """Return the stack, or None. A stack that a failed creation has left counts as missing."""
     stack = describe(formation, stack_name)
@@ -244,16 +272,16 @@ def defaults(template: Path) -> dict[str, str]:
     stack gets.
     """
     declarations = template_files.parameters(template)
-    return {
-        name: str(declared["Default"])
-        for name, declared in declarations.items()
-        if "Default" in declared
-    }
+    values = {}
+    for name, declared in declarations.items():
+        if "Default" in declared:
+            values[name] = str(declared["Default"])
+    return values
 
 
 def image_of(
     template: Path,
-    given: Mapping[str, str],
+    given: Parameters,
     ec2: Any,
     say: Say,
     *,
@@ -273,21 +301,9 @@ def image_of(
     """
     image_id = given["ImageId"]
     image = _image(image_id, ec2)
-    tags = {tag["Key"]: tag["Value"] for tag in image.get("Tags", ())}
-    version = tags.get(VERSION_TAG)
-    if version is None:
-        raise DeploymentError(
-            f"image {image_id} has no tag {VERSION_TAG} that this account sees; see docs/install.md"
-        )
-    if controls and _minor(version) < OLDEST_CONTROL_PLANE:
-        oldest = ".".join(map(str, OLDEST_CONTROL_PLANE))
-        raise DeploymentError(
-            f"image {image_id} has Kubernetes {version}; control planes need {oldest} or newer"
-        )
+    _refuse_unfit_version(image_id, image, controls=controls)
     parameters = defaults(template) | dict(given)
-    types = {value for name, value in parameters.items() if name.endswith("InstanceType")}
-    # An instance type that the group does not use is an empty text.
-    wanted_types = sorted(types - {""})
+    wanted_types = _instance_types(parameters)
     with if_allowed(say):
         refuse_unfit_types(image, wanted_types, ec2)
         refuse_free_plan(image, wanted_types, ec2)
@@ -302,7 +318,35 @@ def image_of(
     return dict(given)
 
 
-def _root_disk_gib(image: Mapping[str, Any]) -> int:
+def _refuse_unfit_version(image_id: str, image: Image, *, controls: bool) -> None:
+    """Raise DeploymentError if the image has no tag with its version of Kubernetes.
+
+    If `controls` is set, also refuse a version that is older than OLDEST_CONTROL_PLANE.
+    """
+    tags = {tag["Key"]: tag["Value"] for tag in image.get("Tags", ())}
+    version = tags.get(VERSION_TAG)
+    if version is None:
+        raise DeploymentError(
+            f"image {image_id} has no tag {VERSION_TAG} that this account sees; see docs/install.md"
+        )
+    if controls and _minor(version) < OLDEST_CONTROL_PLANE:
+        oldest = ".".join(map(str, OLDEST_CONTROL_PLANE))
+        raise DeploymentError(
+            f"image {image_id} has Kubernetes {version}; control planes need {oldest} or newer"
+        )
+
+
+def _instance_types(parameters: Parameters) -> list[str]:
+    """Return the instance types that a group's parameters name, sorted and without repeats."""
+    types = set()
+    for name, value in parameters.items():
+        # An instance type that the group does not use is an empty text.
+        if name.endswith("InstanceType") and value != "":
+            types.add(value)
+    return sorted(types)
+
+
+def _root_disk_gib(image: Image) -> int:
     """Return the size of the image's root disk, or 0 if the image does not say it."""
     for mapping in image.get("BlockDeviceMappings", ()):
         root_device = image.get("RootDeviceName")
@@ -311,7 +355,7 @@ def _root_disk_gib(image: Mapping[str, Any]) -> int:
     return 0
 
 
-def _image(image_id: str, ec2: Any) -> Mapping[str, Any]:
+def _image(image_id: str, ec2: Any) -> Image:
     """Return EC2's description of the image. Raise DeploymentError if the account cannot see it."""
     try:
         images = ec2.describe_images(ImageIds=[image_id])["Images"]
@@ -324,7 +368,7 @@ def _image(image_id: str, ec2: Any) -> Mapping[str, Any]:
         raise DeploymentError(
             f"image {image_id} does not exist in this region, or this account may not use it"
         )
-    image: Mapping[str, Any] = images[0]
+    image: Image = images[0]
     return image
 
 
@@ -368,23 +412,30 @@ def vpc_of(subnets: Sequence[str], ec2: Any) -> dict[str, str]:
         )
     answer = ec2.describe_vpcs(VpcIds=list(vpcs))
     (vpc,) = answer["Vpcs"]
-    block = IPv4Network(vpc["CidrBlock"])
+    _refuse_unfit_block(IPv4Network(vpc["CidrBlock"]), described)
+    return {"VpcId": vpc["VpcId"], "VpcCidr": vpc["CidrBlock"]}
+
+
+def _refuse_unfit_block(block: IPv4Network, subnets: Sequence[Mapping[str, Any]]) -> None:
+    """Raise DeploymentError if the block overlaps the network for Services, or lacks a subnet.
+
+    `block` is the first CIDR block of the VPC. `subnets` are entries of DescribeSubnets.
+    """
     if block.overlaps(SERVICES):
         raise DeploymentError(
             f"network.subnets are in {block}, which overlaps kubeadm's network for Services; use "
             "other subnets"
         )
-    outside = [
-        subnet["SubnetId"]
-        for subnet in described
-        if not IPv4Network(subnet["CidrBlock"]).subnet_of(block)
-    ]
+    outside = []
+    for subnet in subnets:
+        subnet_block = IPv4Network(subnet["CidrBlock"])
+        if not subnet_block.subnet_of(block):
+            outside.append(subnet["SubnetId"])
     if outside:
         subnet_ids = ", ".join(outside)
         raise DeploymentError(
             f"network.subnets has {subnet_ids} outside {block}, the first block of their VPC"
         )
-    return {"VpcId": vpc["VpcId"], "VpcCidr": vpc["CidrBlock"]}
 
 
 def _zones_of_network(description: ClusterSpec, formation: Any, ec2: Any) -> tuple[str, ...]:
@@ -393,15 +444,24 @@ def _zones_of_network(description: ClusterSpec, formation: Any, ec2: Any) -> tup
     A new zone must offer the instance type of the control planes, and the first instance type of
     each group of workers. Raises DeploymentError if too few zones do.
     """
-    stack = standing(f"regrow-{description.name}-network", formation)
+    stack = _stack_of(description, "network", formation)
     stack_outputs = outputs(stack or {})
     subnets = stack_outputs.get("SubnetIds", "")
     current = zones_of(subnets.split(","), ec2) if subnets else ()
+    types = _first_instance_types(description)
+    wanted = description.network.get("Zones")
+    zone_count = int(wanted) if wanted else None
+    return choose_zones(current, types, zone_count, ec2)
+
+
+def _first_instance_types(description: ClusterSpec) -> list[str]:
+    """Return the control planes' instance type and each worker group's first type, sorted.
+
+    A type that the file does not give comes from the template's default.
+    """
     control_planes = defaults(template_files.CLUSTER) | description.cluster
     types = {control_planes["ControlPlaneInstanceType"]}
     for group in description.workers.values():
         workers = defaults(template_files.WORKERS) | group
         types.add(workers["InstanceType"])
-    wanted = description.network.get("Zones")
-    zone_count = int(wanted) if wanted else None
-    return choose_zones(current, sorted(types), zone_count, ec2)
+    return sorted(types)

@@ -22,10 +22,12 @@ from infra.node.function_credentials import FUNCTION_GROUPS, TOKEN, way_of
 
 KUBERNETES = Path(__file__).resolve().parents[1] / "kubernetes"
 MANIFESTS = sorted(KUBERNETES.glob("*.yaml"))
+"""The roles, bindings and policies that `bundled` always reads."""
 OF_TOKENS = sorted(KUBERNETES.glob("tokens/*.yaml"))
 """These manifests are applied only if at least one function uses a token."""
 POLL_S = 1
 POLLS = 60
+"""`run` asks for a command's result at most this often, with POLL_S seconds in between."""
 _HAS_NOT_RUN = -1
 """The `ResponseCode` of GetCommandInvocation for a command that has not run."""
 
@@ -56,9 +58,7 @@ def apply_roles(cluster: str, session: Any, say: Callable[[str], None]) -> str |
                 "their old certificates may have leaked"
             )
             by_hand = "do it by hand, as `regrow runbook credentials` says"
-        with_name = [{"Key": "Name", "Values": [document]}]
-        documents = ssm.list_documents(Filters=with_name)["DocumentIdentifiers"]
-        if not documents:
+        if not _has_document(document, ssm):
             say(
                 f"rights in the cluster: there is no document {document}, so you must apply "
                 f"them: {by_hand}"
@@ -76,16 +76,23 @@ def apply_roles(cluster: str, session: Any, say: Callable[[str], None]) -> str |
     return f"{failure}; run this again, or {by_hand}"
 
 
+def _has_document(name: str, ssm: Any) -> bool:
+    """Return whether SSM lists a document for this name."""
+    with_name = [{"Key": "Name", "Values": [name]}]
+    answer = ssm.list_documents(Filters=with_name)
+    return bool(answer["DocumentIdentifiers"])
+
+
 def groups_without_roles(cluster: str, ssm: Any) -> set[str]:
     """Return the Kubernetes groups of the functions that use tokens now.
 
     Functions use tokens after a certificate has leaked. The leaked certificate must not get their
     rights. The kubeconfig of each function, in Parameter Store, shows what the function uses.
     """
-    group_by_parameter = {
-        f"/regrow/{cluster}/kubeconfig/{identity}": group
-        for identity, group in FUNCTION_GROUPS.items()
-    }
+    group_by_parameter = {}
+    for identity, group in FUNCTION_GROUPS.items():
+        parameter_name = f"/regrow/{cluster}/kubeconfig/{identity}"
+        group_by_parameter[parameter_name] = group
     answer = ssm.get_parameters(Names=list(group_by_parameter), WithDecryption=True)
     groups = set()
     for parameter in answer["Parameters"]:
@@ -129,14 +136,22 @@ def apply(
             changes = summary(invocation["StandardOutputContent"])
             say(f"rights in the cluster: {changes}")
             return None
-        error_output = invocation["StandardErrorContent"].strip()
-        errors = error_output[-1000:]
-        status = invocation["StatusDetails"]
-        failure = f"{instance}: {status} {errors}".strip()
+        failure = _failure_of(instance, invocation)
         has_run = invocation["ResponseCode"] != _HAS_NOT_RUN
         if has_run:
             break
     return failure
+
+
+def _failure_of(instance: str, invocation: Mapping[str, Any]) -> str:
+    """Describe a command without success: the instance, the status and the end of its errors.
+
+    `invocation` is the result of `run`. Only the last 1,000 characters of the errors are kept.
+    """
+    error_output = invocation["StandardErrorContent"].strip()
+    errors = error_output[-1000:]
+    status = invocation["StatusDetails"]
+    return f"{instance}: {status} {errors}".strip()
 
 
 def run(ssm: Any, document: str, instance: str, manifests: str) -> dict[str, Any]:
@@ -177,6 +192,14 @@ def bundled(revoked: Set[str] = frozenset()) -> str:
         manifests += filter(None, documents)
     kept = [manifest for manifest in manifests if not _binds(manifest, revoked)]
     object_list = {"apiVersion": "v1", "kind": "List", "items": kept}
+    return _packed(object_list)
+
+
+def _packed(object_list: Mapping[str, Any]) -> str:
+    """Return the data as compact JSON, compressed by gzip and encoded in base64.
+
+    The gzip header has no time, so that the same data always gives the same text.
+    """
     text = json.dumps(object_list, separators=(",", ":"))
     compressed = gzip.compress(text.encode(), mtime=0)
     return base64.b64encode(compressed).decode()
@@ -193,7 +216,12 @@ def summary(output: str) -> str:
 
     `output` has one line for each object. The last word of a line is its result.
     """
-    lines = [line for line in output.splitlines() if line]
-    results = Counter(line.rpartition(" ")[2] for line in lines)
-    counts = [f"{count} {result}" for result, count in sorted(results.items())]
+    results: Counter[str] = Counter()
+    for line in output.splitlines():
+        if line:
+            last_word = line.rpartition(" ")[2]
+            results[last_word] += 1
+    counts = []
+    for result, count in sorted(results.items()):
+        counts.append(f"{count} {result}")
     return ", ".join(counts)

@@ -75,8 +75,17 @@ KUBELET_SETTABLE_LABELS = re.compile(
 pkg/kubelet/apis, IsKubeletLabel).
 """
 ALERT_FIELDS = tuple(field.name for field in fields(AlertTargets))
+"""The valid fields of the table `tell`, which names the receivers of alerts."""
 SECTIONS = ("tell", "network", "control_planes", "workers", "settings", "limits")
 """Sections at the top level, beside the fields of CLUSTER_FIELDS."""
+
+Table = Mapping[str, Any]
+"""A table of the file as TOML parses it. Its values are not checked yet."""
+Parameters = dict[str, str]
+"""The parameters of one stack, by their names in its template.
+
+Each value is a text, even a number: `{"ControlPlaneCount": "3"}`.
+"""
 
 
 @dataclass(frozen=True)
@@ -95,10 +104,10 @@ class ClusterSpec:
     """
 
     name: str
-    cluster: dict[str, str]
-    workers: dict[str, dict[str, str]]
+    cluster: Parameters
+    workers: dict[str, Parameters]
     subnets: tuple[str, ...] = ()
-    network: dict[str, str] = field(default_factory=dict)
+    network: Parameters = field(default_factory=dict)
     settings: dict[str, str] = field(default_factory=dict)
     listeners: AlertTargets = field(default_factory=AlertTargets)
     limits: tuple[Limit, ...] = field(default_factory=read_limits)
@@ -122,7 +131,7 @@ def read_spec(file: Path) -> ClusterSpec:
         raise DeploymentError(f"{file}: {error}") from error
 
 
-def parse_spec(content: Mapping[str, Any]) -> ClusterSpec:
+def parse_spec(content: Table) -> ClusterSpec:
     """Check the content of a cluster's file, as `read_spec` does.
 
     `content` is the parsed TOML. This makes no call to AWS, so images, instance types and existing
@@ -130,25 +139,28 @@ def parse_spec(content: Mapping[str, Any]) -> ClusterSpec:
     variables.
     """
     read = _Reader()
-    top = {name: value for name, value in content.items() if name not in SECTIONS}
+    top = _without(content, *SECTIONS)
     cluster = read.section("", top, CLUSTER, CLUSTER_FIELDS)
-    missing = [name for name in ("name", "image") if name not in content]
-    read.wrong.extend(f"{name} is missing" for name in missing)
-    given_network = read.table("network", content.get("network", {}))
+    for required in ("name", "image"):
+        if required not in content:
+            read.wrong.append(f"{required} is missing")
+    given_network = read.optional_table(content, "network")
     subnets = read.subnets(given_network)
-    new_network = {name: value for name, value in given_network.items() if name != "subnets"}
-    groups = read.table("workers", content.get("workers", {}))
+    new_network = _without(given_network, "subnets")
+    groups = read.optional_table(content, "workers")
     if not groups:
         read.wrong.append(
             "workers is missing; describe at least one group, such as [workers.worker]"
         )
     control_planes = content.get("control_planes", {})
     cluster |= read.section("control_planes", control_planes, CLUSTER, CONTROL_PLANE_FIELDS)
-    workers = {name: read.workers(name, given) for name, given in groups.items()}
+    workers = {}
+    for name, given in groups.items():
+        workers[name] = read.workers(name, given)
     network = read.section("network", new_network, NETWORK, NETWORK_FIELDS)
-    given_settings = read.table("settings", content.get("settings", {}))
+    given_settings = read.optional_table(content, "settings")
     settings = read.settings(given_settings)
-    given_listeners = read.table("tell", content.get("tell", {}))
+    given_listeners = read.optional_table(content, "tell")
     listeners = read.listeners(given_listeners)
     limits = read.limits(content.get("limits", {}))
     description = ClusterSpec(
@@ -189,9 +201,13 @@ class _Reader:
         self.wrong.append(f"{path} is {given!r}; it must be a table")
         return {}
 
+    def optional_table(self, content: Table, name: str) -> dict[str, Any]:
+        """Return a table at the top level of the file. A missing table counts as empty."""
+        return self.table(name, content.get(name, {}))
+
     def section(
         self, path: str, given: object, template: Path, fields: Mapping[str, str]
-    ) -> dict[str, str]:
+    ) -> Parameters:
         """Return the template's parameters that belong to the fields of a table.
 
         `fields` maps each valid field of the table to its parameter. For example, `count = 3` of
@@ -199,7 +215,7 @@ class _Reader:
         invalid value is reported and left out.
         """
         declared = parameters(template)
-        values: dict[str, str] = {}
+        values: Parameters = {}
         table = self.table(path, given)
         for name, value in _spread(table).items():
             field_path = f"{path}.{name}".removeprefix(".")
@@ -209,25 +225,28 @@ class _Reader:
                 self.wrong.append(
                     f"{field_path} is not a known field; the valid fields are {valid}"
                 )
-            elif (changed := _changed_by_toml(value)) is not None:
+                continue
+            changed = _changed_by_toml(value)
+            if changed is not None:
                 self.wrong.append(
                     f"{field_path} has the number {changed}, which may differ from what you typed; "
                     "quote it"
                 )
-            elif wrong := wrong_with(text, declared[fields[name]]):
+                continue
+            parameter = fields[name]
+            if wrong := wrong_with(text, declared[parameter]):
                 self.wrong.append(f"{field_path} is {value!r}; it must be {wrong}")
-            else:
-                values[fields[name]] = text
+                continue
+            values[parameter] = text
         return values
 
-    def subnets(self, network: Mapping[str, Any]) -> tuple[str, ...]:
+    def subnets(self, network: Table) -> tuple[str, ...]:
         """Return the ids of the existing subnets that the table `network` names, if any.
 
         All other fields of that table describe a new network, so they are wrong beside `subnets`.
         """
         given = network.get("subnets", [])
-        is_valid = isinstance(given, list) and all(isinstance(subnet, str) for subnet in given)
-        if not is_valid:
+        if not _is_list_of_texts(given):
             self.wrong.append(f"network.subnets is {given!r}; it must be a list of subnet ids")
             return ()
         if given and len(network) > 1:
@@ -238,7 +257,7 @@ class _Reader:
             )
         return tuple(given)
 
-    def workers(self, name: str, given: object) -> dict[str, str]:
+    def workers(self, name: str, given: object) -> Parameters:
         """Return the parameters of one group, after checks that the template cannot make.
 
         These checks cover the syntax of labels and taints, labels that a kubelet may not set, and
@@ -278,9 +297,8 @@ class _Reader:
 
     def label_names(self, path: str, names: Iterable[str]) -> None:
         """Check that a kubelet may set these labels on its own Node."""
-        reserved = [name for name in names if _RESERVED.fullmatch(name)]
-        for name in reserved:
-            if not KUBELET_SETTABLE_LABELS.fullmatch(name):
+        for name in names:
+            if _RESERVED.fullmatch(name) and not KUBELET_SETTABLE_LABELS.fullmatch(name):
                 self.wrong.append(
                     f"{path} has {name}, which the kubelet refuses; use a domain of your own"
                 )
@@ -290,13 +308,14 @@ class _Reader:
 
         Each pair is a text such as `NAME=VALUE`. Empty texts are skipped.
         """
-        self.wrong.extend(
-            f"{path} has {pair}, which Kubernetes refuses: a name and a value have at most 63 "
-            "letters, digits, '-', '_' and '.', and begin and end with a letter or digit; a "
-            "domain may stand before the name"
-            for pair in pairs
-            if pair and not LABEL_PAIR.fullmatch(pair)
-        )
+        for pair in pairs:
+            if not pair or LABEL_PAIR.fullmatch(pair):
+                continue
+            self.wrong.append(
+                f"{path} has {pair}, which Kubernetes refuses: a name and a value have at most 63 "
+                "letters, digits, '-', '_' and '.', and begin and end with a letter or digit; a "
+                "domain may stand before the name"
+            )
 
     def hooks(self, description: ClusterSpec) -> None:
         """Check that Regrow's deadlines end before the lifecycle hooks of the groups."""
@@ -321,7 +340,7 @@ class _Reader:
             first_subnet = str(next(quarters))
         self.wrong.extend(wrong_addresses(description.cluster, vpc, first_subnet))
 
-    def listeners(self, given: Mapping[str, Any]) -> AlertTargets:
+    def listeners(self, given: Table) -> AlertTargets:
         """Return the receivers of alerts that the table `tell` names.
 
         Each value is one text. A value such as `$NAME` is read from that environment variable.
@@ -367,11 +386,10 @@ class _Reader:
             self.wrong.append(f"limits: {error}")
             return ()
 
-    def settings(self, given: Mapping[str, Any]) -> dict[str, str]:
+    def settings(self, given: Table) -> dict[str, str]:
         """Return the table `settings` as environment variables, or none if it is invalid."""
         try:
-            assignments = [f"{name}={_text(value)}" for name, value in given.items()]
-            return read_settings(assignments)
+            return read_settings(_assignments(given))
         except DeploymentError as error:
             self.wrong.append(f"settings: {error}")
             return {}
@@ -394,7 +412,31 @@ def _hooks(group: str, given: Mapping[str, str], template: Path) -> list[Hook]:
     return hooks
 
 
-def _spread(given: Mapping[str, Any]) -> dict[str, Any]:
+def _without(table: Table, *names: str) -> dict[str, Any]:
+    """Return a copy of the table without these fields. The table need not have them."""
+    rest = dict(table)
+    for name in names:
+        rest.pop(name, None)
+    return rest
+
+
+def _is_list_of_texts(value: object) -> bool:
+    """Return whether the value is a list that has only texts. An empty list counts."""
+    if not isinstance(value, list):
+        return False
+    return all(isinstance(entry, str) for entry in value)
+
+
+def _assignments(table: Table) -> list[str]:
+    """Return `NAME=VALUE` for each field, with the value in the form that `_text` returns."""
+    assignments = []
+    for name, value in table.items():
+        text = _text(value)
+        assignments.append(f"{name}={text}")
+    return assignments
+
+
+def _spread(given: Table) -> dict[str, Any]:
     """Turn each instance type into a field of its own, as the template has it.
 
     For example, `{"instance_types": ["m5.large"]}` becomes `{"instance_types[0]": "m5.large"}`. All
@@ -403,7 +445,7 @@ def _spread(given: Mapping[str, Any]) -> dict[str, Any]:
     types = given.get("instance_types", [])
     if not isinstance(types, list):
         return dict(given)
-    spread = {name: value for name, value in given.items() if name != "instance_types"}
+    spread = _without(given, "instance_types")
     for position, instance_type in enumerate(types):
         spread[f"instance_types[{position}]"] = instance_type
     return spread
@@ -417,8 +459,7 @@ def _text(value: object) -> str:
     - A boolean becomes `true` or `false`.
     """
     if isinstance(value, dict):
-        pairs = [f"{key}={_text(text)}" for key, text in value.items()]
-        return ",".join(pairs)
+        return ",".join(_assignments(value))
     if isinstance(value, list):
         return ",".join(map(_text, value))
     if isinstance(value, bool):

@@ -48,14 +48,24 @@ def differences(
         if stack is None:
             yield StackChange(name, "create")
             continue
-        template = _current_template(name, cloudformation)
-        current_parameters = parameters_of(stack)
-        parameter_changes = tuple(_changed_parameters(current_parameters, planned.parameters))
-        wanted_template = template_files.read(planned.template)
-        resource_changes = tuple(_changed_resources(template, wanted_template))
-        changes = parameter_changes + resource_changes
+        changes = _changes(name, stack, planned, cloudformation)
         action = "update" if changes else "keep"
         yield StackChange(name, action, changes)
+
+
+def _changes(
+    name: str, stack: dict[str, Any], planned: PlannedStack, cloudformation: Any
+) -> tuple[str, ...]:
+    """Return the lines for the changed parameters, and then those for the changed resources.
+
+    `stack` is CloudFormation's description of the deployed stack with this name.
+    """
+    template = _current_template(name, cloudformation)
+    current_parameters = parameters_of(stack)
+    parameter_changes = tuple(_changed_parameters(current_parameters, planned.parameters))
+    wanted_template = template_files.read(planned.template)
+    resource_changes = tuple(_changed_resources(template, wanted_template))
+    return parameter_changes + resource_changes
 
 
 def _current_template(stack: str, cloudformation: Any) -> dict[str, Any]:
@@ -63,8 +73,9 @@ def _current_template(stack: str, cloudformation: Any) -> dict[str, Any]:
     answer = cloudformation.get_template(StackName=stack, TemplateStage="Original")
     body = answer["TemplateBody"]
     # boto3 returns a JSON template as data, not as text.
-    text = body if isinstance(body, str) else json.dumps(body)
-    return template_files.parse(text)
+    if not isinstance(body, str):
+        body = json.dumps(body)
+    return template_files.parse(body)
 
 
 def _stacks(
@@ -111,8 +122,14 @@ def _changed_resources(current: Mapping[str, Any], wanted: Mapping[str, Any]) ->
     logical_names = before.keys() | after.keys()
     for name in sorted(logical_names):
         if name not in before:
-            yield f"new resource {name} ({after[name]['Type']})"
+            change = "new"
+            resource = after[name]
         elif name not in after:
-            yield f"deletes resource {name} ({before[name]['Type']})"
+            change = "deletes"
+            resource = before[name]
         elif before[name] != after[name]:
-            yield f"changes resource {name} ({after[name]['Type']})"
+            change = "changes"
+            resource = after[name]
+        else:
+            continue
+        yield f"{change} resource {name} ({resource['Type']})"

@@ -18,6 +18,7 @@ from functions.settings import Settings
 from infra.deployment.errors import DeploymentError
 
 MOST_HEARTBEATS = 100
+"""A hook ends after this many heartbeat timeouts, or after LONGEST if that comes first."""
 LONGEST = timedelta(hours=48)
 # While Regrow only waits for a machine, only the sweep sends heartbeats, once a minute.
 SHORTEST = timedelta(minutes=2)
@@ -72,7 +73,8 @@ def too_long(settings: Settings, hooks: Iterable[Hook]) -> list[str]:
     }
     messages: list[str] = []
     for hook in hooks:
-        timeout = f"{hook.heartbeat_timeout.total_seconds():.0f} s"
+        timeout_s = hook.heartbeat_timeout.total_seconds()
+        timeout = f"{timeout_s:.0f} s"
         if hook.heartbeat_timeout < SHORTEST:
             shortest_s = SHORTEST.total_seconds()
             messages.append(
@@ -98,17 +100,16 @@ def hooks_of(cluster: str, autoscaling: Any) -> tuple[Hook, ...]:
     of_cluster = [{"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster]}]
     paginator = autoscaling.get_paginator("describe_auto_scaling_groups")
     pages = paginator.paginate(Filters=of_cluster)
-    groups = [
-        group["AutoScalingGroupName"] for page in pages for group in page["AutoScalingGroups"]
-    ]
+    groups: list[str] = []
+    for page in pages:
+        groups += [group["AutoScalingGroupName"] for group in page["AutoScalingGroups"]]
     hooks = []
     for group in groups:
         answer = autoscaling.describe_lifecycle_hooks(AutoScalingGroupName=group)
-        hooks += [
-            _hook(group, described)
-            for described in answer["LifecycleHooks"]
-            if described["LifecycleHookName"].startswith(OWN_HOOK_PREFIX)
-        ]
+        for described in answer["LifecycleHooks"]:
+            hook_name = described["LifecycleHookName"]
+            if hook_name.startswith(OWN_HOOK_PREFIX):
+                hooks.append(_hook(group, described))
     return tuple(hooks)
 
 

@@ -10,6 +10,7 @@ from botocore.exceptions import ClientError
 from infra.deployment.errors import DeploymentError
 
 _FREE_PLAN = "not eligible for Free Tier"
+"""This part of EC2's error message shows that the account's plan forbids the instance type."""
 
 
 def refuse_unfit_types(image: Mapping[str, Any], instance_types: Sequence[str], ec2: Any) -> None:
@@ -18,9 +19,7 @@ def refuse_unfit_types(image: Mapping[str, Any], instance_types: Sequence[str], 
     Auto Scaling would try to launch such machines again and again, while the group's stack waits.
     """
     try:
-        paginator = ec2.get_paginator("describe_instance_types")
-        pages = paginator.paginate(InstanceTypes=list(instance_types))
-        described = [instance_type for page in pages for instance_type in page["InstanceTypes"]]
+        described = _describe_types(ec2, InstanceTypes=list(instance_types))
     except ClientError as refusal:
         error = refusal.response["Error"]
         if error["Code"] != "InvalidInstanceType":
@@ -30,11 +29,25 @@ def refuse_unfit_types(image: Mapping[str, Any], instance_types: Sequence[str], 
         if not _can_run(instance_type, image):
             supported = instance_type["ProcessorInfo"]["SupportedArchitectures"]
             architectures = " and ".join(supported)
+            image_id = image["ImageId"]
+            image_architecture = image["Architecture"]
+            type_name = instance_type["InstanceType"]
             raise DeploymentError(
-                f"image {image['ImageId']} is for {image['Architecture']}, but "
-                f"{instance_type['InstanceType']} runs {architectures}: use another "
-                "image or instance type"
+                f"image {image_id} is for {image_architecture}, but "
+                f"{type_name} runs {architectures}: use another image or instance type"
             )
+
+
+def _describe_types(ec2: Any, **selection: Any) -> list[dict[str, Any]]:
+    """Return the instance types from all pages of DescribeInstanceTypes.
+
+    `selection` has the parameters of that call, such as `InstanceTypes` or `Filters`.
+    """
+    paginator = ec2.get_paginator("describe_instance_types")
+    described: list[dict[str, Any]] = []
+    for page in paginator.paginate(**selection):
+        described.extend(page["InstanceTypes"])
+    return described
 
 
 def _can_run(instance_type: Mapping[str, Any], image: Mapping[str, Any]) -> bool:
@@ -73,7 +86,6 @@ def refuse_free_plan(image: Mapping[str, Any], instance_types: Sequence[str], ec
 def _free_types(image: Mapping[str, Any], ec2: Any) -> list[str]:
     """Return the instance types that are eligible for the Free Tier and can run the image."""
     eligible = [{"Name": "free-tier-eligible", "Values": ["true"]}]
-    pages = ec2.get_paginator("describe_instance_types").paginate(Filters=eligible)
-    described = [instance_type for page in pages for instance_type in page["InstanceTypes"]]
+    described = _describe_types(ec2, Filters=eligible)
     suitable = [instance_type for instance_type in described if _can_run(instance_type, image)]
     return sorted(instance_type["InstanceType"] for instance_type in suitable)
