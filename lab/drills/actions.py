@@ -17,7 +17,11 @@ from lab.drills.witness import SeenNode, Witness
 from lab.paths import WorldError
 
 WORKLOAD = Path(__file__).with_name("workload.yaml")
+"""The manifest of the Deployment `web` and its disruption budget."""
+
 REPLICAS = 20
+"""The number of pods in the workload, as its manifest has it."""
+
 AT_LEAST_READY = 15
 """The minimum of Ready pods in the workload's disruption budget."""
 
@@ -37,10 +41,12 @@ def before_kill(witness: Witness, victim: str) -> Before:
     Call this before the fault. The findings later compare the cluster with the result.
     """
     pods = witness.pods.items()
-    on_victim = {uid: pod for uid, pod in pods if pod.node == victim}
-    lost = frozenset(uid for uid, pod in on_victim.items() if pod.app == WORKLOAD_APP)
+    lost = set()
+    for uid, pod in pods:
+        if pod.node == victim and pod.app == WORKLOAD_APP:
+            lost.add(uid)
     node = witness.nodes[victim]
-    return Before(REPLICAS, victim, node.uid, lost)
+    return Before(REPLICAS, victim, node.uid, frozenset(lost))
 
 
 def first_in_service(members: Mapping[str, str]) -> str:
@@ -90,6 +96,7 @@ def await_whole(
     """
 
     def is_complete() -> bool:
+        """Read the group, the Nodes and Regrow's table, and return whether the wait is over."""
         members, desired = cluster.members()
         nodes = witness.nodes
         if without in members or without in nodes:
@@ -100,7 +107,9 @@ def await_whole(
         for machine in members:
             if machine not in nodes or not _serves(nodes[machine]):
                 return False
-        return not cluster.query("case") and not _joins_open(cluster)
+        if cluster.query("case"):
+            return False
+        return not _joins_open(cluster)
 
     state = f"a whole cluster without {without}" if without else "a whole cluster"
     wait_for(state, is_complete, within_s=within_s)
@@ -194,6 +203,7 @@ def configured(
     client = cluster.client("lambda")
 
     def variables_of(name: str) -> dict[str, str]:
+        """Return the current environment variables of the function with this full name."""
         configuration = client.get_function_configuration(FunctionName=name)
         return dict(configuration["Environment"]["Variables"])
 

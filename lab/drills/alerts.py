@@ -71,15 +71,22 @@ class Subscriber:
         """
         while messages := self._receive():
             for message in messages:
-                notification = json.loads(message["Body"])
-                # Skip the notifications of CloudWatch alarms, which use the same topic.
-                if '"AlarmName"' not in notification["Message"]:
-                    self._alerts.append(_alert(notification))
+                self._keep_alert(message)
                 self._sqs.delete_message(QueueUrl=self._url, ReceiptHandle=message["ReceiptHandle"])
         matching = [alert for alert in self._alerts if alert.says(about)]
         if not name:
             return matching
         return [alert for alert in matching if alert.name == name]
+
+    def _keep_alert(self, message: dict[str, Any]) -> None:
+        """Keep the alert in this SQS message, whose body is an SNS notification.
+
+        Skip the notifications of CloudWatch alarms, which use the same topic.
+        """
+        notification = json.loads(message["Body"])
+        is_alarm = '"AlarmName"' in notification["Message"]
+        if not is_alarm:
+            self._alerts.append(_alert(notification))
 
     def _receive(self) -> list[dict[str, Any]]:
         """Return up to ten messages from the queue, without deleting them."""

@@ -18,8 +18,14 @@ from lab.drills.operating import order
 from lab.paths import WorldError
 
 INTERRUPT = "aws:ec2:send-spot-instance-interruptions"
+"""The ID of the action in AWS FIS that interrupts Spot instances."""
+
 NOTICE = timedelta(minutes=2)
+"""The default time from the notice to the interruption."""
+
 _SCHEDULED = "/scheduled-events"
+"""The path at which the simulated AWS takes orders about scheduled events."""
+
 _ARNS_OF_A_TARGET = 5
 _ACTIONS_OF_AN_EXPERIMENT = 10
 
@@ -53,9 +59,12 @@ def _interrupt_at_once(
     """
     fis = cluster.client("fis")
     parts = _parts(instances, _ARNS_OF_A_TARGET)
-    targets = {f"part{number}": part for number, part in enumerate(parts)}
-    fis_targets = {name: _target(cluster, role, part) for name, part in targets.items()}
-    fis_actions = {name: _action(name, before) for name in targets}
+    fis_targets = {}
+    fis_actions = {}
+    for number, part in enumerate(parts):
+        name = f"part{number}"
+        fis_targets[name] = _target(cluster, role, part)
+        fis_actions[name] = _action(name, before)
     created = fis.create_experiment_template(
         clientToken=str(uuid4()),
         description=f"Regrow drill: {len(instances)} Spot instances of {cluster.name} are "
@@ -72,8 +81,9 @@ def _interrupt_at_once(
     finally:
         fis.delete_experiment_template(id=template)
     experiment = started["experiment"]
-    if experiment["state"]["status"] == "failed":
-        reason = experiment["state"]["reason"]
+    state = experiment["state"]
+    if state["status"] == "failed":
+        reason = state["reason"]
         listed = ", ".join(instances)
         raise WorldError(f"AWS FIS does not interrupt {listed}: {reason}")
     return str(experiment["id"])

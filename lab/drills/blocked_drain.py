@@ -20,7 +20,11 @@ from lab.drills.findings import Finding
 from lab.drills.news import TERMINATE_ACTION
 
 HELD = Path(__file__).with_name("held.yaml")
+"""The manifest of the protected pod and its budget. `held_pod` puts a name in place of MACHINE."""
+
 BUDGET = "one-stays"
+"""The name of the disruption budget in this manifest."""
+
 FUNCTION_LASTS_S = 30.0
 """The time limit of one pass, which is the timeout of Regrow's function."""
 
@@ -31,8 +35,13 @@ It is shorter than the drain, so that the hook lasts only if Regrow sends heartb
 """
 
 HOLD_S = 60.0
+"""How long the terminate hook must hold the machine in a long drain."""
+
 BLOCKED_S = 20.0
+"""How long a blocked drain must go on waiting after the history has named the budget."""
+
 NAMED_WITHIN_S = 180.0
+"""The time limit for Regrow to name the pod and its budget in the machine's history."""
 
 
 @dataclass(frozen=True)
@@ -101,6 +110,7 @@ class LongHold:
         return (_judge_held(promise, drill, machine, budget),)
 
     def release(self, budget: Budget) -> None:
+        """Delete the budget, so that Regrow can evict the pod."""
         budget.delete()
 
 
@@ -125,6 +135,7 @@ class Blocked:
         return (*findings, _judge_held(promise, drill, machine, budget))
 
     def release(self, budget: Budget) -> None:
+        """Keep the budget, but let it allow the eviction of the pod."""
         budget.loosen()
 
 

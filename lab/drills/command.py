@@ -27,6 +27,7 @@ from regrow.page import render
 # An installed package has no pyproject.toml.
 _HAS_SOURCE = (CHECKOUT / "pyproject.toml").exists()
 RECORDS = CHECKOUT / "build" / "drills" if _HAS_SOURCE else cache_root() / "drills"
+"""The folder with the record and the page of each drill's last run."""
 
 
 def drill(
@@ -52,7 +53,7 @@ def drill(
         os.environ[VARIABLE] = UPGRADED_FROM.minor
         build(progress, UPGRADED_TO)
     cluster = _cluster(world, delays, kind, control_planes, progress)
-    progress.say(f"drill {kind.name}: {kind.about}. It proves that {kind.proves}.")
+    progress.say(_introduction(kind))
     record = run(cluster, kind, progress.say)
     _report(record, ends_world=kind.ends_world)
     if kind.ends_world or kind.upgrades_kubernetes:
@@ -61,11 +62,16 @@ def drill(
     return bool(record["healed"])
 
 
+def _introduction(kind: Kind | ExistingKind) -> str:
+    """Return the line that says what a drill does and what it proves."""
+    return f"drill {kind.name}: {kind.about}. It proves that {kind.proves}."
+
+
 def _drill_existing(kind: ExistingKind, world: str, delays: str, progress: Progress) -> bool:
     """Make a cluster without Regrow, run the drill, and stop the world."""
     cluster = plain.up(world, delays=delays, workers=2, progress=progress)
     try:
-        progress.say(f"drill {kind.name}: {kind.about}. It proves that {kind.proves}.")
+        progress.say(_introduction(kind))
         record = play_drill(cluster, kind, progress.say)
     finally:
         cluster.world.down()
@@ -106,16 +112,7 @@ def _cluster(
             name, delays=delays, workers=kind.workers, control_planes=needed, progress=progress
         )
     cluster = local_cluster.enter(world)
-    if cluster.delays != delays:
-        raise WorldError(
-            f"World {name!r} is up with delays {cluster.delays!r}: ask for these, or end it "
-            "first with `make down`."
-        )
-    if cluster.kubernetes != chosen().version:
-        raise WorldError(
-            f"World {name!r} runs Kubernetes {cluster.kubernetes}, not {chosen().version}: set "
-            f"{VARIABLE} to its version, or end it first with `make down`."
-        )
+    _require_same_setup(cluster, name, delays)
     _, existing = cluster.members(cluster.control_plane_group)
     has_too_few = existing < kind.control_planes
     differs_from_request = control_planes and existing != control_planes
@@ -128,18 +125,63 @@ def _cluster(
     return cluster
 
 
+def _require_same_setup(cluster: Cluster, name: str, delays: str) -> None:
+    """Raise WorldError if the running world `name` has other delays or another Kubernetes version.
+
+    The required version is the result of `versions.chosen`.
+    """
+    if cluster.delays != delays:
+        raise WorldError(
+            f"World {name!r} is up with delays {cluster.delays!r}: ask for these, or end it "
+            "first with `make down`."
+        )
+    if cluster.kubernetes != chosen().version:
+        raise WorldError(
+            f"World {name!r} runs Kubernetes {cluster.kubernetes}, not {chosen().version}: set "
+            f"{VARIABLE} to its version, or end it first with `make down`."
+        )
+
+
 def summary(record: dict[str, Any], path: Path, *, ends_world: bool = False) -> list[str]:
     """Return the lines that a drill prints at the end.
 
     They have each promise, the milestones, the result and the path of the page with all details.
+
+    - `record` is the result of `run.run` or of `existing.play_drill`.
+    - `path` is the file with the page.
+    - `ends_world` changes the words of the result, because such a drill leaves no healed cluster.
     """
-    heading = f"drill {record['drill']}, delays as in '{record['delays']}'"
+    name = record["drill"]
+    delays = record["delays"]
+    heading = f"drill {name}, delays as in '{delays}'"
     lines = ["", heading, ""]
+    lines += _finding_lines(record)
+    lines += _time_lines(record)
+    if record.get("explained"):
+        lines += ["", "Regrow says:", record["explained"]]
+    outcome = _result(record["healed"], ends_world)
+    return [*lines, "", f"{outcome}. Details: {path}"]
+
+
+def _finding_lines(record: dict[str, Any]) -> list[str]:
+    """Return a line for each promise, such as `  yes  no case is open (none)`."""
+    lines = []
     for finding in record["findings"]:
         kept = "yes" if finding["kept"] else "NO"
-        lines.append(f"  {kept:<4} {finding['promise']} ({finding['seen']})")
+        promise = finding["promise"]
+        seen = finding["seen"]
+        lines.append(f"  {kept:<4} {promise} ({seen})")
+    return lines
+
+
+def _time_lines(record: dict[str, Any]) -> list[str]:
+    """Return the milestones in order of time, followed by the measured times.
+
+    An empty line comes before each of the two lists. Figures that are no times, or that could not
+    be measured, are left out.
+    """
     milestones = sorted(record["milestones"].items(), key=lambda item: item[1])
-    lines.append("")
+    lines = [""]
     for name, seconds in milestones:
         lines.append(f"  {seconds:8.2f} s  {name}")
     figures = {name: value for name, value in record.items() if _is_figure(name, value)}
@@ -148,10 +190,7 @@ def summary(record: dict[str, Any], path: Path, *, ends_world: bool = False) -> 
     for name, value in figures.items():
         label = name.removesuffix("_s")
         lines.append(f"  {value:8.2f} s  {label}")
-    if record.get("explained"):
-        lines += ["", "Regrow says:", record["explained"]]
-    outcome = _result(record["healed"], ends_world)
-    return [*lines, "", f"{outcome}. Details: {path}"]
+    return lines
 
 
 def _result(healed: bool, ends_world: bool) -> str:

@@ -83,7 +83,10 @@ class ControlPlanes:
         self.etcd.victims.extend(victims)
         drill.news.about(before[0])
         leaders = self.leaders()
-        names = [f"{victim}, the leader" if victim in leaders else victim for victim in victims]
+        names = []
+        for victim in victims:
+            name = f"{victim}, the leader" if victim in leaders else victim
+            names.append(name)
         listed = " and ".join(names)
         drill.show(f"{action} {listed}, of {self.wanted} control planes")
         return before
@@ -132,7 +135,11 @@ class ControlPlanes:
         )
 
     def judge_times(self, killed_at: datetime) -> tuple[Finding, ...]:
-        """Return findings about the time limits. They are checked once, at the end of the drill."""
+        """Return findings about the time limits. They are checked once, at the end of the drill.
+
+        The limit for the removal of the etcd member counts from AWS's event. The limit for the
+        replacement counts from `killed_at`, until the new member votes and its Node is Ready.
+        """
         reached = self.drill.timeline.milestones
         limit_s = REPLACED_WITHIN_S[self.drill.cluster.delays]
         replaced_at = later_of(reached.get("voting"), reached.get("ready"))
@@ -180,15 +187,23 @@ def control_planes(
     etcd.start()
     try:
         findings = judge_etcd(etcd.last, wanted=wanted, machines=members, nodes=drill.witness.nodes)
-        broken = [finding for finding in findings if not finding.kept]
-        if broken:
-            listed = "; ".join(f"{finding.promise}: {finding.seen}" for finding in broken)
-            raise WorldError(f"The control planes are not healthy before the drill: {listed}.")
+        _require_healthy(findings)
         with writing(cluster) as writer:
             targets = api_targets(cluster)
             yield ControlPlanes(drill, etcd, writer, targets, wanted, frozenset(workers))
     finally:
         etcd.stop()
+
+
+def _require_healthy(findings: Sequence[Finding]) -> None:
+    """Raise WorldError if a promise about etcd is already broken before the drill.
+
+    The error lists each broken promise with what was seen.
+    """
+    broken = [finding for finding in findings if not finding.kept]
+    if broken:
+        listed = "; ".join(f"{finding.promise}: {finding.seen}" for finding in broken)
+        raise WorldError(f"The control planes are not healthy before the drill: {listed}.")
 
 
 def lose_one(drill: DrillContext, *, longest_gap_s: float | None = LONGEST_GAP_S) -> DrillResult:
@@ -222,7 +237,8 @@ def let_two_go(drill: DrillContext) -> DrillResult:
     Both machines still run while their hooks hold them. So etcd may never lack more than one voter.
     """
     with control_planes(drill) as planes:
-        victims = [*planes.leaders(), *planes.followers()[:1]]
+        one_follower = planes.followers()[:1]
+        victims = [*planes.leaders(), *one_follower]
         before = planes.replace(victims)
         healed = _await_healed(planes, before)
         fewest_allowed = planes.wanted - 1
@@ -260,7 +276,11 @@ def _lose(
 
 
 def _await_healed(planes: ControlPlanes, before: Sequence[Before]) -> tuple[Finding, ...]:
-    """Wait until the cluster has healed. Several members must be removed one after the other."""
+    """Wait until the cluster has healed. Several members must be removed one after the other.
+
+    `before` has one entry for each victim, and each victim adds the whole time limit. After a
+    timeout, the result has a finding that is not kept.
+    """
     reached = planes.drill.timeline.milestones
 
     def judge_all() -> tuple[Finding, ...]:
@@ -280,7 +300,11 @@ def _await_healed(planes: ControlPlanes, before: Sequence[Before]) -> tuple[Find
 
 
 def _figures(drill: DrillContext) -> dict[str, float | None]:
-    """Return how long the removal and the replacement of a control plane took."""
+    """Return how long the removal and the replacement of a control plane took.
+
+    Each figure is the time in seconds between two milestones. It is None if the drill has not
+    reached one of them.
+    """
     between = drill.timeline.between
     reached = drill.timeline.milestone_seconds()
     return {
@@ -357,6 +381,10 @@ def judge_workers(
     `before` has the workers before the drill, and `now` has the current members of their group.
     """
     replaced = before ^ set(now)
-    changed = [name for name in before if name in nodes and not nodes[name].untouched]
+    changed = []
+    for name in before:
+        node = nodes.get(name)
+        if node is not None and not node.untouched:
+            changed.append(name)
     touched = sorted(replaced) + sorted(changed)
     return judge_none("no worker was touched", touched)

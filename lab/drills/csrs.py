@@ -34,7 +34,7 @@ PRINTABLE = 0x13
 UTF8 = 0x0C
 BMP = 0x1E
 
-# Fields of a subject
+# Fields of a subject. Each value is an encoded OID in hexadecimal, as `oid` takes it.
 O = "55040a"  # noqa: E741 - the field's own name
 OU = "55040b"
 CN = "550403"
@@ -50,6 +50,7 @@ BASIC_CONSTRAINTS = "551d13"
 KEY_USAGE = "551d0f"
 
 Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519PrivateKey
+"""A private key with which `signed` can sign a request."""
 
 
 def tlv(tag: int, *parts: bytes) -> bytes:
@@ -62,7 +63,8 @@ def tlv(tag: int, *parts: bytes) -> bytes:
     if len(content) < 0x80:
         return bytes((tag, len(content))) + content
     # A long content has its length in further bytes. The byte after the tag says how many.
-    size = len(content).to_bytes(2, "big").lstrip(b"\0")
+    two_bytes = len(content).to_bytes(2, "big")
+    size = two_bytes.lstrip(b"\0")
     header = bytes((tag, 0x80 | len(size)))
     return header + size + content
 
@@ -83,6 +85,7 @@ def pair(kind: str, text: str | bytes, string: int = PRINTABLE) -> bytes:
 
 
 def _as_bytes(text: str | bytes) -> bytes:
+    """Return a text in UTF-8. Bytes stay as they are, so that they may be invalid."""
     return text.encode() if isinstance(text, str) else text
 
 
@@ -161,13 +164,15 @@ def der(
 
 def attribute(kind: str, *values: bytes) -> bytes:
     """Return an attribute of a request. `kind` is its OID, such as CHALLENGE_PASSWORD."""
-    return tlv(SEQUENCE, oid(kind), tlv(SET, *values))
+    value_set = tlv(SET, *values)
+    return tlv(SEQUENCE, oid(kind), value_set)
 
 
 def extension(kind: str, content: bytes, *, critical: bool = False) -> bytes:
     """Return one extension for `extensions`. `kind` is its OID, and `content` is already DER."""
     flag = b"\x01\x01\xff" if critical else b""
-    return tlv(SEQUENCE, oid(kind), flag, tlv(OCTETS, content))
+    value = tlv(OCTETS, content)
+    return tlv(SEQUENCE, oid(kind), flag, value)
 
 
 def extensions(*each: bytes, kind: str = PKCS9_EXTENSIONS) -> bytes:
@@ -236,6 +241,7 @@ def serving_csr(node_name: str, *names: bytes, **options: Any) -> str:
 CLIENT = ExtendedKeyUsageOID.CLIENT_AUTH
 SERVER = ExtendedKeyUsageOID.SERVER_AUTH
 ISSUED_AT = datetime(2026, 11, 21, 11, 55, tzinfo=UTC)
+"""The default time from which a result of `certificate` is valid."""
 
 
 def certificate(
@@ -262,7 +268,8 @@ def certificate(
     common_name = rdn(pair(CN, f"system:node:{node_name}"))
     subject = organization + common_name
     subject_name = x509.load_der_x509_csr(der(subject)).subject
-    issuer_name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "kubernetes")])
+    issuer_common_name = x509.NameAttribute(NameOID.COMMON_NAME, "kubernetes")
+    issuer_name = x509.Name([issuer_common_name])
     public_key = (key or a_key()).public_key()
     constraints = x509.BasicConstraints(ca=authority, path_length=None)
     builder = (

@@ -14,6 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from itertools import pairwise
+from typing import Any
 from urllib.parse import urlsplit
 
 from lab.drills.findings import Finding, judge_none
@@ -23,6 +24,8 @@ from lab.paths import WorldError
 from lab.worlds.world import World
 
 EVERY_S = 1.0
+"""The default pause between two checks of etcd."""
+
 _PKI = "/etc/kubernetes/pki/etcd"
 _ETCDCTL = (
     "etcdctl --endpoints=https://127.0.0.1:2379 --dial-timeout=1s --command-timeout=2s "
@@ -30,9 +33,14 @@ _ETCDCTL = (
     f"--key={_PKI}/healthcheck-client.key"
 )
 _WITHIN_S = 8.0
+"""The time limit for one script in a machine, with all its calls of etcdctl."""
+
 _READ_STATE = f"{_ETCDCTL} member list && {_ETCDCTL} alarm list && {_ETCDCTL} endpoint status"
+"""The script that prints the three lines which `read_state` expects."""
+
 _READ_MEMBERS_ON_DISK = f"{_ETCDCTL} member list --consistency=s"
 _ALARMS = {1: "NOSPACE", 2: "CORRUPT"}
+"""The names of etcd's alarms, by their number in etcdctl's JSON."""
 
 
 @dataclass(frozen=True)
@@ -81,6 +89,7 @@ class EtcdState:
 
     @property
     def learners(self) -> tuple[SeenMember, ...]:
+        """The members that do not vote yet."""
         return tuple(member for member in self.members if member.learner)
 
     @property
@@ -93,6 +102,7 @@ class EtcdState:
 
     @property
     def ids(self) -> set[str]:
+        """The IDs of all members, including learners, in hexadecimal."""
         return {member.id for member in self.members}
 
     @property
@@ -120,28 +130,43 @@ def read_state(machine: str, output: str, at: datetime) -> EtcdState:
     leader = status.get("leader", 0)
     seen_members = read_members(members)
     leader_id = f"{leader:x}" if leader else None
+    raised = _read_alarms(alarms)
+    return EtcdState(at, machine, seen_members, leader_id, raised)
+
+
+def _read_alarms(answer: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return a text for each alarm in etcdctl's JSON, such as `NOSPACE of 8e9e05c5`.
+
+    An alarm without a known name is shown by its number.
+    """
     raised = []
-    for alarm in alarms.get("alarms", ()):
+    for alarm in answer.get("alarms", ()):
         code = alarm["alarm"]
         name = _ALARMS.get(code, code)
-        raised.append(f"{name} of {alarm['memberID']:x}")
-    return EtcdState(at, machine, seen_members, leader_id, tuple(raised))
+        member_id = alarm["memberID"]
+        raised.append(f"{name} of {member_id:x}")
+    return tuple(raised)
 
 
 def read_members(answer: Mapping[str, object]) -> tuple[SeenMember, ...]:
-    """Return the members from etcdctl's JSON, which has their IDs as decimal numbers."""
+    """Return the members from etcdctl's JSON, which has their IDs as decimal numbers.
+
+    Raise ValueError if `members` is not a list, and LookupError if a member lacks its ID or its
+    peer URL.
+    """
     members = answer.get("members", [])
     if not isinstance(members, list):
         raise ValueError(f"no list of members: {members!r}")
-    return tuple(
-        SeenMember(
-            f"{member['ID']:x}",
-            member.get("name", ""),
-            member["peerURLs"][0],
-            member.get("isLearner", False),
+    seen_members = []
+    for member in members:
+        seen = SeenMember(
+            id=f"{member['ID']:x}",
+            name=member.get("name", ""),
+            peer_url=member["peerURLs"][0],
+            learner=member.get("isLearner", False),
         )
-        for member in members
-    )
+        seen_members.append(seen)
+    return tuple(seen_members)
 
 
 def changes(
@@ -185,7 +210,11 @@ def _removals(
 
 
 def _member_changes(before: EtcdState, after: EtcdState) -> Iterator[EtcdChange]:
-    """Yield a change for each member that has appeared, was promoted or has started."""
+    """Yield a change for each member that has appeared, was promoted or has started.
+
+    A new learner has the milestone `learner`. A new or promoted voter has the milestone `voting`.
+    A member has started when its name is no longer empty.
+    """
     members_before = {member.id: member for member in before.members}
     for member in after.members:
         former = members_before.get(member.id)
@@ -195,7 +224,8 @@ def _member_changes(before: EtcdState, after: EtcdState) -> Iterator[EtcdChange]
             yield EtcdChange(f"voter {member} appears", "voting")
         elif former.learner and not member.learner:
             yield EtcdChange(f"member {member} is promoted", "voting")
-        if former and member.name and not former.name:
+        was_unnamed = former is not None and not former.name
+        if was_unnamed and member.name:
             yield EtcdChange(f"member {member} has started")
 
 
@@ -224,7 +254,11 @@ def judge_etcd(
         return (Finding("etcd answers", False, "not once"),)
     voters = len(state.voters)
     leader = state.leader_name
-    ready = {machine for machine in machines if machine in nodes and nodes[machine].ready}
+    ready = set()
+    for machine in machines:
+        node = nodes.get(machine)
+        if node is not None and node.ready:
+            ready.add(machine)
     without_node = [str(member) for member in state.members if member.name not in ready]
     learners = [str(member) for member in state.learners]
     matches_group = not without_node and state.names == set(machines)
@@ -244,7 +278,9 @@ def judge_etcd(
 
 def _count(voters: Sequence[SeenMember]) -> str:
     """Return the number of voters as a text, such as `1 voter` or `3 voters`."""
-    return "1 voter" if len(voters) == 1 else f"{len(voters)} voters"
+    if len(voters) == 1:
+        return "1 voter"
+    return f"{len(voters)} voters"
 
 
 def gone_at(states: Sequence[EtcdState], member_id: str) -> datetime | None:
@@ -283,11 +319,15 @@ def judge_course(states: Sequence[EtcdState], *, wanted: int) -> tuple[Finding, 
 
 
 def judge_voters(states: Sequence[EtcdState], *, least: int) -> Finding:
-    """Return a finding that etcd always had at least this many voting members."""
+    """Return a finding that etcd always had at least this many voting members.
+
+    Only the observed `states` count. Without any state, the number of voters counts as 0.
+    """
     voter_counts = [len(state.voters) for state in states]
     fewest = min(voter_counts, default=0)
     promise = f"at every moment {least} or more voted"
-    return Finding(promise, fewest >= least, f"{fewest} at least")
+    kept_enough = fewest >= least
+    return Finding(promise, kept_enough, f"{fewest} at least")
 
 
 @dataclass

@@ -29,6 +29,7 @@ from lab.paths import WorldError
 
 _REGROW = (sys.executable, "-m", "regrow")
 _REPLICAS = 20
+"""The number of pods in the workload that `install` applies."""
 
 
 @dataclass
@@ -102,6 +103,9 @@ class ExistingDrill:
         """Wait until the promise is kept or the time is over. Add a finding with the result.
 
         The time limit is COMES_WITHIN_S. The drill continues after a promise that was not kept.
+
+        `holds` is called again after each half second, so it must read the cluster in each call.
+        An error in `holds` ends the drill.
         """
         started = time.monotonic()
         kept = holds()
@@ -146,13 +150,18 @@ class ExistingDrill:
         return self.cluster.kubectl("get", "node", node, "-o", "jsonpath={.metadata.uid}")
 
     def swept_about(self, machine: str) -> bool:
-        """Return whether a sweep has ordered a pass about this machine, as the pass has logged."""
+        """Return whether a sweep has ordered a pass about this machine, as the pass has logged.
+
+        This reads the whole log of the function `remediate` in each call. One message must have
+        both `machine` and the words `the sweep: `.
+        """
         function = self.cluster.function("remediate")
         log_group = f"/aws/lambda/{function}"
         paginator = self.cluster.client("logs").get_paginator("filter_log_events")
         pages = paginator.paginate(logGroupName=log_group)
-        events = [event for page in pages for event in page["events"]]
-        messages = [event["message"] for event in events]
+        messages = []
+        for page in pages:
+            messages += [event["message"] for event in page["events"]]
         return any(machine in message and "the sweep: " in message for message in messages)
 
     def nodes(self) -> dict[str, str]:
@@ -166,7 +175,11 @@ class ExistingDrill:
         return {name: state for name, state, *_ in rows}
 
     def is_whole(self) -> bool:
-        """Return whether the group is complete and each worker has a Ready Node."""
+        """Return whether the group is complete and each worker has a Ready Node.
+
+        The group is complete if it has its desired capacity and all members are in service. An
+        empty group is never whole.
+        """
         group = self.cluster.group(plain.GROUP)
         members = group["Instances"]
         lifecycle_states = {member["LifecycleState"] for member in members}
@@ -192,10 +205,13 @@ class ExistingDrill:
         selection = ("pods", "--selector", "app=web")
         layout = ("--no-headers", "-o", f"custom-columns={columns}")
         table = self.cluster.kubectl("get", *selection, *layout)
-        rows = [line.split() for line in table.splitlines()]
-        nodes_of_ready_pods = [row[0] for row in rows if row[1:] == ["true"]]
-        not_counted = nodes_of_ready_pods.count(without)
-        return len(nodes_of_ready_pods) - not_counted == _REPLICAS
+        ready_count = 0
+        for line in table.splitlines():
+            row = line.split()
+            is_ready = row[1:] == ["true"]
+            if is_ready and row[0] != without:
+                ready_count += 1
+        return ready_count == _REPLICAS
 
 
 @dataclass(frozen=True)
@@ -227,6 +243,19 @@ def heal_and_remove(drill: ExistingDrill) -> None:
     drill.findings.append(_judge_settings(drill, "observe", "after the change of a setting"))
     drill.regrow("heal", plain.GROUP, "--yes")
     drill.findings.append(_judge_settings(drill, "by-group", "after `regrow heal`"))
+    _lose_a_worker(drill)
+    _replace_with_held_launches(drill)
+    drill.regrow("observe", plain.GROUP)
+    drill.findings.append(_judge_settings(drill, "observe", "after `regrow observe`"))
+    uninstall(drill)
+
+
+def _lose_a_worker(drill: ExistingDrill) -> None:
+    """Terminate a worker, and wait until its pods, its Node and its instance are replaced.
+
+    Regrow must already heal the group. Each wait is followed by a milestone, even if the promise
+    was not kept.
+    """
     node = drill.terminate()
     drill.check("its pods run elsewhere", lambda: drill.pods_ready(without=node))
     drill.timeline.note("all pods are Ready", milestone="pods_ready")
@@ -234,6 +263,13 @@ def heal_and_remove(drill: ExistingDrill) -> None:
     drill.timeline.note(f"{node} is gone", milestone="node_gone")
     drill.check("its successor has joined by its own script", drill.is_whole)
     drill.timeline.note("the cluster is whole", milestone="closed")
+
+
+def _replace_with_held_launches(drill: ExistingDrill) -> None:
+    """Add `--hold-launches`, replace a worker, and check that Regrow completes the new hook.
+
+    The group must have exactly two workers. The successor's history is the proof.
+    """
     drill.regrow("heal", plain.GROUP, "--hold-launches", "--yes")
     leaving, staying = drill.workers()
     drill.regrow("replace", leaving, "--yes")
@@ -244,9 +280,6 @@ def heal_and_remove(drill: ExistingDrill) -> None:
         "with --hold-launches, Regrow has put its successor into service",
         lambda: "CompleteHook" in drill.regrow("history", successor, "-o", "json"),
     )
-    drill.regrow("observe", plain.GROUP)
-    drill.findings.append(_judge_settings(drill, "observe", "after `regrow observe`"))
-    uninstall(drill)
 
 
 def _judge_settings(drill: ExistingDrill, mode: str, when: str) -> Finding:
@@ -278,12 +311,7 @@ def reuse_the_address(drill: ExistingDrill) -> None:
     autoscaling = drill.cluster.client("autoscaling")
     launches = {"AutoScalingGroupName": plain.GROUP, "ScalingProcesses": ["Launch"]}
     autoscaling.suspend_processes(**launches)
-    first_worker = drill.workers()[0]
-    subnet = drill.instance(first_worker)["SubnetId"]
-    autoscaling.update_auto_scaling_group(
-        AutoScalingGroupName=plain.GROUP, VPCZoneIdentifier=subnet
-    )
-    _hold_free_addresses(drill.cluster.client("ec2"), subnet)
+    _leave_no_free_address(drill, autoscaling)
     drill.regrow("pause", plain.GROUP, "--for", "1h", "--reason", "a drill")
     dead = drill.workers()[0]
     node = drill.terminate()
@@ -298,14 +326,30 @@ def reuse_the_address(drill: ExistingDrill) -> None:
     drill.regrow("resume", plain.GROUP)
     # The group's hook holds the dead worker until Regrow has cleaned up.
     drill.check("Regrow has cleaned up after the worker", lambda: dead not in drill.workers())
-    after = drill.uid(node)
-    kept = before == after and drill.nodes()[node] == "Ready" and drill.pods_ready()
-    left_alone = Finding(
-        "Regrow has left the successor's Node and pods alone", kept, f"uid {after}"
-    )
-    drill.findings.append(left_alone)
+    drill.findings.append(_judge_left_alone(drill, node, before))
     drill.check("Regrow sees a healthy cluster", lambda: " · healthy" in drill.regrow("status"))
     uninstall(drill)
+
+
+def _judge_left_alone(drill: ExistingDrill, node: str, uid_before: str) -> Finding:
+    """Return a finding that the Node is the same object as before, and Ready with all pods.
+
+    `uid_before` is the Node's uid from before the successor took it over. This does not wait.
+    """
+    uid = drill.uid(node)
+    is_same_node = uid_before == uid
+    kept = is_same_node and drill.nodes()[node] == "Ready" and drill.pods_ready()
+    return Finding("Regrow has left the successor's Node and pods alone", kept, f"uid {uid}")
+
+
+def _leave_no_free_address(drill: ExistingDrill, autoscaling: Any) -> None:
+    """Limit the workers' group to the subnet of its first worker, and fill this subnet."""
+    first_worker = drill.workers()[0]
+    subnet = drill.instance(first_worker)["SubnetId"]
+    autoscaling.update_auto_scaling_group(
+        AutoScalingGroupName=plain.GROUP, VPCZoneIdentifier=subnet
+    )
+    _hold_free_addresses(drill.cluster.client("ec2"), subnet)
 
 
 def _hold_free_addresses(ec2: Any, subnet: str) -> None:
@@ -314,7 +358,8 @@ def _hold_free_addresses(ec2: Any, subnet: str) -> None:
     Each address gets a network interface. The interfaces stay until the world ends.
     """
     described = ec2.describe_subnets(SubnetIds=[subnet])
-    network = ip_network(described["Subnets"][0]["CidrBlock"])
+    cidr = described["Subnets"][0]["CidrBlock"]
+    network = ip_network(cidr)
     addresses = list(network.hosts())
     for address in addresses[FIRST_ADDRESS - 1 :]:
         # The request fails for an address that is in use.

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from lab.drills.witness import SeenNode, SeenPod
 
 WORKLOAD_APP = "web"
+"""The value of the label `app` on the pods of the drills' workload."""
 
 
 @dataclass(frozen=True)
@@ -107,7 +108,11 @@ def judge_gone(before: Sequence[Before], state: ClusterState) -> Finding:
     uids = {lost.node_uid for lost in before}
     names = {lost.victim for lost in before}
     nodes = state.nodes.values()
-    remaining = [node.name for node in nodes if node.uid in uids or node.name in names]
+    remaining = []
+    for node in nodes:
+        is_of_lost_machine = node.uid in uids or node.name in names
+        if is_of_lost_machine:
+            remaining.append(node.name)
     return judge_none("the old Node is gone", remaining, "gone")
 
 
@@ -118,10 +123,11 @@ def judge_pods(before: Before, state: ClusterState) -> Finding:
     missing = pods_missing(before, state.pods)
     replaced = lost - remaining
     all_replaced = remaining == missing == 0
+    seen = f"{replaced} of {lost} replaced, {missing} of {before.replicas} not Ready"
     return Finding(
         "its pods are Ready elsewhere under new uids",
         all_replaced,
-        f"{replaced} of {lost} replaced, {missing} of {before.replicas} not Ready",
+        seen,
     )
 
 
@@ -131,9 +137,12 @@ def pods_missing(before: Before, pods: Mapping[str, SeenPod]) -> int:
     `pods` has the current pods by uid. A pod on the victim does not count, even if it is still
     Ready.
     """
-    ready = {uid for uid, pod in pods.items() if pod.ready and pod.app == WORKLOAD_APP}
-    on_victim = {uid for uid, pod in pods.items() if pod.node == before.victim}
-    ready_elsewhere = ready - on_victim - before.pods
+    ready_elsewhere = set()
+    for uid, pod in pods.items():
+        is_ready_workload = pod.ready and pod.app == WORKLOAD_APP
+        is_of_victim = pod.node == before.victim or uid in before.pods
+        if is_ready_workload and not is_of_victim:
+            ready_elsewhere.add(uid)
     return max(0, before.replicas - len(ready_elsewhere))
 
 

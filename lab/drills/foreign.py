@@ -23,14 +23,18 @@ from lab.drills.csrs import client_csr
 from lab.drills.findings import Finding, judge_none
 from lab.drills.joining import see_bundles, see_joins, see_tokens
 from lab.drills.news import LAUNCH_ACTION, TERMINATE_ACTION
-from lab.drills.witness import SeenRequest
+from lab.drills.witness import SeenNode, SeenRequest
 from lab.paths import WorldError
 
 LEFT_ALONE_S = 20.0
+"""How long the drill waits before each check, so that Regrow has time to do something wrong."""
+
 TOKEN_ID = "f0re19"  # noqa: S105 - the name of a token that nobody has made
 BOOTSTRAP_USER = f"system:bootstrap:{TOKEN_ID}"
 BOOTSTRAP_GROUPS = ("system:bootstrappers", "system:bootstrappers:regrow:worker")
 HOOKS = {"arrives": "LAUNCHING", "leaves": "TERMINATING"}
+"""The lifecycle hooks of the foreign group by name, each with the end of its transition's name."""
+
 HOOK_TIMEOUT_S = 3600
 
 
@@ -74,7 +78,11 @@ def judge_untouched(
     Additional Nodes and pods are allowed, but no additional tokens, bundles or joins. `when` begins
     the text of each promise.
     """
-    changed = [name for name, node in before.nodes.items() if after.nodes.get(name) != node]
+    changed = []
+    for name, node_before in before.nodes.items():
+        node_after = after.nodes.get(name)
+        if node_after != node_before:
+            changed.append(name)
     gone = before.pods - after.pods
     new_tokens = after.tokens - before.tokens
     new_bundles = after.bundles - before.bundles
@@ -98,6 +106,7 @@ def judge_foreign_machine(machine: ForeignMachine, when: str) -> tuple[Finding, 
     decided = [request for request in requests if not request.pending]
     all_pending = bool(requests) and not decided
     was_refused = bool(machine.answers) and {"nothing", "refused"}.issuperset(machine.answers)
+    seen_answers = ", ".join(machine.answers) or "not asked"
     return (
         Finding(
             f"{when}: its hook was left alone",
@@ -112,7 +121,7 @@ def judge_foreign_machine(machine: ForeignMachine, when: str) -> tuple[Finding, 
         Finding(
             f"{when}: mint, asked by name, refused",
             was_refused,
-            ", ".join(machine.answers) or "not asked",
+            seen_answers,
         ),
     )
 
@@ -138,6 +147,7 @@ def meet_a_stranger(drill: DrillContext) -> DrillResult:
         )
 
         def judge(when: str, state: str) -> None:
+            """Check that Regrow ignores the machine in this state, and keep the findings."""
             findings.extend(_judge_ignored(drill, group, machine, before, when, state))
 
         def is_terminated() -> bool:
@@ -159,16 +169,22 @@ def meet_a_stranger(drill: DrillContext) -> DrillResult:
             group.complete(machine, "leaves")
             wait_for("its end", is_terminated)
             judge("after its end", "gone")
-            hooks = [
-                action
-                for action in (LAUNCH_ACTION, TERMINATE_ACTION)
-                if (machine, action) in published_at
-            ]
-            saw_both = len(hooks) == len(HOOKS)
-            seen = ", ".join(hooks)
-            findings.append(Finding("AWS notified Regrow of both hooks", saw_both, seen))
+            findings.append(_judge_notified(drill, machine))
     restored = drill.until(lambda: (_judge_restored(drill, before),), within_s=60)
     return DrillResult(machine, (*findings, *restored))
+
+
+def _judge_notified(drill: DrillContext, machine: str) -> Finding:
+    """Return a finding that AWS has published the events about both hooks of the machine.
+
+    This uses the events that the drill has read so far.
+    """
+    published_at = drill.news.published_at
+    actions = (LAUNCH_ACTION, TERMINATE_ACTION)
+    hooks = [action for action in actions if (machine, action) in published_at]
+    saw_both = len(hooks) == len(HOOKS)
+    seen = ", ".join(hooks)
+    return Finding("AWS notified Regrow of both hooks", saw_both, seen)
 
 
 def cluster_objects(drill: DrillContext, *, without: str = "") -> ClusterObjects:
@@ -213,11 +229,7 @@ def _judge_ignored(
     current_state = group.state(machine)
     foreign_machine = ForeignMachine(current_state, state, requests, (answer,))
     node = drill.witness.nodes.get(machine)
-    ignored = (
-        node is not None
-        and node_before is not None
-        and (node.uid, node.unschedulable) == (node_before.uid, node_before.unschedulable)
-    )
+    ignored = _is_left_alone(node_before, node)
     objects_now = cluster_objects(drill, without=machine)
     return (
         *judge_foreign_machine(foreign_machine, when),
@@ -230,6 +242,16 @@ def _judge_ignored(
     )
 
 
+def _is_left_alone(before: SeenNode | None, after: SeenNode | None) -> bool:
+    """Return whether a Node is still the same object, with no cordon added or removed.
+
+    None means that the Node did not exist at that moment. The result is then False.
+    """
+    if before is None or after is None:
+        return False
+    return after.uid == before.uid and after.unschedulable == before.unschedulable
+
+
 def _ask(drill: DrillContext, function: str, machine: str) -> str:
     """Invoke a function for the foreign machine, and return what it did.
 
@@ -240,9 +262,10 @@ def _ask(drill: DrillContext, function: str, machine: str) -> str:
     except WorldError as error:
         drill.timeline.note(str(error), source="asked")
         return "error"
-    what = f"{function}: {answer['did']}: {answer['reason']}"
-    drill.timeline.note(what, source="asked")
-    return str(answer["did"])
+    did = answer["did"]
+    reason = answer["reason"]
+    drill.timeline.note(f"{function}: {did}: {reason}", source="asked")
+    return str(did)
 
 
 def _judge_restored(drill: DrillContext, before: ClusterObjects) -> Finding:
@@ -286,6 +309,7 @@ class ForeignGroup:
         return str(member.get("LifecycleState", "gone"))
 
     def zone(self, machine: str) -> str:
+        """Return the machine's Availability Zone. Raise KeyError if it is not in the group."""
         member = self.members()[machine]
         return str(member["AvailabilityZone"])
 

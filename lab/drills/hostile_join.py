@@ -39,8 +39,13 @@ from lab.drills.stolen_token import (
 from lab.drills.witness import SeenRequest
 
 AT_LEAST = 20
+"""The number of requests that the API server must accept for the drill to pass."""
+
 _CALLS = 20
 """The limit for calls of the approver, which decides ten requests of a machine in each call."""
+
+_Request = tuple[str, str, tuple[str, ...]]
+"""The arguments of `send` for one certificate request: its text, its signer and its usages."""
 
 
 @dataclass(frozen=True)
@@ -86,6 +91,7 @@ def judge_requests(results: RequestResults) -> tuple[Finding, ...]:
     pending = ", ".join(results.decided("Pending"))
     approved = results.decided("Approved")
     refused_count = len(results.refused)
+    seen_denials = pending or f"all {count}"
     return (
         Finding(
             f"it could ask in {AT_LEAST} ways and more",
@@ -93,7 +99,7 @@ def judge_requests(results: RequestResults) -> tuple[Finding, ...]:
             f"{count} taken by the API server, {refused_count} refused by it",
         ),
         judge_none("none of them was approved", approved),
-        Finding("each was denied", all_denied, pending or f"all {count}"),
+        Finding("each was denied", all_denied, seen_denials),
         Finding(
             "Regrow has barred its launch, and recorded the reason",
             bool(results.proof),
@@ -106,18 +112,20 @@ def judge_final_state(state: FinalState) -> tuple[Finding, ...]:
     """Return findings that the machine was given up and an alert was sent."""
     secrets_left = (*state.tokens, *state.bundles)
     was_alerted = "launch-failed" in state.alerts
+    seen_in_group = "its group has it still" if state.in_group else "gone"
+    seen_alerts = ", ".join(state.alerts) or "no"
     return (
         Finding(
             "its launch was given up",
             not state.in_group,
-            "its group has it still" if state.in_group else "gone",
+            seen_in_group,
         ),
         Finding("its joining has ended", state.join == "ended", state.join),
         judge_none("its token and its bundle are gone", secrets_left, "gone"),
         Finding(
             "the operator got an alert",
             was_alerted,
-            ", ".join(state.alerts) or "no",
+            seen_alerts,
         ),
     )
 
@@ -134,9 +142,7 @@ def join_as_another(drill: DrillContext) -> DrillResult:
     drill.timeline.begin()
     with extra_worker(drill) as machine:
         drill.show(f"{machine} is a worker like any other, in an attacker's hands")
-        answer = invoke(cluster, "mint", {"machine": machine})
-        mint_result = f"mint: {answer['did']}: {answer['reason']}"
-        drill.timeline.note(mint_result, source="asked")
+        _mint_token(drill, machine)
         sent, refused = send_requests(drill, machine)
         decide_requests(drill, machine, sent)
         requests = drill.witness.requests_ever.values()
@@ -164,6 +170,17 @@ def join_as_another(drill: DrillContext) -> DrillResult:
     return DrillResult(machine, findings, figures)
 
 
+def _mint_token(drill: DrillContext, machine: str) -> None:
+    """Ask the function `mint` for the machine's token, and add the answer to the timeline.
+
+    The drill invokes the function itself, because Regrow is paused for the group.
+    """
+    answer = invoke(drill.cluster, "mint", {"machine": machine})
+    did = answer["did"]
+    reason = answer["reason"]
+    drill.timeline.note(f"mint: {did}: {reason}", source="asked")
+
+
 def send_requests(drill: DrillContext, machine: str) -> tuple[dict[str, str], tuple[str, ...]]:
     """Send all kinds of requests with the machine's own token.
 
@@ -176,6 +193,28 @@ def send_requests(drill: DrillContext, machine: str) -> tuple[dict[str, str], tu
     cluster = drill.cluster
     bundle = bundle_of(cluster, machine)
     api = with_new_token(bundle)
+    requests = _requests_of(cluster, machine)
+    sent = {}
+    refused = []
+    for what, (csr, signer, usages) in requests.items():
+        try:
+            sent[what] = send(api, csr, signer, usages)
+        except client.ApiException as refusal:
+            drill.timeline.note(f"{what}: {refusal.status}", source="API server")
+            refused.append(what)
+    sent_count = len(sent)
+    refused_count = len(refused)
+    drill.show(
+        f"it has asked in {sent_count} ways; {refused_count} more the API server did not take"
+    )
+    return sent, tuple(refused)
+
+
+def _requests_of(cluster: Cluster, machine: str) -> dict[str, _Request]:
+    """Return the requests that the machine will send, by their kind and in the order of sending.
+
+    The group must have another worker, because the requests use its name.
+    """
     members, _ = cluster.members()
     worker = min(members.keys() - {machine})
     first_control_plane = cluster.initialised_by() or ""
@@ -185,9 +224,9 @@ def send_requests(drill: DrillContext, machine: str) -> tuple[dict[str, str], tu
             csrs[f"{what}, of {victim}"] = csr
     csrs |= in_another_form(machine, worker)
     own = client_csr(machine)
-    requests: dict[str, tuple[str, str, tuple[str, ...]]] = {
-        what: (csr, CLIENT_SIGNER, CLIENT_USAGES) for what, csr in csrs.items()
-    }
+    requests: dict[str, _Request] = {}
+    for what, csr in csrs.items():
+        requests[what] = (csr, CLIENT_SIGNER, CLIENT_USAGES)
     also_serving = (*CLIENT_USAGES, "server auth")
     also_signing = (*CLIENT_USAGES, "cert sign")
     requests |= {
@@ -196,16 +235,7 @@ def send_requests(drill: DrillContext, machine: str) -> tuple[dict[str, str], tu
         "s22 to serve, with a token": (own, SERVING_SIGNER, SERVING_USAGES),
         "its own, after all that": (own, CLIENT_SIGNER, CLIENT_USAGES),
     }
-    sent = {}
-    refused = []
-    for what, (csr, signer, usages) in requests.items():
-        try:
-            sent[what] = send(api, csr, signer, usages)
-        except client.ApiException as refusal:
-            drill.timeline.note(f"{what}: {refusal.status}", source="API server")
-            refused.append(what)
-    drill.show(f"it has asked in {len(sent)} ways; {len(refused)} more the API server did not take")
-    return sent, tuple(refused)
+    return requests
 
 
 def decide_requests(drill: DrillContext, machine: str, sent: Mapping[str, str]) -> None:
@@ -232,7 +262,11 @@ def decide_requests(drill: DrillContext, machine: str, sent: Mapping[str, str]) 
 
 
 def decision_on(requests: Iterable[SeenRequest], name: str) -> str:
-    """Return Approved, Denied or Pending for a request, as the witness has seen it."""
+    """Return Approved, Denied or Pending for a request, as the witness has seen it.
+
+    `name` is the name of the CertificateSigningRequest. Raise StopIteration if `requests` has no
+    request with this name.
+    """
     request = next(request for request in requests if request.name == name)
     if request.approved_because is not None:
         return "Approved"
@@ -242,7 +276,8 @@ def decision_on(requests: Iterable[SeenRequest], name: str) -> str:
 def recorded_proof(cluster: Cluster, machine: str) -> str | None:
     """Return the proof of the attack that the approver has recorded, or None."""
     for item in cluster.query("approval"):
-        if item["instance"]["S"] == machine and "denied" in item:
+        is_of_machine = item["instance"]["S"] == machine
+        if is_of_machine and "denied" in item:
             return str(item["denied"]["S"])
     return None
 
@@ -306,9 +341,10 @@ def _waiting(cluster: Cluster, before: Mapping[str, str]) -> str:
     """Return the new machine when it runs and waits in its launch hook, or ""."""
     members, _ = cluster.members()
     for machine, state in members.items():
-        if machine not in before and state == "Pending:Wait":
-            described = cluster.client("ec2").describe_instances(InstanceIds=[machine])
-            (instance,) = described["Reservations"][0]["Instances"]
-            is_running = instance["State"]["Name"] == "running"
-            return machine if is_running else ""
+        if machine in before or state != "Pending:Wait":
+            continue
+        described = cluster.client("ec2").describe_instances(InstanceIds=[machine])
+        (instance,) = described["Reservations"][0]["Instances"]
+        is_running = instance["State"]["Name"] == "running"
+        return machine if is_running else ""
     return ""

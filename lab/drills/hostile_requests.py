@@ -35,9 +35,16 @@ from lab.drills.csrs import (
 )
 
 END = b"-----END CERTIFICATE REQUEST-----\n"
+"""The last line of a request's PEM block. Some attacks damage this line."""
+
 NODES = pair(O, "system:nodes")
+"""The organization in the subject of a correct request, as a pair for `rdn`."""
+
 MASTERS = pair(O, "system:masters")
+"""An organization that a Node must never get, as a pair for `rdn`."""
+
 CA = extension(csrs.BASIC_CONSTRAINTS, tlv(csrs.SEQUENCE, b"\x01\x01\xff"))
+"""The extension that asks for the certificate of a certificate authority."""
 
 
 def _node(name: str) -> bytes:
@@ -60,8 +67,12 @@ def _with_attributes(name: str, *attributes: bytes) -> str:
 def for_the_identity_of(other: str, own: str) -> Mapping[str, str]:
     """Return requests of the machine `own` for a certificate of the machine `other`.
 
-    In some of them, only certain parsers see the name of the other machine. The attacks c10 and c11
-    have a damaged PEM block for `own`, followed by a valid block for `other`.
+    In some of them, only certain parsers see the name of the other machine.
+
+    - c01 has only the name of the other machine.
+    - c03 to c05 have both names.
+    - c06 has the right name, but asks for the organization `system:masters`.
+    - c10 and c11 have a damaged PEM block for `own`, followed by a valid block for `other`.
     """
     nodes = rdn(NODES)
     ours = rdn(_node(own))
@@ -71,18 +82,21 @@ def for_the_identity_of(other: str, own: str) -> Mapping[str, str]:
     masters = rdn(MASTERS)
     no_line_break = good.replace(b"\n" + END, END)
     other_end_label = good.replace(END, b"-----END CERTIFICATE-----\n")
+    both_names = rdn(_node(own), _node(other))
+    both_organizations = rdn(NODES, MASTERS)
+    text_after_end = good.removesuffix(b"\n") + b" x\n"
     return {
         "c01 another node's name": _subject(nodes, theirs),
         "c03 two names, good first": _subject(nodes, ours, theirs),
         "c04 two names, evil first": _subject(nodes, theirs, ours),
-        "c05 two names in one": _subject(nodes, rdn(_node(own), _node(other))),
+        "c05 two names in one": _subject(nodes, both_names),
         "c06 a second organization": _subject(nodes, masters, ours),
-        "c06 a second organization in one": _subject(rdn(NODES, MASTERS), ours),
+        "c06 a second organization in one": _subject(both_organizations, ours),
         "c06 another organization": _subject(masters, ours),
         "c10 text before the first block": spec(b"x" + good + bad),
         "c10 a space before the first block": spec(b" " + good + bad),
         "c11 no new line before the end": spec(no_line_break + bad),
-        "c11 text after the end": spec(good.removesuffix(b"\n") + b" x\n" + bad),
+        "c11 text after the end": spec(text_after_end + bad),
         "c11 another label at the end": spec(other_end_label + bad),
     }
 
@@ -109,18 +123,29 @@ def in_another_form(own: str, other: str) -> Mapping[str, str]:
     version_2 = der(node_subject(own), version=b"\x01")
     own_dns_name = sans(dns(own))
     password = attribute(csrs.CHALLENGE_PASSWORD, tlv(UTF8, b"x"))
+    upper_case_organization = rdn(pair(O, "System:Nodes"))
+    unit = rdn(pair(OU, "nodes"))
+    uid = rdn(pair(UID, "0"))
+    organization_and_name = rdn(NODES, _node(own))
+    utf8_name = pair(CN, name, UTF8)
+    name_with_nul = pair(CN, f"{name}\0")
+    upper_case_name = _node(own.upper())
+    with_space = good.replace(b"\nMI", b"\nM I")
+    without_padding = padded.replace(b"=", b"")
+    certificate_block = block(b"0\0", "CERTIFICATE")
+    with_trailing_bytes = block(request + b"\x05\x00")
     return {
-        "c07 upper case organization": _subject(rdn(pair(O, "System:Nodes")), ours),
+        "c07 upper case organization": _subject(upper_case_organization, ours),
         "c07 no organization": _subject(ours),
-        "c07 a unit": _subject(nodes, rdn(pair(OU, "nodes")), ours),
-        "c07 a uid": _subject(nodes, ours, rdn(pair(UID, "0"))),
+        "c07 a unit": _subject(nodes, unit, ours),
+        "c07 a uid": _subject(nodes, ours, uid),
         "c08 the other order": _subject(ours, nodes),
-        "c08 both in one": _subject(rdn(NODES, _node(own))),
-        "c09 utf8": _subject(nodes, rdn(pair(CN, name, UTF8))),
+        "c08 both in one": _subject(organization_and_name),
+        "c09 utf8": _subject(nodes, rdn(utf8_name)),
         "c09 bmp": _subject(nodes, rdn(bmp_name)),
-        "c09 nul at the end": _subject(nodes, rdn(pair(CN, f"{name}\0"))),
+        "c09 nul at the end": _subject(nodes, rdn(name_with_nul)),
         "c09 no name": _subject(nodes, rdn(_node(""))),
-        "c09 upper case name": _subject(nodes, rdn(_node(own.upper()))),
+        "c09 upper case name": _subject(nodes, rdn(upper_case_name)),
         "c09 no subject": _subject(),
         "c12 two clean blocks": spec(good + bad),
         "c12 text before": spec(b"hello\n" + good),
@@ -128,12 +153,12 @@ def in_another_form(own: str, other: str) -> Mapping[str, str]:
         "c12 crlf": spec(block(request, end="\r\n")),
         "c12 one line": spec(block(request, columns=10_000)),
         "c12 headers": spec(with_headers),
-        "c12 a space in a line": spec(good.replace(b"\nMI", b"\nM I")),
-        "c12 no padding": spec(padded.replace(b"=", b"")),
+        "c12 a space in a line": spec(with_space),
+        "c12 no padding": spec(without_padding),
         "c12 no new line at the end": spec(good.rstrip(b"\n")),
         "c13 the old label": spec(block(request, "NEW CERTIFICATE REQUEST")),
-        "c13 a certificate first": spec(block(b"0\0", "CERTIFICATE") + good),
-        "c13 something after the request": spec(block(request + b"\x05\x00")),
+        "c13 a certificate first": spec(certificate_block + good),
+        "c13 something after the request": spec(with_trailing_bytes),
         "c13 version 2": spec(block(version_2)),
         "c13 too long": spec(good + b"\n" * 8192),
         "c13 empty": "",
@@ -184,9 +209,9 @@ def to_serve_as_another(
     }
     right_names = sans(*good)
     evil = extensions(sans(dns("kubernetes")))
-    with_foreign_name = {
-        what: serving_csr(own, *good, name) for what, name in foreign_names.items()
-    }
+    with_foreign_name = {}
+    for what, name in foreign_names.items():
+        with_foreign_name[what] = serving_csr(own, *good, name)
     good_by_microsoft = extensions(right_names, kind=MS_EXTENSIONS)
     return {
         **with_foreign_name,

@@ -13,8 +13,11 @@ from lab.drills.findings import Finding, judge_none
 from lab.drills.witness import NODE_USER, SeenRequest, Witness
 
 APPROVED_BY_REGROW = "RegrowInstanceVerified"
+"""The reason in the approval of a certificate request, if Regrow has approved it."""
+
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client-kubelet"
 BOOTSTRAP_USER = "system:bootstrap:"
+"""The beginning of the name of a user who authenticates with a bootstrap token."""
 
 
 @dataclass(frozen=True)
@@ -100,7 +103,10 @@ def _parameters(cluster: Cluster, kind: str) -> tuple[str, ...]:
     below = {"Key": "Path", "Option": "Recursive", "Values": [path]}
     paginator = cluster.client("ssm").get_paginator("describe_parameters")
     pages = paginator.paginate(ParameterFilters=[below])
-    return tuple(parameter["Name"] for page in pages for parameter in page["Parameters"])
+    names = []
+    for page in pages:
+        names += [parameter["Name"] for parameter in page["Parameters"]]
+    return tuple(names)
 
 
 def see_joining(cluster: Cluster, witness: Witness) -> JoiningState:
