@@ -24,6 +24,7 @@ from lab.drills.observer import WATCHED_LATE_S, in_order, judge_evictions, watch
 from lab.drills.targets import Targets, deregistrations, target_group
 
 LET_GO_WITHIN_S = 120.0
+"""The time limit from unblocking the drain until the instance is shutting down."""
 
 
 @dataclass(frozen=True)
@@ -192,7 +193,11 @@ def _scale_in(
 
 
 def _unblock(drill: DrillContext, machine: str, hold: Hold, budget: Budget) -> tuple[Finding, ...]:
-    """Wait until only the protected pod is left, run the checks, and then unblock the drain."""
+    """Wait until only the protected pod is left, run the checks, and then unblock the drain.
+
+    `hold` has the checks and the way to unblock. The timeline gets the milestone `released`, from
+    which `_judge_release` measures. The drain is unblocked even if a promise was not kept.
+    """
     held = drill.expect(
         "the machine is held by its hook",
         lambda: (machine, TERMINATE_ACTION) in drill.news.published_at,
@@ -211,7 +216,11 @@ def _unblock(drill: DrillContext, machine: str, hold: Hold, budget: Budget) -> t
 
 
 def _judge_release(drill: DrillContext, shutting_down_at: datetime | None) -> Finding:
-    """Return a finding that Regrow completed the hook soon after the drain was unblocked."""
+    """Return a finding that Regrow completed the hook soon after the drain was unblocked.
+
+    The drill takes EC2's event `shutting-down` as the end of the hook. `shutting_down_at` is the
+    time of this event, or None if the event has not come.
+    """
     promise = (
         f"Regrow completed its hook within {LET_GO_WITHIN_S:.0f} s after the release, and not "
         "before"

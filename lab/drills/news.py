@@ -157,7 +157,8 @@ class News:
         This runs in the threads of the witness, and so do the listeners.
         """
         if isinstance(change.of, SeenNode):
-            self._on_node(change.of.name, change.at, change.before, change.after)
+            node_name = change.of.name
+            self._on_node(node_name, change.at, change.before, change.after)
         elif isinstance(change.of, SeenRequest):
             self._on_request(change.at, change.before, change.after)
         elif isinstance(change.of, SeenPod):
@@ -305,7 +306,8 @@ class News:
         of_victim = machine == self._before.victim
         milestones = _VICTIM_STEP_MILESTONES if of_victim else _STEP_MILESTONES
         name = step["step"]
-        what = f"{machine} {name}: {step['reason']}"
+        reason = step["reason"]
+        what = f"{machine} {name}: {reason}"
         at = datetime.fromisoformat(step["at"])
         milestone = milestones.get(name)
         self._timeline.add(at, "step", what, milestone=milestone)
@@ -364,7 +366,8 @@ class News:
         if is_empty and "evicted" in milestones and "drained" not in milestones:
             self._timeline.add(at, "pods", f"none is left on {victim}", milestone="drained")
         if "pods_ready" not in milestones and not pods_missing(self._before, pods):
-            what = f"all {self._before.replicas} Ready, none on {victim}"
+            replicas = self._before.replicas
+            what = f"all {replicas} Ready, none on {victim}"
             self._timeline.add(at, "pods", what, milestone="pods_ready")
 
 

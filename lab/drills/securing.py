@@ -87,7 +87,8 @@ def _open_kubeadms_way_in(drill: ExistingDrill) -> None:
     """
     of_address = [{"Name": "private-ip-address", "Values": [plain.CONTROL_PLANE]}]
     described = drill.cluster.client("ec2").describe_instances(Filters=of_address)
-    instance = described["Reservations"][0]["Instances"][0]
+    reservation = described["Reservations"][0]
+    instance = reservation["Instances"][0]
     control_plane = instance["InstanceId"]
     run_in(drill.cluster, control_plane, "kubeadm", "init", "phase", "bootstrap-token")
     run_in(drill.cluster, control_plane, "kubeadm", "token", "create", plain.TOKEN, "--ttl", "0")

@@ -32,6 +32,10 @@ roles = "meta-data/iam/security-credentials/"
 named = ask(roles, X_aws_ec2_metadata_token=token)
 print(ask(roles + named, X_aws_ec2_metadata_token=token))
 """
+"""A Python script that `aws_as` runs inside a machine of the world.
+
+It prints the credentials of the machine's role as JSON, as the metadata service returns them.
+"""
 
 
 def run_in(cluster: Cluster, machine: str, *argv: str) -> str:

@@ -29,7 +29,10 @@ REPLACING = ("HealthCheck", "ReplaceUnhealthy")
 """The processes with which Auto Scaling would replace a stopped machine."""
 
 STOPPED_WITHIN_S = 120.0
+"""The time that the drill allows for the stop itself, in addition to the time for healing."""
+
 BACK_WITHIN_S = 180.0
+"""The limit of both waits after the start: for the restored Node, and then for its pods."""
 
 
 @dataclass(frozen=True)
@@ -120,7 +123,11 @@ def _is_clean(node: SeenNode | None) -> bool:
 
 
 def _marks_of(node: SeenNode | None, uid: str) -> str:
-    """Return everything that is unusual about a Node. `uid` is its expected uid."""
+    """Return everything that is unusual about a Node. `uid` is its expected uid.
+
+    Example: `not Ready, out of service, cordoned`. The names of Regrow's annotations follow. The
+    text `another one` means that the Node has the same name but a different uid.
+    """
     if node is None:
         return "no Node"
     unusual = {
@@ -205,8 +212,12 @@ def _judge_node(drill: DrillContext, before: Before) -> Finding:
 def _ready_pods_on(drill: DrillContext, machine: str) -> int:
     """Return how many pods of the workload are Ready on this machine."""
     pods = drill.witness.pods.values()
-    on_machine = [pod for pod in pods if pod.node == machine]
-    return sum(pod.ready and pod.app == WORKLOAD_APP for pod in on_machine)
+    count = 0
+    for pod in pods:
+        is_workload = pod.app == WORKLOAD_APP
+        if is_workload and pod.ready and pod.node == machine:
+            count += 1
+    return count
 
 
 def not_replaced(cluster: Cluster) -> AbstractContextManager[None]:

@@ -80,7 +80,8 @@ def upgrade_kubernetes(drill: DrillContext) -> DrillResult:
             replace(cluster, drill.witness, worker, within_s=drill.healed_within_s)
     versions = set(_versions(cluster).values())
     listed = ", ".join(sorted(versions))
-    everywhere = Finding(f"every machine runs {version}", versions == {version}, listed)
+    all_upgraded = versions == {version}
+    everywhere = Finding(f"every machine runs {version}", all_upgraded, listed)
     findings = (upgraded, paused, everywhere, judge_budget(watcher.least_ready))
     return DrillResult(control_plane, findings)
 

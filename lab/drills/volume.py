@@ -164,7 +164,8 @@ def judge_lines(lines: Sequence[Line], *, first: str, second: str | None) -> tup
     no_writer_returned = len(turns) == len(set(turns))
     in_turn = in_sequence and no_writer_returned
     if in_turn:
-        seen = f"{len(lines)} lines, {len(turns)} writers one after the other"
+        writer_count = len(turns)
+        seen = f"{len(lines)} lines, {writer_count} writers one after the other"
     else:
         seen = f"turns {turns}"
     last_two_writers = turns[-2:]

@@ -16,6 +16,8 @@ from lab.drills.volume_setup import VOLUME, Line, ledger, storage_driver, writer
 from lab.drills.witness import Witness
 
 ATTACHED_WITHIN_S = 900.0
+"""How long to wait for the volume on another machine, after the Node is deleted."""
+
 _CHECK_EVERY_S = 0.5
 
 

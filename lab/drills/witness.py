@@ -34,14 +34,22 @@ conditions).
 """
 
 NODE_USER = "system:node:"
+"""The prefix of a Node's name in the subject of its certificate request."""
+
 _WATCH_S = 3600
+"""How long the witness asks the API server to keep a watch open."""
+
 _SILENT_S = 10
 """Start a watch again after this time without an event.
 
 A control plane that has died does not close its connections.
 """
 _ANSWERS_WITHIN = (3, _SILENT_S)
+"""The time limits of a request in seconds: for the connection, and for each read."""
+
 _AGAIN_AFTER_S = 0.5
+"""The pause after a failed request."""
+
 _AS_IT_IS_SENT = "object"
 """The type of the objects that a watch returns: plain dictionaries.
 
@@ -144,6 +152,7 @@ class SeenAttachment:
 
 
 Seen = SeenNode | SeenPod | SeenRequest | SeenAttachment
+"""The state of any watched object. A change of other fields than these causes no `Change`."""
 
 
 @dataclass(frozen=True)
@@ -246,13 +255,16 @@ class Witness:
                 self._stop.wait(_AGAIN_AFTER_S)
 
     def _watch_nodes(self) -> None:
+        """Keep `nodes` up to date, until the witness stops or a request fails."""
         self._watch(self._core.list_node, (), self._nodes, _node, lambda node: node.name)
 
     def _watch_pods(self) -> None:
+        """Keep `pods` up to date. The key is the uid, because a new pod can have an old name."""
         list_pods = self._core.list_namespaced_pod
         self._watch(list_pods, (self.namespace,), self._pods, _pod, lambda pod: pod.uid)
 
     def _watch_requests(self) -> None:
+        """Keep `requests` and `requests_ever` up to date."""
         list_requests = self._certificates.list_certificate_signing_request
         self._watch(list_requests, (), self._requests, _request, lambda request: request.uid)
 
