@@ -12,10 +12,9 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
 from lab import cluster as local_cluster
-from lab.bench import commands, measure, memory, month
+from lab.bench import Figures, commands, measure, memory, month
 from lab.bench.agent import look_after
 from lab.bench.calls import CASES, count_cases
 from lab.bench.control_plane import lose_some
@@ -31,7 +30,9 @@ from lab.worlds.world import World
 
 FIGURES = Path(__file__).with_name("figures.json")
 PRESETS = ("instant", "aws")
+"""The delays of the local AWS. `instant` has none, and `aws` has those common in the real AWS."""
 STORMS = 1
+"""How often `--storm` runs its drill."""
 
 
 def main() -> int:
@@ -108,23 +109,30 @@ def take_all(arguments: argparse.Namespace) -> None:
     The presets come first, then all `PARTS`. The first process that fails ends the run.
     """
     counts = ("drills", "rounds", "seeds", "nodes")
-    options = [f"--{name}={getattr(arguments, name)}" for name in counts]
+    options = []
+    for name in counts:
+        count = getattr(arguments, name)
+        options.append(f"--{name}={count}")
     if arguments.alone:
         options.append("--alone")
     presets = [f"--preset={preset}" for preset in PRESETS]
-    parts = [f"--{part.replace('_', '-')}" for part in PARTS]
+    parts = []
+    for part in PARTS:
+        flag = part.replace("_", "-")
+        parts.append(f"--{flag}")
     for selection in presets + parts:
-        subprocess.run([sys.executable, "-m", "lab.bench", selection, *options], check=True)
+        command = [sys.executable, "-m", "lab.bench", selection, *options]
+        subprocess.run(command, check=True)
 
 
-def take_drain(arguments: argparse.Namespace) -> dict[str, Any]:
+def take_drain(arguments: argparse.Namespace) -> Figures:
     """Measure drains. No worker is needed, because the drained Node is only an API object."""
     world = _world("bench-drain", "instant", arguments.world, workers=0)
     with world as (cluster, progress):
         return _about_run() | drain(cluster, arguments.rounds, progress.say)
 
 
-def take_volume(arguments: argparse.Namespace) -> dict[str, Any]:
+def take_volume(arguments: argparse.Namespace) -> Figures:
     """Measure how fast a volume moves with Regrow, and with `--alone` also without it.
 
     Both measurements use the same world, so that they can be compared.
@@ -142,7 +150,7 @@ def take_volume(arguments: argparse.Namespace) -> dict[str, Any]:
         return figures
 
 
-def take_calls(arguments: argparse.Namespace) -> dict[str, Any]:
+def take_calls(arguments: argparse.Namespace) -> Figures:
     """Count API calls with the delays of AWS, because they decide how often a pass repeats.
 
     This also calculates the cost of a month, and writes docs/calls.md.
@@ -155,14 +163,14 @@ def take_calls(arguments: argparse.Namespace) -> dict[str, Any]:
     return _about_run() | figures
 
 
-def take_memory(arguments: argparse.Namespace) -> dict[str, Any]:
+def take_memory(arguments: argparse.Namespace) -> Figures:
     """Measure the functions' memory in a cluster with `--nodes` Nodes and no real worker."""
     world = _world("bench-memory", "instant", arguments.world, workers=0)
     with world as (cluster, progress):
         return _about_run() | memory.measure(cluster, arguments.nodes, progress.say)
 
 
-def take_storm(arguments: argparse.Namespace) -> dict[str, Any]:
+def take_storm(arguments: argparse.Namespace) -> Figures:
     """Run the drill `storm`, in which many Spot instances are interrupted at once.
 
     The milestones and the timeline of each run are left out of the figures.
@@ -176,36 +184,36 @@ def take_storm(arguments: argparse.Namespace) -> dict[str, Any]:
     return _about_run() | {"runs": records}
 
 
-def take_control_plane(arguments: argparse.Namespace) -> dict[str, Any]:
+def take_control_plane(arguments: argparse.Namespace) -> Figures:
     """Measure how fast a lost control plane is replaced, in a cluster with three of them."""
     world = _world("bench-quorum", "instant", arguments.world, workers=1, control_planes=3)
     with world as (cluster, progress):
         return _about_run() | lose_some(cluster, arguments.rounds, progress.say)
 
 
-def take_agent(arguments: argparse.Namespace) -> dict[str, Any]:
+def take_agent(arguments: argparse.Namespace) -> Figures:
     """Measure how fast the agent on a machine repairs or reports faults."""
     with _world("bench-agent", "instant", arguments.world) as (cluster, progress):
         return _about_run() | look_after(cluster, progress.say)
 
 
-def take_commands(arguments: argparse.Namespace) -> dict[str, Any]:
+def take_commands(arguments: argparse.Namespace) -> Figures:
     """Measure how long the command `regrow` takes on a cluster with many machines."""
     with _world("bench-commands", "instant", arguments.world) as (cluster, progress):
         return _about_run() | commands.measure(cluster, progress.say)
 
 
-def take_state_machine(arguments: argparse.Namespace) -> dict[str, Any]:
+def take_state_machine(arguments: argparse.Namespace) -> Figures:
     """Test Regrow on simulated clusters with random faults. This needs no world."""
     return _about_run() | search_for_trouble(arguments.seeds, Progress().say)
 
 
-def take_simulations(arguments: argparse.Namespace) -> dict[str, Any]:
+def take_simulations(arguments: argparse.Namespace) -> Figures:
     """Run the simulated outages. This needs no world."""
     return _about_run() | simulate(arguments.seeds, Progress().say)
 
 
-PARTS: dict[str, Callable[[argparse.Namespace], dict[str, Any]]] = {
+PARTS: dict[str, Callable[[argparse.Namespace], Figures]] = {
     "drain": take_drain,
     "volume": take_volume,
     "calls": take_calls,
@@ -246,7 +254,7 @@ def _world(
         cluster.world.down()
 
 
-def take(preset: str, count: int, *, alone: bool) -> dict[str, Any]:
+def take(preset: str, count: int, *, alone: bool) -> Figures:
     """Start a world with this preset's delays, and run `count` drills that kill a worker.
 
     Cold starts and the package's size are measured only with the preset `instant`. With `alone`,
@@ -270,7 +278,7 @@ def take(preset: str, count: int, *, alone: bool) -> dict[str, Any]:
     return figures
 
 
-def _about_run() -> dict[str, Any]:
+def _about_run() -> Figures:
     """Return the present time and the host, which are stored with the figures of each part."""
     now = datetime.now(UTC)
     system = f"{platform.system()} {platform.release()}"
@@ -278,13 +286,13 @@ def _about_run() -> dict[str, Any]:
     return {"at": now.isoformat(timespec="seconds"), "host": host}
 
 
-def write(part: str, figures: dict[str, Any]) -> None:
+def write(part: str, figures: Figures) -> None:
     """Merge a part's figures into figures.json, and print them.
 
     Figures that this run has not measured keep their old values. So a run without `--alone` does
     not erase the slow measurements.
     """
-    stored: dict[str, Any] = {}
+    stored: Figures = {}
     if FIGURES.exists():
         stored = json.loads(FIGURES.read_text())
     earlier_figures = stored.get(part, {})

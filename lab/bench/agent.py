@@ -6,10 +6,10 @@ If the agent cannot repair the fault, the Node gets a condition. The time until 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
 
 from kubernetes import client, config
 
+from lab.bench import Say
 from lab.cluster import Cluster, wait_for
 from lab.drills.hanging import await_part, signal_part
 from lab.drills.stolen_token import run_in
@@ -29,6 +29,7 @@ FAULTS = {
     "runtime_killed": ("containerd", "SIGKILL"),
     "runtime_hangs": ("containerd", "SIGSTOP"),
 }
+"""The faults that the agent can repair. Each names a process, and the signal that breaks it."""
 
 _FULL_DISK = """
 mount -t tmpfs -o size=8m full /var/lib/etcd && head -c 7900000 /dev/zero > /var/lib/etcd/full
@@ -59,7 +60,7 @@ The clock of the machine itself cannot be changed, because it is the clock of th
 """
 
 
-def look_after(cluster: Cluster, say: Callable[[str], None]) -> dict[str, float]:
+def look_after(cluster: Cluster, say: Say) -> dict[str, float]:
     """Measure how fast the agent repairs or reports each fault.
 
     First break the disk and the clock of one worker, which only the operator can repair. Wait for
@@ -69,7 +70,10 @@ def look_after(cluster: Cluster, say: Callable[[str], None]) -> dict[str, float]
     `kubelet_hangs_to_mended_s` and `disk_full_to_reported_s`.
     """
     members, _ = cluster.members()
-    in_service = [machine for machine, state in members.items() if state == "InService"]
+    in_service = []
+    for machine, state in members.items():
+        if state == "InService":
+            in_service.append(machine)
     broken, worker = sorted(in_service)[:2]
     began_s = time.monotonic()
     run_in(cluster, broken, "sh", "-ec", _FULL_DISK)
@@ -89,7 +93,7 @@ def look_after(cluster: Cluster, say: Callable[[str], None]) -> dict[str, float]
     return figures
 
 
-def _hanging_scheduler(cluster: Cluster, say: Callable[[str], None]) -> dict[str, float]:
+def _hanging_scheduler(cluster: Cluster, say: Say) -> dict[str, float]:
     """Stop the scheduler's process. The agent reports it, and the kubelet's probes restart it."""
     control_planes = cluster.group(cluster.control_plane_group)["Instances"]
     machine = control_planes[0]["InstanceId"]

@@ -17,7 +17,9 @@ from lab.cluster import Cluster, wait_for
 
 IDENTITY_PREFIX = "regrow:"
 IDENTITIES = ("remediate", "mint", "approve")
+"""Regrow's users at the API server, without their prefix. The sweep also uses `remediate`."""
 _FOLDER = "/etc/kubernetes/audit"
+"""The folder of the policy and the log. It has this path on the machine and in the static pod."""
 _LOG = f"{_FOLDER}/audit.log"
 _POLICY = f"{_FOLDER}/policy.json"
 _MANIFEST = "/etc/kubernetes/manifests/kube-apiserver.yaml"
@@ -28,7 +30,11 @@ _RULES = {
     "omitStages": ["RequestReceived"],
     "rules": [{"level": "Metadata", "users": _USERS}, {"level": "None"}],
 }
+"""The audit policy. It logs the metadata of Regrow's requests, and ignores all other users."""
 _RESTARTED_WITHIN_S = 120.0
+
+Manifest = dict[str, Any]
+"""The API server's static pod, as parsed from its YAML file."""
 
 
 @dataclass(frozen=True)
@@ -54,8 +60,11 @@ class AuditLog:
         self._lines_read = 0
         manifest_text = self._in_machine(["cat", _MANIFEST])
         manifest = yaml.safe_load(manifest_text)
-        if _audits(manifest):
-            return
+        if not _audits(manifest):
+            self._enable(manifest)
+
+    def _enable(self, manifest: Manifest) -> None:
+        """Write the policy and the changed manifest, and wait for the restarted API server."""
         self._in_machine(["mkdir", "-p", _FOLDER])
         policy_text = json.dumps(_RULES)
         self._in_machine(["tee", _POLICY], stdin=policy_text)
@@ -110,15 +119,19 @@ class AuditLog:
         return done.stdout
 
 
-def _audits(manifest: dict[str, Any]) -> bool:
+def _audits(manifest: Manifest) -> bool:
     """Return whether the API server's manifest already enables an audit log."""
     container = manifest["spec"]["containers"][0]
     flags = container["command"]
     return any("--audit-log-path" in flag for flag in flags)
 
 
-def with_audit(manifest: dict[str, Any]) -> dict[str, Any]:
-    """Return the static pod's manifest with the flags and the volume that an audit log needs."""
+def with_audit(manifest: Manifest) -> Manifest:
+    """Return the static pod's manifest with the flags and the volume that an audit log needs.
+
+    The volume mounts the machine's audit folder, so that the log can be read from the machine.
+    The given manifest stays unchanged. It must have exactly one container.
+    """
     spec = manifest["spec"]
     (container,) = spec["containers"]
     flags = [f"--audit-policy-file={_POLICY}", f"--audit-log-path={_LOG}"]
@@ -145,8 +158,13 @@ def read(lines: Iterable[str]) -> Iterator[Asked]:
             continue
         user = event["user"]["username"]
         identity = user.removeprefix(IDENTITY_PREFIX)
-        reference = event.get("objectRef", {})
-        names = [reference[key] for key in ("resource", "subresource") if key in reference]
-        target = "/".join(names) or event["requestURI"]
-        action = f"{event['verb']} {target}"
-        yield Asked(identity, action)
+        verb = event["verb"]
+        target = _target(event)
+        yield Asked(identity, f"{verb} {target}")
+
+
+def _target(event: dict[str, Any]) -> str:
+    """Return what an audit event's request was for: `nodes`, `pods/eviction` or a URI."""
+    reference = event.get("objectRef", {})
+    names = [reference[key] for key in ("resource", "subresource") if key in reference]
+    return "/".join(names) or event["requestURI"]

@@ -16,6 +16,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from lab.bench import Say
 from lab.bench.audit import AuditLog
 from lab.bench.counting import Count, Tally, read_units
 from lab.cluster import Cluster, wait_for
@@ -27,15 +28,21 @@ from lab.drills.witness import Witness
 from lab.machines.fake_machines import ON_PAPER_TAG
 
 OVER_WITHIN_S = 400.0
+"""The longest wait until the cluster has no work left, before and after each case."""
 STILL_FOR_S = 6.0
 """The queues must stay empty this long, because SQS may not yet count a delayed request."""
 
 MACHINES = 100
+"""The size of the cluster in which the idle sweep is counted, real machines included."""
 IDLE = "idle sweep"
+"""The name under which the sweep's counts stand beside those of the cases."""
 _SWEPT = ("case", "machine", "join")
 """The table partitions that a sweep reads completely, with one query each."""
 
 Play = Callable[[Cluster], None]
+"""A function that causes a case in the cluster."""
+Groundwork = Callable[[Cluster, Witness], AbstractContextManager[None]]
+"""A context manager that prepares the cluster for a case, and restores it afterwards."""
 
 
 @dataclass(frozen=True)
@@ -50,12 +57,10 @@ class Case:
     name: str
     about: str
     play: Play
-    groundwork: Callable[[Cluster, Witness], AbstractContextManager[None]] = as_it_is
+    groundwork: Groundwork = as_it_is
 
 
-def count_cases(
-    cluster: Cluster, cases: tuple[Case, ...], say: Callable[[str], None]
-) -> dict[str, Tally]:
+def count_cases(cluster: Cluster, cases: tuple[Case, ...], say: Say) -> dict[str, Tally]:
     """Run each case in the cluster, and return the counted calls by name.
 
     The result also has a sweep with nothing to do, under `IDLE`. Scheduled rules are off during the
@@ -66,23 +71,33 @@ def count_cases(
     witness.start()
     idle = count_sweep(cluster, audit)
     counted: dict[str, Tally] = {IDLE: idle}
-    say(f"{IDLE}: {idle.calls.total()} calls")
+    idle_calls = idle.calls.total()
+    say(f"{IDLE}: {idle_calls} calls")
     try:
         with rules_disabled(cluster, schedules(cluster)):
             for case in cases:
-                with case.groundwork(cluster, witness):
-                    prepare_workload(cluster, witness)
-                    _until_still(cluster)
-                    chill(cluster)
-                    count = Count(cluster, audit)
-                    case.play(cluster)
-                    _until_still(cluster)
-                    counted[case.name] = count.read()
+                counted[case.name] = _count_case(cluster, case, audit, witness)
                 total = counted[case.name].calls.total()
                 say(f"{case.name}: {total} calls")
     finally:
         witness.stop()
     return counted
+
+
+def _count_case(cluster: Cluster, case: Case, audit: AuditLog, witness: Witness) -> Tally:
+    """Play one case with cold functions, and return its counts.
+
+    The count begins when the preparation has caused its last call. It ends before the groundwork
+    restores the cluster. So it has only the calls of the case itself.
+    """
+    with case.groundwork(cluster, witness):
+        prepare_workload(cluster, witness)
+        _until_still(cluster)
+        chill(cluster)
+        count = Count(cluster, audit)
+        case.play(cluster)
+        _until_still(cluster)
+        return count.read()
 
 
 def count_sweep(cluster: Cluster, audit: AuditLog) -> Tally:
@@ -93,7 +108,9 @@ def count_sweep(cluster: Cluster, audit: AuditLog) -> Tally:
     `Count` takes each query for one read unit, which is too little for 100 machines. So the units
     of the sweep's three large queries are calculated from the sizes of their items.
     """
-    present = sum(len(group["Instances"]) for group in cluster.groups())
+    present = 0
+    for group in cluster.groups():
+        present += len(group["Instances"])
     missing = MACHINES - present
     rules = [*event_rules(cluster), *schedules(cluster)]
     with rules_disabled(cluster, rules), crowd(cluster, "idle", missing) as fake_machines:
@@ -169,7 +186,8 @@ def _stranger_comes_and_goes(cluster: Cluster) -> None:
     fake_tag = {"Key": ON_PAPER_TAG, "Value": "yes"}
     tags = [{"ResourceType": "instance", "Tags": [fake_tag]}]
     answer = ec2.run_instances(ImageId=image, MinCount=1, MaxCount=1, TagSpecifications=tags)
-    machines = [answer["Instances"][0]["InstanceId"]]
+    instance = answer["Instances"][0]
+    machines = [instance["InstanceId"]]
     ec2.get_waiter("instance_running").wait(InstanceIds=machines)
     ec2.terminate_instances(InstanceIds=machines)
     ec2.get_waiter("instance_terminated").wait(InstanceIds=machines)
@@ -195,6 +213,7 @@ def _interrupt_one(cluster: Cluster) -> None:
     before = set(members)
 
     def has_ended() -> bool:
+        """Return whether a machine that was in the group after the notice has left it."""
         present, _ = cluster.members()
         return not before.issubset(present)
 
@@ -235,6 +254,7 @@ CASES = (
         _kill_one,
     ),
 )
+"""The counted cases. They run in this order, which is also the order of the page's columns."""
 
 
 def schedules(cluster: Cluster) -> list[str]:
@@ -254,13 +274,22 @@ def _until_still(cluster: Cluster) -> None:
     def is_still() -> bool:
         """Return whether the last work is long enough ago. New work restarts the wait."""
         nonlocal still_since
-        is_busy = not _is_complete(cluster) or not at_rest(cluster) or cluster.query("case")
-        if is_busy:
+        if _has_work(cluster):
             still_since = time.monotonic()
         still_s = time.monotonic() - still_since
         return still_s > STILL_FOR_S
 
     wait_for("an end of the case", is_still, within_s=OVER_WITHIN_S, every_s=0.5)
+
+
+def _has_work(cluster: Cluster) -> bool:
+    """Return whether the workers are incomplete, a function has work, or a case is open."""
+    if not _is_complete(cluster):
+        return True
+    if not at_rest(cluster):
+        return True
+    open_cases = cluster.query("case")
+    return bool(open_cases)
 
 
 def _is_complete(cluster: Cluster) -> bool:
@@ -270,7 +299,8 @@ def _is_complete(cluster: Cluster) -> bool:
     if states != ["InService"] * desired:
         return False
     workers = "!node-role.kubernetes.io/control-plane"
-    nodes = cluster.kubectl("get", "nodes", "-l", workers, "-o", "name").split()
+    listing = cluster.kubectl("get", "nodes", "-l", workers, "-o", "name")
+    nodes = listing.split()
     wanted_nodes = {f"node/{machine}" for machine in members}
     return set(nodes) == wanted_nodes
 
@@ -284,7 +314,10 @@ def at_rest(cluster: Cluster) -> bool:
 
 
 def _is_running(log: Path) -> bool:
-    """Return whether an invocation of the function is running, according to its log."""
+    """Return whether an invocation of the function is running, according to its log.
+
+    An invocation logs a START line when it begins, and a REPORT line when it has ended.
+    """
     lines = log.read_text(errors="replace").splitlines()
     started = sum(line.startswith("START ") for line in lines)
     ended = sum(line.startswith("REPORT ") for line in lines)

@@ -6,11 +6,12 @@ longest time in which clients could not write.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from lab.bench import Figures, Say
 from lab.bench.measure import medians
 from lab.cluster import Cluster
 from lab.drills.control_plane import lose_one, lose_the_leader
@@ -25,6 +26,7 @@ FIGURES = (
     "killed_to_closed_s",
     "longest_write_gap_s",
 )
+"""The figures that are taken from a drill's record. `_summary` needs the write gap to be last."""
 _DEFAULT_HEALTH_CHECKS = replace(KINDS["leader"], groundwork=default_balancing)
 PLAYED: dict[str, Kind] = {
     "follower": KINDS["control-plane"],
@@ -39,7 +41,7 @@ PLAYED: dict[str, Kind] = {
 """The last two kinds use the default health checks of a target group."""
 
 
-def lose_some(cluster: Cluster, rounds: int, say: Callable[[str], None]) -> dict[str, Any]:
+def lose_some(cluster: Cluster, rounds: int, say: Say) -> Figures:
     """Run each kind of drill `rounds` times.
 
     The write gap is the longest of all rounds, not the median. By chance, a new connection may or
@@ -49,16 +51,23 @@ def lose_some(cluster: Cluster, rounds: int, say: Callable[[str], None]) -> dict
     for name, kind in PLAYED.items():
         runs = [run(cluster, kind, lambda _: None) for _ in range(rounds)]
         for number, record in enumerate(runs, start=1):
-            measured = {figure: record[figure] for figure in FIGURES}
-            findings = record["findings"]
-            broken = [finding["promise"] for finding in findings if not finding["kept"]]
-            warning = f", NOT kept: {broken}" if broken else ""
-            say(f"{name}, {number} of {rounds}: {measured}{warning}")
+            outcome = _described(record)
+            say(f"{name}, {number} of {rounds}: {outcome}")
         figures[name] = _summary(runs)
     return figures
 
 
-def _summary(runs: Sequence[dict[str, Any]]) -> dict[str, Any]:
+def _described(record: dict[str, Any]) -> str:
+    """Return one drill's figures as text, followed by any promises that Regrow has not kept."""
+    measured = {figure: record[figure] for figure in FIGURES}
+    findings = record["findings"]
+    broken = [finding["promise"] for finding in findings if not finding["kept"]]
+    if broken:
+        return f"{measured}, NOT kept: {broken}"
+    return str(measured)
+
+
+def _summary(runs: Sequence[dict[str, Any]]) -> Figures:
     """Return the medians of one kind of drill, with each write gap and the longest of them."""
     *timed, write_gap = FIGURES
     gaps = [record[write_gap] for record in runs]

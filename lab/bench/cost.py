@@ -12,17 +12,28 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from lab.bench.counting import Called, Tally
+from lab.bench.counting import Called, Tallies, Tally
 
 PRICES = Path(__file__).with_name("prices.json")
 MINUTES = 30 * 24 * 60
+"""The minutes of the priced month, which has 30 days."""
 LONG_POLL_S = 20
+"""The calculation assumes that a poller sends one request to an empty queue in this time."""
 GB = 1e9
+"""The bytes in one GB of logs. Lambda's GB-seconds use 1024 MiB instead."""
 FIFO_SENDERS = frozenset({"intake", "sweep"})
 """These functions send to the FIFO queue of passes. Passes send to the inbox, a standard queue."""
 CONSUMERS = {"remediate": "sqs_fifo", "intake": "sqs_standard"}
 """The functions that receive from a queue, each with the name of that queue's price."""
 _DECRYPTED = frozenset({"ssm:GetParameter", "ssm:PutParameter"})
+"""Each of these calls is also priced as one request to KMS."""
+
+PriceList = Mapping[str, Any]
+"""The content of prices.json, as `prices` returns it."""
+UnitPrices = Mapping[str, float]
+"""The USD of one unit, by its name in prices.json, such as `lambda_request`."""
+Costs = dict[str, float]
+"""Amounts in USD, by the name of the item that is paid for."""
 
 
 @dataclass(frozen=True)
@@ -54,9 +65,7 @@ def prices() -> dict[str, Any]:
     return content
 
 
-def of_month(
-    month: Month, counted: Mapping[str, Tally], listed: Mapping[str, Any]
-) -> dict[str, float]:
+def of_month(month: Month, counted: Tallies, listed: PriceList) -> Costs:
     """Return the monthly USD of each service that is paid by use.
 
     `counted` has the calls of each kind of case, and those of a sweep under `idle sweep`.
@@ -68,32 +77,33 @@ def of_month(
     costs: defaultdict[str, float] = defaultdict(float)
     occurrences = {**month.cases, "idle sweep": month.sweeps}
     for name, times in occurrences.items():
-        cause = "the sweep" if name == "idle sweep" else "cases"
+        cause = "cases"
+        if name == "idle sweep":
+            cause = "the sweep"
         usd_by_service = of_tally(counted[name], usd, month.architecture)
         for service, cost in usd_by_service.items():
             item = f"{cause}: {service}"
             costs[item] += times * cost
-    polls = month.pollers * MINUTES * 60 / LONG_POLL_S
+    poller_s = month.pollers * MINUTES * 60
+    polls = poller_s / LONG_POLL_S
     for consumer, price in CONSUMERS.items():
         item = f"waiting at queues: {consumer}"
         costs[item] = polls * usd[price]
     return {item: round(cost, 4) for item, cost in sorted(costs.items())}
 
 
-def unit_prices(listed: Mapping[str, Any]) -> dict[str, float]:
+def unit_prices(listed: PriceList) -> dict[str, float]:
     """Return the USD of each unit that is paid by use, such as one Lambda request."""
     return {name: price["usd"] for name, price in listed["prices"].items()}
 
 
-def of_tally(tally: Tally, usd: Mapping[str, float], architecture: str) -> dict[str, float]:
+def of_tally(tally: Tally, usd: UnitPrices, architecture: str) -> Costs:
     """Return the USD that one case costs, by service.
 
     `usd` comes from `unit_prices`. Each read or write of an SSM parameter counts as one request to
     KMS.
     """
     runs = tally.runs.values()
-    invocations = sum(run.count for run in runs)
-    gb_s = sum(run.billed_ms / 1000 * run.memory_mib / 1024 for run in runs)
     decryptions = 0
     for action in _DECRYPTED:
         decryptions += _count(tally.calls, action).total()
@@ -102,10 +112,8 @@ def of_tally(tally: Tally, usd: Mapping[str, float], architecture: str) -> dict[
     log_gb = log_bytes / GB
     reads_usd = tally.read_units * usd["dynamodb_read"]
     writes_usd = tally.write_units * usd["dynamodb_write"]
-    invocations_usd = invocations * usd["lambda_request"]
-    duration_usd = gb_s * usd[f"lambda_gb_s_{architecture}"]
     return {
-        "Lambda": invocations_usd + duration_usd,
+        "Lambda": _lambda_usd(tally, usd, architecture),
         "SQS": _sqs_usd(tally, usd),
         "DynamoDB": reads_usd + writes_usd,
         "KMS": decryptions * usd["kms_request"],
@@ -114,7 +122,20 @@ def of_tally(tally: Tally, usd: Mapping[str, float], architecture: str) -> dict[
     }
 
 
-def _sqs_usd(tally: Tally, usd: Mapping[str, float]) -> float:
+def _lambda_usd(tally: Tally, usd: UnitPrices, architecture: str) -> float:
+    """Return the USD for the invocations of one case, and for their duration.
+
+    The duration is priced in GB-seconds: the billed seconds times the function's memory.
+    """
+    runs = tally.runs.values()
+    invocations = sum(run.count for run in runs)
+    gb_s = sum(run.billed_ms / 1000 * run.memory_mib / 1024 for run in runs)
+    invocations_usd = invocations * usd["lambda_request"]
+    duration_usd = gb_s * usd[f"lambda_gb_s_{architecture}"]
+    return invocations_usd + duration_usd
+
+
+def _sqs_usd(tally: Tally, usd: UnitPrices) -> float:
     """Return the USD for sending, receiving and deleting the messages of one case.
 
     Polls of empty queues belong to no case, so `of_month` adds them.
@@ -122,7 +143,9 @@ def _sqs_usd(tally: Tally, usd: Mapping[str, float]) -> float:
     total = 0.0
     messages_by_sender = _count(tally.calls, "sqs:SendMessage")
     for sender, messages in messages_by_sender.items():
-        price = "sqs_fifo" if sender in FIFO_SENDERS else "sqs_standard"
+        price = "sqs_standard"
+        if sender in FIFO_SENDERS:
+            price = "sqs_fifo"
         total += messages * usd[price]
     # Lambda sends two more requests for each batch: one receives it and one deletes it.
     for consumer, price in CONSUMERS.items():
@@ -132,14 +155,14 @@ def _sqs_usd(tally: Tally, usd: Mapping[str, float]) -> float:
     return total
 
 
-def fixed_usd(
-    *, alarms: int, always_metrics: int, other_metrics: int, listed: Mapping[str, Any]
-) -> dict[str, float]:
+def fixed_usd(*, alarms: int, always_metrics: int, other_metrics: int, listed: PriceList) -> Costs:
     """Return the costs of a month without any event.
 
     `always_metrics` counts the metrics that every sweep sends. `other_metrics` counts those that
     only cases send. AWS charges for a metric only in the hours in which it is sent. The other
     metrics therefore cost at most this much.
+
+    The keys of the result are the row labels in docs/calls.md. The amounts are rounded to cents.
     """
     fixed_prices = listed["fixed"]
     alarm_usd = fixed_prices["alarm"]["usd"]
@@ -153,7 +176,10 @@ def fixed_usd(
 
 
 def _count(calls: Counter[Called], action: str) -> Counter[str]:
-    """Return how often each function made this call."""
+    """Return how often each function made this call.
+
+    `action` is written as in `Called`, such as `sqs:SendMessage`. The keys are function names.
+    """
     by_function: Counter[str] = Counter()
     for called, times in calls.items():
         if called.action == action:

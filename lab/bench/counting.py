@@ -23,6 +23,10 @@ _READS = frozenset({"GetItem", "Query"})
 It then reads at most 4 KB consistently.
 """
 _WRITES = frozenset({"PutItem", "UpdateItem", "DeleteItem", "TransactWriteItems"})
+"""The cost of these calls depends on their size. `write_units` calculates it."""
+
+Metric = tuple[str, str]
+"""The name of a function, and the name of a metric that this function sent."""
 
 
 @dataclass(frozen=True)
@@ -51,13 +55,18 @@ class Tally:
     runs: Mapping[str, Invocations] = field(default_factory=dict)
     read_units: int = 0
     write_units: int = 0
-    metrics: frozenset[tuple[str, str]] = frozenset()
+    metrics: frozenset[Metric] = frozenset()
+
+
+Tallies = Mapping[str, Tally]
+"""The counts of each kind of case by its name. The sweep's counts are under `idle sweep`."""
 
 
 class Count:
     """Counts calls from its creation, or from the last `read`, until the next `read`."""
 
     def __init__(self, cluster: Cluster, audit: AuditLog) -> None:
+        """Begin to count now. The first `read` discards everything that the logs already have."""
         self._cluster = cluster
         self._audit = audit
         self._log = cluster.world.place.log
@@ -77,17 +86,7 @@ class Count:
         entries = trail.read(trail_lines)
         to_aws = [entry for entry in entries if self._function(entry.caller)]
         writes = [entry for entry in to_aws if entry.operation in _WRITES]
-        runs: dict[str, Invocations] = {}
-        metrics: set[tuple[str, str]] = set()
-        function_logs = (self._log / "functions").glob("*.log")
-        for file in sorted(function_logs):
-            prefix = self._cluster.function("")
-            function = file.stem.removeprefix(prefix)
-            lines = list(self._new_lines(file))
-            metrics.update((function, name) for name in metrics_in(lines))
-            invocations = read_invocations(lines)
-            if invocations.count:
-                runs[function] = invocations
+        runs, metrics = self._read_function_logs()
         calls = Counter([*self._to_aws(to_aws), *to_api_server])
         units_read = sum(entry.operation in _READS for entry in to_aws)
         units_written = sum(write_units(entry.operation, entry.request_bytes) for entry in writes)
@@ -98,6 +97,25 @@ class Count:
             write_units=units_written,
             metrics=frozenset(metrics),
         )
+
+    def _read_function_logs(self) -> tuple[dict[str, Invocations], set[Metric]]:
+        """Return each function's invocations since the last call, and the metrics that were sent.
+
+        A function without a new invocation is left out of the invocations.
+        """
+        runs: dict[str, Invocations] = {}
+        metrics: set[Metric] = set()
+        function_logs = (self._log / "functions").glob("*.log")
+        for file in sorted(function_logs):
+            prefix = self._cluster.function("")
+            function = file.stem.removeprefix(prefix)
+            lines = list(self._new_lines(file))
+            for name in metrics_in(lines):
+                metrics.add((function, name))
+            invocations = read_invocations(lines)
+            if invocations.count:
+                runs[function] = invocations
+        return runs, metrics
 
     def _to_aws(self, entries: Iterable[trail.Entry]) -> Iterator[Called]:
         """Yield the call of each entry in the trail. A batch to SQS counts as one plain call."""
@@ -165,4 +183,5 @@ def metrics_in(lines: Iterable[str]) -> Iterator[str]:
         if line.startswith('{"_aws"'):
             directives = json.loads(line)["_aws"]["CloudWatchMetrics"]
             for directive in directives:
-                yield from (metric["Name"] for metric in directive["Metrics"])
+                for metric in directive["Metrics"]:
+                    yield metric["Name"]

@@ -23,6 +23,7 @@ from functions.clients.kubernetes import KubernetesClient
 from functions.clients.parameters import read_credentials
 from functions.domain.requests import ReconcileRequest
 from functions.reconcile.instance_pass import run_pass
+from lab.bench import Figures, Say
 from lab.cluster import Cluster, wait_for
 from tests.unit.functions.builders import NOW, ONE, SETTINGS, WORKERS, group, instance, member
 from tests.unit.functions.fake_world import World
@@ -39,13 +40,17 @@ METHOD = (
     "the second evicts. Each ends with no pod left. Pairs in alternating order, after one that "
     "is not counted."
 )
+"""The description of the measurement, which is stored with its figures."""
 
 
-def drain(cluster: Cluster, rounds: int, say: Callable[[str], None]) -> dict[str, Any]:
+def drain(cluster: Cluster, rounds: int, say: Say) -> Figures:
     """Return the seconds of each of the `rounds` pairs of drains, and their medians.
 
     Each pair is one drain by kubectl and one by Regrow, in alternating order. An extra first pair
     warms both up and is not counted.
+
+    `median_s` and `runs_s` have the keys `kubectl` and `regrow`. `times_faster` is kubectl's median
+    divided by Regrow's median.
     """
     api = config.new_client_from_config(str(cluster.kubeconfig))
     core = client.CoreV1Api(api)
@@ -65,8 +70,10 @@ def drain(cluster: Cluster, rounds: int, say: Callable[[str], None]) -> dict[str
                     runs_s[name].append(duration_s)
     medians_s = {}
     for name, runs in runs_s.items():
-        medians_s[name] = round(statistics.median(runs), 3)
-    faster = round(medians_s["kubectl"] / medians_s["regrow"], 1)
+        median_s = statistics.median(runs)
+        medians_s[name] = round(median_s, 3)
+    ratio = medians_s["kubectl"] / medians_s["regrow"]
+    faster = round(ratio, 1)
     return {
         "pods": PODS,
         "median_s": medians_s,
@@ -106,7 +113,8 @@ def _drain_node(core: Any, kubernetes: KubernetesClient, drain: Callable[[], Non
         drain()
         duration_s = time.monotonic() - started
         if remaining := kubernetes.pods_on(ONE):
-            raise RuntimeError(f"{len(remaining)} of {PODS} pods are left: this was no drain")
+            pods_left = len(remaining)
+            raise RuntimeError(f"{pods_left} of {PODS} pods are left: this was no drain")
     return round(duration_s, 3)
 
 

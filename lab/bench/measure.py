@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 import statistics
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from lab.bench import Figures, Say
 from lab.cluster import Cluster, wait_for
 from lab.drills.actions import before_kill, invoke_drill, prepare_workload, rules_disabled
 from lab.drills.findings import pods_missing
@@ -44,20 +45,22 @@ BETWEEN = (
 )
 """Times between two events of a drill. The drill's record has each name with the ending `_s`."""
 ALONE_WITHIN_S = 600.0
+"""The longest wait for Kubernetes to move the pods of a dead worker without Regrow."""
 
 
-def drills(cluster: Cluster, count: int, say: Callable[[str], None]) -> dict[str, Any]:
+def drills(cluster: Cluster, count: int, say: Say) -> Figures:
     """Run `count` drills that kill a worker.
 
     Return the seconds from the kill to each milestone, and between the pairs in `BETWEEN`. The
-    result has each drill and the medians.
+    result has the figures of each drill under `runs_s`, and their medians under `median_s`. A drill
+    that did not heal counts too. `count` must be at least 1.
     """
     runs = []
-    for number in range(count):
+    for number in range(1, count + 1):
         record = run(cluster, KINDS["worker"], lambda _: None)
         healed = "healed" if record["healed"] else "NOT healed"
         milestones = record["milestones"]
-        say(f"drill {number + 1} of {count}: {healed} {milestones}")
+        say(f"drill {number} of {count}: {healed} {milestones}")
         intervals = {name: record[f"{name}_s"] for name in BETWEEN}
         runs.append(milestones | intervals)
     names = runs[0].keys()
@@ -73,7 +76,7 @@ def medians(runs: Sequence[Mapping[str, Any]], names: Iterable[str]) -> dict[str
     return by_name
 
 
-def alone(cluster: Cluster, say: Callable[[str], None]) -> float:
+def alone(cluster: Cluster, say: Say) -> float:
     """Switch Regrow off, kill a worker, and return how long Kubernetes alone needs.
 
     The time is from the kill until all pods are Ready on other machines.
@@ -87,7 +90,7 @@ def alone(cluster: Cluster, say: Callable[[str], None]) -> float:
         witness.stop()
 
 
-def _seconds_unhealed(cluster: Cluster, witness: Witness, say: Callable[[str], None]) -> float:
+def _seconds_unhealed(cluster: Cluster, witness: Witness, say: Say) -> float:
     """Kill a worker while all EventBridge rules are off, and wait for its pods elsewhere.
 
     Without the rules, Regrow gets no event and runs no sweep. A dry run chooses the worker first,
@@ -122,7 +125,8 @@ def cold_starts(cluster: Cluster, count: int) -> dict[str, float]:
     for function, payload in HARMLESS.items():
         name = cluster.function(function)
         durations_s = []
-        memory_mib = client.get_function_configuration(FunctionName=name)["MemorySize"]
+        configuration = client.get_function_configuration(FunctionName=name)
+        memory_mib = configuration["MemorySize"]
         for number in range(1, count + 1):
             # Lambda retires all warm environments when a configuration changes.
             client.update_function_configuration(FunctionName=name, MemorySize=memory_mib + number)

@@ -12,7 +12,7 @@ import base64
 import json
 import subprocess
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
@@ -21,7 +21,7 @@ from typing import Any
 
 from kubernetes import client
 
-from lab.bench import reading
+from lab.bench import Figures, Say, reading
 from lab.bench.audit import AuditLog
 from lab.bench.calls import at_rest, chill, schedules
 from lab.bench.counting import Count
@@ -31,17 +31,22 @@ from lab.drills import many_nodes as on_paper
 from lab.drills.actions import configured, event_rules, rules_disabled
 
 NODES = 5000
+"""The default of the option `--nodes`."""
 PODS = 110
+"""The pods on the sample machine. The copies of this machine have no pods."""
 _MANIFEST = "kube-controller-manager.yaml"
 _LEASES = "kube-node-lease"
 _AHEAD = timedelta(hours=2)
+"""A Lease with this offset from now keeps its kubelet healthy during the measurement."""
 _LONG_AGO = -timedelta(minutes=10)
+"""A Lease with this offset from now makes its kubelet look silent."""
 _RESULT_KEYS = ("message", "verdict", "steps", "then", "looked_at", "held", "brakes")
+"""The fields of a function's last log line that are stored with its figures, under `said`."""
 _RECORDS_AT_ONCE = 25
 """The limit of one BatchWriteItem request."""
 
 
-def measure(cluster: Cluster, nodes: int, say: Callable[[str], None]) -> dict[str, Any]:
+def measure(cluster: Cluster, nodes: int, say: Say) -> Figures:
     """Return the peak memory of each function in MiB.
 
     One fake machine with 110 pods is copied until there are `nodes` machines. Each copy gets a
@@ -95,31 +100,37 @@ def _measure_functions(
     replayed: ReplayedMachines,
     leases: Any,
     count: Count,
-    say: Callable[[str], None],
-) -> dict[str, Any]:
+    say: Say,
+) -> Figures:
     """Invoke the functions in different situations, and return the figures of each invocation.
 
     - A sweep runs with healthy kubelets, and again when every kubelet is silent.
     - Passes run for a healthy machine, and for a machine that belongs to no cluster.
     - A pass for an unhealthy machine reads the whole cluster.
     - Two passes clean up after a dead machine and wait for its replacement.
+
+    `machine` is the sample, and `leases` is a `CoordinationV1Api`. The order matters, because each
+    situation builds on the one before. Afterwards the sample has ended and all kubelets are silent.
+    `chill` makes the functions cold, so that the next peak belongs to a new process.
     """
-    figures: dict[str, Any] = {}
+    figures: Figures = {}
     sweep = json.loads(reading.SWEEP_EVENT.read_text())
     chill(cluster)
     wait_for("the end of the passes that were ordered", lambda: at_rest(cluster), within_s=120)
     # This discards the calls until now, so that the next count has only those of one sweep.
     _read_calls(count, replayed)
-    figures["sweep"] = _invoke(cluster, "sweep", sweep)
-    figures["sweep"]["calls"] = _read_calls(count, replayed)
-    say(f"sweep: {figures['sweep']}")
+    first_sweep = _invoke(cluster, "sweep", sweep)
+    first_sweep["calls"] = _read_calls(count, replayed)
+    figures["sweep"] = first_sweep
+    say(f"sweep: {first_sweep}")
     figures["sweep, again"] = _invoke(cluster, "sweep", sweep)
     chill(cluster)
     request = _queue_event(machine=machine, reason="bench")
     figures["pass, healthy"] = _invoke(cluster, "remediate", request)
     _renew(leases, [machine], _LONG_AGO)
-    figures["pass, doubtful, looks at all"] = _invoke(cluster, "remediate", request)
-    say(f"pass, doubtful: {figures['pass, doubtful, looks at all']}")
+    unhealthy_pass = _invoke(cluster, "remediate", request)
+    figures["pass, doubtful, looks at all"] = unhealthy_pass
+    say(f"pass, doubtful: {unhealthy_pass}")
     replayed.ended.add(machine)
     for name in ("pass, dead, 110 pods", "pass, awaiting the replacement"):
         figures[name] = _invoke(cluster, "remediate", request)
@@ -130,13 +141,17 @@ def _measure_functions(
     figures["pass, foreign"] = _invoke(cluster, "remediate", foreign_request)
     _renew(leases, replayed.machines, _LONG_AGO)
     chill(cluster)
-    figures["sweep, all silent"] = _invoke(cluster, "sweep", sweep)
-    say(f"sweep, all silent: {figures['sweep, all silent']}")
+    silent_sweep = _invoke(cluster, "sweep", sweep)
+    figures["sweep, all silent"] = silent_sweep
+    say(f"sweep, all silent: {silent_sweep}")
     return figures
 
 
 def _queue_event(**body: str) -> dict[str, Any]:
-    """Return the event with which SQS invokes a function for one message."""
+    """Return the event with which SQS invokes a function for one message.
+
+    The keyword arguments become the JSON body of the message.
+    """
     message = {"receiptHandle": "bench", "body": json.dumps(body)}
     return {"Records": [message]}
 
@@ -182,7 +197,7 @@ def _read_calls(count: Count, replayed: ReplayedMachines) -> dict[str, int]:
     return dict(sorted(calls.items()))
 
 
-def _invoke(cluster: Cluster, function: str, event: dict[str, Any]) -> dict[str, Any]:
+def _invoke(cluster: Cluster, function: str, event: dict[str, Any]) -> Figures:
     """Invoke a function, and return its peak memory, its duration and its last log line.
 
     `mib` is the peak of the function's process, so it covers earlier invocations of a warm function
@@ -199,17 +214,9 @@ def _invoke(cluster: Cluster, function: str, event: dict[str, Any]) -> dict[str,
     if "FunctionError" in answer:
         error = answer["Payload"].read()
         raise RuntimeError(f"{function}: {error!r} {log}")
-    _, _, after_label = log.rpartition("Billed Duration: ")
-    billed_ms = int(after_label.split()[0])
-    own_lines = [line for line in log.splitlines() if line.startswith('{"level"')]
-    entries = [json.loads(line) for line in own_lines]
-    result: dict[str, Any] = {}
-    if entries:
-        last_entry = entries[-1]
-        result = {key: last_entry.get(key) for key in _RESULT_KEYS}
-    is_held = result.get("held") or result.get("verdict") == "held"
-    has_failed = "failed" in str(result.get("then"))
-    if is_held or has_failed:
+    billed_ms = _billed_ms(log)
+    result = _last_result(log)
+    if _has_stopped_early(result):
         raise RuntimeError(
             f"{function} has not read everything, so its peak memory would be too low: {result}"
         )
@@ -218,6 +225,36 @@ def _invoke(cluster: Cluster, function: str, event: dict[str, Any]) -> dict[str,
         "s": round(billed_ms / 1000, 1),
         "said": result,
     }
+
+
+def _has_stopped_early(result: dict[str, Any]) -> bool:
+    """Return whether the `_last_result` of an invocation says that it was held or has failed."""
+    if result.get("held"):
+        return True
+    if result.get("verdict") == "held":
+        return True
+    sequel = str(result.get("then"))
+    return "failed" in sequel
+
+
+def _billed_ms(log: str) -> int:
+    """Return the number after the last `Billed Duration: ` in an invocation's log."""
+    _, _, after_label = log.rpartition("Billed Duration: ")
+    words = after_label.split()
+    return int(words[0])
+
+
+def _last_result(log: str) -> dict[str, Any]:
+    """Return the `_RESULT_KEYS` of the last JSON line that the function itself has logged.
+
+    A field that this line lacks is None. The result is empty if the log has no such line.
+    """
+    own_lines = [line for line in log.splitlines() if line.startswith('{"level"')]
+    entries = [json.loads(line) for line in own_lines]
+    if not entries:
+        return {}
+    last_entry = entries[-1]
+    return {key: last_entry.get(key) for key in _RESULT_KEYS}
 
 
 def peak_mib(function: str) -> float:
@@ -243,21 +280,30 @@ def _runs_function(process: Path, function: str) -> bool:
     The programs that launch the runtime also have its name in their arguments, so they are left
     out.
     """
-    command = (process / "cmdline").read_bytes().split(b"\0")
+    command = _entries(process / "cmdline")
     program = command[0]
     is_launcher = program.endswith((b"unshare", b"rie", b"setpriv"))
     if is_launcher or b"awslambdaric" not in command:
         return False
-    variables = (process / "environ").read_bytes().split(b"\0")
+    variables = _entries(process / "environ")
     name_variable = f"AWS_LAMBDA_FUNCTION_NAME={function}".encode()
     return name_variable in variables
 
 
-def _read(cluster: Cluster, way: reading.Way, say: Callable[[str], None]) -> dict[str, Any]:
-    """Read all Nodes in a new process, so that the peak memory belongs to this way alone."""
+def _entries(file: Path) -> list[bytes]:
+    """Return the entries of a file in /proc that separates them with null bytes."""
+    return file.read_bytes().split(b"\0")
+
+
+def _read(cluster: Cluster, way: reading.Way, say: Say) -> Figures:
+    """Read all Nodes in a new process, so that the peak memory belongs to this way alone.
+
+    Return the figures that `reading.main` prints. They have the seconds in `s` and the peak memory
+    in `mib`.
+    """
     command = [sys.executable, "-m", "lab.bench.reading", way.name, cluster.name]
     done = subprocess.run(command, capture_output=True, text=True, check=True)
-    figures: dict[str, Any] = json.loads(done.stdout)
+    figures: Figures = json.loads(done.stdout)
     say(f"{way.name}: {figures}")
     return figures
 
@@ -269,6 +315,7 @@ def _make_nodes(core: Any, instance: dict[str, Any], replayed: ReplayedMachines)
     """
 
     def make(machine: str) -> None:
+        """Create a Node like the sample's, with this machine's id and address."""
         address = replayed.machines[machine]
         copy = {**instance, "InstanceId": machine, "PrivateIpAddress": address}
         node = on_paper.node_of(copy)
@@ -282,6 +329,19 @@ def _make_nodes(core: Any, instance: dict[str, Any], replayed: ReplayedMachines)
 
 def _record(cluster: Cluster, group: str, replayed: ReplayedMachines) -> None:
     """Write the record that the sweep makes when it sees a new machine, for all machines."""
+    puts = _put_requests(group, replayed.machines)
+    table = f"regrow-{cluster.name}"
+    for first in range(0, len(puts), _RECORDS_AT_ONCE):
+        batch = puts[first : first + _RECORDS_AT_ONCE]
+        cluster.client("dynamodb").batch_write_item(RequestItems={table: batch})
+
+
+def _put_requests(group: str, machines: Iterable[str]) -> list[dict[str, Any]]:
+    """Return one request of BatchWriteItem for each machine.
+
+    Each record describes a worker of this group that was first seen now. Its Node has the name of
+    the machine. The Node's uid is a placeholder of 36 zeros.
+    """
     now = datetime.now(UTC).isoformat()
     shared = {
         "pk": {"S": "machine"},
@@ -291,13 +351,10 @@ def _record(cluster: Cluster, group: str, replayed: ReplayedMachines) -> None:
         "first_seen": {"S": now},
     }
     puts = []
-    for machine in replayed.machines:
+    for machine in machines:
         item = {**shared, "sk": {"S": machine}, "node_name": {"S": machine}}
         puts.append({"PutRequest": {"Item": item}})
-    table = f"regrow-{cluster.name}"
-    for first in range(0, len(puts), _RECORDS_AT_ONCE):
-        batch = puts[first : first + _RECORDS_AT_ONCE]
-        cluster.client("dynamodb").batch_write_item(RequestItems={table: batch})
+    return puts
 
 
 @contextmanager

@@ -12,19 +12,42 @@ from pathlib import Path
 from typing import Any
 
 from infra.monitoring.limits import read_limits
+from lab.bench import Figures
 from lab.bench.calls import CASES, IDLE
-from lab.bench.cost import MINUTES, Month, fixed_usd, of_month, of_tally, prices, unit_prices
-from lab.bench.counting import Tally
+from lab.bench.cost import (
+    MINUTES,
+    Costs,
+    Month,
+    PriceList,
+    fixed_usd,
+    of_month,
+    of_tally,
+    prices,
+    unit_prices,
+)
+from lab.bench.counting import Metric, Tallies, Tally
 from lab.bench.reasons import reason_of
 from lab.paths import CHECKOUT
 
 DOCS = CHECKOUT / "docs" / "calls.md"
 EVENTS_A_MONTH = 10 * 30
+"""The priced month has 30 days with ten cases each."""
 TO_REACH_USD = 1.0
+"""The aim for a month's costs by use. The page only states it."""
 _NETWORK_PRICES = ("nat_gateway", "interface_endpoint")
+"""The fixed prices of the two ways from a cluster's network to AWS, as prices.json names them."""
+_VARIANTS = ((5, "x86"), (2, "x86"), (2, "arm"))
+"""The month is priced for each of these pairs: the pollers at a queue, and the architecture."""
+
+_Cases = Mapping[str, Any]
+"""The counts of each case by its name, in the form that `_as_data` returns."""
+_Row = list[str]
+"""The cells of one row of a table, from left to right."""
+_CallKind = tuple[str, str, str, str]
+"""The function, the service, the action and the reason of a call. Rows are sorted in this order."""
 
 
-def figures(counted: Mapping[str, Tally], delays: str) -> dict[str, Any]:
+def figures(counted: Tallies, delays: str) -> Figures:
     """Return all counts, and the cost of a month with ten of the most expensive cases a day.
 
     - `delays` names the preset with which the calls were counted.
@@ -33,11 +56,7 @@ def figures(counted: Mapping[str, Tally], delays: str) -> dict[str, Any]:
     - `month` has the assumptions and the costs of the month.
     """
     listed = prices()
-    usd = unit_prices(listed)
-    case_usd = {}
-    for name, tally in counted.items():
-        usd_by_service = of_tally(tally, usd, "x86")
-        case_usd[name] = sum(usd_by_service.values())
+    case_usd = _case_usd(counted, listed)
     case_names = [name for name in counted if name != IDLE]
     most_expensive = max(case_names, key=case_usd.__getitem__)
     cases = {name: _as_data(name, tally) for name, tally in counted.items()}
@@ -56,15 +75,24 @@ def figures(counted: Mapping[str, Tally], delays: str) -> dict[str, Any]:
     return {"delays": delays, "cases": cases, "case_usd": rounded_usd, "month": month}
 
 
-def _month_usd(
-    case: str, counted: Mapping[str, Tally], listed: Mapping[str, Any]
-) -> dict[str, dict[str, float]]:
+def _case_usd(counted: Tallies, listed: PriceList) -> Costs:
+    """Return what each counted case costs once on x86, summed over all services."""
+    usd = unit_prices(listed)
+    case_usd = {}
+    for name, tally in counted.items():
+        usd_by_service = of_tally(tally, usd, "x86")
+        case_usd[name] = sum(usd_by_service.values())
+    return case_usd
+
+
+def _month_usd(case: str, counted: Tallies, listed: PriceList) -> dict[str, Costs]:
     """Return the cost of a month for several architectures and numbers of pollers.
 
+    `case` names the kind of case that happens `EVENTS_A_MONTH` times. No other case happens.
     Each variant has a name such as `5 pollers, x86`. Its costs begin with their sum, `in all`.
     """
     variants = {}
-    for pollers, architecture in ((5, "x86"), (2, "x86"), (2, "arm")):
+    for pollers, architecture in _VARIANTS:
         month = Month({case: EVENTS_A_MONTH}, pollers=pollers, architecture=architecture)
         costs = of_month(month, counted, listed)
         total = round(sum(costs.values()), 4)
@@ -73,15 +101,19 @@ def _month_usd(
     return variants
 
 
-def _fixed_usd(counted: Mapping[str, Tally], listed: Mapping[str, Any]) -> dict[str, float]:
-    """Return the monthly cost of the alarms, and of the metrics that the counted cases sent."""
+def _fixed_usd(counted: Tallies, listed: PriceList) -> Costs:
+    """Return the monthly cost of the alarms, and of the metrics that the counted cases sent.
+
+    A metric that the idle sweep sends counts as always sent, even if a case sends it too.
+    """
     sweep_metrics = counted[IDLE].metrics
-    all_metrics: set[tuple[str, str]] = set()
+    all_metrics: set[Metric] = set()
     for tally in counted.values():
         all_metrics |= tally.metrics
     case_metrics = all_metrics - sweep_metrics
     # docs/monitoring.md has the cost of the alarms on values that machines report.
-    alarms = sum(not limit.of.reported_by_machines for limit in read_limits())
+    limits = read_limits()
+    alarms = sum(not limit.of.reported_by_machines for limit in limits)
     return fixed_usd(
         alarms=alarms,
         always_metrics=len(sweep_metrics),
@@ -90,7 +122,7 @@ def _fixed_usd(counted: Mapping[str, Tally], listed: Mapping[str, Any]) -> dict[
     )
 
 
-def _as_data(name: str, tally: Tally) -> dict[str, Any]:
+def _as_data(name: str, tally: Tally) -> Figures:
     """Return a case's counts as JSON data.
 
     - `calls` has each kind of call, with its `times` and its `reason`.
@@ -124,6 +156,22 @@ def write_docs(results: Mapping[str, Any], path: Path = DOCS) -> None:
 def page(results: Mapping[str, Any]) -> Iterator[str]:
     """Yield the lines of docs/calls.md. Only the reasons are written by hand."""
     cases = results["cases"]
+    yield from _introduction(results["delays"], cases)
+    yield ""
+    calls_header = ["function", "call", *cases, "why"]
+    yield from _table(calls_header, _call_rows(cases))
+    yield ""
+    invocations_header = ["invocations (cold), billed s", *cases]
+    yield from _table(invocations_header, _invocation_rows(cases))
+    yield ""
+    yield from _cost(results)
+
+
+def _introduction(delays: str, cases: _Cases) -> Iterator[str]:
+    """Yield the page's title, the method of counting, and a list that explains the cases.
+
+    `delays` names the preset of the count. The list leaves out a case that was not counted.
+    """
     yield "# Calls"
     yield ""
     yield (
@@ -136,7 +184,7 @@ def page(results: Mapping[str, Any]) -> Iterator[str]:
     )
     yield ""
     yield (
-        f"The delays are those of `{results['delays']}`, and functions start cold. The counts "
+        f"The delays are those of `{delays}`, and functions start cold. The counts "
         "differ from run to run."
     )
     yield "They grow on a slow machine, because passes then repeat more often."
@@ -147,44 +195,57 @@ def page(results: Mapping[str, Any]) -> Iterator[str]:
     for case in CASES:
         if case.name in cases:
             yield f"- **{case.name}**: {case.about}"
-    yield ""
-    calls_header = ["function", "call", *cases, "why"]
-    yield from _table(calls_header, _call_rows(cases))
-    yield ""
-    invocations_header = ["invocations (cold), billed s", *cases]
-    yield from _table(invocations_header, _invocation_rows(cases))
-    yield ""
-    yield from _cost(results)
 
 
 def _table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
     """Yield the lines of a table in Markdown."""
-    yield f"| {' | '.join(header)} |"
+    yield _table_line(header)
     yield "|" + "---|" * len(header)
     for row in rows:
-        yield f"| {' | '.join(row)} |"
+        yield _table_line(row)
 
 
-def _call_rows(cases: Mapping[str, Any]) -> Iterator[list[str]]:
+def _table_line(cells: Sequence[str]) -> str:
+    """Return one row in Markdown, such as `| USD | 0.100 |`."""
+    joined = " | ".join(cells)
+    return f"| {joined} |"
+
+
+def _call_rows(cases: _Cases) -> Iterator[_Row]:
     """Yield a row for each kind of call: its function, its action, its counts and its reason.
 
     There is one count for each case. The cell is empty if the case did not make this call. The rows
     are sorted by function, service and action.
     """
-    rows: dict[tuple[str, str, str, str], dict[str, int]] = {}
-    for name, case in cases.items():
-        for call in case["calls"]:
-            key = (call["function"], call["service"], call["action"], call["reason"])
-            times_by_case = rows.setdefault(key, {})
-            times_by_case[name] = call["times"]
-    for (function, _, action, reason), times in sorted(rows.items()):
+    times_by_kind = _times_by_kind(cases)
+    for kind, times in sorted(times_by_kind.items()):
+        function, _, action, reason = kind
         counts = [str(times.get(name, "")) for name in cases]
         yield [function, f"`{action}`", *counts, reason]
 
 
-def _invocation_rows(cases: Mapping[str, Any]) -> Iterator[list[str]]:
-    """Yield a row of invocations for each function, then a row of DynamoDB's units."""
-    functions = {function for case in cases.values() for function in case["runs"]}
+def _times_by_kind(cases: _Cases) -> dict[_CallKind, dict[str, int]]:
+    """Return how often each case made each kind of call.
+
+    The inner keys are the names of the cases. A case that did not make the call is absent.
+    """
+    times_by_kind: dict[_CallKind, dict[str, int]] = {}
+    for name, case in cases.items():
+        for call in case["calls"]:
+            kind = (call["function"], call["service"], call["action"], call["reason"])
+            times_by_case = times_by_kind.setdefault(kind, {})
+            times_by_case[name] = call["times"]
+    return times_by_kind
+
+
+def _invocation_rows(cases: _Cases) -> Iterator[_Row]:
+    """Yield a row of invocations for each function, then a row of DynamoDB's units.
+
+    A function gets a row if it ran in at least one case. Each case has one column.
+    """
+    functions: set[str] = set()
+    for case in cases.values():
+        functions.update(case["runs"])
     for function in sorted(functions):
         cells = [function]
         for case in cases.values():
@@ -203,27 +264,34 @@ def _ran(runs: Mapping[str, Any] | None) -> str:
     if runs is None:
         return ""
     billed_s = runs["billed_ms"] / 1000
-    return f"{runs['count']} ({runs['cold']}), {billed_s:.1f}"
+    invocations = runs["count"]
+    cold_starts = runs["cold"]
+    return f"{invocations} ({cold_starts}), {billed_s:.1f}"
 
 
 def _units(case: Mapping[str, Any]) -> str:
     """Return the cell with the read units and the write units of one case."""
     units = case["dynamodb"]
-    return f"{units['read_units']}, {units['write_units']}"
+    read = units["read_units"]
+    written = units["write_units"]
+    return f"{read}, {written}"
 
 
 def _cost(results: Mapping[str, Any]) -> Iterator[str]:
     """Yield the section about a month: its assumptions, the costs by use, and the fixed costs."""
     month = results["month"]
+    machines = month["machines"]
+    sweeps = month["sweeps"]
+    most_expensive = month["each_event"]
+    prices_date = month["prices_as_of"]
     yield "## What a month costs"
     yield ""
     yield (
-        f"A month has {month['machines']} machines, {month['sweeps']} sweeps and ten events a day, "
-        "each of the most"
+        f"A month has {machines} machines, {sweeps} sweeps and ten events a day, each of the most"
     )
     yield (
-        f"expensive kind (*{month['each_event']}*). These are list prices of us-east-1 of "
-        f"{month['prices_as_of']}, without"
+        f"expensive kind (*{most_expensive}*). These are list prices of us-east-1 of "
+        f"{prices_date}, without"
     )
     yield (
         "free tiers. Lambda keeps five receivers at an empty queue, or two if few messages come."
@@ -238,20 +306,25 @@ def _cost(results: Mapping[str, Any]) -> Iterator[str]:
     yield from _table(["fixed", "USD a month"], _fixed_rows(month))
 
 
-def _cost_rows(variants: Mapping[str, Mapping[str, float]]) -> Iterator[list[str]]:
+def _cost_rows(variants: Mapping[str, Costs]) -> Iterator[_Row]:
     """Yield a row for each item of the costs, with its USD in each variant.
 
     The items keep their order, so the sum comes first. An item that a variant lacks costs 0 there.
     """
-    items = dict.fromkeys(item for costs in variants.values() for item in costs)
+    items: Costs = {}
+    for costs in variants.values():
+        items.update(costs)
     for item in items:
         amounts = [costs.get(item, 0) for costs in variants.values()]
         cells = [f"{usd:.3f}" for usd in amounts]
         yield [item, *cells]
 
 
-def _fixed_rows(month: Mapping[str, Any]) -> Iterator[list[str]]:
-    """Yield a row for each fixed cost, then two ways out of a cluster's network."""
+def _fixed_rows(month: Mapping[str, Any]) -> Iterator[_Row]:
+    """Yield a row for each fixed cost, then two ways out of a cluster's network.
+
+    The last two rows are alternatives. A cluster needs the gateways or the endpoints.
+    """
     for item, cost in month["fixed_usd"].items():
         yield [item, f"{cost:.2f}"]
     yield ["what machines measure, and its alarms", "[monitoring.md](monitoring.md)"]

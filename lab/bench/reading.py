@@ -20,8 +20,13 @@ from functions.clients.kubernetes_api import Credentials, KubernetesApi, node_of
 from functions.clients.parameters import read_credentials
 
 ReadCredentials = Callable[[], Credentials]
+"""A function that returns the credentials for the API server."""
+ReadNodes = Callable[[ReadCredentials], int]
+"""A function that reads the Nodes and returns their number."""
 SWEEP_EVENT = Path(__file__).parents[2] / "events" / "sweep.json"
+"""The event with which the measurement of memory invokes the sweep."""
 METADATA_ONLY = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
+"""The Accept header with which the way `metadata` asks for Nodes without spec and status."""
 
 
 @dataclass(frozen=True)
@@ -34,10 +39,10 @@ class Way:
 
     name: str
     about: str
-    read: Callable[[ReadCredentials], int]
+    read: ReadNodes
 
 
-def _complete(page_size: int) -> Callable[[ReadCredentials], int]:
+def _complete(page_size: int) -> ReadNodes:
     """Return a way that reads whole Nodes, in pages of this size."""
 
     def read(credentials: ReadCredentials) -> int:
@@ -105,6 +110,7 @@ WAYS = (
     Way("gzip", "whole Nodes, pages of 100, compressed on the way", _compressed),
     Way("metadata", "names, labels and annotations alone, pages of 500", _metadata),
 )
+"""The compared ways. The memory of `nothing` is the base to which each other way adds."""
 
 
 def peak_mib(process: Path) -> float:

@@ -15,6 +15,7 @@ from typing import Any, ParamSpec
 from hypothesis import HealthCheck, seed, settings
 from hypothesis.stateful import run_state_machine_as_test
 
+from lab.bench import Figures, Say
 from tests.faults.simulations import (
     events_dropped,
     flapping,
@@ -26,7 +27,9 @@ from tests.faults.state_machine import Clusters
 
 _Parameters = ParamSpec("_Parameters")
 CLUSTERS_EACH = 50
+"""The random clusters that `search_for_trouble` tries with each seed."""
 STEPS = 25
+"""The most steps that hypothesis takes in one of these clusters."""
 SEARCH = settings(
     max_examples=CLUSTERS_EACH,
     stateful_step_count=STEPS,
@@ -36,11 +39,13 @@ SEARCH = settings(
     suppress_health_check=list(HealthCheck),
 )
 MACHINES = 1000
+"""The size of the cluster in the two simulations in which a zone fails."""
 IN_THE_ZONE = 500
+"""How many of these machines are in the failing zone."""
 MISSING = (1, 2, 3)
 
 
-def simulate(seeds: int, say: Callable[[str], None]) -> dict[str, Any]:
+def simulate(seeds: int, say: Say) -> Figures:
     """Run all simulations. Those with random events run once for each seed.
 
     Flapping uses the seeds from 1 to `seeds`. Dropped events use ten times as many. The result sums
@@ -63,12 +68,12 @@ def simulate(seeds: int, say: Callable[[str], None]) -> dict[str, Any]:
 
 
 def _run(
-    say: Callable[[str], None],
+    say: Say,
     name: str,
-    simulation: Callable[_Parameters, dict[str, Any]],
+    simulation: Callable[_Parameters, Figures],
     *arguments: _Parameters.args,
     **options: _Parameters.kwargs,
-) -> dict[str, Any]:
+) -> Figures:
     """Run one simulation with these arguments. Print its real duration, and return its figures."""
     started = time.monotonic()
     figures = simulation(*arguments, **options)
@@ -77,7 +82,7 @@ def _run(
     return figures
 
 
-def _sum_of_days(days: Sequence[dict[str, Any]]) -> dict[str, Any]:
+def _sum_of_days(days: Sequence[Figures]) -> Figures:
     """Sum up the simulated days of flapping.
 
     The machines flap below Regrow's thresholds, so `acts` should be 0. `seeds_with_acts` names the
@@ -93,7 +98,7 @@ def _sum_of_days(days: Sequence[dict[str, Any]]) -> dict[str, Any]:
             seeds_with_acts.append(day["seed"])
     return {
         "seeds": len(days),
-        "hours": sum(day["hours"] for day in days),
+        "hours": _total(days, "hours"),
         "machines": days[0]["machines"],
         "flaps": dict(flaps),
         "acts": acts,
@@ -101,7 +106,7 @@ def _sum_of_days(days: Sequence[dict[str, Any]]) -> dict[str, Any]:
     }
 
 
-def _sum_of_drops(runs: Sequence[dict[str, Any]]) -> dict[str, Any]:
+def _sum_of_drops(runs: Sequence[Figures]) -> Figures:
     """Sum up the runs in which machines die and no event arrives.
 
     `found` counts the deaths that a pass has still noticed. `found_after_s_at_most` is the longest
@@ -110,15 +115,20 @@ def _sum_of_drops(runs: Sequence[dict[str, Any]]) -> dict[str, Any]:
     slowest_found_s = max(run["found_after_s_at_most"] for run in runs)
     return {
         "seeds": len(runs),
-        "deaths": sum(run["deaths"] for run in runs),
-        "found": sum(run["found"] for run in runs),
+        "deaths": _total(runs, "deaths"),
+        "found": _total(runs, "found"),
         "found_after_s_at_most": slowest_found_s,
         "whole": all(run["whole"] for run in runs),
-        "violations": sum(run["violations"] for run in runs),
+        "violations": _total(runs, "violations"),
     }
 
 
-def search_for_trouble(seeds: int, say: Callable[[str], None]) -> dict[str, Any]:
+def _total(runs: Sequence[Figures], figure: str) -> Any:
+    """Return the sum of one figure over all runs."""
+    return sum(run[figure] for run in runs)
+
+
+def search_for_trouble(seeds: int, say: Say) -> Figures:
     """Test Regrow on clusters with random faults, which hypothesis generates.
 
     Each seed gives `CLUSTERS_EACH` clusters. Hypothesis reduces a failing example and prints it.

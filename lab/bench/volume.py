@@ -5,9 +5,7 @@ The measurement runs with Regrow and without it.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any
-
+from lab.bench import Figures, Say
 from lab.bench.cloud_controller import cloud_controller
 from lab.bench.measure import medians
 from lab.cluster import Cluster, wait_for, wait_until_ready
@@ -22,7 +20,7 @@ FIGURES = ("dead_to_attached_elsewhere_s", "detached_to_attached_elsewhere_s", "
 _NODE_DELETED_WITHIN_S = 180.0
 
 
-def volume(cluster: Cluster, count: int, say: Callable[[str], None]) -> dict[str, Any]:
+def volume(cluster: Cluster, count: int, say: Say) -> Figures:
     """Run `count` drills, and return the figures of each drill and their medians."""
     runs = []
     for number in range(count):
@@ -34,9 +32,7 @@ def volume(cluster: Cluster, count: int, say: Callable[[str], None]) -> dict[str
     return {**medians(runs, FIGURES), "runs": runs}
 
 
-def volume_beside_cloud_controller(
-    cluster: Cluster, count: int, progress: Progress
-) -> dict[str, Any]:
+def volume_beside_cloud_controller(cluster: Cluster, count: int, progress: Progress) -> Figures:
     """Run the same drills while AWS's cloud controller runs, which also deletes Nodes."""
     with cloud_controller(cluster, progress) as controller:
         figures = volume(cluster, count, progress.say)
@@ -44,7 +40,7 @@ def volume_beside_cloud_controller(
         return {**figures, "nodes_deleted_by_cloud_controller": len(deleted_nodes)}
 
 
-def volume_alone(cluster: Cluster, progress: Progress) -> dict[str, Any]:
+def volume_alone(cluster: Cluster, progress: Progress) -> Figures:
     """Kill the machine without Regrow, in two ways.
 
     First only Kubernetes and AWS's cloud controller react. Then the Node is deleted at once. Each
