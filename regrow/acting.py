@@ -122,7 +122,9 @@ def _terminate(
     group = preview["group"]
     confirmation.ask(f"This terminates {machine} of {group} {manner}.")
     follows_case = wait or html is not None
-    after = last_entry(installation, machine) if follows_case else ""
+    after = ""
+    if follows_case:
+        after = last_entry(installation, machine)
     answer = installation.act(request | {"machine": machine})
     _show_fields(answer, target.output)
     if follows_case:
@@ -159,7 +161,10 @@ def _act(target: Target, request: dict[str, Any], plan: str, confirmation: Confi
 
 
 def _show_fields(answer: dict[str, Any], output: str) -> None:
-    """Print each field of the answer in one line, or the whole answer as JSON."""
+    """Print each field of the answer in one line, or the whole answer as JSON.
+
+    Underscores in a field's name become spaces. `output` is the value of --output.
+    """
     from regrow.output import show
 
     lines = []

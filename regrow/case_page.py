@@ -54,7 +54,11 @@ _PHASES = (
 
 
 def write_page(report: Answer, file: Path | None) -> None:
-    """Write the page, if the user asked for one."""
+    """Write the page, if the user asked for one.
+
+    `file` is the value of --html, or None. An existing file is overwritten. The confirmation goes
+    to standard error, so that it does not mix with the command's output.
+    """
     if file:
         page = case_page(report)
         file.write_text(render(page))
@@ -70,18 +74,17 @@ def case_page(report: Answer) -> Page:
     history = _latest(report["history"])
     if not history:
         return Page(report["machine"], "Regrow has done nothing about this machine.", "", (), ())
-    steps = [step for entry in history for step in entry["steps"]]
+    steps: list[Answer] = []
+    for entry in history:
+        steps += entry["steps"]
     times = [datetime.fromisoformat(step["at"]) for step in steps]
     first_entry = history[0]
     first_entry_at = datetime.fromisoformat(first_entry["at"])
     began_at = min(times, default=first_entry_at)
-    reached_s = {step["step"]: _seconds_since(began_at, step["at"]) for step in steps}
+    reached_s = _step_times(steps, began_at)
     verdict = VERDICTS[first_entry["verdict"]]
     current_wait = history[-1]["then"]
-    state = f"Now: {current_wait}."
-    if "CloseCase" in reached_s:
-        closed_after_s = reached_s["CloseCase"]
-        state = f"Closed after {closed_after_s:.0f} s."
+    state = _state(current_wait, reached_s)
     title = f"{report['machine']} in {report['cluster']}"
     summary = f"{verdict}: {first_entry['reason']}. {state}"
     return Page(
@@ -91,6 +94,26 @@ def case_page(report: Answer) -> Page:
         phases=tuple(_phases(reached_s)),
         events=tuple(_events(history, began_at)),
     )
+
+
+def _step_times(steps: Sequence[Answer], began_at: datetime) -> dict[str, float]:
+    """Return the seconds from `began_at` to each step, by the name of the step.
+
+    If a step was done several times, its last time counts.
+    """
+    reached_s = {}
+    for step in steps:
+        name = step["step"]
+        reached_s[name] = _seconds_since(began_at, step["at"])
+    return reached_s
+
+
+def _state(current_wait: str | None, reached_s: Mapping[str, float]) -> str:
+    """Return the summary's last sentence: when the case was closed, or what Regrow waits for."""
+    if "CloseCase" in reached_s:
+        closed_after_s = reached_s["CloseCase"]
+        return f"Closed after {closed_after_s:.0f} s."
+    return f"Now: {current_wait}."
 
 
 def _latest(history: Sequence[Answer]) -> Sequence[Answer]:

@@ -30,7 +30,9 @@ if TYPE_CHECKING:
     from infra.deployment.differences import StackChange
 
 _file = click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
+"""Adds the argument FILE, the description of a cluster, to a command."""
 _output = click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table")
+"""Adds the option --output to a command that has no `Target`."""
 
 
 @click.command()
@@ -175,7 +177,11 @@ def destroy(account: Account, file: Path, confirmation: Confirmation) -> None:
 def _remove(
     account: Account, file: Path, build_dir: str | None, confirmation: Confirmation
 ) -> NoReturn:
-    """Ask for the cluster's name, remove the cluster, and exit."""
+    """Ask for the cluster's name, remove the cluster, and exit.
+
+    The name comes from the file, and the user must confirm it. The exit code is that of
+    `infra.create`. `build_dir` is the value of --build-dir, or None.
+    """
     from infra.create import main as create_cluster
     from infra.deployment.cluster_spec import read_spec
 
@@ -219,23 +225,34 @@ def _deploy_plan(chosen: Namespace, region: str) -> str:
     `chosen` has the options as `infra.deploy` has parsed them. An option that the user left out
     keeps its deployed value, except for the limits.
     """
-    kept = "no change"
-    network = (chosen.subnet_ids, chosen.security_group_ids)
-    receivers = (chosen.alarm_email, chosen.slack, chosen.webhook)
-    named_settings = ", ".join(chosen.setting)
-    settings = f"{named_settings}; all others return to their defaults"
-    keeps_network = set(network) == {None}
-    keeps_receivers = set(receivers) == {None}
-    # The plan names no receiver, because the URL of a webhook is a secret.
-    rows = {
-        "network": kept if keeps_network else "the one that you have named",
-        "alerts": kept if keeps_receivers else "only to those that you have named",
-        "settings": settings if chosen.setting else kept,
-        "limits": chosen.limits or "the defaults",
-    }
+    rows = _plan_rows(chosen)
     lines = [f"This deploys Regrow {__version__} for {chosen.cluster} in {region}."]
     lines += [f"  {name:<9} {value}" for name, value in rows.items()]
     return "\n".join(lines)
+
+
+def _plan_rows(chosen: Namespace) -> dict[str, str]:
+    """Return what the deployment does with the network, the alerts, the settings and the limits.
+
+    The rows name no receiver of alerts, because the URL of a webhook is a secret.
+    """
+    kept = "no change"
+    rows = {
+        "network": kept,
+        "alerts": kept,
+        "settings": kept,
+        "limits": chosen.limits or "the defaults",
+    }
+    network = (chosen.subnet_ids, chosen.security_group_ids)
+    if set(network) != {None}:
+        rows["network"] = "the one that you have named"
+    receivers = (chosen.alarm_email, chosen.slack, chosen.webhook)
+    if set(receivers) != {None}:
+        rows["alerts"] = "only to those that you have named"
+    if chosen.setting:
+        named_settings = ", ".join(chosen.setting)
+        rows["settings"] = f"{named_settings}; all others return to their defaults"
+    return rows
 
 
 def build_folder(name: str) -> Path | None:
@@ -255,4 +272,6 @@ def _build_option(name: str, chosen: str | None = None) -> list[str]:
     The folder that the user has `chosen` wins over `build_folder`.
     """
     folder = chosen or build_folder(name)
-    return ["--build-dir", str(folder)] if folder else []
+    if not folder:
+        return []
+    return ["--build-dir", str(folder)]

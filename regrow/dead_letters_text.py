@@ -29,6 +29,10 @@ def dead_letters(answer: Answer) -> RenderableType:
 
 
 def _columns(letter: Answer) -> tuple[str, str, str, str]:
-    """Return the cells SENT, QUEUE, MACHINES and ID of one event."""
+    """Return the cells SENT, QUEUE, MACHINES and ID of one event.
+
+    An event may concern several machines, which then share one cell. The caller adds the cell
+    STATE.
+    """
     machines = ", ".join(letter["machines"])
     return letter["sent_at"], letter["queue"], machines, letter["id"]

@@ -2,6 +2,12 @@
 
 `etcd` is the field `control_plane.etcd` of an overview. If etcd was read, it has `members`.
 Otherwise it has only the `reason`, and the functions of this module must not be called.
+
+These fields of a member are used here:
+
+- `answers` is true if the member gave its status, and `leads` is true for the leader.
+- `learner` is true if the member does not vote.
+- `alarms` has the names of the member's alarms.
 """
 
 from __future__ import annotations
@@ -70,10 +76,20 @@ def members(control_plane: Answer) -> RenderableType:
     spare = f"{may_fail} more may fail"
     if has_lost_quorum(etcd):
         spare = _QUORUM_LOST
+    snapshot = _last_snapshot(control_plane)
+    return Group(rows, "", spare, snapshot)
+
+
+def _last_snapshot(control_plane: Answer) -> str:
+    """Return the line about the last snapshot.
+
+    The field `snapshot_at` is a time, or empty if there is no snapshot. If the time is not known,
+    the field is a mapping with the `reason`.
+    """
     snapshot = control_plane["snapshot_at"] or "none"
     if isinstance(snapshot, Mapping):
         snapshot = f"unknown ({snapshot['reason']})"
-    return Group(rows, "", spare, f"last snapshot: {snapshot}")
+    return f"last snapshot: {snapshot}"
 
 
 def _state(member: Answer) -> RenderableType:

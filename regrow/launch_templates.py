@@ -24,9 +24,12 @@ from functions.domain.facts import Absent
 from functions.domain.resources import VERSION_TAG
 
 BOOT = "/opt/regrow/node/boot.py"
+"""The path of Regrow's boot program on a machine."""
 _VERSION = re.compile(r"v\d+\.\d+\.\d+")
 _MINOR = re.compile(r"v\d+\.\d+\.")
+"""Matches a version up to its patch number. The last dot keeps v1.3 from matching v1.31."""
 _METADATA = {"HttpTokens": "required", "HttpPutResponseHopLimit": 1}
+"""The metadata options that keep pods away from the machine's credentials."""
 _DELETED = (
     "InvalidLaunchTemplateId.NotFound",
     "InvalidLaunchTemplateId.VersionNotFound",
@@ -101,7 +104,9 @@ def templates_of(group: str, autoscaling: Any, ec2: Any) -> tuple[LaunchTemplate
 def _read_template(specification: Mapping[str, str], ec2: Any) -> LaunchTemplate | None:
     """Return the template, or None if it was deleted."""
     # A group names its template by id or by name.
-    key = "LaunchTemplateId" if "LaunchTemplateId" in specification else "LaunchTemplateName"
+    key = "LaunchTemplateName"
+    if "LaunchTemplateId" in specification:
+        key = "LaunchTemplateId"
     try:
         version = specification.get("Version", "$Default")
         answer = ec2.describe_launch_template_versions(
@@ -132,9 +137,7 @@ def way_back(group: str, template: LaunchTemplate, cluster: str, ec2: Any) -> st
     The advice names the newest earlier version of the template that does not need Regrow. If there
     is none, it asks for a new template.
     """
-    paginator = ec2.get_paginator("describe_launch_template_versions")
-    pages = paginator.paginate(LaunchTemplateId=template.id)
-    versions = [_template(version) for page in pages for version in page["LaunchTemplateVersions"]]
+    versions = _all_versions(template.id, ec2)
     without_regrow = []
     for version in versions:
         is_earlier = version.version < template.version
@@ -147,6 +150,15 @@ def way_back(group: str, template: LaunchTemplate, cluster: str, ec2: Any) -> st
         f"Give {group} a launch template with your own user data, and without the instance profile "
         f"{profile_of(cluster)}."
     )
+
+
+def _all_versions(template_id: str, ec2: Any) -> list[LaunchTemplate]:
+    """Read every version of a template, from all pages of EC2's answer."""
+    paginator = ec2.get_paginator("describe_launch_template_versions")
+    versions: list[LaunchTemplate] = []
+    for page in paginator.paginate(LaunchTemplateId=template_id):
+        versions += map(_template, page["LaunchTemplateVersions"])
+    return versions
 
 
 def profile_of(cluster: str) -> str:
@@ -176,13 +188,20 @@ def missing_fields(template: LaunchTemplate, cluster: str) -> Iterator[str]:
     """
     if not template.boots_with_regrow:
         yield f"user data that runs {BOOT}"
-    options = template.data.get("MetadataOptions", {})
-    keeps_pods_out = all(options.get(name) == value for name, value in _METADATA.items())
-    if not keeps_pods_out:
+    if not _keeps_pods_out(template):
         yield "metadata options that keep pods out (HttpTokens, HttpPutResponseHopLimit)"
     wanted_profile = profile_of(cluster)
     if template.profile != wanted_profile:
         yield f"the instance profile {wanted_profile}"
+
+
+def _keeps_pods_out(template: LaunchTemplate) -> bool:
+    """Return whether the template sets each option of `_METADATA` to the required value.
+
+    An option that the template leaves out counts as wrong. Other metadata options do not matter.
+    """
+    options = template.data.get("MetadataOptions", {})
+    return all(options.get(name) == value for name, value in _METADATA.items())
 
 
 def image_problem(template: LaunchTemplate, kubernetes: str, ec2: Any) -> str | None:
@@ -223,7 +242,11 @@ def warning_about_profile(template: LaunchTemplate, data: Mapping[str, Any]) -> 
 
 
 def command_to_change(template: LaunchTemplate, data: dict[str, Any]) -> str:
-    """Return the AWS command that makes a new version with these fields."""
+    """Return the AWS command that makes a new version with these fields.
+
+    `data` comes from `wanted_data`. The new version is based on the version that the group uses
+    now. The fields are quoted, so that the user can paste the command into a shell.
+    """
     fields = shlex.quote(json.dumps(data))
     return (
         f"aws ec2 create-launch-template-version --launch-template-id {template.id} "

@@ -48,11 +48,18 @@ def run_lab(arguments: Sequence[str]) -> NoReturn:
         own_arguments = sys.argv[1:]
         as_root = shlex.join([sys.executable, "-m", "regrow", *own_arguments])
         raise click.ClickException(f"The local cluster needs root. Run: sudo {as_root}")
-    paths = [str(PROJECT)]
-    if own_path := os.environ.get("PYTHONPATH"):
-        paths.append(own_path)
-    python_path = os.pathsep.join(paths)
-    environment = {**os.environ, "PYTHONPATH": python_path}
+    environment = {**os.environ, "PYTHONPATH": _python_path()}
     # With -P, Python imports nothing from the current directory, which may be another checkout.
     command = [sys.executable, "-P", "-m", "lab", *arguments]
     os.execve(sys.executable, command, environment)  # noqa: S606
+
+
+def _python_path() -> str:
+    """Return the PYTHONPATH under which Python finds the package `lab`.
+
+    The project's folder comes first. The user's own PYTHONPATH follows, if it is set.
+    """
+    paths = [str(PROJECT)]
+    if own_path := os.environ.get("PYTHONPATH"):
+        paths.append(own_path)
+    return os.pathsep.join(paths)

@@ -1,4 +1,8 @@
-"""The texts of `regrow explain` and `regrow history`."""
+"""The texts of `regrow explain` and `regrow history`.
+
+Each function gets an answer of Regrow's functions, or a part of it, and returns what to show. The
+caller prints the result. `regrow.words` translates the names of verdicts and steps.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +16,7 @@ from regrow.output import NOT_INSTALLED, state_of, table, waits
 from regrow.words import STEPS, VERDICTS, Answer, is_over, plan_text
 
 _MOST_PODS = 20
+"""How many pods are listed below one step of a plan."""
 
 
 def explanation(report: Answer, *, installed: bool) -> str:
@@ -29,19 +34,30 @@ def explanation(report: Answer, *, installed: bool) -> str:
     plan = _plan(report, changes, installed=installed)
     heading = f"{report['machine']} is {state}: {report['reason']}"
     lines = [heading, "", *plan]
+    lines += _obstacles(report, has_changes=bool(changes), installed=installed)
+    if not installed:
+        lines += ["", f"{NOT_INSTALLED} Nothing was changed."]
+    return "\n".join(lines)
+
+
+def _obstacles(report: Answer, *, has_changes: bool, installed: bool) -> list[str]:
+    """Return the lines below the plan: why Regrow waits, until when, and what it does not know.
+
+    A refusal takes the place of the last pass's wait. The list is empty if nothing is in the way.
+    """
+    lines = []
     if refusal := report["refused"]:
         regrow_waits = waits(installed=installed)
         lines += ["", f"{regrow_waits}: {refusal}"]
-    elif changes and (last_wait := report.get("waits_for")):
+    elif has_changes and (last_wait := report.get("waits_for")):
         # The wait of the last pass is over if the plan has no changes any more.
         lines += ["", f"Regrow waits: {last_wait}"]
     if condition := report["lifted_by"]:
         outlook = sentence(f"It continues when {condition}")
         lines.append(outlook.rstrip())
-    lines += [f"Not known: {reason}" for reason in report["unknown"]]
-    if not installed:
-        lines += ["", f"{NOT_INSTALLED} Nothing was changed."]
-    return "\n".join(lines)
+    for reason in report["unknown"]:
+        lines.append(f"Not known: {reason}")
+    return lines
 
 
 def _plan(report: Answer, changes: Sequence[Answer], *, installed: bool) -> list[str]:
@@ -91,12 +107,23 @@ def history(machine: str, entries: Sequence[Answer]) -> RenderableType:
     rows = table("AT", "STATE", "WHY", "DONE", "THEN")
     for entry in entries:
         state = state_of(entry["verdict"])
-        steps = [step["step"] for step in entry["steps"]]
-        changes = [STEPS[step] for step in steps if step in STEPS]
-        done = ", ".join(changes)
+        done = _changes_text(entry["steps"])
         wait = entry["then"] or ""
         rows.add_row(entry["at"], state, entry["reason"], done, wait)
     return rows
+
+
+def _changes_text(steps: Iterable[Answer]) -> str:
+    """Return the cell DONE: the steps of one pass in words, separated by commas.
+
+    Steps that change only Regrow's own records are left out, so the text may be empty.
+    """
+    changes = []
+    for step in steps:
+        name = step["step"]
+        if name in STEPS:
+            changes.append(STEPS[name])
+    return ", ".join(changes)
 
 
 def open_cases(report: Answer) -> RenderableType:
@@ -107,24 +134,38 @@ def open_cases(report: Answer) -> RenderableType:
     """
     parts: list[RenderableType] = []
     if report["open_cases"] or report["joining"]:
-        rows = table("MACHINE", "GROUP", "SINCE", "STATE")
-        for case in report["open_cases"]:
-            group = case["group"] or ""
-            rows.add_row(case["instance"], group, case["opened_at"], case["phase"])
-        for join in report["joining"]:
-            rows.add_row(join["instance"], join["group"], join["issued_at"], "joining")
-        parts.append(rows)
+        parts.append(_in_progress(report))
     if observations := report.get("observed"):
         parts.append(observed(observations, report["cluster"]))
     if not parts:
         parts.append("No case is open, and no machine is joining.")
     if report.get("ended"):
         parts.append(_ended(report["ended"]))
+    return _with_blank_lines(parts)
+
+
+def _in_progress(report: Answer) -> RenderableType:
+    """Return a table of the open cases, followed by the machines that are joining.
+
+    For a case, SINCE is the time at which it was opened, and STATE is its phase.
+    """
+    rows = table("MACHINE", "GROUP", "SINCE", "STATE")
+    for case in report["open_cases"]:
+        group = case["group"] or ""
+        rows.add_row(case["instance"], group, case["opened_at"], case["phase"])
+    for join in report["joining"]:
+        rows.add_row(join["instance"], join["group"], join["issued_at"], "joining")
+    return rows
+
+
+def _with_blank_lines(parts: Iterable[RenderableType]) -> RenderableType:
+    """Return the parts one below the other, with a blank line between each two."""
     spaced: list[RenderableType] = []
     for part in parts:
-        spaced += [part, ""]
-    # No blank line follows the last part.
-    return Group(*spaced[:-1])
+        if spaced:
+            spaced.append("")
+        spaced.append(part)
+    return Group(*spaced)
 
 
 def _ended(machines: Iterable[Answer]) -> RenderableType:
@@ -144,20 +185,31 @@ def observed(observations: Sequence[Answer], group: str) -> str:
     if not observations:
         return f"Regrow has seen no trouble in {group}."
     count = len(observations)
-    times = "once" if count == 1 else f"{count} times"
+    times = f"{count} times"
+    if count == 1:
+        times = "once"
     lines = [f"In {group}, Regrow would have acted {times}:", ""]
     for observation in observations:
-        since = datetime.fromisoformat(observation["since"])
-        state = VERDICTS[observation["verdict"]]
-        duration = _duration(since, observation["until"])
-        plan = plan_text(observation["steps"], installed=False)
-        machine = observation["instance"]
-        began_at = f"{since:%Y-%m-%d %H:%M}"
-        lines.append(f"  {began_at}  {machine}  {state}, {duration}")
-        # The plan stands in the column of the machine's id.
-        indent = " " * 20
-        lines.append(f"{indent}Regrow would {plan}")
+        lines += _observation(observation)
     return "\n".join(lines)
+
+
+def _observation(observation: Answer) -> Iterator[str]:
+    """Yield two lines about one observed problem.
+
+    The first line says when the problem began, on which machine, and how long it lasted. The second
+    line has the steps that Regrow would have taken.
+    """
+    since = datetime.fromisoformat(observation["since"])
+    state = VERDICTS[observation["verdict"]]
+    duration = _duration(since, observation["until"])
+    plan = plan_text(observation["steps"], installed=False)
+    machine = observation["instance"]
+    began_at = f"{since:%Y-%m-%d %H:%M}"
+    yield f"  {began_at}  {machine}  {state}, {duration}"
+    # The plan stands in the column of the machine's id.
+    indent = " " * 20
+    yield f"{indent}Regrow would {plan}"
 
 
 def _duration(since: datetime, until: str | None) -> str:

@@ -1,5 +1,8 @@
 """One HTML page about one case or one drill, for a post-mortem.
 
+The caller fills a `Page`, and `render` turns it into HTML. Below the summary come the timeline, the
+checks, the events and the alerts.
+
 The page needs no other file and runs no script. Everything that comes from a cluster is escaped.
 """
 
@@ -10,7 +13,13 @@ from dataclasses import dataclass
 from html import escape
 
 _TICKS_S = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1200, 1800, 3600, 7200, 21_600, 86_400, 604_800)
+"""The possible distances between two labels of the time axis, from a second to a week."""
 _MOST_TICKS = 6
+
+_Check = tuple[str, bool, str]
+"""A statement, whether it holds, and the evidence."""
+_Alert = tuple[str, str]
+"""The subject and the text of an alert."""
 
 
 @dataclass(frozen=True)
@@ -45,8 +54,8 @@ class Page:
     began_at: str
     phases: tuple[Phase, ...]
     events: tuple[Event, ...]
-    checks: tuple[tuple[str, bool, str], ...] = ()
-    alerts: tuple[tuple[str, str], ...] = ()
+    checks: tuple[_Check, ...] = ()
+    alerts: tuple[_Alert, ...] = ()
 
 
 def render(page: Page) -> str:
@@ -64,7 +73,10 @@ def render(page: Page) -> str:
 
 
 def _section(title: str, content: Iterable[str]) -> Iterator[str]:
-    """Yield the heading and the content, or nothing if there is no content."""
+    """Yield the heading and the content, or nothing if there is no content.
+
+    Both go into the page as they are, so the caller must have escaped them.
+    """
     lines = list(content)
     if lines:
         yield f"<h2>{title}</h2>"
@@ -78,15 +90,23 @@ def _timeline(page: Page) -> Iterator[str]:
     """
     if not page.phases:
         return
-    phase_ends = [phase.end_s for phase in page.phases if phase.end_s is not None]
-    event_times = [event.at_s for event in page.events]
-    last_s = max([*phase_ends, *event_times, 1.0])
+    last_s = _axis_end_s(page)
     yield f"<h2>Timeline</h2>\n<p>0 s is {escape(page.began_at)}.</p>"
     yield '<div class="timeline">'
     for phase in page.phases:
         yield _bar(phase, last_s)
     ticks = "".join(_ticks(last_s))
     yield f'<div class="axis">{ticks}</div></div>'
+
+
+def _axis_end_s(page: Page) -> float:
+    """Return the latest time at which a phase ended or an event happened.
+
+    The result is at least one second, because positions on the axis are divided by it.
+    """
+    phase_ends = [phase.end_s for phase in page.phases if phase.end_s is not None]
+    event_times = [event.at_s for event in page.events]
+    return max([*phase_ends, *event_times, 1.0])
 
 
 def _bar(phase: Phase, last_s: float) -> str:
@@ -132,7 +152,7 @@ def _ticks(last_s: float) -> Iterator[str]:
         yield f'<span style="left:{percent:.1f}%">{label}</span>'
 
 
-def _checks(checks: Iterable[tuple[str, bool, str]]) -> Iterator[str]:
+def _checks(checks: Iterable[_Check]) -> Iterator[str]:
     """Yield a paragraph for each check: yes or no, the statement, and the evidence."""
     for statement, holds, evidence in checks:
         mark = '<b class="yes">yes</b>' if holds else '<b class="no">no</b>'
@@ -152,7 +172,7 @@ def _events(events: Iterable[Event]) -> Iterator[str]:
         yield f"<table>{''.join(rows)}</table>"
 
 
-def _alerts(alerts: Iterable[tuple[str, str]]) -> Iterator[str]:
+def _alerts(alerts: Iterable[_Alert]) -> Iterator[str]:
     """Yield each alert as an open block that the reader can fold."""
     for subject, text in alerts:
         content = f"<summary>{escape(subject)}</summary><pre>{escape(text)}</pre>"

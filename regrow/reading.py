@@ -23,6 +23,7 @@ from regrow.following import follow
 from regrow.options import Target, minutes_of, of_a_cluster, with_context
 
 _READ_EVERY_S = 10
+"""The pause between two reads of `status --wait` and `status --watch`."""
 
 
 @click.command()
@@ -131,10 +132,7 @@ def history(
 
     if since and (wait or html):
         raise click.UsageError("--wait and --html show the whole case. Leave out --since.")
-    start = None
-    if since:
-        period = timedelta(minutes=minutes_of(since))
-        start = datetime.now(UTC) - period
+    start = _start_of_period(since)
     installation = target.installation()
     if machine is None:
         if wait or html:
@@ -149,12 +147,25 @@ def history(
     else:
         whole_report = installation.read({"do": "report", "machine": machine})
         report = _since(start, whole_report)
-    subject = f"{machine} in the last {since}" if since else machine
+    subject = machine
+    if since:
+        subject = f"{machine} in the last {since}"
     # `follow` has already shown each step as text.
     if not wait or target.output == "json":
         text = machine_text.history(subject, report["history"])
         show(report, text, target.output)
     write_page(report, html)
+
+
+def _start_of_period(since: str | None) -> datetime | None:
+    """Return the time that the option --since means, such as two hours ago for "2h".
+
+    Return None if the option is not given.
+    """
+    if not since:
+        return None
+    period = timedelta(minutes=minutes_of(since))
+    return datetime.now(UTC) - period
 
 
 def _since(start: datetime | None, report: dict[str, Any]) -> dict[str, Any]:
@@ -167,7 +178,9 @@ def _since(start: datetime | None, report: dict[str, Any]) -> dict[str, Any]:
 
     def is_recent(end: str | None) -> bool:
         """Return whether an entry ended at `start` or later. None means that it still lasts."""
-        return end is None or datetime.fromisoformat(end) >= start
+        if end is None:
+            return True
+        return datetime.fromisoformat(end) >= start
 
     recent = dict(report)
     # Each list of the report has its own field for the time at which an entry ended.
@@ -197,10 +210,21 @@ def etcd(target: Target) -> None:
     if "members" not in etcd_state:
         raise NotReadError(f"etcd was not read: {etcd_state['reason']}")
     show(control_plane, etcd_text.members(control_plane), target.output)
+    sys.exit(_etcd_exit_code(etcd_state))
+
+
+def _etcd_exit_code(etcd_state: dict[str, Any]) -> int:
+    """Return 0 if etcd has no alarm and may lose a voter, and IN_TROUBLE otherwise.
+
+    So an etcd with a single member is always in trouble, although it works.
+    """
+    from regrow import etcd_text
+
     has_alarms = any(member["alarms"] for member in etcd_state["members"])
     has_spare_voter = etcd_text.voters_that_may_fail(etcd_state) > 0
-    is_healthy = has_spare_voter and not has_alarms
-    sys.exit(0 if is_healthy else IN_TROUBLE)
+    if has_spare_voter and not has_alarms:
+        return 0
+    return IN_TROUBLE
 
 
 @click.command()

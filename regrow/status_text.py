@@ -26,7 +26,9 @@ from regrow.output import NOT_INSTALLED, state_of, table, waits
 from regrow.words import FINE, ONLY_REBALANCING, VERDICTS, Answer, is_cleaned_up, plan_text
 
 _INDENTED = (0, 0, 0, 4)
+"""The padding of the lines below a machine's heading: top, right, bottom and left."""
 _SWEEP_OVERDUE = timedelta(minutes=5)
+"""If the last sweep is older than this, the cluster counts as in trouble."""
 
 
 def exit_code(overview: Answer) -> int:
@@ -42,11 +44,16 @@ def exit_code(overview: Answer) -> int:
         return NOT_READ
     if _count_in_trouble(overview):
         return IN_TROUBLE
-    return NOT_READ if _unread(overview) else 0
+    if _unread(overview):
+        return NOT_READ
+    return 0
 
 
 def is_settled(overview: Answer) -> bool:
-    """Return whether the cluster is healthy, and no machine joins or leaves."""
+    """Return whether the cluster is healthy, and no machine joins or leaves.
+
+    `regrow status --wait` ends when this is true. A cluster that could not be read is not settled.
+    """
     is_healthy = exit_code(overview) == 0
     return is_healthy and not _machines_to_show(overview)
 
@@ -130,7 +137,10 @@ def _unread(overview: Answer) -> list[str]:
 
 
 def status(overview: Answer, *, region: str, installed: bool) -> RenderableType:
-    """Return each group in one line, then each machine that needs something."""
+    """Return each group in one line, then each machine that needs something.
+
+    Without an installation, the text says what Regrow would do, and that nothing was changed.
+    """
     return Group(*_status(overview, region, installed))
 
 
@@ -140,13 +150,7 @@ def _status(overview: Answer, region: str, installed: bool) -> Iterator[Renderab
     The order is: heading, groups, problems of the cluster, single machines, pauses, and suspended
     processes.
     """
-    sweep_age = _sweep_age(overview)
-    last_sweep = ""
-    if sweep_age:
-        last_sweep = f" · last sweep {_ago(sweep_age)}"
-    heading = f"{overview['cluster']} · {region} · "
-    bold_summary = (summary(overview), "bold")
-    yield Text.assemble(heading, bold_summary, last_sweep)
+    yield _title(overview, region)
     if not installed:
         yield f"{NOT_INSTALLED} Nothing was changed."
     # If a part of the cluster cannot be read, nothing is known about single machines.
@@ -162,6 +166,29 @@ def _status(overview: Answer, region: str, installed: bool) -> Iterator[Renderab
     if overview["pauses"]:
         yield ""
         yield from map(_pause, overview["pauses"])
+    yield from _suspensions(overview)
+
+
+def _title(overview: Answer, region: str) -> Text:
+    """Return the first line of `regrow status`, with the summary in bold.
+
+    An example is "shop · eu-west-1 · healthy · last sweep 45 s ago". The last part is left out if
+    no sweep is recorded.
+    """
+    sweep_age = _sweep_age(overview)
+    last_sweep = ""
+    if sweep_age:
+        last_sweep = f" · last sweep {_ago(sweep_age)}"
+    heading = f"{overview['cluster']} · {region} · "
+    bold_summary = (summary(overview), "bold")
+    return Text.assemble(heading, bold_summary, last_sweep)
+
+
+def _suspensions(overview: Answer) -> Iterator[str]:
+    """Yield a line for each group with suspended Auto Scaling processes.
+
+    A group gets no line if only its rebalancing is suspended.
+    """
     for group in overview["suspended"]:
         if group["processes"] != ONLY_REBALANCING:
             processes = ", ".join(group["processes"])
@@ -193,23 +220,41 @@ def _groups(overview: Answer) -> Table:
 
     Control planes that Regrow does not manage get a last row. There, healthy means Ready.
     """
-    verdicts_by_group: defaultdict[str, Counter[str]] = defaultdict(Counter)
-    present = _present(overview["machines"], overview["open_cases"])
-    for machine in present:
-        group = machine["group"] or "no group"
-        verdicts_by_group[group][machine["verdict"]] += 1
+    verdicts_by_group = _verdicts_by_group(overview)
     groups = table("GROUP", "MACHINES", "HEALTHY", "OTHERS")
     for group, verdicts in sorted(verdicts_by_group.items()):
         total = verdicts.total()
         healthy = verdicts.pop("healthy", 0)
-        others = [f"{count} {VERDICTS[verdict]}" for verdict, count in verdicts.items()]
-        others_text = ", ".join(others)
+        others_text = _counts_text(verdicts)
         groups.add_row(group, str(total), str(healthy), others_text)
     if nodes := overview.get("control_plane_nodes"):
         total = len(nodes)
         ready = sum(node["ready"] for node in nodes)
         groups.add_row("control planes", str(total), str(ready), "not managed")
     return groups
+
+
+def _verdicts_by_group(overview: Answer) -> dict[str, Counter[str]]:
+    """Return how many machines have each verdict, by the name of their group.
+
+    An example is `{"workers": Counter(healthy=2, dead=1)}`. Machines outside any group are counted
+    under "no group".
+    """
+    counts: dict[str, Counter[str]] = defaultdict(Counter)
+    present = _present(overview["machines"], overview["open_cases"])
+    for machine in present:
+        group = machine["group"] or "no group"
+        counts[group][machine["verdict"]] += 1
+    return counts
+
+
+def _counts_text(verdicts: Counter[str]) -> str:
+    """Return the cell OTHERS: each count with its state in words, separated by commas."""
+    texts = []
+    for verdict, count in verdicts.items():
+        state = VERDICTS[verdict]
+        texts.append(f"{count} {state}")
+    return ", ".join(texts)
 
 
 def _heading(machine: Answer) -> Text:
@@ -252,7 +297,9 @@ def _pause(pause: Answer) -> str:
         to_the_second = pause["until"][:19]
         until = f"{to_the_second}Z"
     source = pause.get("source", "table")
-    by = "" if source == "table" else f" by its {source}"
+    by = ""
+    if source != "table":
+        by = f" by its {source}"
     subject = pause["of"]
     return f"paused{by}: {subject} until {until} ({pause['reason']})"
 
@@ -285,8 +332,11 @@ def _count_in_trouble(overview: Answer) -> int:
     """Count the machines in trouble, and the Nodes that are not Ready and left to the operator."""
     nodes_without_machine = overview.get("nodes_without_machine", ())
     control_planes = _control_planes_not_ready(overview)
-    in_trouble = [machine for machine in _machines_to_show(overview) if _is_in_trouble(machine)]
-    return len(in_trouble) + len(nodes_without_machine) + len(control_planes)
+    count = len(nodes_without_machine) + len(control_planes)
+    for machine in _machines_to_show(overview):
+        if _is_in_trouble(machine):
+            count += 1
+    return count
 
 
 def _is_in_trouble(machine: Answer) -> bool:
