@@ -26,6 +26,9 @@ LONGEST_ANSWER = 20_000
 """In characters. Systems Manager keeps 24,000 of a command's output (GetCommandInvocation)."""
 METADATA_WAIT_S = 5.0
 
+_Result = dict[str, Any]
+"""The JSON object that an action prints."""
+
 MEMBER_ID = r"[0-9a-f]{1,16}"
 PEER_URL = r"https?://(?:[0-9]{1,3}(?:\.[0-9]{1,3}){3}|\[[0-9a-f:]{2,39}\]):[0-9]{1,5}"
 BUCKET = r"[a-z0-9][a-z0-9-]{1,61}[a-z0-9]"
@@ -42,7 +45,7 @@ class Action:
     """
 
     description: str
-    run: Callable[..., dict[str, Any]]
+    run: Callable[..., _Result]
     arguments: tuple[tuple[str, str], ...] = ()
 
 
@@ -64,20 +67,20 @@ def on_this_machine() -> tuple[Machine, Api]:
     return machine, api
 
 
-def snapshot(bucket: str, key: str) -> dict[str, Any]:
+def snapshot(bucket: str, key: str) -> _Result:
     """Store a verified snapshot of this machine's etcd member in S3."""
     _, api = on_this_machine()
     snapshots = Snapshots(Etcd(), api)
     return snapshots.take(bucket, key)
 
 
-def upload_certificates(instance_arn: str) -> dict[str, Any]:
+def upload_certificates(instance_arn: str) -> _Result:
     """Let the joining control plane `instance_arn` fetch the cluster's authorities."""
     machine, api = on_this_machine()
     return Certificates().upload(machine, api, instance_arn)
 
 
-def forget_certificates(instance_arn: str) -> dict[str, Any]:
+def forget_certificates(instance_arn: str) -> _Result:
     """Delete what `upload_certificates` has left for this instance."""
     machine, api = on_this_machine()
     return Certificates().forget(machine, api, instance_arn)
@@ -137,6 +140,15 @@ def parse(given: Sequence[str]) -> tuple[Action, list[str]]:
         raise NodeError(f"no such action; there are {', '.join(ACTIONS)}")
     name, *arguments = words
     action = ACTIONS[name]
+    _check_arguments(name, action, arguments)
+    return action, arguments
+
+
+def _check_arguments(name: str, action: Action, arguments: Sequence[str]) -> None:
+    """Raise NodeError unless the arguments have the number and the form that the action needs.
+
+    The message names the expected form. It does not repeat the refused value.
+    """
     if len(arguments) != len(action.arguments):
         argument_names = [argument for argument, _ in action.arguments]
         expected = " ".join(argument_names) or "no argument"
@@ -144,7 +156,6 @@ def parse(given: Sequence[str]) -> tuple[Action, list[str]]:
     for value, (argument, form) in zip(arguments, action.arguments):
         if not re.fullmatch(form, value, re.ASCII):
             raise NodeError(f"{name}: that is not a valid {argument}, which has the form {form}")
-    return action, arguments
 
 
 def main(given: Sequence[str] | None = None) -> int:
@@ -152,7 +163,9 @@ def main(given: Sequence[str] | None = None) -> int:
 
     A result that is too long for Run Command is reported as an error, although the action has run.
     """
-    words = list(sys.argv[1:] if given is None else given)
+    if given is None:
+        given = sys.argv[1:]
+    words = list(given)
     if words in (["--help"], ["-h"]):
         print(usage())
         return 0

@@ -169,7 +169,10 @@ def cluster_of_this_machine(path: Path = CLUSTER_FILE) -> tuple[str, str, str]:
 
 
 def log(text: str) -> None:
-    """Log one line, with the seconds since the machine started."""
+    """Log one line, with the seconds since the machine started.
+
+    An example is `[   12.34] regrow: TEXT`. `say` prints the line and hides bootstrap tokens in it.
+    """
     uptime_s = seconds_since_boot()
     say(f"[{uptime_s:8.2f}] regrow: {text}")
 
@@ -215,15 +218,28 @@ def name_in_hosts(name: str, address: str, path: Path = HOSTS_FILE) -> None:
     kubeadm looks the name up. Without an answer, it would wait until DNS times out. If the file
     already has the name, it stays as it is, even with another address.
     """
-    text = path.read_text() if path.exists() else ""
-    for line in text.splitlines():
-        entry = line.partition("#")[0].split()
-        if name in entry[1:]:
-            return
-    lacks_final_newline = bool(text) and not text.endswith("\n")
-    separator = "\n" if lacks_final_newline else ""
+    text = ""
+    if path.exists():
+        text = path.read_text()
+    if _has_host(text, name):
+        return
+    separator = ""
+    if text and not text.endswith("\n"):
+        separator = "\n"
     with path.open("a") as hosts:
         hosts.write(f"{separator}{address} {name}\n")
+
+
+def _has_host(hosts: str, name: str) -> bool:
+    """Return whether the text of a hosts file has an entry for this name.
+
+    Each entry is an address, followed by its names. Comments do not count.
+    """
+    for line in hosts.splitlines():
+        entry = line.partition("#")[0].split()
+        if name in entry[1:]:
+            return True
+    return False
 
 
 def wait_for_runtime(cri_socket: str, wait_s: float = 120.0) -> None:
@@ -340,8 +356,15 @@ def replace_file(path: Path, content: str | bytes, mode: int = 0o644) -> None:
         os.fchmod(file.fileno(), mode)
         os.fsync(file.fileno())
     new.replace(path)
-    # The new name is on the disk only when the folder is synced too.
-    folder = os.open(path.parent, os.O_RDONLY)
+    _sync_folder(path.parent)
+
+
+def _sync_folder(path: Path) -> None:
+    """Write a folder's entries to the disk.
+
+    The new name of a renamed file outlasts a loss of power only after this step.
+    """
+    folder = os.open(path, os.O_RDONLY)
     try:
         os.fsync(folder)
     finally:

@@ -11,6 +11,7 @@ from .packages import FIXED_BY_PREPARE, INSTALL_S, File, Package
 from .requirements import COMMAND_S
 
 DNF = ["dnf", "--assumeyes", "--enablerepo=regrow-*", "--setopt=install_weak_deps=False"]
+"""The start of a dnf command. It enables the sources that `repository` writes as disabled."""
 
 
 def repository(name: str, url: str) -> File:
@@ -49,7 +50,10 @@ class RpmPackages:
 
 
 def _problem_with(package: Package) -> str | None:
-    """Return why the package is not installed in the right version, or None."""
+    """Return why the package is not installed in the right version, or None.
+
+    Every failure of rpm counts as "not installed", even a timeout.
+    """
     command = ["rpm", "--query", "--queryformat", "%{VERSION}", package.name]
     try:
         version = run(command, timeout_s=COMMAND_S)

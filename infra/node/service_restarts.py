@@ -21,8 +21,10 @@ from pathlib import Path
 from .failures import NodeError
 from .machine import SECRETS_FOLDER, run
 
-KUBELET, RUNTIME = "kubelet", "containerd"
+KUBELET = "kubelet"
+RUNTIME = "containerd"
 UNITS = {"restart-kubelet": KUBELET, "restart-runtime": RUNTIME}
+"""The systemd unit that each action restarts, by the name of the action."""
 IN_ORDER_S = 15.0
 """systemd waits for 90 s before it kills a service that does not stop (systemd-system.conf)."""
 ONCE_ENDED_S = 20.0
@@ -31,6 +33,7 @@ KEPT = 50
 """The number of restarts that the log keeps."""
 
 Run = Callable[..., str]
+"""A function that runs a program and returns its output, as `machine.run` does."""
 
 
 @dataclass(frozen=True)
@@ -127,12 +130,10 @@ def main(
     given: Sequence[str] | None = None, run: Run = run, ledger: RestartLog | None = None
 ) -> int:
     """Restart the service that the one argument names, print JSON, and return the exit code."""
-    arguments = list(sys.argv[1:] if given is None else given)
+    if given is None:
+        given = sys.argv[1:]
     try:
-        if len(arguments) != 1 or arguments[0] not in UNITS:
-            actions = ", ".join(UNITS)
-            raise NodeError(f"no such action; there are {actions}, without arguments")
-        unit = UNITS[arguments[0]]
+        unit = _unit_of(given)
         restart(unit, run, ledger)
     except NodeError as problem:
         end_of_message = str(problem)[-2000:]
@@ -140,6 +141,17 @@ def main(
         return 1
     print(json.dumps({"restarted": unit}))
     return 0
+
+
+def _unit_of(arguments: Sequence[str]) -> str:
+    """Return the systemd unit that the command line asks to restart.
+
+    Raises NodeError unless there is exactly one argument, and it is an action of `UNITS`.
+    """
+    if len(arguments) != 1 or arguments[0] not in UNITS:
+        actions = ", ".join(UNITS)
+        raise NodeError(f"no such action; there are {actions}, without arguments")
+    return UNITS[arguments[0]]
 
 
 if __name__ == "__main__":

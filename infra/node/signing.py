@@ -43,7 +43,9 @@ def sign(
     timestamp = time.strftime("%Y%m%dT%H%M%SZ", now)
     date = timestamp[:8]
     scope = f"{date}/{region}/{service}/aws4_request"
-    signed = {name.lower(): value for name, value in headers.items()}
+    signed = {}
+    for name, value in headers.items():
+        signed[name.lower()] = value
     signed["host"] = host
     signed["x-amz-date"] = timestamp
     signed["x-amz-security-token"] = credentials.session_token
@@ -56,13 +58,21 @@ def sign(
     )
     digest = hashlib.sha256(canonical_request.encode()).hexdigest()
     text_to_sign = "\n".join([ALGORITHM, timestamp, scope, digest])
-    # The signing key is derived from the secret key, with one step for each part of the scope.
-    key = f"AWS4{credentials.secret_key}".encode()
-    for part in scope.split("/"):
-        key = hmac.new(key, part.encode(), hashlib.sha256).digest()
-    signature = hmac.new(key, text_to_sign.encode(), hashlib.sha256).hexdigest()
+    signature = _signature(credentials, scope, text_to_sign)
     credential = f"{credentials.access_key}/{scope}"
     signed["authorization"] = (
         f"{ALGORITHM} Credential={credential}, SignedHeaders={names}, Signature={signature}"
     )
     return signed
+
+
+def _signature(credentials: Credentials, scope: str, text: str) -> str:
+    """Return the signature of `text` in hexadecimal.
+
+    `scope` has the form `DATE/REGION/SERVICE/aws4_request`. The signing key is derived from the
+    secret key, with one step for each part of the scope.
+    """
+    key = f"AWS4{credentials.secret_key}".encode()
+    for part in scope.split("/"):
+        key = hmac.new(key, part.encode(), hashlib.sha256).digest()
+    return hmac.new(key, text.encode(), hashlib.sha256).hexdigest()

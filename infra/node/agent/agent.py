@@ -31,7 +31,9 @@ KEPT_READINGS = 62
 """The readings of one hour, because leader changes are counted over an hour."""
 
 Probe = Callable[[], ProbeResult]
+"""A function that asks one service whether it is healthy."""
 Probes = Callable[[], Mapping[str, Probe]]
+"""A function that returns the probes of the services that the machine runs now, by their names."""
 
 
 @dataclass
@@ -131,9 +133,12 @@ class Agent:
         """
         now_s = self.clock()
         gauges = self.gauges()
-        values = {name: gauge.value for name, gauge in gauges.items()}
-        restart_ages_s = [now_s - restart.at_s for restart in self.ledger.read()]
-        restarts = sum(age_s <= metrics.AN_HOUR_S for age_s in restart_ages_s)
+        values = _without_details(gauges)
+        restarts = 0
+        for past_restart in self.ledger.read():
+            age_s = now_s - past_restart.at_s
+            if age_s <= metrics.AN_HOUR_S:
+                restarts += 1
         return {**values, "AgentRestartsPerHour": float(restarts)}
 
     def report(self) -> None:
@@ -173,11 +178,18 @@ class Agent:
             return
         now_s = self.clock()
         gauges = self.gauges(SEND_EVERY_S)
-        values = {name: gauge.value for name, gauge in gauges.items()}
-        restart_times_s = [restart.at_s for restart in self.ledger.read()]
-        restarts = sum(self._sent_at_s < at_s <= now_s for at_s in restart_times_s)
+        values = _without_details(gauges)
+        restarts = 0
+        for past_restart in self.ledger.read():
+            if self._sent_at_s < past_restart.at_s <= now_s:
+                restarts += 1
         self.send_metrics({**values, "AgentRestarts": float(restarts)})
         self._sent_at_s = now_s
+
+
+def _without_details(gauges: Mapping[str, Gauge]) -> dict[str, float]:
+    """Return only the number of each gauge, as Prometheus and CloudWatch get it."""
+    return {name: gauge.value for name, gauge in gauges.items()}
 
 
 def _without_messages(reported: tuple[Condition, ...]) -> list[tuple[str, bool, str]]:

@@ -15,7 +15,9 @@ from urllib.parse import urlsplit
 TIME_SERVICE = ("169.254.169.123", 123)
 """Amazon Time Sync Service, in every VPC (EC2 user guide, "Set the time reference")."""
 WITHIN_S = 2.0
+"""The time limit for each network operation with the time service or the server."""
 _SINCE_1900_S = 2_208_988_800
+"""The seconds from 1900, when NTP's time begins, to 1970, when Unix time begins."""
 # A request of NTP version 4, from a client.
 _REQUEST = b"\x23" + bytes(47)
 
@@ -59,9 +61,7 @@ def offset_by_http(url: str, within_s: float = WITHIN_S) -> float:
     the server does not answer, or sends no such header.
     """
     scheme, host, *_ = urlsplit(url)
-    is_https = scheme == "https"
-    connection_class = http.client.HTTPSConnection if is_https else http.client.HTTPConnection
-    connection = connection_class(host, timeout=within_s)
+    connection = _connection(scheme, host, within_s)
     try:
         asked = time.time()
         connection.request("HEAD", "/")
@@ -77,12 +77,22 @@ def offset_by_http(url: str, within_s: float = WITHIN_S) -> float:
     return at_least(server_time, asked, answered)
 
 
+def _connection(scheme: str, host: str, within_s: float) -> http.client.HTTPConnection:
+    """Return a connection that is not open yet. Only the scheme `https` gets TLS."""
+    if scheme == "https":
+        return http.client.HTTPSConnection(host, timeout=within_s)
+    return http.client.HTTPConnection(host, timeout=within_s)
+
+
 def at_least(server_time: float, asked: float, heard: float) -> float:
     """Return the smallest offset that explains the server's time.
 
     `asked` and `heard` are the times on this machine before and after the request. The server cuts
     off fractions, so its real time was up to a second later. The result is 0 if both clocks may
     agree.
+
+    For example, if `asked` is 100.0 and `heard` is 100.5, the server's time 103 gives 2.5. The
+    server's time 97 gives -2.0.
     """
     if server_time > heard:
         return server_time - heard

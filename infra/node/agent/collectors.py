@@ -3,6 +3,9 @@
 Each source is a function that returns a `Sample`, or raises an error. `machine_sources` and
 `control_plane_sources` list them, and `read` runs them. A gauge has the name of its limit in
 limits.json. Counters and histograms have internal names, from which `metrics` computes rates.
+
+`cluster` is no source. It reads the values of the whole cluster, which go only to the page for
+Prometheus.
 """
 
 from __future__ import annotations
@@ -31,7 +34,9 @@ from .metrics import Gauge, Reading
 from .timeouts import Checks
 
 WITHIN_S = 10.0
+"""The time limit for one reading of all sources, and for each connection that a source opens."""
 DISKS = ("/", "/var/lib/containerd", "/var/lib/kubelet", "/var/lib/etcd", "/var/log")
+"""The directories whose file systems are measured. Several may be on the same disk."""
 KUBERNETES = Path("/etc/kubernetes")
 KUBELET_PKI = Path("/var/lib/kubelet/pki")
 SINGLE_OBJECTS = frozenset({"GET", "POST", "PUT", "PATCH", "DELETE"})
@@ -40,7 +45,13 @@ _CERTIFICATE = re.compile(r"client-certificate-data: *(\S+)")
 _KEY = re.compile(r"client-key-data: *(\S+)")
 """Both match a kubeconfig as kubeadm writes it, in YAML."""
 _LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
+"""Matches one label of a metrics page, such as `code="200"`, and captures its name and value."""
 _A_YEAR = timedelta(days=365)
+
+_Validity = tuple[datetime, datetime]
+"""From when to when a certificate is valid, in UTC."""
+_MetricLine = tuple[str, dict[str, str], float]
+"""One line of a metrics page: the name of the metric, its labels and its value."""
 
 
 @dataclass
@@ -56,8 +67,12 @@ class Sample:
     histograms: dict[str, dict[float, float]] = field(default_factory=dict)
 
 
+_Source = Callable[[], Sample]
+"""A function that reads some values of this machine, or raises an error."""
+
+
 def read(
-    checks: Checks[Sample], sources: Mapping[str, Callable[[], Sample]], within_s: float = WITHIN_S
+    checks: Checks[Sample], sources: Mapping[str, _Source], within_s: float = WITHIN_S
 ) -> Reading:
     """Read all sources at the same time, and merge their samples into one reading.
 
@@ -78,7 +93,7 @@ def read(
     return Reading(now_s, total.gauges, total.counters, total.histograms, unread)
 
 
-def machine_sources(aws_url: str) -> dict[str, Callable[[], Sample]]:
+def machine_sources(aws_url: str) -> dict[str, _Source]:
     """Return the checks that every machine has, by name.
 
     The clock is compared with the server at `aws_url` if the time service does not answer.
@@ -93,7 +108,7 @@ def machine_sources(aws_url: str) -> dict[str, Callable[[], Sample]]:
     }
 
 
-def control_plane_sources(address: str) -> dict[str, Callable[[], Sample]]:
+def control_plane_sources(address: str) -> dict[str, _Source]:
     """Return the additional checks of a control plane, whose API server listens at `address`."""
     endpoint = f"{address}:{API_PORT}"
     return {"API server": lambda: api_server(endpoint), "etcd": etcd}
@@ -116,7 +131,10 @@ def processor(file: Path = Path("/proc/stat")) -> Sample:
 
 
 def memory(file: Path = Path("/proc/meminfo")) -> Sample:
-    """Return the share of the memory that the kernel does not count as available."""
+    """Return the share of the memory that the kernel does not count as available.
+
+    The gauge is in percent. Raises KeyError if the file lacks `MemAvailable` or `MemTotal`.
+    """
     kib = {}
     for line in file.read_text().splitlines():
         name, size, *_ = line.split()
@@ -185,15 +203,19 @@ def clock_offset(aws_url: str) -> Sample:
     except OSError:
         offset_s = clock.offset_by_http(aws_url)
         source = aws_url
-    if offset_s > 0:
-        direction = "behind"
-    elif offset_s < 0:
-        direction = "ahead of"
-    else:
-        direction = "in step with"
+    direction = _direction(offset_s)
     offset_ms = abs(1000 * offset_s)
     offset = Gauge(offset_ms, f"{direction} {source}")
     return Sample(gauges={"ClockOffsetMs": offset})
+
+
+def _direction(offset_s: float) -> str:
+    """Return how this machine's clock relates to the source. A positive offset means behind."""
+    if offset_s > 0:
+        return "behind"
+    if offset_s < 0:
+        return "ahead of"
+    return "in step with"
 
 
 def certificates(kubernetes: Path = KUBERNETES, kubelet: Path = KUBELET_PKI) -> Sample:
@@ -203,18 +225,7 @@ def certificates(kubernetes: Path = KUBERNETES, kubelet: Path = KUBELET_PKI) -> 
     file without a certificate is skipped. The detail names the file and the end of its validity.
     Raises NodeError if no certificate is found.
     """
-    validities: dict[str, tuple[datetime, datetime]] = {}
-    kubelet_files = kubelet.glob("*-current.pem")
-    control_plane_files = (kubernetes / "pki").glob("**/*.crt")
-    kubeconfigs = kubernetes.glob("*.conf")
-    for file in (*kubelet_files, *control_plane_files, *kubeconfigs):
-        with suppress(OSError, ValueError, LookupError, StopIteration):
-            pem = file.read_text()
-            if file.suffix == ".conf":
-                pem = _pem_in(pem, _CERTIFICATE)
-            if pem:
-                certificate = _der(pem)
-                validities[str(file)] = validity(certificate)
+    validities = _validities(kubernetes, kubelet)
     if not validities:
         raise NodeError("no certificate was found")
     now = datetime.now(timezone.utc)
@@ -226,6 +237,27 @@ def certificates(kubernetes: Path = KUBERNETES, kubelet: Path = KUBELET_PKI) -> 
     detail = f"{most_urgent} until {end:%Y-%m-%d %H:%MZ}"
     left = Gauge(percents[most_urgent], detail)
     return Sample(gauges={"CertificateLeftPercent": left})
+
+
+def _validities(kubernetes: Path, kubelet: Path) -> dict[str, _Validity]:
+    """Return the validity of each certificate in the two folders, by the path of its file.
+
+    Only the first certificate of a file counts. A file that cannot be read or parsed is left out,
+    so that it does not hide the other certificates.
+    """
+    validities = {}
+    kubelet_files = kubelet.glob("*-current.pem")
+    control_plane_files = (kubernetes / "pki").glob("**/*.crt")
+    kubeconfigs = kubernetes.glob("*.conf")
+    for file in (*kubelet_files, *control_plane_files, *kubeconfigs):
+        with suppress(OSError, ValueError, LookupError, StopIteration):
+            pem = file.read_text()
+            if file.suffix == ".conf":
+                pem = _pem_in(pem, _CERTIFICATE)
+            if pem:
+                certificate = _der(pem)
+                validities[str(file)] = validity(certificate)
+    return validities
 
 
 def left_percent(begin: datetime, end: datetime, now: datetime) -> float:
@@ -248,7 +280,10 @@ def _pem_in(kubeconfig: str, field: re.Pattern[str]) -> str:
 
 
 def _der(pem: str) -> bytes:
-    """Return the first certificate in a file that may also have a key."""
+    """Return the first certificate in a file that may also have a key.
+
+    `pem` is the text of that file. The result is in the binary form (DER) that `validity` reads.
+    """
     begin = "-----BEGIN CERTIFICATE-----"
     end = "-----END CERTIFICATE-----"
     after_begin = pem.partition(begin)[2]
@@ -256,7 +291,7 @@ def _der(pem: str) -> bytes:
     return ssl.PEM_cert_to_DER_cert(begin + content + end)
 
 
-def validity(der: bytes) -> tuple[datetime, datetime]:
+def validity(der: bytes) -> _Validity:
     """Return from when to when a certificate is valid (RFC 5280, 4.1).
 
     Without the optional version, the validity is the fourth field, after serial, algorithm and
@@ -264,15 +299,22 @@ def validity(der: bytes) -> tuple[datetime, datetime]:
     """
     _, certificate = next(_values(der))
     _, body = next(_values(certificate))
-    # 0xA0 is the tag of the optional version.
-    fields = [value for tag, value in _values(body) if tag != 0xA0]
+    fields = []
+    for tag, value in _values(body):
+        # 0xA0 is the tag of the optional version.
+        if tag != 0xA0:
+            fields.append(value)
     times = _values(fields[3])
     begin, end = (_parse_time(tag, value.decode()) for tag, value in times)
     return begin, end
 
 
 def _parse_time(tag: int, text: str) -> datetime:
-    """Parse a time of a certificate, such as `260131120000Z`. `tag` is its DER type."""
+    """Parse a time of a certificate, such as `260131120000Z`. `tag` is its DER type.
+
+    A year of two digits is taken to be between 1950 and 2049. The result is in UTC. Raises
+    ValueError if the text has another form.
+    """
     # UTCTime has only two digits for the year.
     if tag == 0x17:
         century = "20" if text < "50" else "19"
@@ -409,7 +451,7 @@ def etcd(port: int = 2381) -> Sample:
 
 def _read_metrics(
     connection: http.client.HTTPConnection, wanted: Collection[str]
-) -> Iterator[tuple[str, dict[str, str], float]]:
+) -> Iterator[_MetricLine]:
     """Read a metrics page line by line, because it has many megabytes in a large cluster.
 
     Yield the `samples` whose names are in `wanted`, then close the connection. Raises NodeError if
@@ -426,9 +468,7 @@ def _read_metrics(
         connection.close()
 
 
-def samples(
-    lines: Iterable[str], wanted: Collection[str]
-) -> Iterator[tuple[str, dict[str, str], float]]:
+def samples(lines: Iterable[str], wanted: Collection[str]) -> Iterator[_MetricLine]:
     """Yield the name, the labels and the value of each wanted sample in Prometheus' text format.
 
     For example, the line `calls_total{code="200"} 7` gives `("calls_total", {"code": "200"}, 7.0)`.

@@ -11,7 +11,7 @@ import json
 import sys
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime, timezone
 from typing import Any
 
@@ -31,10 +31,13 @@ from .services import PROBE_EVERY_S, STATIC_PODS
 from .timeouts import Checks
 
 NAMESPACE = "Regrow/Machines"
+"""The namespace of the agent's metrics in CloudWatch."""
 BETWEEN_READINGS_S = 2.0
 """With --once, counters are compared over this time."""
 REPORT_EVERY_S = 10.0
+"""How often the agent checks whether the Node's conditions must be written."""
 RENEW_EVERY_S = 3600.0
+"""How often the agent checks whether the identities of Regrow's functions are due for renewal."""
 READ_CLUSTER_WITHIN_S = 3.0
 """The time limit for reading the cluster's values.
 
@@ -211,18 +214,9 @@ def table(values: Mapping[str, Any]) -> str:
     for name, result in values["parts"].items():
         rows.append((name, result, "", ""))
     for name, figure in values["figures"].items():
-        number = figure["value"]
-        value = "?" if number is None else f"{number:g}"
-        detail = figure["detail"]
-        if detail:
-            value += f" ({detail})"
+        value = _value_cell(figure)
         rows.append((name, value, figure["limit"], figure["verdict"]))
-    columns = zip(*rows)
-    widths = [max(map(len, column)) for column in columns]
-    lines = []
-    for row in rows:
-        cells = [cell.ljust(width) for cell, width in zip(row, widths)]
-        lines.append("  ".join(cells).rstrip())
+    lines = _aligned(rows)
     for name, reason in values["unread"].items():
         lines.append(f"{name} could not be read: {reason}")
     for restart in values["restarted"]:
@@ -230,6 +224,37 @@ def table(values: Mapping[str, Any]) -> str:
         age_s = restart["seconds_ago"]
         lines.append(f"{service} was restarted {age_s} s ago")
     return "\n".join(lines)
+
+
+def _value_cell(figure: Mapping[str, Any]) -> str:
+    """Return a result of `_judged` for the column `now`, such as "12.5 (/var/log)".
+
+    A value that is not known is shown as "?".
+    """
+    number = figure["value"]
+    cell = "?"
+    if number is not None:
+        cell = f"{number:g}"
+    detail = figure["detail"]
+    if detail:
+        cell += f" ({detail})"
+    return cell
+
+
+def _aligned(rows: Sequence[Sequence[str]]) -> list[str]:
+    """Return a line for each row, with the cells padded so that they form columns.
+
+    Each column is as wide as its longest cell. Two spaces separate the columns.
+    """
+    columns = zip(*rows)
+    widths = [max(map(len, column)) for column in columns]
+    lines = []
+    for row in rows:
+        cells = []
+        for cell, width in zip(row, widths):
+            cells.append(cell.ljust(width))
+        lines.append("  ".join(cells).rstrip())
+    return lines
 
 
 def main(arguments: list[str] | None = None) -> int:

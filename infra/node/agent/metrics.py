@@ -13,7 +13,10 @@ from pathlib import Path
 
 LIMITS_FILE = Path(__file__).resolve().parents[1] / "limits.json"
 AN_HOUR_S = 3600.0
-MACHINE, CONTROL_PLANE = "machine", "control-plane"
+MACHINE = "machine"
+"""The section of limits.json that applies to every machine."""
+CONTROL_PLANE = "control-plane"
+"""The section of limits.json that applies only to control planes."""
 
 Buckets = Mapping[float, float]
 """A histogram of Prometheus: the upper bound of each bucket, and the count up to it."""
@@ -60,11 +63,12 @@ class Limit:
 
     def broken_by(self, value: float) -> bool:
         """Return whether the value is beyond the limit. A value exactly at the limit is allowed."""
-        too_high = self.above is not None and value > self.above
-        too_low = self.below is not None and value < self.below
-        return too_high or too_low
+        if self.above is not None and value > self.above:
+            return True
+        return self.below is not None and value < self.below
 
     def __str__(self) -> str:
+        """Return the values that break the limit, such as "> 85"."""
         if self.above is not None:
             return f"> {self.above:g}"
         return f"< {self.below:g}"
@@ -100,19 +104,14 @@ def metric_values(readings: Sequence[Reading], over_s: float) -> dict[str, Gauge
         return {}
     now = readings[-1]
     values = dict(now.gauges)
-    newest_first = reversed(readings[:-1])
-    old_enough = (reading for reading in newest_first if now.at_s - reading.at_s >= over_s)
-    before = next(old_enough, readings[0])
+    before = _earlier_reading(readings, over_s)
     if before is now:
         return values
     of_last_hour = (reading for reading in readings if now.at_s - reading.at_s <= AN_HOUR_S)
     hour_ago = next(of_last_hour)
-    minutes = (now.at_s - before.at_s) / 60
-    errors = _growth(before, now, "network_errors", sums=True)
-    errors_per_minute = None if errors is None else errors / minutes
     rates = {
         "CpuUsedPercent": _percent(before, now, "cpu_busy", "cpu"),
-        "NetworkErrorsPerMinute": errors_per_minute,
+        "NetworkErrorsPerMinute": _network_errors_per_minute(before, now),
         "ApiServerErrorsPercent": _percent(before, now, "api_errors", "api_calls"),
         "ApiServerP99Ms": _p99_ms(before, now, "api_seconds"),
         "EtcdFsyncP99Ms": _p99_ms(before, now, "etcd_fsync_seconds"),
@@ -122,6 +121,31 @@ def metric_values(readings: Sequence[Reading], over_s: float) -> dict[str, Gauge
         if rate is not None:
             values[name] = Gauge(rate)
     return values
+
+
+def _earlier_reading(readings: Sequence[Reading], over_s: float) -> Reading:
+    """Return the newest reading that was taken at least `over_s` seconds before the last reading.
+
+    If no reading is that old, return the first. With a single reading, that is also the last.
+    """
+    now = readings[-1]
+    for reading in reversed(readings[:-1]):
+        age_s = now.at_s - reading.at_s
+        if age_s >= over_s:
+            return reading
+    return readings[0]
+
+
+def _network_errors_per_minute(before: Reading, now: Reading) -> float | None:
+    """Return the faulty packets per minute between two readings.
+
+    Return None if one of the readings lacks the counter.
+    """
+    errors = _growth(before, now, "network_errors", sums=True)
+    if errors is None:
+        return None
+    minutes = (now.at_s - before.at_s) / 60
+    return errors / minutes
 
 
 def _growth(before: Reading, now: Reading, name: str, *, sums: bool = False) -> float | None:
@@ -136,7 +160,9 @@ def _growth(before: Reading, now: Reading, name: str, *, sums: bool = False) -> 
     new = now.counters[name]
     if new >= old:
         return new - old
-    return 0.0 if sums else new
+    if sums:
+        return 0.0
+    return new
 
 
 def _percent(before: Reading, now: Reading, part: str, total: str) -> float | None:
@@ -168,7 +194,9 @@ def _p99_ms(before: Reading, now: Reading, name: str) -> float | None:
     has_restarted = any(count < 0 for count in growth.values())
     recent_buckets = new if has_restarted else growth
     seconds = quantile(0.99, recent_buckets)
-    return None if seconds is None else 1000 * seconds
+    if seconds is None:
+        return None
+    return 1000 * seconds
 
 
 def quantile(share: float, buckets: Buckets) -> float | None:

@@ -21,6 +21,7 @@ from ..service_restarts import KUBELET, RUNTIME
 from .services import STATIC_PODS, ProbeResult, ServiceState
 
 ANSWER_WITHIN_S = 3.0
+"""A service that takes longer to answer gets the state HANGS."""
 LOCAL = "127.0.0.1"
 MANIFESTS = ETCD_MANIFEST.parent
 ETCD_HEALTH = "/health?serializable=true"
@@ -60,14 +61,11 @@ def runtime(path: str, within_s: float = ANSWER_WITHIN_S) -> ProbeResult:
     library has no client for it. A failure of the connection is returned as a result, not raised.
     """
     deadline = time.monotonic() + within_s
-    settings = _frame(_SETTINGS, 0, 0, b"")
-    headers = _frame(_HEADERS, _END_HEADERS, 1, _headers())
-    body = _frame(_DATA, _END_STREAM, 1, _EMPTY_MESSAGE)
+    request = _version_request()
     with socket.socket(socket.AF_UNIX) as connection:
         connection.settimeout(within_s)
         try:
             connection.connect(path)
-            request = _PREFACE + settings + headers + body
             connection.sendall(request)
             while True:
                 kind, stream = _next_frame(connection, deadline)
@@ -83,6 +81,18 @@ def runtime(path: str, within_s: float = ANSWER_WITHIN_S) -> ProbeResult:
             return ProbeResult(ServiceState.HANGS, f"no answer within {within_s:.0f} s")
         except OSError as problem:
             return ProbeResult(ServiceState.UNWELL, f"{path}: {problem}")
+
+
+def _version_request() -> bytes:
+    """Return all bytes that the client sends for the gRPC call.
+
+    The preface and empty settings open the connection. The headers and the message follow on
+    stream 1, and `runtime` expects the answer on that stream.
+    """
+    settings = _frame(_SETTINGS, 0, 0, b"")
+    headers = _frame(_HEADERS, _END_HEADERS, 1, _headers())
+    body = _frame(_DATA, _END_STREAM, 1, _EMPTY_MESSAGE)
+    return _PREFACE + settings + headers + body
 
 
 def _frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
@@ -173,11 +183,19 @@ def page(
         connection.close()
     if answer.status == 200 or answer.status in _NOT_FOR_US:
         return ProbeResult(ServiceState.WELL)
-    lines = text.splitlines()
-    failed_checks = [line for line in lines if line.startswith("[-]")]
-    reasons = "; ".join(failed_checks or lines[:1])
+    reasons = _failed_checks(text)
     detail = f"HTTP {answer.status} {reasons}".strip()
     return ProbeResult(ServiceState.UNWELL, detail)
+
+
+def _failed_checks(text: str) -> str:
+    """Return the lines of a health page that begin with `[-]`, separated by semicolons.
+
+    If the page has no such line, return its first line. An empty page gives an empty text.
+    """
+    lines = text.splitlines()
+    failed = [line for line in lines if line.startswith("[-]")]
+    return "; ".join(failed or lines[:1])
 
 
 def _connection(host: str, port: int, tls: bool, within_s: float) -> http.client.HTTPConnection:

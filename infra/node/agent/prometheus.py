@@ -26,7 +26,9 @@ def text(scope: str, values: Mapping[str, float], labels: Mapping[str, str]) -> 
         # TYPE regrow_machine_disk_used_percent gauge
         regrow_machine_disk_used_percent{node="i-0abc"} 12.5
     """
-    label_pairs = [f'{name}="{value}"' for name, value in labels.items()]
+    label_pairs = []
+    for name, label in labels.items():
+        label_pairs.append(f'{name}="{label}"')
     label_text = ",".join(label_pairs)
     lines = []
     for name, value in sorted(values.items()):

@@ -15,7 +15,11 @@ Result = TypeVar("Result")
 
 
 class Checks(Generic[Result]):
-    """Checks with a time limit. A check that is still running is not started again."""
+    """Checks with a time limit. A check that is still running is not started again.
+
+    A check is a function without arguments, and is known by its name. Keep the same object for all
+    rounds, because it remembers which checks are still running.
+    """
 
     def __init__(self) -> None:
         self._running: dict[str, Future[Result | NodeError]] = {}
