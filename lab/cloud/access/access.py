@@ -10,6 +10,12 @@ Context = Mapping[str, tuple[str, ...]]
 ignores their case.
 """
 
+ContextPart = Mapping[str, str | Iterable[str] | None]
+"""Condition keys as a service writes them, before `context_of` turns them into a `Context`.
+
+A key may be in any case. Its value is one text, several texts, or None if the key is missing.
+"""
+
 
 class UnknownAccessError(Exception):
     """The local AWS cannot decide about this call or policy.
@@ -30,12 +36,12 @@ class Access:
     resource: str = "*"
     context: Context = field(default_factory=dict)
 
-    def with_context(self, more: Mapping[str, str | Iterable[str] | None]) -> Access:
+    def with_context(self, more: ContextPart) -> Access:
         """Return this access with further condition keys."""
         return replace(self, context=context_of(self.context, more))
 
 
-def context_of(*parts: Mapping[str, str | Iterable[str] | None]) -> Context:
+def context_of(*parts: ContextPart) -> Context:
     """Merge several parts into one context. Leave out each key whose value is None.
 
     Keys are put in lower case, and a single text becomes a tuple. If two parts have the same key,
@@ -48,8 +54,10 @@ def context_of(*parts: Mapping[str, str | Iterable[str] | None]) -> Context:
         for key, value in part.items():
             if value is None:
                 continue
-            values = (value,) if isinstance(value, str) else tuple(value)
-            merged[key.lower()] = values
+            if isinstance(value, str):
+                merged[key.lower()] = (value,)
+            else:
+                merged[key.lower()] = tuple(value)
     return merged
 
 

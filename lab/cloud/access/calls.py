@@ -92,8 +92,13 @@ def signature(environ: Mapping[str, Any]) -> Signature | None:
     Return None if the request has neither.
     """
     header = environ.get("HTTP_AUTHORIZATION", "")
-    query = {} if header else parse_qs(environ.get("QUERY_STRING", ""))
-    authorization = header or f"Credential={_first(query, 'X-Amz-Credential')}"
+    if header:
+        query = {}
+        authorization = header
+    else:
+        query = parse_qs(environ.get("QUERY_STRING", ""))
+        query_credential = _first(query, "X-Amz-Credential")
+        authorization = f"Credential={query_credential}"
     credential = _CREDENTIAL.search(authorization)
     if credential is None:
         return None
@@ -117,7 +122,12 @@ def _first(query: Mapping[str, list[str]], name: str) -> str:
 def read(environ: dict[str, Any], signed: Signature, account: str) -> Call:
     """Return the call in this request, and keep the request's body readable.
 
-    Raise UnknownAccessError if the call cannot be understood.
+    Raise UnknownAccessError if the call cannot be understood. The reason is one of these:
+
+    - The request is presigned.
+    - It could name one operation in its query, and another in its body or headers.
+    - botocore does not know its service or its operation.
+    - It comes from the SSM Agent, and its body is not a JSON object.
     """
     if signed.presigned:
         # moto treats every presigned request as a call to S3, whatever service it was signed for.
@@ -133,18 +143,27 @@ def read(environ: dict[str, Any], signed: Signature, account: str) -> Call:
         # Refuse this, because moto could read the operation from one part of the request, and this
         # module from the other.
         raise UnknownAccessError(f"{signed.service}: an operation in the query and one in the body")
+    operation, in_path = _route(signed.service, request)
+    params = _parsed(operation, request, in_path)
+    service = _PREFIXES.get(signed.service, signed.service)
+    return Call(service, str(operation.name), params, signed.region, account)
+
+
+def _route(service: str, request: Request) -> tuple[OperationModel, Mapping[str, Any]]:
+    """Return the operation that moto's router finds, and the parameters in the URL's path.
+
+    `service` is the name in the signature. Raise UnknownAccessError if the router finds none.
+    """
     try:
-        model_name = _model_name(signed.service, request)
+        model_name = _model_name(service, request)
         model = get_service_model(model_name)
         router = get_service_router(model.service_name)
         operation, in_path = router.match(request)
     except (DataNotFoundError, NotFound, NotImplementedError) as error:
         raise UnknownAccessError(
-            f"{signed.service}: {request.method} {request.path} is not a known operation"
+            f"{service}: {request.method} {request.path} is not a known operation"
         ) from error
-    params = _parsed(operation, request, in_path)
-    service = _PREFIXES.get(signed.service, signed.service)
-    return Call(service, str(operation.name), params, signed.region, account)
+    return operation, in_path
 
 
 def agents_operation(environ: Mapping[str, Any], signed: Signature) -> str | None:
@@ -157,7 +176,9 @@ def agents_operation(environ: Mapping[str, Any], signed: Signature) -> str | Non
     if signed.service == _AGENTS_SERVICE:
         return operation
     agent_operations = _AGENTS_OPERATIONS.get(signed.service, ())
-    return operation if operation in agent_operations else None
+    if operation in agent_operations:
+        return operation
+    return None
 
 
 def agents_params(body: bytes) -> dict[str, Any]:
@@ -214,6 +235,8 @@ def _body(environ: dict[str, Any]) -> bytes:
     botocore always sends the length of the body.
     """
     length = int(environ.get("CONTENT_LENGTH") or 0)
-    body: bytes = environ["wsgi.input"].read(length) if length else b""
+    body = b""
+    if length:
+        body = environ["wsgi.input"].read(length)
     environ["wsgi.input"] = io.BytesIO(body)
     return body

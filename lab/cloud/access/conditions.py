@@ -18,8 +18,11 @@ from lab.cloud.access.patterns import Pattern, arn_like
 Test = Callable[[Pattern, str, Context], bool]
 """Compares a value from the policy with a value from the request."""
 _ALL = "ForAllValues:"
+"""With this prefix, all values of the key must satisfy the condition. A missing key does."""
 _ANY = "ForAnyValue:"
+"""With this prefix, at least one value of the key must satisfy the condition."""
 _IF_EXISTS = "IfExists"
+"""With this suffix, the condition also holds if the key is missing."""
 
 
 def _number(compare: Callable[[Decimal, Decimal], bool]) -> Test:
@@ -169,4 +172,6 @@ class Condition:
 def _text(value: Any) -> str:
     """Return a value from a policy as text. A boolean becomes `true` or `false`, as in JSON."""
     text = str(value)
-    return text.lower() if isinstance(value, bool) else text
+    if isinstance(value, bool):
+        return text.lower()
+    return text

@@ -79,7 +79,9 @@ class Gate:
                 return refusals.refusal(Kind.EXPIRED, signed.service, json_form)
             return self._denial(environ, signed, caller, json_form)
         except UnknownAccessError as error:
-            name = caller.arn if caller else signed.access_key
+            name = signed.access_key
+            if caller:
+                name = caller.arn
             log.error("cannot decide: principal=%s service=%s: %s", name, signed.service, error)
             text = f"The local AWS cannot decide: {error}"
             return refusals.refusal(Kind.INTERNAL, signed.service, json_form, text)
@@ -89,7 +91,11 @@ class Gate:
     ) -> Refusal | None:
         """Return the refusal for the first access of the call that IAM denies.
 
-        If IAM allows all accesses, log the call in the trail and return None.
+        One call can need several accesses, such as a parameter and its KMS key. Each is decided
+        with the condition keys of the caller's session and of the request.
+
+        If IAM allows all accesses, log the call in the trail and return None. Raise
+        UnknownAccessError if the local AWS cannot decide about the call.
         """
         call = calls.read(environ, signed, ACCOUNT)
         target = {"aws:RequestedRegion": signed.region, "aws:ResourceAccount": ACCOUNT}

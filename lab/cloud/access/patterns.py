@@ -13,6 +13,7 @@ from lab.cloud.access.access import Context, UnknownAccessError
 from lab.cloud.access.keys import known
 
 _REFERENCE = re.compile(r"\$\{\s*([^},]*?)\s*(?:,\s*'([^']*)'\s*)?\}")
+"""`${key}` or `${key, 'default'}`. The groups are the key and the default, which may be None."""
 # A `*` or `?` from a variable's value is a plain character. Until the comparison, a private
 # character replaces it.
 _PLAIN = str.maketrans("*?", "\ue000\ue001")
@@ -113,7 +114,8 @@ def wild(pattern: str, value: str) -> bool:
 def arn_like(pattern: str, value: str) -> bool:
     """Compare each of the six parts of an ARN on its own.
 
-    Only in the last part, a wildcard also matches colons.
+    Only in the last part, a wildcard also matches colons. If the pattern or the value has fewer
+    than six parts, they do not match. So even the pattern `*` matches nothing here.
     """
     patterns = pattern.split(":", 5)
     values = value.split(":", 5)
@@ -128,6 +130,9 @@ def _compiled(pattern: str) -> re.Pattern[str]:
     wildcards = {"*": ".*", "?": "."}
     pieces = []
     for char in pattern:
-        plain_char = char.translate(_BACK)
-        pieces.append(wildcards.get(char) or re.escape(plain_char))
+        if char in wildcards:
+            pieces.append(wildcards[char])
+        else:
+            plain_char = char.translate(_BACK)
+            pieces.append(re.escape(plain_char))
     return re.compile("".join(pieces), re.DOTALL)

@@ -16,9 +16,11 @@ from lab.cloud.access.conditions import Condition
 from lab.cloud.access.patterns import Pattern, UnresolvedError, wild
 
 VERSION_WITH_VARIABLES = "2012-10-17"
+"""Only a policy with this `Version` has variables. In any other, `${key}` is plain text."""
 _ELEMENTS = frozenset(
     {"Sid", "Effect", "Action", "NotAction", "Resource", "NotResource", "Condition"}
 )
+"""The elements that a statement may have. Any other, such as `Principal`, is an error."""
 
 
 @dataclass(frozen=True)
@@ -50,8 +52,9 @@ class Statement:
         unknown = given.keys() - _ELEMENTS
         if unknown:
             raise UnknownAccessError(f"a role's policy cannot have the elements {sorted(unknown)}")
-        if given.get("Effect") not in ("Allow", "Deny"):
-            raise UnknownAccessError(f"a statement has the effect {given.get('Effect')!r}")
+        effect = given.get("Effect")
+        if effect not in ("Allow", "Deny"):
+            raise UnknownAccessError(f"a statement has the effect {effect!r}")
         action_element = _given_element(given, "Action")
         resource_element = _given_element(given, "Resource")
         given_actions = _listed(given[action_element])
@@ -60,19 +63,14 @@ class Statement:
         resources = [
             Pattern.parse(str(resource), variables=variables) for resource in given_resources
         ]
-        conditions = []
-        keys_by_operator = given.get("Condition", {})
-        for operator, keys in keys_by_operator.items():
-            for key, value in keys.items():
-                condition = Condition.parse(operator, key, value, variables=variables)
-                conditions.append(condition)
+        conditions = _conditions(given.get("Condition", {}), variables=variables)
         return cls(
-            denies=given["Effect"] == "Deny",
+            denies=effect == "Deny",
             actions=tuple(actions),
             all_but_actions=action_element == "NotAction",
             resources=tuple(resources),
             all_but_resources=resource_element == "NotResource",
-            conditions=tuple(conditions),
+            conditions=conditions,
         )
 
     def applies(self, access: Access, context: Context) -> bool:
@@ -106,6 +104,8 @@ class Policy:
     @classmethod
     def parse(cls, name: str, document: str | Mapping[str, Any]) -> Policy:
         """Read a policy document.
+
+        `document` is JSON text, or a mapping that is already parsed. `name` is used in errors.
 
         Raise UnknownAccessError, with the policy's name, if the local AWS cannot evaluate it.
         """
@@ -149,7 +149,22 @@ def decide(policies: Iterable[Policy], access: Access, context: Context) -> Deci
                 if statement.denies:
                     return Decision.DENIED
                 allowed = True
-    return Decision.ALLOWED if allowed else Decision.NOT_ALLOWED
+    if allowed:
+        return Decision.ALLOWED
+    return Decision.NOT_ALLOWED
+
+
+def _conditions(keys_by_operator: Mapping[str, Any], *, variables: bool) -> tuple[Condition, ...]:
+    """Read a statement's `Condition` element. Each key of each operator becomes one condition.
+
+    Example: `{"StringEquals": {"KEY1": "a", "KEY2": ["b", "c"]}}` gives two conditions.
+    """
+    conditions = []
+    for operator, keys in keys_by_operator.items():
+        for key, value in keys.items():
+            condition = Condition.parse(operator, key, value, variables=variables)
+            conditions.append(condition)
+    return tuple(conditions)
 
 
 def _given_element(given: Mapping[str, Any], element: str) -> str:

@@ -37,7 +37,10 @@ class Kind(Enum):
 class Code:
     """The code and HTTP status of an error.
 
-    `query` is the code that the service had in its former query protocol.
+    - `name` is the error code that an SDK reports, such as `AccessDenied`.
+    - `status` is the HTTP status.
+    - `query` is the code that the service had in its former query protocol. Only SQS has one.
+      An XML answer uses it in place of `name`. A JSON answer has it in a header.
     """
 
     name: str
@@ -60,6 +63,7 @@ _TEXTS = {
     Kind.EXPIRED: "The security token included in the request is expired",
     Kind.UNSIGNED: "Request is missing Authentication Token",
 }
+"""The standard message for each kind of refusal that has one."""
 _QUERY = {
     Kind.DENIED: Code("AccessDenied", 403),
     Kind.UNKNOWN_KEY: Code("InvalidClientTokenId", 403),
@@ -96,6 +100,7 @@ _S3 = {
     Kind.UNSIGNED: Code("AccessDenied", 403),
 }
 _OF_SERVICE = {"s3": _S3, "ec2": _EC2, "sns": _SNS, "sqs": _SQS, "lambda": _REST_JSON}
+"""The services with codes of their own. These codes apply to both JSON and XML answers."""
 _XML_HEAD = '<?xml version="1.0" encoding="UTF-8"?>\n'
 
 
@@ -103,6 +108,9 @@ def denied(
     principal_arn: str, access: Access, decision: Decision, service: str, json_form: bool
 ) -> Refusal:
     """Return the answer to a denied access, in AWS's words.
+
+    The message names the principal, the action and the resource. It ends with the reason, which is
+    the text of `decision`. `refusal` explains `json_form`.
 
     Source: IAM user guide, "Troubleshoot access denied error messages".
     """
@@ -129,14 +137,8 @@ def refusal(kind: Kind, service: str, json_form: bool, text: str | None = None) 
     message = text or _TEXTS[kind]
     request_id = str(uuid.uuid4())
     if json_form:
-        error_type = f"com.amazon.coral.service#{code.name}"
-        answer = {"__type": error_type, "message": message}
-        body = json.dumps(answer).encode()
-        headers = [("Content-Type", "application/x-amz-json-1.0"), ("X-Amzn-ErrorType", code.name)]
-        if code.query:
-            fault = "Receiver" if kind is Kind.INTERNAL else "Sender"
-            query_error = f"{code.query};{fault}"
-            headers.append(("x-amzn-query-error", query_error))
+        body = _json_body(code, message)
+        headers = _json_headers(kind, code)
     else:
         body = _xml(code, message, request_id, service).encode()
         headers = [("Content-Type", "text/xml")]
@@ -147,10 +149,32 @@ def refusal(kind: Kind, service: str, json_form: bool, text: str | None = None) 
     return Refusal(status_line, tuple(headers), body)
 
 
+def _json_body(code: Code, message: str) -> bytes:
+    """Return the error as JSON, with its code at the end of `__type`."""
+    error_type = f"com.amazon.coral.service#{code.name}"
+    answer = {"__type": error_type, "message": message}
+    return json.dumps(answer).encode()
+
+
+def _json_headers(kind: Kind, code: Code) -> list[tuple[str, str]]:
+    """Return the headers that only a JSON error has.
+
+    A code from the former query protocol gets a further header. This header also says who is at
+    fault: the receiver for an internal error, and otherwise the sender.
+    """
+    headers = [("Content-Type", "application/x-amz-json-1.0"), ("X-Amzn-ErrorType", code.name)]
+    if code.query:
+        fault = "Receiver" if kind is Kind.INTERNAL else "Sender"
+        query_error = f"{code.query};{fault}"
+        headers.append(("x-amzn-query-error", query_error))
+    return headers
+
+
 def _xml(code: Code, message: str, request_id: str, service: str) -> str:
     """Return the error as XML. S3 and EC2 each have a layout of their own."""
     code_name = code.query or code.name
-    error = f"<Code>{code_name}</Code><Message>{escape(message)}</Message>"
+    escaped_message = escape(message)
+    error = f"<Code>{code_name}</Code><Message>{escaped_message}</Message>"
     if service == "s3":
         return f"{_XML_HEAD}<Error>{error}<RequestId>{request_id}</RequestId></Error>"
     if service == "ec2":

@@ -11,6 +11,7 @@ from lab.cloud.access.access import Access, UnknownAccessError, context_of, tags
 from lab.cloud.access.calls import Call, without_resource
 
 _TAG_PREFIXES = ("aws:ResourceTag", "ssm:resourceTag")
+"""Each tag of a document or an instance becomes one condition key under each of these prefixes."""
 
 
 def _send(call: Call) -> Iterable[Access]:

@@ -15,6 +15,11 @@ from moto.dynamodb.parsing.key_condition_expression import parse_expression
 from lab.cloud.access.access import Access, context_of, tags_of, tags_under
 from lab.cloud.access.calls import Call
 
+_Params = Mapping[str, Any]
+"""The parameters of a request, or of one item in a batch or a transaction, by their API names."""
+_KeySchema = list[dict[str, str]]
+"""The key attributes of a table or an index. The partition key has the `KeyType` HASH."""
+
 _EXPRESSIONS = (
     "ConditionExpression",
     "FilterExpression",
@@ -49,6 +54,7 @@ _WITHIN_TRANSACTIONS = {
 }
 """The action for each kind of item in a transaction. Any other kind needs GetItem."""
 _READS = frozenset({"GetItem", "BatchGetItem", "Query", "Scan"})
+"""The operations that have the condition key `dynamodb:Select`."""
 
 
 def _single_request(call: Call) -> Iterable[Access]:
@@ -94,12 +100,18 @@ def _table_only(call: Call) -> Iterable[Access]:
     yield Access(call.action, arn)
 
 
-def _access(
-    call: Call, operation: str, params: Mapping[str, Any], items: Sequence[Mapping[str, Any]]
-) -> Access:
+def _access(call: Call, operation: str, params: _Params, items: Sequence[_Params]) -> Access:
     """Return the access to one table or index.
 
     `params` belong to the whole request. `items` are the parts that name keys and attributes.
+    `operation` gives the action, and differs from the call's operation within a transaction.
+
+    The context has these condition keys, if the request gives them a value:
+
+    - `dynamodb:Attributes`: the top-level attributes that any of the items names.
+    - `dynamodb:Select`: whether a read asks for all attributes or for specific ones.
+    - `dynamodb:ReturnValues`: the request's parameter of this name.
+    - `dynamodb:LeadingKeys`: the values of the partition key.
 
     The table's tags and `dynamodb:LeadingKeys` are in the context only if the table exists.
     """
@@ -110,7 +122,9 @@ def _access(
     attributes: set[str] = set()
     for item in items:
         attributes.update(_attributes(item))
-    select = _select(params) if operation in _READS else None
+    select = None
+    if operation in _READS:
+        select = _select(params)
     context: dict[str, Any] = {
         "dynamodb:Attributes": sorted(attributes) or None,
         "dynamodb:Select": select,
@@ -122,17 +136,14 @@ def _access(
     if table is not None:
         tags = tags_of(table.tags)
         schema = _key_schema(table, index)
-        keys: list[str] = []
-        for item in items:
-            keys.extend(_leading_keys(item, schema))
-        distinct_keys = list(dict.fromkeys(keys))
+        distinct_keys = _distinct_leading_keys(items, schema)
         context["dynamodb:LeadingKeys"] = distinct_keys or None
     resource_tags = tags_under(["aws:ResourceTag"], tags)
     full_context = context_of(resource_tags, context)
     return Access(f"dynamodb:{operation}", arn, full_context)
 
 
-def _key_schema(table: Table, index_name: str | None) -> list[dict[str, str]]:
+def _key_schema(table: Table, index_name: str | None) -> _KeySchema:
     """Return the key schema of the table or of its index. An unknown index has none.
 
     An entry looks like `{"AttributeName": "id", "KeyType": "HASH"}`.
@@ -143,7 +154,15 @@ def _key_schema(table: Table, index_name: str | None) -> list[dict[str, str]]:
     return schemas.get(index_name) or []
 
 
-def _leading_keys(params: Mapping[str, Any], schema: list[dict[str, str]]) -> list[str]:
+def _distinct_leading_keys(items: Sequence[_Params], schema: _KeySchema) -> list[str]:
+    """Return the values of the partition key in all items, each once and in their order."""
+    keys: list[str] = []
+    for item in items:
+        keys.extend(_leading_keys(item, schema))
+    return list(dict.fromkeys(keys))
+
+
+def _leading_keys(params: _Params, schema: _KeySchema) -> list[str]:
     """Return the values of the partition key that the request names.
 
     They come from the request's key or item, or else from the key condition of a query. A scan
@@ -166,7 +185,7 @@ def _leading_keys(params: Mapping[str, Any], schema: list[dict[str, str]]) -> li
     return [str(_only_value(value)) for _, value in hash_conditions]
 
 
-def _attributes(params: Mapping[str, Any]) -> set[str]:
+def _attributes(params: _Params) -> set[str]:
     """Return the top-level attributes that the request names.
 
     They are in keys, items, expressions, and the lists of older parameters.
@@ -189,7 +208,7 @@ def _attributes(params: Mapping[str, Any]) -> set[str]:
     return attributes
 
 
-def _select(params: Mapping[str, Any]) -> str:
+def _select(params: _Params) -> str:
     """Return the value of `dynamodb:Select` for a read.
 
     If the request has no `Select`, the value says whether the request lists the attributes to read.
@@ -197,10 +216,13 @@ def _select(params: Mapping[str, Any]) -> str:
     if params.get("Select"):
         return str(params["Select"])
     projection = params.get("ProjectionExpression") or params.get("AttributesToGet")
-    return "SPECIFIC_ATTRIBUTES" if projection else "ALL_ATTRIBUTES"
+    if projection:
+        return "SPECIFIC_ATTRIBUTES"
+    return "ALL_ATTRIBUTES"
 
 
 def _table_name(name_or_arn: str) -> str:
+    """Return the table's name. `TableName` may be the name itself, or an ARN with `table/NAME`."""
     return name_or_arn.rpartition("table/")[2]
 
 

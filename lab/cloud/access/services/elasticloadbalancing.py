@@ -11,9 +11,11 @@ from lab.cloud.access.access import Access, context_of, request_tags, tags_of, t
 from lab.cloud.access.calls import Call
 
 _TAG_PREFIXES = ("aws:ResourceTag", "elasticloadbalancing:ResourceTag")
+"""Each tag of a resource becomes one condition key under each of these prefixes."""
 
 
 def _on_target_group(call: Call) -> Iterable[Access]:
+    """Check the target group in `TargetGroupArn`. Its targets are not checked."""
     yield _access(call, call.params["TargetGroupArn"])
 
 
@@ -32,7 +34,9 @@ def _on_classic(call: Call) -> Iterable[Access]:
     name = call.params["LoadBalancerName"]
     backend = elb_backends[call.account][call.region]
     balancer = backend.load_balancers.get(name)
-    tags = dict(balancer.tags) if balancer is not None else {}
+    tags = {}
+    if balancer is not None:
+        tags = dict(balancer.tags)
     arn = call.arn(f"loadbalancer/{name}")
     context = context_of(tags_under(_TAG_PREFIXES, tags))
     yield Access(call.action, arn, context)

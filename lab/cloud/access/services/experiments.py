@@ -16,7 +16,8 @@ from lab.cloud.access.calls import Call, without_resource
 def _create(call: Call) -> Iterable[Access]:
     """Check the template, and each action that the template names.
 
-    The new template has no id yet, so its ARN ends with `*`.
+    The new template has no id yet, so its ARN ends with `*`. An action that occurs several times is
+    checked once. The requested tags are condition keys of each access.
     """
     tags = call.params.get("tags") or {}
     requested = context_of(request_tags(tags))
@@ -30,7 +31,11 @@ def _create(call: Call) -> Iterable[Access]:
 
 
 def _start(call: Call) -> Iterable[Access]:
-    """Check the template, and the new experiment with its tags."""
+    """Check the template, and the new experiment with its tags.
+
+    The new experiment has no id yet, so its ARN ends with `*`. The requested tags are condition
+    keys of both accesses.
+    """
     tags = call.params.get("tags") or {}
     requested = request_tags(tags)
     template_id = call.params["experimentTemplateId"]
@@ -41,11 +46,13 @@ def _start(call: Call) -> Iterable[Access]:
 
 
 def _on_template(call: Call) -> Iterable[Access]:
+    """Check the existing template that the parameter `id` names."""
     template_id = call.params["id"]
     yield _access(call, f"experiment-template/{template_id}")
 
 
 def _on_experiment(call: Call) -> Iterable[Access]:
+    """Check the existing experiment that the parameter `id` names."""
     experiment_id = call.params["id"]
     yield _access(call, f"experiment/{experiment_id}")
 

@@ -35,7 +35,8 @@ def _on_function(call: Call) -> Iterable[Access]:
 
 def _on_mapping(call: Call) -> Iterable[Access]:
     """Check the event source mapping with the call's `UUID`."""
-    arn = call.arn(f"event-source-mapping:{call.params['UUID']}")
+    mapping_id = call.params["UUID"]
+    arn = call.arn(f"event-source-mapping:{mapping_id}")
     yield Access(call.action, arn)
 
 

@@ -14,7 +14,11 @@ from lab.cloud.access.calls import Call
 
 
 def _direct(call: Call) -> Iterable[Access]:
-    """Check a call to KMS itself. Raise UnknownAccessError if it names no key."""
+    """Check a call to KMS itself. Raise UnknownAccessError if it names no key.
+
+    The condition keys are the caller's account and the request's encryption context. There is no
+    `kms:ViaService`, so a policy that requires it does not allow the call.
+    """
     if "KeyId" not in call.params:
         raise UnknownAccessError(f"{call.action} without a KeyId")
     encryption = _encryption_keys(call.params.get("EncryptionContext", {}))

@@ -27,6 +27,7 @@ _OWN_KEY = "alias/aws/ssm"
 _SELECTOR = re.compile(r":[^:/]+$")
 """The version or label at the end of a name, as in `/a/b:3`."""
 _TAG_PREFIXES = ("aws:ResourceTag", "ssm:resourceTag")
+"""Each tag of a parameter becomes one condition key under each of these prefixes."""
 
 
 def _read_single(call: Call) -> Iterable[Access]:
@@ -40,7 +41,11 @@ def _read_several(call: Call) -> Iterable[Access]:
 
 
 def _read(call: Call, names: Iterable[str]) -> Iterable[Access]:
-    """Check each parameter, and its key if the call decrypts a SecureString."""
+    """Check each parameter, and its key if the call decrypts a SecureString.
+
+    A name may be an ARN, and may end with a version or a label. The key is always that of the
+    latest version, even if the name selects an older one.
+    """
     for name in map(_plain_name, names):
         yield _access(call, call.action, name)
         yield from _decryption(call, name)
@@ -69,7 +74,9 @@ def _read_path(call: Call) -> Iterable[Access]:
 def _decryption(call: Call, name: str) -> Iterable[Access]:
     """Check the key of a SecureString, but only if the caller asks for decrypted values."""
     parameter = _parameter(call, name)
-    if parameter is None or not call.params.get("WithDecryption"):
+    if parameter is None:
+        return
+    if not call.params.get("WithDecryption"):
         return
     if parameter.parameter_type == "SecureString":
         encryption = {"PARAMETER_ARN": _arn(call, parameter.name)}
@@ -125,12 +132,14 @@ def _delete_several(call: Call) -> Iterable[Access]:
 def _tags(call: Call) -> Iterable[Access]:
     """Check a call that lists, adds or removes the tags of a parameter.
 
-    Raise UnknownAccessError if the resource is not a parameter.
+    The tags to add, or the keys to remove, become condition keys. Raise UnknownAccessError if the
+    resource is not a parameter.
     """
     resource_type = call.params["ResourceType"]
     if resource_type != "Parameter":
         raise UnknownAccessError(f"{call.action} on a {resource_type}")
-    added_tags = tags_of(call.params.get("Tags") or [])
+    tag_entries = call.params.get("Tags") or []
+    added_tags = tags_of(tag_entries)
     requested = request_tags(added_tags)
     if removed_keys := call.params.get("TagKeys"):
         requested = {"aws:TagKeys": removed_keys}
@@ -171,7 +180,8 @@ def _plain_name(name: str) -> str:
     Example: `arn:aws:ssm:REGION:ACCOUNT:parameter/a/b:3` gives `/a/b`.
     """
     if name.startswith("arn:"):
-        name = "/" + name.partition(":parameter/")[2]
+        _, _, relative_name = name.partition(":parameter/")
+        name = "/" + relative_name
     return _SELECTOR.sub("", name)
 
 
@@ -180,10 +190,13 @@ def _parameter(call: Call, name: str) -> Parameter | None:
     parameters = _backend(call)._parameters
     stored_name = parameters.normalize_name(name)
     versions = parameters.get(stored_name)
-    return versions[-1] if versions else None
+    if not versions:
+        return None
+    return versions[-1]
 
 
 def _backend(call: Call) -> SimpleSystemManagerBackend:
+    """Return moto's Systems Manager for the account and the region of the call."""
     return ssm_backends[call.account][call.region]
 
 

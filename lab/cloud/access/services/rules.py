@@ -31,7 +31,15 @@ def _put_events(call: Call) -> Iterable[Access]:
 
 def _bus_name(name_or_arn: str | None) -> str:
     """Return the name of an event bus. None stands for the default bus."""
-    return (name_or_arn or _DEFAULT).rpartition("/")[2]
+    if not name_or_arn:
+        return _DEFAULT
+    return name_or_arn.rpartition("/")[2]
+
+
+def _list_rules(call: Call) -> Iterable[Access]:
+    """Check ListRules. Its resource is the ARN `rule/*`, whichever event bus the call names."""
+    arn = call.arn("rule/*")
+    return [Access(call.action, arn)]
 
 
 OPERATIONS = {
@@ -47,6 +55,6 @@ OPERATIONS = {
         ),
         _on_rule,
     ),
-    "ListRules": lambda call: [Access(call.action, call.arn("rule/*"))],
+    "ListRules": _list_rules,
     "PutEvents": _put_events,
 }

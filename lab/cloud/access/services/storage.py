@@ -21,6 +21,7 @@ _ON_OBJECTS = {
     "PutObject": "PutObject",
     "UploadPart": "PutObject",
 }
+"""The action in a policy for each operation on an object."""
 _WITH_OBJECTS = {"ACL": "PutObjectAcl", "Tagging": "PutObjectTagging"}
 """Parameters of a write request that need a further action."""
 _ON_BUCKETS = {
@@ -30,11 +31,14 @@ _ON_BUCKETS = {
     "ListObjects": "ListBucket",
     "ListObjectsV2": "ListBucket",
 }
+"""The action in a policy for each operation on a bucket."""
 
 
 def _on_object(call: Call) -> Iterable[Access]:
     """Check an object. A request with an ACL or with tags needs a further action for each."""
-    arn = f"arn:aws:s3:::{call.params['Bucket']}/{call.params['Key']}"
+    bucket = call.params["Bucket"]
+    key = call.params["Key"]
+    arn = f"arn:aws:s3:::{bucket}/{key}"
     context = context_of(
         {
             "s3:x-amz-acl": call.params.get("ACL"),
@@ -60,7 +64,8 @@ def _on_bucket(call: Call) -> Iterable[Access]:
             "s3:prefix": call.params.get("Prefix"),
         }
     )
-    arn = f"arn:aws:s3:::{call.params['Bucket']}"
+    bucket = call.params["Bucket"]
+    arn = f"arn:aws:s3:::{bucket}"
     action = _ON_BUCKETS[call.operation]
     yield Access(f"s3:{action}", arn, context)
 
