@@ -58,7 +58,10 @@ STATUS_FILTERS: dict[str, Callable[[Checks], Check]] = {
 EC2 has it by `.reachability`.
 """
 
-SPOT_FILTERS: dict[str, Callable[[dict[str, Any]], str]] = {
+_SpotField = Callable[[dict[str, Any]], str]
+"""Reads one field from a request's entry in DescribeSpotInstanceRequests."""
+
+SPOT_FILTERS: dict[str, _SpotField] = {
     "instance-id": itemgetter("InstanceId"),
     "spot-instance-request-id": itemgetter("SpotInstanceRequestId"),
     "state": itemgetter("State"),
@@ -66,6 +69,9 @@ SPOT_FILTERS: dict[str, Callable[[dict[str, Any]], str]] = {
     "type": itemgetter("Type"),
 }
 """Filters of DescribeSpotInstanceRequests, each with the function that reads its field."""
+
+_Filters = dict[str, list[str]]
+"""The filters of a request: each name with its allowed values. One matching value is enough."""
 
 StateChanges = list[tuple[Instance, InstanceState]]
 """Instances, each with its previous state."""
@@ -97,6 +103,7 @@ class MachinesBackend(EC2Backend):
 
     @property
     def _url_module(self) -> Any:
+        """The module in which moto finds the URLs of this backend. These are moto's own for EC2."""
         return ec2_urls
 
     def run_instances(
@@ -128,13 +135,7 @@ class MachinesBackend(EC2Backend):
                 image_id, count, user_data, security_group_names, **kwargs
             )
             self._give_profiles(reservation, kwargs, template)
-            market_options = template.get("InstanceMarketOptions", {})
-            requested_market = kwargs.get("instance_market_options")
-            market = requested_market or market_options.get("MarketType")
-            if market == "spot":
-                spot_options = market_options.get("SpotOptions", {})
-                for instance in reservation.instances:
-                    self.spot.open(MachineInstance.of(instance), spot_options)
+            self._open_spot_requests(reservation, kwargs, template)
             if token:
                 self._by_token[token] = reservation
         for instance in reservation.instances:
@@ -221,16 +222,16 @@ class MachinesBackend(EC2Backend):
         return self._services.hardware.console(instance.id, CONSOLE_BYTES)
 
     def describe_instance_status(
-        self, instance_ids: list[str], include_all_instances: bool, filters: dict[str, list[str]]
+        self, instance_ids: list[str], include_all_instances: bool, filters: _Filters
     ) -> list[MachineInstance]:
         """Return the instances that match all filters.
 
         For the event filters, an instance needs one event that matches all of them. This class
         applies the filters for events and status checks, and moto applies the others.
         """
-        event_filters: dict[str, list[str]] = {}
-        check_filters: dict[str, list[str]] = {}
-        other_filters: dict[str, list[str]] = {}
+        event_filters: _Filters = {}
+        check_filters: _Filters = {}
+        other_filters: _Filters = {}
         for name, values in filters.items():
             kind = name.partition(".")[0]
             if name in EVENT_FILTERS:
@@ -255,7 +256,7 @@ class MachinesBackend(EC2Backend):
 
     def describe_spot_instance_requests(
         self,
-        filters: dict[str, list[str]] | None = None,
+        filters: _Filters | None = None,
         spot_instance_ids: list[str] | None = None,
     ) -> list[dict[str, Any]]:
         """Return the requests of instances that were launched as Spot instances.
@@ -302,14 +303,16 @@ class MachinesBackend(EC2Backend):
             return list(super().all_reservations(filters))
 
     def create_tags(self, resource_ids: list[str], tags: dict[str, str]) -> bool:
+        """Set the tags under the lock, so that `describe_tags` never sees a part of the change."""
         with self.lock:
             return bool(super().create_tags(resource_ids, tags))
 
     def delete_tags(self, resource_ids: list[str], tags: dict[str, str]) -> bool:
+        """Delete the tags under the lock, like `create_tags`."""
         with self.lock:
             return bool(super().delete_tags(resource_ids, tags))
 
-    def describe_tags(self, filters: dict[str, list[str]] | None = None) -> list[dict[str, str]]:
+    def describe_tags(self, filters: _Filters | None = None) -> list[dict[str, str]]:
         """Return the tags that match the filters, each as an entry like those of `_tags_of`."""
         with self.lock:
             # Every description of a resource asks for the tags of one resource, so answer that
@@ -321,14 +324,18 @@ class MachinesBackend(EC2Backend):
             return list(super().describe_tags(filters))
 
     def _tags_of(self, resource_id: str) -> list[dict[str, str]]:
-        """Return the tags of one resource in the form of moto's `describe_tags`."""
+        """Return the tags of one resource in the form of moto's `describe_tags`.
+
+        The resource's type follows from the prefix of its id. It is empty for an unknown prefix.
+        """
         id_prefix = get_prefix(resource_id)
         kind = EC2_PREFIX_TO_RESOURCE.get(id_prefix, "")
         tags = self.tags[resource_id]
-        return [
-            {"resource_id": resource_id, "key": key, "value": value, "resource_type": kind}
-            for key, value in tags.items()
-        ]
+        entries = []
+        for key, value in tags.items():
+            entry = {"resource_id": resource_id, "key": key, "value": value, "resource_type": kind}
+            entries.append(entry)
+        return entries
 
     def forget(self, instance: MachineInstance) -> None:
         """Delete all records of a terminated instance, when EC2 no longer describes it.
@@ -396,6 +403,25 @@ class MachinesBackend(EC2Backend):
         data: dict[str, Any] = self._get_template_from_args(launch_template).data
         return data
 
+    def _open_spot_requests(
+        self, reservation: Reservation, kwargs: dict[str, Any], template: dict[str, Any]
+    ) -> None:
+        """Open a Spot request for every instance, if the market is `spot`.
+
+        The market in the request's `kwargs` wins over the market in the `template`. The Spot
+        options come from the template, because moto does not pass on those of the request.
+        `MachinesResponse.run_instances` applies the request's options afterwards.
+        """
+        market_options = template.get("InstanceMarketOptions", {})
+        requested_market = kwargs.get("instance_market_options")
+        market = requested_market or market_options.get("MarketType")
+        if market != "spot":
+            return
+        spot_options = market_options.get("SpotOptions", {})
+        for instance in reservation.instances:
+            machine = MachineInstance.of(instance)
+            self.spot.open(machine, spot_options)
+
     def _give_profiles(
         self, reservation: Reservation, kwargs: dict[str, Any], template: dict[str, Any]
     ) -> None:
@@ -419,20 +445,27 @@ class MachinesBackend(EC2Backend):
                 )
 
 
-def _has_event(events: list[dict[str, Any]], filters: dict[str, list[str]]) -> bool:
+def _has_event(events: list[dict[str, Any]], filters: _Filters) -> bool:
     """Return whether one of the events matches all filters.
 
     `filters` has the allowed values for each field of an event, such as `Code`.
     """
 
-    def matches(event: dict[str, Any]) -> bool:
-        return all(event[field] in values for field, values in filters.items())
-
-    return any(map(matches, events))
+    return any(_event_matches(event, filters) for event in events)
 
 
-def _checks_match(checks: Checks, filters: dict[str, list[str]]) -> bool:
+def _event_matches(event: dict[str, Any], filters: _Filters) -> bool:
+    """Return whether each filtered field of the event has one of its allowed values."""
+    return all(event[field] in values for field, values in filters.items())
+
+
+def _checks_match(checks: Checks, filters: _Filters) -> bool:
     """Return whether the status checks match all filters, such as `system-status.reachability`.
+
+    The part before the dot selects the check from `STATUS_FILTERS`. The part after it is the field:
+
+    - `status` compares the summary status of the check.
+    - `reachability` compares the statuses of its details. `attached-ebs-status` lacks this field.
 
     Raise FilterNotImplementedError for a field that the check does not have.
     """

@@ -45,6 +45,7 @@ class MachinesResponse(EC2Response):
         return _state_changes("StoppingInstances", changes)
 
     def start_instances(self) -> ActionResult:
+        """Answer StartInstances, with the previous and the current state of each instance."""
         self.error_on_dryrun()
         instance_ids = self._get_param("InstanceIds", [])
         changes = self._machines.start_instances(instance_ids)
@@ -55,7 +56,8 @@ class MachinesResponse(EC2Response):
         answer = super().run_instances()
         if options := self._get_param("InstanceMarketOptions.SpotOptions", {}):
             for instance in answer.result.instances:
-                self._machines.spot.open(MachineInstance.of(instance), options)
+                machine = MachineInstance.of(instance)
+                self._machines.spot.open(machine, options)
         return answer
 
     def describe_instance_status(self) -> ActionResult:
@@ -97,7 +99,9 @@ class MachinesResponse(EC2Response):
         version = result["LaunchTemplateVersion"]
         template = self._machines.get_launch_template(version["LaunchTemplateId"])
         source = self._get_param("SourceVersion")
-        inherited = template.get_version(source).data if source else {}
+        inherited: dict[str, Any] = {}
+        if source:
+            inherited = template.get_version(source).data
         data = {**inherited, **version["LaunchTemplateData"]}
         # The user data of the source version is already parsed.
         if isinstance(data.get("UserData"), str):
@@ -122,7 +126,9 @@ class MachinesResponse(EC2Response):
         keys = [entry[key] for entry in entries]
         if token and token not in keys:
             raise EC2ClientError("InvalidNextToken", "The token is not valid.")
-        start = keys.index(token) + 1 if token else 0
+        start = 0
+        if token:
+            start = keys.index(token) + 1
         page = entries[start : start + size]
         result: dict[str, Any] = {title: page}
         has_more = start + size < len(entries)
@@ -132,6 +138,7 @@ class MachinesResponse(EC2Response):
 
     @property
     def _machines(self) -> MachinesBackend:
+        """The backend of the request's region. `install` makes it a `MachinesBackend`."""
         return cast(MachinesBackend, self.ec2_backend)
 
 
@@ -151,7 +158,10 @@ def _status(instance: MachineInstance) -> dict[str, Any]:
 
 
 def _state_changes(title: str, changes: StateChanges) -> ActionResult:
-    """Return an answer that lists each instance with its previous and its current state."""
+    """Return an answer that lists each instance with its previous and its current state.
+
+    `title` is the name of the list in the answer, such as `StoppingInstances`.
+    """
     entries = [
         {
             "InstanceId": instance.id,

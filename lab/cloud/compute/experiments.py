@@ -58,22 +58,10 @@ class Experiments(FISBackend):
         ARNs.
         """
         for action in kwargs["actions"].values():
-            if action["actionId"] != INTERRUPT:
-                raise _refused(f"The local AWS does not know the action {action['actionId']}.")
-            # This call only validates the action's duration.
-            _notice(action)
-            if "SpotInstances" not in action.get("targets", {}):
-                raise _refused(f"{INTERRUPT} needs a target named SpotInstances.")
+            _validate_action(action)
         targets = kwargs.get("targets") or {}
         for target in targets.values():
-            if target["resourceType"] != "aws:ec2:spot-instance":
-                raise _refused(f"{INTERRUPT} has targets of the type aws:ec2:spot-instance.")
-            arns = target.get("resourceArns") or []
-            if len(arns) > MOST_ARNS:
-                raise _refused(f"A target may name at most {MOST_ARNS} resources.")
-            mode = target["selectionMode"]
-            if not _SELECTION.fullmatch(mode):
-                raise _refused(f"{mode} is not a valid selection mode.")
+            _validate_target(target)
         described: dict[str, Any] = super().create_experiment_template(*args, **kwargs)
         return described
 
@@ -120,6 +108,12 @@ class Experiments(FISBackend):
     def _targets(self, target: Mapping[str, Any]) -> list[MachineInstance]:
         """Return the Spot instances that the target selects by ARN, or by tags and filters.
 
+        The selection has three steps:
+
+        1. Take the instances that the ARNs name. Without ARNs, take those with all of the tags.
+        2. Keep the instances that match every filter.
+        3. Apply the selection mode.
+
         Raise FailedExperimentError if an ARN names no Spot instance, or an instance that a filter
         excludes.
         """
@@ -143,7 +137,11 @@ class Experiments(FISBackend):
         return _selected(instances, target["selectionMode"])
 
     def _require_allowed(self, experiment: Experiment, instance: MachineInstance) -> None:
-        """Raise FailedExperimentError unless the experiment's role may interrupt the instance."""
+        """Raise FailedExperimentError unless the experiment's role may interrupt the instance.
+
+        The role needs `ec2:SendSpotInstanceInterruptions`. The instance's tags are the only
+        condition keys, so a policy can limit the role to tagged instances.
+        """
         arn = f"arn:aws:ec2:{self.region_name}:{self.account_id}:instance/{instance.id}"
         tags = _tags(instance)
         context = context_of(tags_under(["aws:ResourceTag", "ec2:ResourceTag"], tags))
@@ -158,8 +156,35 @@ class Experiments(FISBackend):
 
     @property
     def _ec2(self) -> MachinesBackend:
+        """The EC2 of the same account and region, which has the Spot instances."""
         backend = ec2_backends[self.account_id][self.region_name]
         return cast(MachinesBackend, backend)
+
+
+def _validate_action(action: Mapping[str, Any]) -> None:
+    """Raise a ValidationException unless a template's action is a complete Spot interruption."""
+    action_id = action["actionId"]
+    if action_id != INTERRUPT:
+        raise _refused(f"The local AWS does not know the action {action_id}.")
+    # This call only validates the action's duration.
+    _notice(action)
+    if "SpotInstances" not in action.get("targets", {}):
+        raise _refused(f"{INTERRUPT} needs a target named SpotInstances.")
+
+
+def _validate_target(target: Mapping[str, Any]) -> None:
+    """Raise a ValidationException unless a template's target can select Spot instances.
+
+    Only the form is checked. The instances are looked up when an experiment starts.
+    """
+    if target["resourceType"] != "aws:ec2:spot-instance":
+        raise _refused(f"{INTERRUPT} has targets of the type aws:ec2:spot-instance.")
+    arns = target.get("resourceArns") or []
+    if len(arns) > MOST_ARNS:
+        raise _refused(f"A target may name at most {MOST_ARNS} resources.")
+    mode = target["selectionMode"]
+    if not _SELECTION.fullmatch(mode):
+        raise _refused(f"{mode} is not a valid selection mode.")
 
 
 def _selected(instances: list[MachineInstance], mode: str) -> list[MachineInstance]:
@@ -169,11 +194,15 @@ def _selected(instances: list[MachineInstance], mode: str) -> list[MachineInstan
     instance.
     """
     selection = _SELECTION.fullmatch(mode)
-    if selection is None or selection[1] is None:
+    if selection is None:
         return instances
-    count = int(selection[2])
-    if selection[1] == "PERCENT":
-        count = math.floor(len(instances) * count / 100)
+    kind, number = selection.groups()
+    if kind is None:
+        return instances
+    count = int(number)
+    if kind == "PERCENT":
+        exact_count = len(instances) * count / 100
+        count = math.floor(exact_count)
     sample_size = min(count, len(instances))
     return random.sample(instances, sample_size)
 
@@ -216,6 +245,7 @@ def _has_tags(instance: MachineInstance, tags: Mapping[str, str]) -> bool:
 
 
 def _tags(instance: MachineInstance) -> dict[str, str]:
+    """Return the instance's tags as a mapping from key to value."""
     return {tag["key"]: tag["value"] for tag in instance.get_tags()}
 
 

@@ -22,6 +22,7 @@ STATE_CODES = {
     "stopping": 64,
     "stopped": 80,
 }
+"""The number that the API shows beside the name of each state."""
 
 FIRST_ADDRESS = 11
 """Instances do not get the first ten addresses of a subnet. These are for routers, endpoints and
@@ -88,7 +89,10 @@ class MachineInstance(Instance):
         count as a user's request, and the other states keep the previous reason.
         """
         self._state = InstanceState(state, STATE_CODES[state])
-        self.running_since = time.monotonic() if state == "running" else None
+        if state == "running":
+            self.running_since = time.monotonic()
+        else:
+            self.running_since = None
         if state in ("pending", "running"):
             self._reason = ""
             self.state_reason = StateReason()
@@ -103,10 +107,11 @@ class MachineInstance(Instance):
 
     def release(self) -> None:
         """Free the address, the network interfaces and the volumes of a terminated instance."""
-        subnet = self.ec2_backend.get_subnet(self.subnet_id) if self.subnet_id else None
+        subnet = None
+        if self.subnet_id:
+            subnet = self.ec2_backend.get_subnet(self.subnet_id)
         for address in self._private_ips:
-            if subnet is not None:
-                subnet.del_subnet_ip(address)
+            subnet.del_subnet_ip(address)
         for interface in self.nics.values():
             interface.stop()
             self.ec2_backend.delete_network_interface(interface.id)
@@ -141,6 +146,7 @@ class MachineInstance(Instance):
 
     @property
     def public_ip(self) -> str | None:
+        """Return the public address of the first network interface, or None if there is none."""
         first = self.nics.get(0)
         return first.public_ip if first else None
 
@@ -173,6 +179,7 @@ class MachineSubnet(Subnet):
     def __init__(self, *arguments: Any, **keywords: Any) -> None:
         super().__init__(*arguments, **keywords)
         self._next_index = 0
+        """Where the search for a free address continues, counted from `FIRST_ADDRESS`."""
 
     def get_available_subnet_ip(self, instance: Instance) -> str:
         """Reserve the next free address for the instance, and return it.

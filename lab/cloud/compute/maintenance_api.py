@@ -24,6 +24,7 @@ from lab.cloud.extension import ACCOUNT, REGION
 
 PATH = "/scheduled-events"
 _OUTCOMES = {"cancel": "Canceled", "complete": "Completed"}
+"""For each `do` that closes an event, the word that then begins the event's description."""
 
 
 def answer(request: Any, _url: str, _headers: Any) -> tuple[int, dict[str, str], str]:
@@ -41,7 +42,9 @@ def answer(request: Any, _url: str, _headers: Any) -> tuple[int, dict[str, str],
             arn = maintenance.schedule(params["instances"], params["code"], not_before)
             result["event"] = arn
         else:
-            maintenance.close(params["event"], _OUTCOMES[params["do"]])
+            event_arn = params["event"]
+            outcome = _OUTCOMES[params["do"]]
+            maintenance.close(event_arn, outcome)
     except (UnknownScheduleError, EC2ClientError, ValueError, KeyError, TypeError) as error:
         body = json.dumps({"error": str(error)})
         return 400, {"Content-Type": "application/json"}, body

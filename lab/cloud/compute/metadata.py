@@ -22,6 +22,7 @@ log = logging.getLogger(__name__)
 POLL_S = 0.05
 """How often the server's thread checks whether it must stop."""
 LONGEST_TTL_S = 21_600
+"""The longest lifetime that a caller may request for a token: six hours."""
 TOKEN_PATH = "/latest/api/token"  # noqa: S105 - not a secret
 TOKEN_HEADER = "X-aws-ec2-metadata-token"  # noqa: S105 - not a secret
 USUAL_HOPS = 64
@@ -105,7 +106,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
             return
         path = self.path.partition("?")[0]
         metadata = self.server.tree.get(instance, path)
-        status = HTTPStatus.NOT_FOUND if metadata is None else HTTPStatus.OK
+        status = HTTPStatus.OK
+        if metadata is None:
+            status = HTTPStatus.NOT_FOUND
         self._answer(status, metadata)
 
     do_HEAD = do_GET  # noqa: N815 - the base class's name
@@ -170,6 +173,7 @@ class MetadataHTTPServer(http.server.ThreadingHTTPServer):
         super().__init__(address, Handler)
 
     def server_bind(self) -> None:
+        """Bind the port, and use the IP address as the server's name."""
         # The base class looks up its own name in DNS. Without DNS this takes seconds.
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         self.socket.bind(self.server_address)
@@ -193,7 +197,9 @@ class MetadataServer:
     @property
     def endpoint(self) -> str:
         """Return the server's URL. For port 0, it has the port that the system chose."""
-        return f"http://{self._server.server_name}:{self._server.server_port}"
+        host = self._server.server_name
+        port = self._server.server_port
+        return f"http://{host}:{port}"
 
     def start(self) -> None:
         """Begin to answer requests on a thread. The port is already bound."""

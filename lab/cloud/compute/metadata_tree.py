@@ -18,6 +18,7 @@ from lab.cloud.events.payloads import stamp
 Answer = str | bytes | None
 """The body for a path, or None if the instance has nothing at this path."""
 ALIVE = ("pending", "running", "shutting-down", "stopping")
+"""The states in which an instance gets answers from the metadata service."""
 PARTITION = "aws"
 
 
@@ -88,11 +89,15 @@ class MetadataTree:
         """
         if name == "iam/security-credentials":
             profile = self._credentials.profile(instance)
-            return profile.role_name if profile else None
+            if not profile:
+                return None
+            return profile.role_name
         if name.startswith("iam/security-credentials/"):
             role_name = name.rpartition("/")[2]
             credentials = self._credentials.of(instance, role_name)
-            return json.dumps(credentials, indent=2) if credentials else None
+            if not credentials:
+                return None
+            return json.dumps(credentials, indent=2)
         if name == "tags/instance" or name.startswith("tags/instance/"):
             tag_key = name.removeprefix("tags/instance").removeprefix("/")
             return _tags(instance, tag_key)
@@ -133,7 +138,10 @@ class MetadataTree:
 
 
 def _mac_address(instance: MachineInstance) -> Answer:
-    return instance.nics[0].mac_address if instance.nics else None
+    """Return the MAC address of the first network interface, or None if there is no interface."""
+    if not instance.nics:
+        return None
+    return instance.nics[0].mac_address
 
 
 def _target_state(instance: MachineInstance) -> Answer:
@@ -152,17 +160,20 @@ def _scheduled(instance: MachineInstance) -> Answer:
 
     A past event is recognised by its description, which begins with `[Completed]` or `[Canceled]`.
     """
-    future = [event for event in instance.events if not event["Description"].startswith("[")]
-    entries = [
-        {
-            "NotBefore": event["NotBefore"].strftime("%d %b %Y %H:%M:%S GMT"),
+    entries = []
+    for event in instance.events:
+        is_past = event["Description"].startswith("[")
+        if is_past:
+            continue
+        not_before = event["NotBefore"].strftime("%d %b %Y %H:%M:%S GMT")
+        entry = {
+            "NotBefore": not_before,
             "Code": event["Code"],
             "Description": event["Description"],
             "EventId": event["InstanceEventId"],
             "State": "active",
         }
-        for event in future
-    ]
+        entries.append(entry)
     return json.dumps(entries)
 
 

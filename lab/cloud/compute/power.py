@@ -73,8 +73,9 @@ class Power:
         """
         with self.lock:
             before = instance.state
-            already_ended = before == "terminated" or (before == "stopped" and not final)
-            if already_ended:
+            if before == "terminated":
+                return
+            if before == "stopped" and not final:
                 return
             already_ending = before in ("stopping", "shutting-down")
             # A termination also replaces a stop that has already begun.
@@ -161,12 +162,7 @@ class Power:
         """
         delays = self._services.delays
         final = instance.state == "shutting-down"
-        if is_off:
-            least_s = 0.0
-        elif skip_os:
-            least_s = delays.shutting_down_skip_os_s
-        else:
-            least_s = delays.shutting_down_s if final else delays.stopping_s
+        least_s = self._least_end_s(final=final, skip_os=skip_os, is_off=is_off)
         began = time.monotonic()
         try:
             with self._machine_locks[instance.id]:
@@ -182,6 +178,21 @@ class Power:
         elapsed_s = time.monotonic() - began
         rest_s = least_s - elapsed_s
         self._services.timers.after(rest_s, self._report_end, instance, final)
+
+    def _least_end_s(self, *, final: bool, skip_os: bool, is_off: bool) -> float:
+        """Return the shortest time for which an instance stays `stopping` or `shutting-down`.
+
+        The time of the machine's real shutdown counts towards it. With `skip_os`, a stop and a
+        termination have the same delay.
+        """
+        delays = self._services.delays
+        if is_off:
+            return 0.0
+        if skip_os:
+            return delays.shutting_down_skip_os_s
+        if final:
+            return delays.shutting_down_s
+        return delays.stopping_s
 
     def _report_end(self, instance: MachineInstance, final: bool) -> None:
         """Report the instance as stopped or terminated.
@@ -203,12 +214,16 @@ class Power:
             instance.move(end_state)
             self._announce(instance, instance.state)
         if final:
-            described_s = self._services.delays.terminated_described_s
-            tags_described_s = described_s / 2
-            self._services.timers.after(tags_described_s, self._ec2.forget_tags, instance)
-            self._services.timers.after(described_s, self._ec2.forget, instance)
-            with self._machine_locks[instance.id]:
-                self._services.hardware.remove(instance.id)
+            self._clear_away(instance)
+
+    def _clear_away(self, instance: MachineInstance) -> None:
+        """Delete the machine of a terminated instance, and schedule the deletion of its records."""
+        described_s = self._services.delays.terminated_described_s
+        tags_described_s = described_s / 2
+        self._services.timers.after(tags_described_s, self._ec2.forget_tags, instance)
+        self._services.timers.after(described_s, self._ec2.forget, instance)
+        with self._machine_locks[instance.id]:
+            self._services.hardware.remove(instance.id)
 
     def _reboot(self, instance: MachineInstance) -> None:
         """Reboot the machine if it runs. `rebooting` lists the instance meanwhile."""

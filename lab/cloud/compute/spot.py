@@ -112,6 +112,7 @@ class Spot:
         instance.spot_instance_request_id = request.id
 
     def requests(self) -> list[SpotRequest]:
+        """Return a copy of the list of requests. A closed request stays in it until `forget`."""
         with self._power.lock:
             return list(self._requests.values())
 
@@ -186,7 +187,12 @@ class Spot:
         self._power.end(request.instance, skip_os=False, final=final, reason=reason)
 
     def _instance_changed(self, instance_id: str, state: str) -> None:
-        """Update the request after its instance reached a new state."""
+        """Update the request after its instance reached a new state.
+
+        - `running`: the request is fulfilled, and earlier notices are cleared.
+        - `stopped`: the request is disabled. The cause is the experiment if there was a notice.
+        - `terminated`: the request is closed by the user, unless it is already closed.
+        """
         request = self._requests.get(instance_id)
         if request is None:
             return
