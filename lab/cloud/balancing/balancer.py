@@ -30,7 +30,7 @@ from functools import partial
 from typing import cast
 
 from lab.cloud.balancing import plan
-from lab.cloud.balancing.forwarding import forward, reset
+from lab.cloud.balancing.forwarding import Streams, forward, reset
 from lab.cloud.balancing.plan import Endpoint, Plan, Target, TargetKey
 from lab.cloud.balancing.probes import probe
 from lab.cloud.balancing.targets import INITIAL, NOT_IN_USE, STOPPED, Health, after_check
@@ -38,6 +38,7 @@ from lab.cloud.balancing.targets import INITIAL, NOT_IN_USE, STOPPED, Health, af
 log = logging.getLogger(__name__)
 
 _UPDATE_PERIOD_S = 0.1
+"""The pause between two readings of the API's state."""
 _CONNECT_TIMEOUT_S = 10.0
 """A target that has not accepted a connection after this time counts as silent."""
 _EC2_REPORT_S = 60.0
@@ -74,9 +75,11 @@ class Balancer:
         self.registration_s = registration_s
         self._plan = Plan({}, {}, {})
         self._health: dict[TargetKey, Health] = {}
+        """The latest health of each target. `health_of` reads it from other threads."""
         self._probes: dict[TargetKey, tuple[Target, asyncio.Task[None]]] = {}
         """The task that checks each target, with the target as it was when the task began."""
         self._servers: dict[Endpoint, asyncio.Server] = {}
+        """The open listeners."""
         self._due: dict[TargetKey, float] = {}
         """The time of each target's next health check. A change of the target does not move it."""
         self._served_from: dict[TargetKey, float] = {}
@@ -95,14 +98,19 @@ class Balancer:
 
     @property
     def second_s(self) -> float:
+        """The real length of one second of health checks and deregistration delays."""
         return self._second_s
 
     def start(self) -> None:
+        """Start the thread, and return before it listens. A balancer can start only once."""
         self._thread.start()
 
     def stop(self) -> None:
         """Close all listeners and connections. Do nothing before `start` or after `stop`."""
-        if not self._stopping.is_set() and self._thread.ident is not None:
+        if self._stopping.is_set():
+            return
+        was_started = self._thread.ident is not None
+        if was_started:
             self._stopping.set()
             self._thread.join()
 
@@ -137,6 +145,24 @@ class Balancer:
         A target gets a new task if its address, port or health check changed. A target becomes
         `STOPPED` when EC2 has reported the end of its instance.
         """
+        self._forget_outdated()
+        targets = self._plan.targets
+        for key, target in targets.items():
+            if self._end_reported(key, target):
+                self._health[key] = STOPPED
+                plan.forget_ended(key)
+                if key in self._probes:
+                    _, task = self._probes.pop(key)
+                    task.cancel()
+            elif key not in self._probes:
+                self._start_checks(key, target)
+
+    def _forget_outdated(self) -> None:
+        """Stop the checks of targets that changed or are gone.
+
+        A target that is gone also loses its records. A changed target keeps its health and the
+        time of its next check.
+        """
         targets = self._plan.targets
         for key, (target, task) in list(self._probes.items()):
             if targets.get(key) != target:
@@ -147,15 +173,6 @@ class Balancer:
             gone_keys = records.keys() - targets.keys()
             for key in gone_keys:
                 del records[key]
-        for key, target in targets.items():
-            if self._end_reported(key, target):
-                self._health[key] = STOPPED
-                plan.forget_ended(key)
-                if key in self._probes:
-                    _, task = self._probes.pop(key)
-                    task.cancel()
-            elif key not in self._probes:
-                self._start_checks(key, target)
 
     def _start_checks(self, key: TargetKey, target: Target) -> None:
         """Start the task that checks this target. A new target first waits for `registration_s`."""
@@ -232,7 +249,9 @@ class Balancer:
         not answer, the client gets no answer either.
         """
         key = self._choose_target(endpoint)
-        target = self._plan.targets.get(key) if key else None
+        target = None
+        if key:
+            target = self._plan.targets.get(key)
         if key is None or target is None:
             reset(writer)
             return
@@ -252,7 +271,7 @@ class Balancer:
 
     async def _connect(
         self, key: TargetKey, target: Target, client: asyncio.StreamWriter
-    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter] | None:
+    ) -> Streams | None:
         """Return a new connection to the target, or None if the target does not answer.
 
         A target without an address does not answer. Neither does a target that is its own client,
@@ -290,12 +309,14 @@ class Balancer:
             return None
         ((group_arn, _),) = random.choices(groups, weights)  # noqa: S311
         now = time.monotonic()
-        in_group = [key for key in self._plan.targets if key.group_arn == group_arn]
+        in_group = self._members(group_arn)
         registered = [key for key in in_group if self._served_from.get(key, now) <= now]
         running = [key for key in registered if self._health.get(key) != STOPPED]
         healthy = [key for key in running if self._state(key) == "healthy"]
         candidates = healthy or running
-        return random.choice(candidates) if candidates else None  # noqa: S311
+        if not candidates:
+            return None
+        return random.choice(candidates)  # noqa: S311
 
     def _end_connections(self) -> None:
         """Reset connections of unhealthy and drained targets, if their target group says so."""
@@ -323,8 +344,12 @@ class Balancer:
         failed = is_unhealthy or is_stopped
         if not failed or not group.ends_connections_of_unhealthy:
             return False
-        members = [other for other in self._plan.targets if other.group_arn == key.group_arn]
+        members = self._members(key.group_arn)
         return any(self._state(member) == "healthy" for member in members)
+
+    def _members(self, group_arn: str) -> list[TargetKey]:
+        """Return the registered targets of a target group, whatever their health."""
+        return [key for key in self._plan.targets if key.group_arn == group_arn]
 
     def _state(self, key: TargetKey) -> str:
         """Return the target's state, such as `healthy`. A target without a record is `initial`."""

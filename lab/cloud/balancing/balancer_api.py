@@ -27,6 +27,12 @@ from lab.cloud.extension import replace, replace_backend
 HealthOf = Callable[[str, str], Health]
 """Returns the health of a registered target, by the target group's ARN and the target's id."""
 
+_Target = dict[str, Any]
+"""A target as the API describes it, with its `Id` and perhaps its `Port`."""
+
+_Drain = tuple[_Target, float]
+"""A deregistered target, and the monotonic time when its delay ends."""
+
 # Default attributes of a network load balancer's target groups that moto lacks.
 _NETWORK_DEFAULTS = {
     "deregistration_delay.connection_termination.enabled": "false",
@@ -53,6 +59,7 @@ class AddressedLoadBalancer(FakeLoadBalancer):
 
     @property
     def availability_zones(self) -> list[AvailabilityZone]:
+        """The zone of each subnet, with the load balancer's address there if it has one."""
         return [self._zone(subnet) for subnet in self.subnets]
 
     def _zone(self, subnet: Any) -> AvailabilityZone:
@@ -65,7 +72,11 @@ class AddressedLoadBalancer(FakeLoadBalancer):
 class ProbedTargetGroup(FakeTargetGroup):
     """A target group with real health checks. Deregistered targets drain.
 
-    `install` creates a subclass that sets `health_of`, `second_s` and `deregistration_s`.
+    `install` creates a subclass that sets these attributes:
+
+    - `health_of` returns the measured health of a registered target.
+    - `second_s` is the real length of one second of the deregistration delay.
+    - `deregistration_s` is the deregistration delay of a new group, until a request changes it.
     """
 
     health_of: HealthOf
@@ -75,8 +86,8 @@ class ProbedTargetGroup(FakeTargetGroup):
     def __init__(self, *arguments: Any, **named: Any) -> None:
         super().__init__(*arguments, **named)
         self.attributes["deregistration_delay.timeout_seconds"] = f"{self.deregistration_s:.0f}"
-        self.draining_until: dict[str, tuple[dict[str, Any], float]] = {}
-        """Deregistered targets, each with the end of its deregistration delay."""
+        self.draining_until: dict[str, _Drain] = {}
+        """Deregistered targets by id. An entry stays until its target is registered again."""
         if self.protocol in ("TCP", "TLS", "UDP", "TCP_UDP"):
             self.attributes.update(_NETWORK_DEFAULTS)
             # NLB user guide, "Client IP preservation": it is off by default only for IP targets
@@ -84,7 +95,7 @@ class ProbedTargetGroup(FakeTargetGroup):
             off_by_default = self.target_type == "ip" and self.protocol in ("TCP", "TLS")
             self.attributes["preserve_client_ip.enabled"] = "false" if off_by_default else "true"
 
-    def register(self, targets: list[dict[str, Any]]) -> None:
+    def register(self, targets: list[_Target]) -> None:
         """Register targets. A draining target stops draining.
 
         A target group for IP addresses accepts no instance.
@@ -93,16 +104,17 @@ class ProbedTargetGroup(FakeTargetGroup):
         """
         if self.target_type == "ip":
             for target in targets:
-                if target["Id"].startswith("i-"):
+                target_id = target["Id"]
+                if target_id.startswith("i-"):
                     raise ValidationError(
-                        f"The IP address '{target['Id']}' is not a valid IPv4 address"
+                        f"The IP address '{target_id}' is not a valid IPv4 address"
                     )
         super().register(targets)
         for target in targets:
             self.draining_until.pop(target["Id"], None)
             self.terminated_targets.pop(target["Id"], None)
 
-    def deregister(self, targets: list[dict[str, Any]]) -> None:
+    def deregister(self, targets: list[_Target]) -> None:
         """Deregister targets. Each drains until the group's deregistration delay has ended.
 
         As AWS documents, it is no error if a target is not registered. Auto Scaling and a function
@@ -126,26 +138,26 @@ class ProbedTargetGroup(FakeTargetGroup):
         It does so once EC2 has reported their end.
         """
 
-    def _same_target(
-        self, known: dict[str, Any] | None, requested: dict[str, Any]
-    ) -> dict[str, Any] | None:
+    def _same_target(self, known: _Target | None, requested: _Target) -> _Target | None:
         """Return the known target if it also has the requested port.
 
         A target is an id and a port. Without a port, the group's own port applies (API reference,
         TargetDescription).
         """
         port = int(requested.get("Port") or self.port)
-        if known is None or int(known["Port"]) != port:
+        if known is None:
+            return None
+        if int(known["Port"]) != port:
             return None
         return known
 
-    def draining(self) -> dict[str, dict[str, Any]]:
+    def draining(self) -> dict[str, _Target]:
         """Return the deregistered targets whose deregistration delay has not ended, by id."""
         now = time.monotonic()
         draining = list(self.draining_until.items())
         return {target_id: target for target_id, (target, until) in draining if now < until}
 
-    def health_for(self, target: dict[str, Any], ec2_backend: EC2Backend) -> FakeHealthStatus:  # noqa: ARG002
+    def health_for(self, target: _Target, ec2_backend: EC2Backend) -> FakeHealthStatus:  # noqa: ARG002
         """Return the target's entry in DescribeTargetHealth.
 
         A registered target has its measured health. A deregistered target is `draining` until its
@@ -187,12 +199,14 @@ class BalancedELB(ELBv2Backend):
                 mapping["SubnetId"]: mapping.get("PrivateIPv4Address") for mapping in mappings
             }
             for subnet in balancer.subnets:
-                address = requested.get(subnet.id) or self._free_address(subnet.cidr_block)
+                address = requested.get(subnet.id)
+                if not address:
+                    address = self._free_address(subnet.cidr_block)
                 balancer.private_addresses[subnet.id] = address
         return balancer
 
     def describe_target_health(
-        self, target_group_arn: str, targets: list[dict[str, Any]]
+        self, target_group_arn: str, targets: list[_Target]
     ) -> list[FakeHealthStatus]:
         """Return the health of these targets, or of all registered and draining targets."""
         group = self.target_groups.get(target_group_arn)
@@ -207,7 +221,11 @@ class BalancedELB(ELBv2Backend):
         return described
 
     def _free_address(self, subnet_cidr: str) -> str:
-        """Return the last free address of the subnet, because instances get the first ones."""
+        """Return the last free address of the subnet, because instances get the first ones.
+
+        An address is free if no load balancer has it. The addresses of instances are not checked.
+        The search covers the 250 addresses before the broadcast address.
+        """
         used: set[str] = set()
         for balancer in self.load_balancers.values():
             if isinstance(balancer, AddressedLoadBalancer):

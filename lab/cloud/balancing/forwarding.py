@@ -10,15 +10,18 @@ import contextlib
 import socket
 import struct
 
+Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+"""The reading and the writing end of one TCP connection."""
+
 _CHUNK = 256 * 1024
+"""The most bytes that one read takes from a connection."""
 _NO_LINGER = struct.pack("ii", 1, 0)
+"""The value of SO_LINGER with which `reset` closes a socket: switched on, for zero seconds."""
 _KEEPALIVE_IDLE_S = 60
+"""How long a connection is idle before its first keepalive probe."""
 
 
-async def forward(
-    client: tuple[asyncio.StreamReader, asyncio.StreamWriter],
-    target: tuple[asyncio.StreamReader, asyncio.StreamWriter],
-) -> None:
+async def forward(client: Streams, target: Streams) -> None:
     """Forward bytes until both sides have closed.
 
     After an error on one side, or a cancellation, the connection is reset.
@@ -61,6 +64,7 @@ async def _carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
 
 
 def _keep_alive(writer: asyncio.StreamWriter) -> None:
+    """Switch on keepalive probes, and send small writes without delay. Ignore an OSError."""
     # A machine without power never closes its connections. Keepalive probes find that out, so that
     # these connections do not stay open.
     connection = _socket(writer)

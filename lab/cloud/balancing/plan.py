@@ -59,7 +59,12 @@ class Group:
 
 @dataclass(frozen=True)
 class Plan:
-    """All listeners, targets and target groups at one moment. `groups` are by their ARN."""
+    """All listeners, targets and target groups at one moment.
+
+    - `listeners` has the target groups to which each endpoint forwards.
+    - `targets` has the registered targets of these groups. A draining target is not among them.
+    - `groups` has the settings of these groups, by their ARN.
+    """
 
     listeners: dict[Endpoint, WeightedGroups]
     targets: dict[TargetKey, Target]
@@ -117,6 +122,7 @@ def _settings(group: ProbedTargetGroup) -> Group:
     """Read the target group's settings from its attributes. A missing attribute is off."""
 
     def enabled(attribute: str) -> bool:
+        """Return whether `ATTRIBUTE.enabled` is true, as a boolean or as a text in any case."""
         value = group.attributes.get(f"{attribute}.enabled")
         return str(value).lower() == "true"
 
@@ -157,7 +163,12 @@ def _groups_of(action: FakeAction) -> list[tuple[str, int]]:
     """
     if "ForwardConfig" in action.data:
         groups = action.data["ForwardConfig"].get("TargetGroups", [])
-        return [(group["TargetGroupArn"], int(group.get("Weight", 1))) for group in groups]
+        weighted = []
+        for group in groups:
+            arn = group["TargetGroupArn"]
+            weight = int(group.get("Weight", 1))
+            weighted.append((arn, weight))
+        return weighted
     if "TargetGroupArn" in action.data:
         return [(action.data["TargetGroupArn"], 1)]
     return []
@@ -179,7 +190,8 @@ def _address(group: ProbedTargetGroup, target_id: str) -> str | None:
 def _check(group: ProbedTargetGroup, second_s: float) -> HealthCheck:
     """Return the target group's health check, with its times multiplied by `second_s`.
 
-    A port that is not a number, such as `traffic-port`, becomes None.
+    A port that is not a number, such as `traffic-port`, becomes None. Missing settings get these
+    defaults: the protocol TCP, the path `/`, and the HTTP codes 200 to 399.
     """
     port = str(group.health_check_port)
     matcher = getattr(group, "matcher", None) or {}
