@@ -24,11 +24,15 @@ class FakeMachines:
     def __init__(self, real: Hardware) -> None:
         self._real = real
         self._fake: set[str] = set()
+        """The IDs of all fake machines that were ever started, even of removed ones."""
         self._on: set[str] = set()
+        """The IDs of the fake machines that run."""
         self._cut: set[str] = set()
+        """The IDs of the fake machines whose network is cut. A start connects it again."""
         self._lock = Lock()
 
     def start(self, spec: MachineSpec) -> None:
+        """Start a machine. `spec.on_paper` makes it fake for all later calls with its ID."""
         if not spec.on_paper:
             self._real.start(spec)
             return

@@ -22,7 +22,9 @@ from lab.machines.files import containerd_settings
 from lab.paths import WorldPaths, take_lock
 
 READY_WITHIN_S = 60.0
+"""How long containerd may take to make its socket, and also to end after the import."""
 UNPACKED_WITHIN_S = 300.0
+"""How long a process waits for the import of another process."""
 
 
 class ImageStoreError(Exception):
@@ -98,7 +100,6 @@ def _make(store: Path, programs: Path, workplace: Path) -> None:
     store is built in `workplace`, and is moved to `store` only when it is complete.
     """
     workplace.mkdir(parents=True)
-    archive = programs / "image.tar"
     config = workplace / "config.toml"
     root = workplace / "store"
     run = workplace / "run"
@@ -118,20 +119,27 @@ def _make(store: Path, programs: Path, workplace: Path) -> None:
         )  # fmt: skip
     try:
         _wait_for_socket(socket, daemon, log)
-        ctr = [str(programs / "ctr"), "--address", str(socket), "--namespace", "k8s.io"]
-        command = [*ctr, "images", "import", "--snapshotter", "overlayfs", str(archive)]
-        imported = subprocess.run(
-            command, capture_output=True, text=True, env=environment, check=False
-        )
-        if imported.returncode != 0:
-            reason = imported.stderr.strip()
-            raise ImageStoreError(f"containerd cannot import {archive}: {reason}")
+        _import_images(programs, socket, environment)
         _end(daemon)
         root.rename(store)
     finally:
         daemon.kill()
         daemon.wait()
         shutil.rmtree(workplace, ignore_errors=True)
+
+
+def _import_images(programs: Path, socket: Path, environment: dict[str, str]) -> None:
+    """Import the image archive in `programs` into the containerd that listens on `socket`.
+
+    Raise an ImageStoreError with the error output of `ctr` if the import fails.
+    """
+    archive = programs / "image.tar"
+    ctr = [str(programs / "ctr"), "--address", str(socket), "--namespace", "k8s.io"]
+    command = [*ctr, "images", "import", "--snapshotter", "overlayfs", str(archive)]
+    imported = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
+    if imported.returncode != 0:
+        reason = imported.stderr.strip()
+        raise ImageStoreError(f"containerd cannot import {archive}: {reason}")
 
 
 def _end(daemon: subprocess.Popen[bytes]) -> None:

@@ -35,6 +35,7 @@ from lab.paths import CHECKOUT, PROGRAMS, MachinePaths, WorldPaths, take_lock
 from lab.versions import chosen
 
 START_WITHIN_S = 30.0
+"""How long the firmware may take until the machine's init process runs."""
 RELEASED_WITHIN_S = 2.0
 """Wait this long for the lock of a machine that has ended.
 
@@ -44,6 +45,7 @@ _SHOWN_FROM_CHECKOUT = {
     "/opt/regrow/node": "infra/node",
     "/opt/regrow/kubernetes": "infra/kubernetes",
 }
+"""Read-only directories in a machine, each with its source in the checkout."""
 
 
 class MachineError(Exception):
@@ -83,13 +85,10 @@ class Machines:
     def __init__(self, world: WorldPaths, programs: Path | None, store: Path | None) -> None:
         self._world = world
         self._store = store
-        shown = {name: CHECKOUT / path for name, path in _SHOWN_FROM_CHECKOUT.items()}
-        shown[IMAGE] = Path(__file__).parent / "image_root"
-        if programs:
-            shown[PROGRAMS] = programs
-        self._shown = {name: path for name, path in shown.items() if path.is_dir()}
+        self._shown = _shown_directories(programs)
         self._running: dict[str, _Running] = {}
         self._changing = threading.Lock()
+        """Guards `_running`. It is never held while a machine starts or ends."""
 
     @classmethod
     def of_world(cls, name: str) -> Machines:
@@ -258,7 +257,11 @@ class Machines:
             self._switch_off(machine)
 
     def _write_settings(self, paths: MachinePaths, spec: MachineSpec) -> None:
-        """Write the JSON file from which the firmware builds the machine."""
+        """Write the JSON file from which the firmware builds the machine.
+
+        The machine's own code and programs replace the directories of the world. If `spec` names no
+        version of Kubernetes, the version from `chosen` applies.
+        """
         shown = {name: str(path) for name, path in self._shown.items()}
         kubernetes = spec.kubernetes or chosen().version
         settings = {
@@ -346,6 +349,19 @@ class Machines:
         os.close(lock)
 
 
+def _shown_directories(programs: Path | None) -> dict[str, Path]:
+    """Return the directories of the host that machines see by default, by their path in a machine.
+
+    These are Regrow's code, the scripts in `image_root`, and the programs if the world has any. A
+    directory that does not exist on the host is left out.
+    """
+    shown = {name: CHECKOUT / path for name, path in _SHOWN_FROM_CHECKOUT.items()}
+    shown[IMAGE] = Path(__file__).parent / "image_root"
+    if programs:
+        shown[PROGRAMS] = programs
+    return {name: path for name, path in shown.items() if path.is_dir()}
+
+
 def _boot(process: subprocess.Popen[str], spec: MachineSpec, *, has_network: bool) -> int:
     """Connect the network while the machine boots, and return the ID of its first process.
 
@@ -394,7 +410,9 @@ def _own_programs(spec: MachineSpec) -> dict[str, str]:
     The result maps directories in the machine to directories of the host. Only an image with
     another version of Regrow or Kubernetes has such directories.
     """
-    own = {PROGRAMS: spec.programs} if spec.programs else {}
+    own = {}
+    if spec.programs:
+        own[PROGRAMS] = spec.programs
     if spec.code:
         for name, path in _SHOWN_FROM_CHECKOUT.items():
             own[name] = f"{spec.code}/{path}"

@@ -32,6 +32,7 @@ KERNEL_SETTINGS: Mapping[str, str] = {
 _OWN_DIRECTORIES = {"containerd": 0o711, "kubelet": 0o750, "etcd": 0o700, "regrow": 0o755}
 """The directories below /var/lib that are directly on the machine's disk, with their modes."""
 _STORAGE = "opt/regrow/storage"
+"""The directory in the machine at which `MachinePaths.storage` is mounted."""
 # These directories are empty in a new machine, even if the host itself runs Kubernetes.
 _HIDDEN = [
     "etc/kubernetes",
@@ -42,6 +43,7 @@ _HIDDEN = [
     "var/lib/cloud",
 ]
 _DEVICES = ["null", "zero", "full", "random", "urandom", "tty", "kmsg"]
+"""The devices of the host that a machine also has in its /dev."""
 
 
 def build(
@@ -96,11 +98,7 @@ def _mount_disk(paths: MachinePaths, root: Path) -> None:
     layers = f"lowerdir=/,upperdir={paths.written},workdir={work}"
     mount("overlay", root, "overlay", 0, layers)
     if first_boot:
-        for name in _HIDDEN:
-            directory = root / name
-            if directory.is_dir():
-                shutil.rmtree(directory)
-            directory.mkdir(parents=True)
+        _empty_hidden_directories(root)
     # These directories must not be on the machine's overlay. containerd makes overlays itself, and
     # the kernel does not allow their upper directory on another overlay. etcd needs a fast disk.
     for name, mode in _OWN_DIRECTORIES.items():
@@ -114,6 +112,18 @@ def _mount_disk(paths: MachinePaths, root: Path) -> None:
     for directory in (paths.storage, storage):
         directory.mkdir(parents=True, exist_ok=True)
     bind(paths.storage, storage)
+
+
+def _empty_hidden_directories(root: Path) -> None:
+    """Replace each directory in `_HIDDEN` with an empty one.
+
+    The overlay must already be mounted at `root`, because the host's files appear only then.
+    """
+    for name in _HIDDEN:
+        directory = root / name
+        if directory.is_dir():
+            shutil.rmtree(directory)
+        directory.mkdir(parents=True)
 
 
 def _write(path: Path, text: str) -> None:
@@ -168,7 +178,15 @@ def _mount_system(root: Path) -> None:
     scratch_flags = MS_NOSUID | MS_NODEV
     mount("tmpfs", root / "run", "tmpfs", scratch_flags, "mode=755")
     mount("tmpfs", root / "tmp", "tmpfs", scratch_flags, "mode=1777")
-    devices = root / "dev"
+    _mount_devices(root / "dev")
+
+
+def _mount_devices(devices: Path) -> None:
+    """Build the machine's /dev in the directory `devices`.
+
+    The devices in `_DEVICES` are those of the host. Terminals, shared memory and message queues
+    get new mounts. The usual links, such as /dev/stdout, are added.
+    """
     mount("tmpfs", devices, "tmpfs", MS_NOSUID, "mode=755")
     for name in _DEVICES:
         device = devices / name
@@ -238,7 +256,9 @@ def _mount_cgroups(root: Path) -> None:
     for tree in trees:
         name = tree.controllers.removeprefix("name=")
         has_controllers = name == tree.controllers
-        options = name if has_controllers else f"none,{tree.controllers}"
+        options = name
+        if not has_controllers:
+            options = f"none,{tree.controllers}"
         directory = top / name
         directory.mkdir()
         mount("cgroup", directory, "cgroup", restricted, options)

@@ -19,6 +19,7 @@ from pathlib import Path
 METADATA = "http://169.254.169.254/latest"
 EACH_BOOT = Path("/var/lib/cloud/scripts/per-boot")
 GIVE_UP_AFTER_S = 120.0
+"""How long one request to the metadata service is retried."""
 
 
 def say(text: str) -> None:
@@ -82,10 +83,7 @@ def main() -> None:
     for boot_script in sorted(EACH_BOOT.glob("*")):
         exit_code = run(boot_script)
         say(f"{boot_script.name} ended with exit code {exit_code}")
-    token = request("PUT", "api/token", {"X-aws-ec2-metadata-token-ttl-seconds": "600"})
-    if token is None:
-        raise SystemExit("cloud-init: the metadata service gives no tokens (IMDSv2).")
-    headers = {"X-aws-ec2-metadata-token": token.decode()}
+    headers = _token_headers()
     instance_id = request("GET", "meta-data/instance-id", headers)
     if instance_id is None:
         raise SystemExit("cloud-init: the metadata service does not know this machine.")
@@ -98,6 +96,25 @@ def main() -> None:
     if not script or not script.startswith(b"#!"):
         say("no script in the user data")
         return
+    _run_user_data(script, directory)
+
+
+def _token_headers() -> dict[str, str]:
+    """Get a session token for ten minutes, and return the headers that carry it.
+
+    Exit the program if the metadata service gives no tokens.
+    """
+    token = request("PUT", "api/token", {"X-aws-ec2-metadata-token-ttl-seconds": "600"})
+    if token is None:
+        raise SystemExit("cloud-init: the metadata service gives no tokens (IMDSv2).")
+    return {"X-aws-ec2-metadata-token": token.decode()}
+
+
+def _run_user_data(script: bytes, directory: Path) -> None:
+    """Save the script in the instance's directory, and run it.
+
+    The console gets its exit code and its duration. A failed script is not run again.
+    """
     file = directory / "user-data.txt"
     file.write_bytes(script)
     file.chmod(0o700)

@@ -32,13 +32,17 @@ HERE = Path(__file__).parent
 SSM_AGENT = HERE / "ssm_agent.py"
 WATCH = Path("/opt/regrow/node/watch.py")
 WATCH_ENABLED = Path("/etc/systemd/system/multi-user.target.wants/regrow-watch.service")
+"""Regrow's agent starts as soon as this file exists."""
 CONTROL = "/run/init.socket"
+"""The Unix socket on which this process receives the requests of `systemctl`."""
 CONTAINERD_SOCKET = "/run/containerd/containerd.sock"
 CONTAINERD_CONFIG = Path("/etc/containerd/config.toml")
 KUBELET_CONFIG = Path("/var/lib/kubelet/config.yaml")
 KUBEADM_FLAGS = Path("/var/lib/kubelet/kubeadm-flags.env")
 RESTART_AFTER_S = 1.0
+"""The pause between the end of a service and its restart."""
 STOP_WITHIN_S = 10.0
+"""How long a process may take to end after SIGTERM."""
 CHECK_EVERY_S = 0.25
 """How often the init process checks whether a service can start, such as the kubelet at boot."""
 
@@ -72,7 +76,9 @@ class Service:
         """The state in the words of systemd."""
         if self.process:
             return "active"
-        return "activating" if self.wanted else "inactive"
+        if self.wanted:
+            return "activating"
+        return "inactive"
 
     def start_if_due(self) -> None:
         """Start the service if it is wanted, its pause is over, and the file `needs` exists.
@@ -80,7 +86,9 @@ class Service:
         A service that runs is left alone. The output goes to /var/log/NAME.log.
         """
         is_due = self.wanted and time.monotonic() >= self.not_before_s
-        if self.process or not is_due or not self.needs.exists():
+        if self.process or not is_due:
+            return
+        if not self.needs.exists():
             return
         log_file = Path(f"/var/log/{self.name}.log")
         with log_file.open("ab") as log:
@@ -141,6 +149,17 @@ def watch() -> list[str]:
     return [sys.executable, "-I", "-S", str(WATCH)]
 
 
+def _installed_services() -> list[Service]:
+    """Return the services of this machine, in the order in which the loop starts them."""
+    services = [Service("amazon-ssm-agent", ssm_agent, SSM_AGENT)]
+    if shutil.which("containerd"):
+        services.append(Service("containerd", containerd, CONTAINERD_CONFIG))
+    if shutil.which("kubelet"):
+        services.append(Service("kubelet", kubelet, KUBELET_CONFIG))
+    services.append(Service("regrow-watch", watch, WATCH_ENABLED))
+    return services
+
+
 class Init:
     """The services of the machine, and the loop that keeps them running.
 
@@ -150,14 +169,11 @@ class Init:
     """
 
     def __init__(self) -> None:
-        services = [Service("amazon-ssm-agent", ssm_agent, SSM_AGENT)]
-        if shutil.which("containerd"):
-            services.append(Service("containerd", containerd, CONTAINERD_CONFIG))
-        if shutil.which("kubelet"):
-            services.append(Service("kubelet", kubelet, KUBELET_CONFIG))
-        services.append(Service("regrow-watch", watch, WATCH_ENABLED))
+        """Listen on `CONTROL`, and install the signal handlers. Services start only in `run`."""
+        services = _installed_services()
         self.services = {service.name: service for service in services}
         self.ending = False
+        """True after SIGTERM or `poweroff`. The loop then ends."""
         self.cloud_init: subprocess.Popen[bytes] | None = None
         self.booted_s = time.monotonic()
         self.control = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
@@ -168,6 +184,7 @@ class Init:
         waker.setblocking(False)
         signal.set_wakeup_fd(waker.fileno())
         self.waker = waker
+        """The other end of `wake`. It is kept here, so that it stays open."""
         signal.signal(signal.SIGCHLD, lambda *_: None)
         signal.signal(signal.SIGTERM, self._end)
 
@@ -176,7 +193,11 @@ class Init:
         self.ending = True
 
     def run(self) -> None:
-        """Keep the services running and answer `systemctl`, until SIGTERM or `poweroff`."""
+        """Keep the services running and answer `systemctl`, until SIGTERM or `poweroff`.
+
+        Until cloud-init has started, the loop wakes more often than `CHECK_EVERY_S`. So cloud-init
+        starts soon after containerd is ready. The machine is shut down before this method returns.
+        """
         while not self.ending:
             for service in self.services.values():
                 service.start_if_due()
@@ -262,12 +283,7 @@ class Init:
             service.start_if_due()
         if verb in ("start", "stop", "restart"):
             return "0 "
-        code = 0 if service.state == "active" else 3
-        if verb == "is-active":
-            return f"{code} {service.state}\n"
-        loaded = "     Loaded: loaded (init; enabled)"
-        active = f"     Active: {service.state}"
-        return f"{code} {name}.service\n{loaded}\n{active}\n"
+        return _status_answer(verb, service)
 
     def _stop(self, service: Service) -> None:
         """End the service's process, and wait for that. Kill it after `STOP_WITHIN_S`.
@@ -306,10 +322,26 @@ class Init:
         say("powered off")
 
 
+def _status_answer(verb: str, service: Service) -> str:
+    """Return the exit code and the output for a request that only asks about a service.
+
+    `is-active` prints only the state. Any other verb prints the three lines of `status`.
+    """
+    code = 0 if service.state == "active" else 3
+    if verb == "is-active":
+        return f"{code} {service.state}\n"
+    loaded = "     Loaded: loaded (init; enabled)"
+    active = f"     Active: {service.state}"
+    return f"{code} {service.name}.service\n{loaded}\n{active}\n"
+
+
 def _others_run() -> bool:
     """Return whether the machine has any process besides this one."""
-    names = (entry.name for entry in Path("/proc").iterdir())
-    return any(name.isdigit() and name != "1" for name in names)
+    for entry in Path("/proc").iterdir():
+        is_process = entry.name.isdigit()
+        if is_process and entry.name != "1":
+            return True
+    return False
 
 
 def _accepts(path: str) -> bool:

@@ -42,11 +42,13 @@ else:
 
 AGENT = {"AgentName": "amazon-ssm-agent", "AgentVersion": "3.3.0.0", "AgentStatus": "Active"}
 STATE = Path("/var/lib/amazon/ssm")
+"""Each running script has a temporary directory here, with its text and its output."""
 HEARTBEAT_S = 300.0
 """The same as `HealthFrequencyMinutes` of the real agent."""
 ANSWER_WITHIN_S = 35.0
 """The service may take some 20 seconds to answer a request for messages."""
 AFTER_FAILURE_S = 1.0
+"""The pause before the next attempt, if the service gave no usable answer."""
 AFTER_REFUSAL_S, LONGEST_AFTER_REFUSAL_S = 30.0, 1800.0
 """The pauses after a refusal. The agent tries again, because the role may get the permission later.
 
@@ -224,7 +226,11 @@ class Agent:
             thread.start()
 
     def _perform(self, run: Run, payload: dict[str, Any]) -> None:
-        """Run the first step of the command's document, and reply with the result."""
+        """Run the first step of the command's document, and reply with the result.
+
+        This runs in the command's own thread, and first waits until fewer than `AT_ONCE` scripts
+        run. If the script cannot be run, the reply has the status Failed and the error.
+        """
         say(f"{run.message_id} begins: {payload['DocumentName']}")
         step = payload["DocumentContent"]["mainSteps"][0]
         instance_id = self._service.identity.instance_id
@@ -324,9 +330,10 @@ def script_lines(run_command: list[str] | str, parameters: dict[str, Any]) -> li
     if isinstance(run_command, list):
         return [filled(line, parameters) for line in run_command]
     reference = _REFERENCE.fullmatch(run_command.strip())
-    value = parameters.get(reference[1]) if reference else None
-    if isinstance(value, list):
-        return value
+    if reference:
+        value = parameters.get(reference[1])
+        if isinstance(value, list):
+            return value
     return [filled(run_command, parameters)]
 
 
@@ -339,7 +346,9 @@ def filled(text: str, parameters: dict[str, Any]) -> str:
 
     def value_of(reference: re.Match[str]) -> str:
         value = parameters.get(reference[1], reference[0])
-        return json.dumps(value) if isinstance(value, list) else str(value)
+        if isinstance(value, list):
+            return json.dumps(value)
+        return str(value)
 
     return _REFERENCE.sub(value_of, text)
 
