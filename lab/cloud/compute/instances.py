@@ -107,11 +107,10 @@ class MachineInstance(Instance):
 
     def release(self) -> None:
         """Free the address, the network interfaces and the volumes of a terminated instance."""
-        subnet = None
         if self.subnet_id:
             subnet = self.ec2_backend.get_subnet(self.subnet_id)
-        for address in self._private_ips:
-            subnet.del_subnet_ip(address)
+            for address in self._private_ips:
+                subnet.del_subnet_ip(address)
         for interface in self.nics.values():
             interface.stop()
             self.ec2_backend.delete_network_interface(interface.id)

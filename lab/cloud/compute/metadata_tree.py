@@ -141,7 +141,7 @@ def _mac_address(instance: MachineInstance) -> Answer:
     """Return the MAC address of the first network interface, or None if there is no interface."""
     if not instance.nics:
         return None
-    return instance.nics[0].mac_address
+    return str(instance.nics[0].mac_address)
 
 
 def _target_state(instance: MachineInstance) -> Answer:
