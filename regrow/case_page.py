@@ -113,7 +113,7 @@ def _state(current_wait: str | None, reached_s: Mapping[str, float]) -> str:
     if "CloseCase" in reached_s:
         closed_after_s = reached_s["CloseCase"]
         return f"Closed after {closed_after_s:.0f} s."
-    return f"Now: {current_wait}."
+    return f"Now: {current_wait}." if current_wait else "The case is not closed."
 
 
 def _latest(history: Sequence[Answer]) -> Sequence[Answer]:
