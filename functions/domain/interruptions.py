@@ -187,8 +187,7 @@ def _too_few_schedulable(facts: Facts, condition: str, *, needs_half: bool = Tru
         return None
     needed = "half" if needs_half else "one"
     return (
-        f"only {len(others)} of {len(workers)} workers {condition}, and a drain needs at least "
-        f"{needed}"
+        f"{len(others)} of {len(workers)} workers {condition}, but a drain needs at least {needed}"
     )
 
 

@@ -104,7 +104,7 @@ def test_a_pod_that_a_budget_protects_is_reported_and_deleted_at_the_deadline(
     released = drain(overdue=True)
     assert (released.asked, released.drain.waited_for) == (set(), ())
     assert "default/" not in released.drain.released_because
-    assert f"{NAMESPACE}/held: the time of the drain ended" in released.drain.released_because
+    assert f"{NAMESPACE}/held: it did not end before" in released.drain.released_because
     assert not seen(kubernetes, "held").is_terminating
 
     assert drain(DrainPolicy(on_deadline=OnDeadline.DELETE), overdue=True).asked == {"held"}

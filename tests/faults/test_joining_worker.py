@@ -308,7 +308,7 @@ def test_a_launch_that_never_joins_is_given_up_after_its_deadline_with_its_boot_
     assert not world.joins[NEW].is_open
     (kept,) = [entry for whom, entry in world.history if whom == NEW and "boot_log" in entry]
     assert kept["boot_log"] == "regrow: waiting for the bundle"
-    assert str(kept["gave_up"]).endswith("0:08:10 after its launch")
+    assert str(kept["gave_up"]).endswith("8 min 10 s after its launch")
     told = [text for alert, text in world.alerts if alert == f"launch-failed {NEW}"]
     assert len(told) == 1
     assert "waiting for the bundle" in told[0]

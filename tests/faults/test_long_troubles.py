@@ -196,7 +196,7 @@ def test_a_machine_that_does_not_finish_shutting_down_is_reported_after_an_hour(
     world.passes.append(ReconcileRequest(ONE, "EC2 says shutting-down"))
     run_for(world, 70 * MINUTE)
     ((_, text),) = [
-        alert for alert in world.alerts_in_words if "have not ended for an hour" in alert[0]
+        alert for alert in world.alerts_in_words if "shutting down for an hour" in alert[0]
     ]
     assert "--force" in text
 

@@ -721,7 +721,7 @@ def test_with_an_unreadable_tag_nothing_is_tried_and_the_operator_learns_once_a_
     assert world.effects == []
     ((alert, text),) = world.alerts
     assert alert == f"repair-exhausted {ONE}"
-    assert f"the tag {REPAIR_SILENT_TAG} is 'reboot restart'; it must be" in text
+    assert f"tag {REPAIR_SILENT_TAG} has the invalid value 'reboot restart'; it must be" in text
     world.groups[WORKERS] = replace(world.groups[WORKERS], tags={})
     world.alerts.clear()
     to_the_end(world)

@@ -152,9 +152,9 @@ def test_an_admitted_machine_that_gets_no_token_is_reported_once() -> None:
 @pytest.mark.parametrize(
     ("changes", "why"),
     [
-        ({"tags": {}}, "no worker of this cluster by its tags"),
-        ({"tags": {**TAGS, CLUSTER_TAG: "another"}}, "no worker of this cluster by its tags"),
-        ({"tags": {**TAGS, ROLE_TAG: "control-plane"}}, "no worker of this cluster by its tags"),
+        ({"tags": {}}, "not tagged as a worker of this cluster"),
+        ({"tags": {**TAGS, CLUSTER_TAG: "another"}}, "not tagged as a worker of this cluster"),
+        ({"tags": {**TAGS, ROLE_TAG: "control-plane"}}, "not tagged as a worker of this cluster"),
         ({"state": InstanceState.STOPPED}, "does not run; EC2: stopped"),
         ({"state": InstanceState.TERMINATED}, "does not run; EC2: terminated"),
     ],

@@ -86,8 +86,8 @@ def test_a_user_provisioned_worker_without_other_workers_stays_schedulable() -> 
         (
             1,
             (
-                "1 of 4 workers accept pods and have no such recommendation themselves, and "
-                "at least half must"
+                "1 of 4 workers accept pods and have no such recommendation, but "
+                "a drain needs at least half"
             ),
         ),
         (

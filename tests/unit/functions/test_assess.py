@@ -484,6 +484,12 @@ OF_THE_LINE = {
     "by its Node": VERDICTS["control plane by its Node"][0],
     "by our record": VERDICTS["control plane by our record"][0],
 }
+ROLE_SOURCES = {
+    "by its group": "its group's tag regrow:role",
+    "by its tag": "its tag regrow:role",
+    "by its Node": "its Node's label node-role.kubernetes.io/control-plane",
+    "by our record": "Regrow's record",
+}
 
 
 @pytest.mark.parametrize("name", OF_THE_LINE)
@@ -506,7 +512,10 @@ def test_a_machine_with_contradicting_roles_is_not_touched_in_the_control_plane_
         True,
         False,
     )
-    assert "its group, its tags and Regrow's record contradict" in verdict.reason
+    as_worker, as_control_plane = verdict.reason.split(", but a control plane by ")
+    assert as_control_plane.startswith(ROLE_SOURCES[name])
+    assert as_worker.startswith("it is a worker by its")
+    assert ROLE_SOURCES[name] not in as_worker
     assert isinstance(fleet_seen := OF_THE_LINE[name].fleet, ManagedGroups)
     assert (verdict.group, verdict.member) == fleet_seen.find_member(ONE)
 

@@ -252,7 +252,7 @@ def test_no_etcd_member_is_removed_before_its_machine_is_cordoned_and_drained() 
         (seen(joining=frozenset({FOUR, TWO})), f"{TWO}, {FOUR} is joining"),
         (
             seen(etcd_member(1), etcd_member(2)),
-            "2 of 3 voters answer, so it stays until a new one has joined",
+            "only 2 of 3 voters answer, so it stays until a new one has joined",
         ),
         (
             seen(healthy_targets=frozenset({ONE})),
@@ -422,7 +422,7 @@ def test_an_orphan_member_is_removed_like_a_dead_one_and_blockers_are_named() ->
 def test_a_due_snapshot_gives_its_reason_and_needs_a_machine_that_can_take_it() -> None:
     (due,) = plan_snapshot(seen(snapshot_at=NOW - EVERY), EVERY).steps
     assert due == TakeSnapshot(
-        THREE, "there is none younger than 1:00:00", overdue=False, wait_for_result=True
+        THREE, "there is none younger than 1 h", overdue=False, wait_for_result=True
     )
     for blind in (
         seen(snapshot_at=None, queried_instance=None),

@@ -132,8 +132,8 @@ def test_a_dead_letter_that_cannot_be_returned_does_not_stop_the_others() -> Non
     world.before = fails
     done, left = redrive(FakeDeadLetters(world, "dead_letters"), outside_of(world).queues, now=NOW)
     assert [one.letter.id for one in done] == ["3"]
-    assert [(one.letter.id, (one.rejection or "")[:16]) for one in left] == [
-        ("1", "the message is n"),
+    assert [(one.letter.id, (one.rejection or "")[:24]) for one in left] == [
+        ("1", "the message is not JSON "),
         ("2", "it could not be put back"),
     ]
     assert [one.id for one in world.dead_letters] == ["1", "2"]

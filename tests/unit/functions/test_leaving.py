@@ -336,7 +336,7 @@ def test_the_reason_says_why_a_pod_is_not_evicted() -> None:
 
 def test_at_the_deadline_remaining_pods_are_reported_and_the_hook_completes() -> None:
     seen = held_for(HOUR, WEB, DB)
-    said = "2 pods (default/web-0, default/db-0) are not gone yet, 1:00:00 after the drain began: "
+    said = "2 pods (default/web-0, default/db-0) are not gone yet, 1 h after the drain began: "
     evict, release, hook, request = plan_of(seen, IN_ORDER)
     assert isinstance(evict, EvictPods)
     assert (set(evict.pods), evict.retry_after) == ({WEB, DB}, None), (
@@ -368,7 +368,7 @@ def test_a_drained_machine_is_released_with_the_reason_that_no_pod_is_left() -> 
 
 def test_the_last_alert_of_a_drain_names_the_pods_that_stayed() -> None:
     said = one(AlertDrainTimedOut, held_for(HOUR, WEB), DELETES).reason
-    assert said == "1 pod (default/web-0) is not gone yet, 1:00:00 after the drain began"
+    assert said == "1 pod (default/web-0) is not gone yet, 1 h after the drain began"
     assert DeleteRemainingPods not in kinds(held_for(HOUR, pod("job", finished=True)), DELETES)
 
 
@@ -405,7 +405,7 @@ def test_pods_of_a_silent_kubelet_are_evicted_without_waiting_for_them() -> None
     evict, release, hook, request = plan_of(unheard(180, WEB, DB), IN_ORDER)
     assert evict == EvictPods(ONE, (WEB, DB), "Auto Scaling: Terminating:Wait", None)
     said = (
-        "its kubelet has been silent for 0:03:00, and 2 pods (default/web-0, default/db-0) are "
+        "its kubelet has been silent for 3 min, and 2 pods (default/web-0, default/db-0) are "
         "not gone"
     )
     assert release == AlertDrainTimedOut(ONE, said, in_lifecycle_hook=True)
@@ -436,7 +436,7 @@ def test_a_silent_machine_without_a_lifecycle_hook_is_checked_again() -> None:
     evict, request = plan_of(unheard(180, WEB, fleet=GOING))
     assert isinstance(evict, EvictPods)
     assert isinstance(request, Requeue)
-    assert (request.after, "silent for 0:03:00" in request.reason) == (SLOW_REQUEUE, True)
+    assert (request.after, "silent for 3 min" in request.reason) == (SLOW_REQUEUE, True)
 
 
 def test_at_the_deadline_a_silent_machine_is_released_like_any_other() -> None:

@@ -1053,11 +1053,11 @@ def test_a_hook_is_changed_only_while_it_waits_and_abandoned_only_for_a_failed_l
         ),
         (
             "never joined",
-            ("it has its token, but has not asked for its certificate, 0:08:10 after its launch"),
+            "it has its token, but has not asked for its certificate, 8 min 10 s after its launch",
         ),
         (
             "the third in a row that never joined",
-            "3 launches in a row: it has its token, but has not asked",
+            f"3 launches in a row failed, most recently {ONE}: it has its token, but has not asked",
         ),
     ],
 )

@@ -97,7 +97,7 @@ def test_a_case_that_is_open_for_an_hour_is_reported_once_with_what_it_waits_for
     sweep_for(world, 10)
     ((subject, text),) = world.alerts_in_words
     assert subject == f"Machines of {WORKERS} {what}"
-    assert text.startswith(f"{ONE}\nReason: {waits_for}. Regrow checks them every minute.")
+    assert f":\n{ONE}\nReason: {waits_for}. Regrow checks them every minute." in text
 
 
 def test_a_dead_machine_that_was_replaced_is_reported_if_its_cleanup_is_unfinished() -> None:
@@ -143,7 +143,7 @@ def test_a_machine_that_ec2_cannot_end_is_reported_after_an_hour(
     world = ending(silent_min * MINUTE, drained_min * MINUTE, state)
     sweep_for(world, 1)
     texts = [
-        text for subject, text in world.alerts_in_words if "have not ended for an hour" in subject
+        text for subject, text in world.alerts_in_words if "shutting down for an hour" in subject
     ]
     assert len(texts) == (command is not None)
     assert all(f"aws ec2 {command} --force --instance-ids {ONE}\n" in text for text in texts)
@@ -188,7 +188,7 @@ def test_hundreds_of_machines_that_wait_for_one_group_cause_one_alert() -> None:
     world.now += timedelta(hours=1)
     sweep_for(world, 3)
     ((_, text),) = world.alerts_in_words
-    assert text.startswith(f"{ONE}\n{TWO}\n")
+    assert text.startswith(f"These machines are dead and not replaced:\n{ONE}\n{TWO}\n")
     assert "\nand 130 more\n" in text
 
 
@@ -207,7 +207,7 @@ def test_a_machine_in_service_that_never_had_a_node_is_reported_but_not_touched(
     sweep_for(world, 3)
     ((subject, text),) = world.alerts_in_words
     assert subject == f"Machines of {WORKERS} are in service, but never joined the cluster"
-    assert text.startswith(f"{machine(9)}\n")
+    assert text.splitlines()[1] == machine(9)
     assert world.effects == []
 
 

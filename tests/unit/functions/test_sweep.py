@@ -650,7 +650,7 @@ def test_an_open_circuit_breaker_is_stored_counted_and_reported_once_an_hour() -
     ((alert, text),) = world.alerts
     assert alert == "repair-paused"
     assert (
-        "2 of 5 machines of drill-worker are unavailable, and Regrow repairs at most 1 at once"
+        "2 of 5 machines of drill-worker are unavailable, which is more than the limit of 1"
     ) in text
     assert (
         "repairs continue when fewer machines are unavailable, at 12:04:00Z at the earliest" in text
@@ -658,8 +658,8 @@ def test_an_open_circuit_breaker_is_stored_counted_and_reported_once_an_hour() -
     assert [what for what, _ in world.told].count("count brake") == 60
     ((_, entry),) = [written for written in world.history if "brakes" in written[1]]
     assert entry["brakes"] == {
-        f"group {WORKERS}": "2 of 5 machines of drill-worker are unavailable, and Regrow repairs "
-        "at most 1 at once"
+        f"group {WORKERS}": "2 of 5 machines of drill-worker are unavailable, which is more than "
+        "the limit of 1"
     }
     assert world.breakers[f"group {WORKERS}"].until == world.now + OPEN_FOR
     assert {request.instance for request in world.passes} == {LINE}
@@ -719,7 +719,7 @@ def test_reported_node_conditions_cause_one_alert_a_day_for_each_kind_and_no_cha
     told = [subject for subject, _ in world.alerts_in_words]
     both = ["DiskPressure is reported by 2 Nodes", "KernelDeadlock is reported by 1 Node"]
     assert told == both * 2
-    assert world.alerts[0][1].startswith(f"{ONE} since 2026-11-21T11:55:00Z: why\n{TWO} since")
+    assert f":\n{ONE} since 2026-11-21T11:55:00Z: why\n{TWO} since" in world.alerts[0][1]
     assert (world.passes, world.effects) == ([], [])
 
 

@@ -211,8 +211,8 @@ def test_without_repair_steps_the_operator_is_notified_that_nothing_was_tried() 
     none = fleet(group(member(ONE), member(TWO), tags={REPAIR_SILENT_TAG: "none"}))
     (told,) = planned(remembered(doubt(500), 500, fleet=none))
     said = (
-        f"{assess(silent(500)).problem}. Tried: nothing. Regrow does nothing more: no repair step "
-        f"is left, or none is configured.\nTo replace it, run: regrow replace {ONE}"
+        f"{assess(silent(500)).problem}. Repairs tried: none. Regrow stops here, because no "
+        f"repair step is left, or none is configured.\nTo replace it, run: regrow replace {ONE}"
     )
     assert told == AlertUnrepairable(ONE, said)
 
@@ -244,7 +244,7 @@ def test_after_the_last_repair_step_the_operator_is_notified_of_all_attempts() -
     tags = fleet(group(member(ONE), member(TWO), tags={REPAIR_SILENT_TAG: "restart=60"}))
     (told,) = planned(remembered(doubt(500, (RepairAction.RESTART, 320)), 500, fleet=tags))
     assert isinstance(told, AlertUnrepairable)
-    assert "Tried: restart. Regrow does nothing more: no repair step is left" in told.reason
+    assert "tried: restart. Regrow stops here, because no repair step is left" in told.reason
 
 
 @pytest.mark.parametrize("tag", [REPAIR_SILENT_TAG, SILENT_AFTER_TAG])
@@ -254,7 +254,7 @@ def test_an_unreadable_tag_stops_repairs_and_the_operator_is_notified(tag: str) 
         assert kinds(remembered(doubt(seconds), seconds, fleet=tags)) == []
     (told,) = planned(remembered(doubt(3600), 3600, fleet=tags))
     assert isinstance(told, AlertUnrepairable)
-    assert f"the tag {tag} is 'soon'; it must be" in told.reason
+    assert f"tag {tag} has the invalid value 'soon'; it must be" in told.reason
 
 
 def test_attempts_are_remembered_for_ten_minutes_after_a_machine_recovers() -> None:

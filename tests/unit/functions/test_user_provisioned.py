@@ -95,7 +95,7 @@ def test_when_its_invitation_ends_a_machine_is_given_up_but_keeps_running() -> N
     assert give_up == AlertLaunchFailed(
         ONE,
         STANDALONE,
-        ("it has its token, but has not asked for its certificate, 1:00:00 after its launch"),
+        ("it has its token, but has not asked for its certificate, 1 h after its launch"),
     )
     in_time = replace(late, invitation=INVITATION)
     assert not any(

@@ -239,7 +239,7 @@ def test_a_group_replaces_an_interrupted_instance_only_after_its_end(
 
 def test_on_demand_instances_cannot_be_interrupted(aws: Aws, cluster: Cluster) -> None:
     instances: Sequence[str] = [spot(aws), aws.run()]
-    with pytest.raises(WorldError, match=f"no Spot instances: {instances[1]}"):
+    with pytest.raises(WorldError, match=f"not Spot instances: {instances[1]}"):
         announcing.interrupt(cluster, instances)
     assert not aws.events_of(WARNING)
 

@@ -118,7 +118,7 @@ def test_an_unknown_condition_key_is_never_ignored() -> None:
 
 
 def test_a_limit_that_is_not_a_number_is_reported() -> None:
-    with pytest.raises(UnknownAccessError, match="no number"):
+    with pytest.raises(UnknownAccessError, match="not a number"):
         owned("NumericLessThan", "two", "1")
 
 

@@ -125,7 +125,7 @@ def test_a_deny_with_a_variable_without_a_value_does_not_apply_as_in_aws() -> No
 @pytest.mark.parametrize(
     ("statement", "why"),
     [
-        (said(Principal="*"), "no element"),
+        (said(Principal="*"), "cannot have the elements"),
         (said(Condition={"StringIs": {"aws:userid": "a"}}), "condition operator 'StringIs'"),
         (said(Condition={"StringEquals": {"aws:SourceIp": "a"}}), "condition key 'aws:SourceIp'"),
         (said(NotAction="ssm:*"), "either Action or NotAction"),

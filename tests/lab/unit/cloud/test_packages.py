@@ -49,5 +49,5 @@ def test_a_package_from_an_earlier_process_is_unpacked_again(tmp_path: Path) -> 
 
 def test_a_package_that_is_not_a_zip_file_is_refused(tmp_path: Path) -> None:
     digest = base64.b64encode(hashlib.sha256(b"text").digest()).decode()
-    with pytest.raises(PackageRefusedError, match="no zip"):
+    with pytest.raises(PackageRefusedError, match="not a zip"):
         Packages(tmp_path).unpacked("fn", b"text", digest)

@@ -73,8 +73,8 @@ def test_a_drain_before_a_reboot_does_not_claim_that_the_instance_ends() -> None
 
 
 def test_the_alert_about_a_failed_snapshot_says_why_the_snapshot_is_needed() -> None:
-    text = alert_texts.snapshot_failed("no answer", "there is none younger than 1:00:00", "b").text
-    assert "because there is none younger than 1:00:00" in text
+    text = alert_texts.snapshot_failed("no answer", "there is none younger than 1 h", "b").text
+    assert "because there is none younger than 1 h" in text
 
 
 def test_a_refused_load_balancer_names_the_tag_that_the_target_group_needs() -> None:

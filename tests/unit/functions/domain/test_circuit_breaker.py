@@ -94,7 +94,7 @@ def test_a_breaker_shows_its_numbers_and_until_when_it_stays_open_at_least() -> 
         pool(3, 2), USUAL, NOW
     )
     rest = pool(100, 0, "others", "b", first=5000)
-    held = "2 of 7 machines of w are unavailable, and Regrow repairs at most 1 at once"
+    held = "2 of 7 machines of w are unavailable, which is more than the limit of 1"
     assert find_open_breakers(pool(7, 2) + rest, USUAL, NOW) == (
         CircuitBreaker("group w", held, until),
     )

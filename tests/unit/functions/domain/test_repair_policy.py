@@ -237,12 +237,12 @@ def test_an_unreadable_tag_stops_repairs_and_is_reported_with_its_valid_values(
     found = repair_policy_of(group(tags={tag: text}), USUAL)
     assert (found.impaired, found.silent) == ((), ())
     (wrong,) = found.errors
-    assert wrong.startswith(f"the tag {tag} is {text!r}; it must be ")
+    assert wrong.startswith(f"the group's tag {tag} has the invalid value {text!r}; it must be ")
 
 
 def test_all_invalid_tags_are_reported_at_once() -> None:
     found = repair_policy_of(group(tags=dict.fromkeys(TAGS, "?")), USUAL)
-    assert [text.split()[2] for text in found.errors] == list(TAGS)
+    assert [text.split()[3] for text in found.errors] == list(TAGS)
 
 
 @pytest.mark.parametrize("of", [group(), group(tags={"Name": "w", "regrow:cluster": "drill"})])
