@@ -158,8 +158,8 @@ def if_allowed(say: Say) -> Iterator[None]:
 def refuse_living_machines(cluster: str, ec2: Any) -> None:
     """Refuse to create a cluster whose name already has machines.
 
-    Every instance with the cluster's tag counts, even a stopped instance. The DeploymentError names
-    up to three of them.
+    An instance with the cluster's tag counts even if it is stopped, but not once its termination
+    has begun. The DeploymentError names up to three instances.
     """
     of_cluster = [
         {"Name": "tag:regrow:cluster", "Values": [cluster]},
