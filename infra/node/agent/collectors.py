@@ -34,7 +34,7 @@ from .metrics import Gauge, Reading
 from .timeouts import Checks
 
 WITHIN_S = 10.0
-"""The time limit for one reading of all sources, and for each connection that a source opens."""
+"""The time limit for one reading of all sources, and for connections to etcd and the API server."""
 DISKS = ("/", "/var/lib/containerd", "/var/lib/kubelet", "/var/lib/etcd", "/var/log")
 """The directories whose file systems are measured. Several may be on the same disk."""
 KUBERNETES = Path("/etc/kubernetes")
