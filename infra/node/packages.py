@@ -1,6 +1,6 @@
 """The packages that a machine needs, with their names in Debian and Ubuntu.
 
-`rpm` has those of Amazon Linux. `requirements` says what a requirement is. This module also has the
+`rpm` has those of Amazon Linux. `requirements` says what a requirement is. This module also has
 other requirements that prepare.py can correct on any system. These are files, enabled services,
 etcd's tools, container images and Regrow's own programs.
 """
