@@ -589,7 +589,7 @@ class ApprovalRun:
 
     @cached_property
     def _records(self) -> tuple[InstanceRecord, ...]:
-        """The records of all machines that were ever healthy."""
+        """The records of all machines that were healthy once, without archived records."""
         return self._ports.table.records()
 
     @cached_property
