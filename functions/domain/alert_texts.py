@@ -55,6 +55,7 @@ def sentence(text: str) -> str:
     """Return the text with what must stand between it and the next sentence.
 
     This is a full stop, but a new line after a command. A full stop would be copied with it.
+    A question keeps its question mark.
     """
     if _COMMAND_AT_END.search(text):
         return f"{text}\n"
