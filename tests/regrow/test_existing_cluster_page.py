@@ -67,6 +67,8 @@ def test_the_session_runs_as_it_is_shown(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(PAGE.parents[1]))
     commands = list(session())
     assert [command for command, _ in commands][:2] == ["regrow status", "regrow install"]
+    assert "dry run" in run("regrow install --write files --dry-run", tmp_path)
+    assert not (tmp_path / "files").exists()
     for command, shown in commands:
         if command == "regrow history":
             assert in_world(sys.executable, "-c", KILL).returncode == 0

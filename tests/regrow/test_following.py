@@ -184,3 +184,10 @@ def test_the_folder_of_an_html_page_is_created_before_anything_is_changed(
     result = run(command, ONE, "--yes", "--html", str(tmp_path / "taken" / "case.html"))
     assert result.exit_code == 2, result.output
     assert len(functions.requests) == asked
+
+
+def test_the_page_of_an_open_case_that_waits_for_nothing_says_that_it_is_open(functions, tmp_path):
+    functions.answers[:] = [report({**OPENED, "then": None})]
+    file = tmp_path / "case.html"
+    assert run("history", ONE, "--html", str(file)).exit_code == 0
+    assert "The case is not closed." in file.read_text()

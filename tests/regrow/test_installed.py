@@ -534,3 +534,10 @@ def test_since_leaves_out_what_ended_earlier_but_not_what_still_lasts(functions)
 
     functions.answers[:] = [answer_json(report | {"history": [{"at": old}]})]
     assert f"nothing about {ONE} in the last 2h" in run("history", ONE, "--since", "2h").stdout
+
+
+def test_etcd_says_why_the_time_of_the_last_snapshot_is_unknown(functions):
+    seen = handle({"do": "explain"}, desk_of(a_cluster(control_planes=3)), SETTINGS, now=NOW)
+    seen["control_plane"]["snapshot_at"] = {"reason": "DynamoDB does not answer"}
+    functions.answers[:] = [answer_json(seen)]
+    assert "last snapshot: unknown (DynamoDB does not answer)" in run("etcd").output

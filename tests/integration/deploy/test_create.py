@@ -236,6 +236,22 @@ def test_a_removal_keeps_the_snapshots_and_does_not_touch_a_cluster_with_a_simil
     )
 
 
+def test_a_removal_keeps_the_hooks_of_a_cluster_with_the_same_words_in_its_name(world):
+    site = world.site
+    for name in ("workers-a", "a-workers"):
+        make_stacks(described(site, name, workers={"worker": {}}), site.session, lambda _: None)
+    autoscaling = site.client("autoscaling")
+
+    def hooks_of_the_other():
+        found = autoscaling.describe_lifecycle_hooks(AutoScalingGroupName="regrow-a-workers-worker")
+        return {hook["LifecycleHookName"] for hook in found["LifecycleHooks"]}
+
+    assert "regrow-launch" in hooks_of_the_other()
+    remove("workers-a", session=site.session, build=site.build / "workers-a", progress=Told())
+    assert set(stacks(site, "workers-a")) == {"snapshots"}
+    assert "regrow-launch" in hooks_of_the_other()
+
+
 @pytest.mark.parametrize(
     ("networks", "said"),
     [

@@ -174,6 +174,7 @@ def test_a_drill_of_anything_but_a_worker_in_service_is_refused(victim: str) -> 
         ({"do": "reboot"}, "'do' is 'reboot'"),
         ({"do": ["drill"]}, "'do' is"),
         ({"do": "drill", "dry-run": True}, "drill knows dry_run, machine, not 'dry-run'"),
+        ({"do": "put-back", "all": True}, "put-back knows only do, not 'all'"),
         ({"do": "drill", "dry_run": "no"}, "'dry_run' is 'no'; it must be true or false"),
         ({"do": "drill", "machine": "worker-1"}, "'worker-1' is not an instance id"),
         ({"do": "explain", "machine": None}, "None is not an instance id"),

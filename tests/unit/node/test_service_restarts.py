@@ -159,3 +159,9 @@ def test_the_program_prints_one_json_object_from_any_folder() -> None:
     )
     assert done.returncode == 1
     assert "no such action" in json.loads(done.stdout)["error"]
+
+
+@pytest.mark.parametrize("content", ["", "null", "[1]", "[[1]]"])
+def test_a_damaged_log_counts_as_empty(tmp_path, content):
+    (tmp_path / "restarts.json").write_text(content)
+    assert RestartLog(tmp_path / "restarts.json").read() == ()

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from botocore.exceptions import ClientError
 
-from lab.cloud.balancing.probes import probe
+from lab.cloud.balancing.probes import FAILED, probe
 from lab.cloud.balancing.targets import HealthCheck
 from tests.lab.cloud.balancing.conftest import Balancing
 from tests.lab.cloud.balancing.servers import (
@@ -424,3 +424,13 @@ def test_a_cancelled_health_check_ends_at_any_moment(turns: int) -> None:
 
     assert asyncio.run(called_off())
     server.end()
+
+
+def test_an_http_check_fails_if_the_target_does_not_speak_http():
+    server = NamingServer("127.77.1.1", PORT, "garbage\r\n")
+    check = HealthCheck(
+        "HTTP", None, "/", "200", interval_s=1.0, timeout_s=60.0, healthy_after=2, unhealthy_after=2
+    )
+    failure = asyncio.run(probe(check, "127.77.1.1", PORT))
+    server.end()
+    assert failure == FAILED

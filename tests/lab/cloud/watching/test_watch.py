@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import json
+from datetime import UTC, datetime
+
+from moto.cloudwatch.models import cloudwatch_backends
 
 from functions.events.parse import read_event
+from lab.cloud.extension import ACCOUNT, REGION
 from lab.cloud.watching.evaluator import Watch
 from tests.lab.cloud.functions.local_aws import eventually
 from tests.lab.cloud.watching.watched import Watched
@@ -75,3 +79,25 @@ def test_an_alarm_that_cannot_be_evaluated_does_not_stop_the_others(watched: Wat
     cloudwatch.delete_alarms(AlarmNames=list(operators))
     states = {alarm["AlarmName"]: alarm["StateValue"] for alarm in alarms}
     assert states == {"a-band": "INSUFFICIENT_DATA", "b-plain": "ALARM"}
+
+
+def test_the_previous_state_of_an_alarm_keeps_its_own_time(watched):
+    cloudwatch = watched.client("cloudwatch")
+    cloudwatch.put_metric_alarm(
+        AlarmName="changes",
+        Namespace="Own",
+        MetricName="Beats",
+        Statistic="Sum",
+        Period=60,
+        EvaluationPeriods=1,
+        Threshold=1,
+        ComparisonOperator="LessThanThreshold",
+        TreatMissingData="breaching",
+    )
+    alarm = cloudwatch_backends[ACCOUNT][REGION].alarms["changes"]
+    alarm.state_updated_timestamp = datetime(2026, 1, 1, tzinfo=UTC)
+    Watch(watched.events.append).evaluate(watched.now)
+    cloudwatch.delete_alarms(AlarmNames=["changes"])
+    details = [event["detail"] for event in watched.events]
+    (change,) = [detail for detail in details if detail.get("alarmName") == "changes"]
+    assert change["previousState"]["timestamp"] == "2026-01-01T00:00:00.000+0000"

@@ -8,6 +8,7 @@ import pytest
 
 from functions.domain import alert_texts
 from functions.domain.alerts import AlertMessage
+from functions.domain.requests import ALL_CONTROL_PLANES
 from tests.unit.functions.builders import NOW, ONE, WORKERS
 
 COMMAND = "aws autoscaling resume-processes --auto-scaling-group-name drill-worker"
@@ -85,3 +86,13 @@ def test_a_refused_load_balancer_names_the_tag_that_the_target_group_needs() -> 
 def test_suspended_launches_can_be_resumed_with_the_last_line() -> None:
     message = alert_texts.launches_suspended(WORKERS, "3 failed", NOW, timedelta(hours=1))
     assert message.text.splitlines()[-1].endswith(f"--auto-scaling-group-name {WORKERS}")
+
+
+def test_a_question_gets_no_full_stop() -> None:
+    assert alert_texts.sentence("wrong region or account?") == "wrong region or account? "
+
+
+def test_a_postponed_removal_of_an_etcd_member_does_not_call_the_control_plane_dead() -> None:
+    message = alert_texts.action_postponed(ALL_CONTROL_PLANES, "", "dead", "a", "b", "c", None)
+    assert message.subject == "etcd: action postponed"
+    assert "dead" not in message.text
