@@ -171,7 +171,8 @@ def refuse_living_machines(cluster: str, ec2: Any) -> None:
         for reservation in page["Reservations"]:
             instances += [instance["InstanceId"] for instance in reservation["Instances"]]
     if instances:
-        examples = ", ".join(sorted(instances)[:3])
+        first_instances = sorted(instances)[:3]
+        examples = ", ".join(first_instances)
         raise DeploymentError(
             f"a cluster {cluster} already exists, with {examples}. "
             "`regrow deploy` updates its functions. A new cluster needs another name"
@@ -258,7 +259,11 @@ def _stack_of(description: ClusterSpec, part: str, formation: Any) -> dict[str, 
 
 
 def standing(stack_name: str, formation: Any) -> dict[str, Any] | None:
-    """Return the stack, or None. A stack that a failed creation has left counts as missing."""
+    """Return the stack, or None. A stack that a failed creation has left counts as missing.
+
+    Such a stack has a state of `EMPTY_SHELL`. It was never complete, so `ensure_stack` deletes it
+    and starts over.
+    """
     stack = describe(formation, stack_name)
     if not stack or stack["StackStatus"] in EMPTY_SHELL:
         return None
@@ -322,8 +327,11 @@ def _refuse_unfit_version(image_id: str, image: Image, *, controls: bool) -> Non
     """Raise DeploymentError if the image has no tag with its version of Kubernetes.
 
     If `controls` is set, also refuse a version that is older than OLDEST_CONTROL_PLANE.
+
+    The tag is `regrow:kubernetes-version`, with a value such as v1.36.3.
     """
-    tags = {tag["Key"]: tag["Value"] for tag in image.get("Tags", ())}
+    image_tags = image.get("Tags", ())
+    tags = {tag["Key"]: tag["Value"] for tag in image_tags}
     version = tags.get(VERSION_TAG)
     if version is None:
         raise DeploymentError(
@@ -412,7 +420,8 @@ def vpc_of(subnets: Sequence[str], ec2: Any) -> dict[str, str]:
         )
     answer = ec2.describe_vpcs(VpcIds=list(vpcs))
     (vpc,) = answer["Vpcs"]
-    _refuse_unfit_block(IPv4Network(vpc["CidrBlock"]), described)
+    first_block = IPv4Network(vpc["CidrBlock"])
+    _refuse_unfit_block(first_block, described)
     return {"VpcId": vpc["VpcId"], "VpcCidr": vpc["CidrBlock"]}
 
 
@@ -420,6 +429,8 @@ def _refuse_unfit_block(block: IPv4Network, subnets: Sequence[Mapping[str, Any]]
     """Raise DeploymentError if the block overlaps the network for Services, or lacks a subnet.
 
     `block` is the first CIDR block of the VPC. `subnets` are entries of DescribeSubnets.
+
+    The network for Services is kubeadm's default, 10.96.0.0/12.
     """
     if block.overlaps(SERVICES):
         raise DeploymentError(

@@ -88,6 +88,9 @@ def groups_without_roles(cluster: str, ssm: Any) -> set[str]:
 
     Functions use tokens after a certificate has leaked. The leaked certificate must not get their
     rights. The kubeconfig of each function, in Parameter Store, shows what the function uses.
+
+    `FUNCTION_GROUPS` has the group of each identity, such as `regrow:minters` for `mint`. An
+    identity without a kubeconfig is left out.
     """
     group_by_parameter = {}
     for identity, group in FUNCTION_GROUPS.items():

@@ -288,7 +288,8 @@ class _Reader:
         sizes = []
         for name in ("Minimum", "DesiredCount", "Maximum"):
             default = declared[name]["Default"]
-            sizes.append(int(group.get(name, default)))
+            size = group.get(name, default)
+            sizes.append(int(size))
         least, wanted, most = sizes
         if not least <= wanted <= most:
             self.wrong.append(
@@ -318,7 +319,11 @@ class _Reader:
             )
 
     def hooks(self, description: ClusterSpec) -> None:
-        """Check that Regrow's deadlines end before the lifecycle hooks of the groups."""
+        """Check that Regrow's deadlines end before the lifecycle hooks of the groups.
+
+        `too_long` has the rules: the join deadline must fit into each launch hook, and the drain
+        deadline into each terminate hook. It also refuses a heartbeat timeout below two minutes.
+        """
         settings, _ = Settings.of_choices(description.settings)
         hooks = _hooks("control_planes", description.cluster, CLUSTER)
         for name, given in description.workers.items():
@@ -379,7 +384,11 @@ class _Reader:
         return secret
 
     def limits(self, given: object) -> tuple[Limit, ...]:
-        """Return all limits with the changes of the table `limits`, or none if it is invalid."""
+        """Return all limits with the changes of the table `limits`, or none if it is invalid.
+
+        `limits_with` reads the table. It may change a limit's bound and minutes, or remove the
+        limit with `false`. It cannot add a limit.
+        """
         try:
             return limits_with(given)
         except DeploymentError as error:

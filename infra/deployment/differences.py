@@ -85,11 +85,14 @@ def _stacks(
 
     If the network does not exist yet, a placeholder stands for the ids of its subnets. The
     remediator's stack comes last, with only the parameters for the receivers of alerts.
+
+    `stacks_in` gives the stacks in between: the snapshots, the cluster and each group of workers.
     """
     subnets = description.subnets
     if not subnets:
         yield network_stack(description, checked)
-        network = standing(f"regrow-{description.name}-network", cloudformation)
+        network_stack_name = f"regrow-{description.name}-network"
+        network = standing(network_stack_name, cloudformation)
         network_outputs = outputs(network or {})
         subnet_ids = network_outputs.get("SubnetIds", _OF_NEW_NETWORK)
         subnets = (subnet_ids,)

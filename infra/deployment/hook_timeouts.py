@@ -85,7 +85,8 @@ def too_long(settings: Settings, hooks: Iterable[Hook]) -> list[str]:
         if deadline + SLACK > hook.longest_wait:
             deadline_s = deadline.total_seconds()
             longest_wait_s = hook.longest_wait.total_seconds()
-            longest_deadline_s = (hook.longest_wait - SLACK).total_seconds()
+            longest_deadline = hook.longest_wait - SLACK
+            longest_deadline_s = longest_deadline.total_seconds()
             messages.append(
                 f"{name} is {deadline_s:.0f}, but hook {hook.name} of {hook.group} "
                 f"lives {longest_wait_s:.0f} s ({MOST_HEARTBEATS} heartbeats of "
@@ -96,8 +97,12 @@ def too_long(settings: Settings, hooks: Iterable[Hook]) -> list[str]:
 
 
 def hooks_of(cluster: str, autoscaling: Any) -> tuple[Hook, ...]:
-    """Read Regrow's hooks of all groups that have the cluster's tag."""
-    of_cluster = [{"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster]}]
+    """Read Regrow's hooks of all groups that have the cluster's tag.
+
+    A hook is Regrow's if its name begins with `OWN_HOOK_PREFIX`. Other hooks are left out.
+    """
+    tag_filter = f"tag:{CLUSTER_TAG}"
+    of_cluster = [{"Name": tag_filter, "Values": [cluster]}]
     paginator = autoscaling.get_paginator("describe_auto_scaling_groups")
     pages = paginator.paginate(Filters=of_cluster)
     groups: list[str] = []

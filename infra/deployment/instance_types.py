@@ -17,6 +17,8 @@ def refuse_unfit_types(image: Mapping[str, Any], instance_types: Sequence[str], 
     """Raise DeploymentError for types that this region does not have, or that cannot run the image.
 
     Auto Scaling would try to launch such machines again and again, while the group's stack waits.
+
+    `image` is an entry of DescribeImages. The error names only the first type that does not fit.
     """
     try:
         described = _describe_types(ec2, InstanceTypes=list(instance_types))

@@ -18,6 +18,8 @@ def ended_runtime(version: tuple[int, ...], today: date) -> str | None:
 
     `version` is a pair such as (3, 12). A version that is newer than all in ENDS counts as
     supported. An older version that ENDS does not list counts as ended.
+
+    `reject_ended_runtime` in infra/deploy.py raises this message as a DeploymentError.
     """
     supported = []
     for known, ends in ENDS.items():
@@ -29,5 +31,6 @@ def ended_runtime(version: tuple[int, ...], today: date) -> str | None:
     problem = f"Lambda no longer creates functions with python{python}"
     if not supported:
         return f"{problem}: use a newer Python"
-    oldest = ".".join(map(str, min(supported)))
+    oldest_version = min(supported)
+    oldest = ".".join(map(str, oldest_version))
     return f"{problem}: run this with Python {oldest} or newer"

@@ -273,12 +273,16 @@ def first_failure(cloudformation: Any, name: str, *, of_rollback: bool = False) 
 
     With `of_rollback`, return what stopped the rollback. If no resource has failed, return the
     reason for which the rollback began. AWS lists the latest events first.
+
+    The text has the form `NAME (TYPE): REASON`, with the resource's logical name. If the events
+    give no reason, the text says so.
     """
     starting_states: tuple[str, ...] = IN_PROGRESS
     if of_rollback:
         starting_states += ROLLING_BACK
     events = cloudformation.describe_stack_events(StackName=name)["StackEvents"]
-    oldest_first = reversed(latest_change(events, starting_states))
+    newest_first = latest_change(events, starting_states)
+    oldest_first = reversed(newest_first)
     with_reason = [event for event in oldest_first if event.get("ResourceStatusReason")]
     for ending in ("_FAILED", "ROLLBACK_IN_PROGRESS"):
         for event in with_reason:

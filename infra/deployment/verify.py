@@ -54,6 +54,9 @@ def verify(project: Project, package: Package, session: Any) -> list[Deployed]:
     Every function must be active, be configured as wanted and run exactly this package. Otherwise a
     DeploymentError names what is wrong. chalice's record says which resources to check. If a
     recorded resource is gone, the ClientError of AWS passes through.
+
+    `package` is the build that should be running. The result has the order of FUNCTIONS. Each
+    function may take up to WAIT_S to become active.
     """
     functions = session.client("lambda")
     events = session.client("events")
@@ -226,7 +229,11 @@ def _mapping(functions: Any, resource: _Record) -> str:
 
 
 def _event_rule(events: Any, cluster: str) -> None:
-    """Check that the event rule is enabled, because Regrow receives no events without it."""
+    """Check that the event rule is enabled, because Regrow receives no events without it.
+
+    The rule `regrow-CLUSTER-events` belongs to the remediator's stack, so chalice has no record of
+    it. Raises DeploymentError if the rule is missing or disabled.
+    """
     name = f"regrow-{cluster}-events"
     try:
         rule = events.describe_rule(Name=name)

@@ -31,7 +31,8 @@ def refuse_closed_subnets(subnets: Sequence[str], vpc: str, ec2: Any) -> None:
     closed = _without_way_out(subnets, vpc, ec2)
     if not closed:
         return
-    missing = CALLED_BY_FUNCTIONS - _endpoints(vpc, ec2)
+    with_endpoint = _endpoints(vpc, ec2)
+    missing = CALLED_BY_FUNCTIONS - with_endpoint
     if missing and not _is_of_another_account(vpc, ec2):
         subnet_ids = ", ".join(closed)
         services = ", ".join(sorted(missing))

@@ -146,18 +146,26 @@ def _queue(source: Any) -> Resources:
 
 
 def _schedule(source: Any, cluster: str) -> Resources:
-    """Return the rule that invokes a function on its schedule, and a setting against retries."""
+    """Return the rule that invokes a function on its schedule, and a setting against retries.
+
+    `source` is a scheduled event source of app.py. `SWEEP_IS_NOT_REPEATED` turns retries off,
+    because the next sweep starts within a minute and checks everything again.
+    """
     function = _logical(source.name)
     rule = f"{APP_NAME}-{cluster}-{source.name}-event"
     schedule = source.schedule_expression.to_string()
     once = {"FunctionName": {"Ref": function}, "Qualifier": "$LATEST", **SWEEP_IS_NOT_REPEATED}
-    rule_resources = _rule(f"{function}Schedule", rule, schedule, {source.name: None})
+    without_input = {source.name: None}
+    rule_resources = _rule(f"{function}Schedule", rule, schedule, without_input)
     no_retries = {"Type": "AWS::Lambda::EventInvokeConfig", "Properties": once}
     return {**rule_resources, f"{function}Once": no_retries}
 
 
 def _daily_calls(cluster: str) -> Resources:
-    """Return the rule that calls rarely used functions once a day, as `call_daily` makes it."""
+    """Return the rule that calls rarely used functions once a day, as `call_daily` makes it.
+
+    `HARMLESS` names these functions, each with a request that changes nothing.
+    """
     rule = f"{APP_NAME}-{cluster}-daily"
     return _rule("DailyCalls", rule, "rate(1 day)", HARMLESS)
 

@@ -15,7 +15,8 @@ MOST = 3
 
 def zones_of(subnets: Sequence[str], ec2: Any) -> tuple[str, ...]:
     """Return the zone of each subnet, in the same order."""
-    described = ec2.describe_subnets(SubnetIds=list(subnets))["Subnets"]
+    answer = ec2.describe_subnets(SubnetIds=list(subnets))
+    described = answer["Subnets"]
     zones = {subnet["SubnetId"]: subnet["AvailabilityZone"] for subnet in described}
     return tuple(zones[subnet] for subnet in subnets)
 

@@ -24,7 +24,8 @@ def with_limits(page: str) -> str:
 
     All text after that heading is replaced. Raises ValueError if the page does not have it.
     """
-    introduction = page[: page.index(HEADING)]
+    heading_position = page.index(HEADING)
+    introduction = page[:heading_position]
     tables = "\n".join(_tables())
     return introduction + HEADING + tables
 

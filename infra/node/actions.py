@@ -68,20 +68,32 @@ def on_this_machine() -> tuple[Machine, Api]:
 
 
 def snapshot(bucket: str, key: str) -> _Result:
-    """Store a verified snapshot of this machine's etcd member in S3."""
+    """Store a verified snapshot of this machine's etcd member in S3.
+
+    The result has `bucket`, `key` and the size as `bytes`. It also has the snapshot's `hash`, its
+    `revision` and its number of `keys`. Raises NodeError if the snapshot is damaged or empty.
+    """
     _, api = on_this_machine()
     snapshots = Snapshots(Etcd(), api)
     return snapshots.take(bucket, key)
 
 
 def upload_certificates(instance_arn: str) -> _Result:
-    """Let the joining control plane `instance_arn` fetch the cluster's authorities."""
+    """Let the joining control plane `instance_arn` fetch the cluster's authorities.
+
+    The result says when the upload expires, as `expires_at`. An earlier upload is deleted first,
+    also if it was for another instance.
+    """
     machine, api = on_this_machine()
     return Certificates().upload(machine, api, instance_arn)
 
 
 def forget_certificates(instance_arn: str) -> _Result:
-    """Delete what `upload_certificates` has left for this instance."""
+    """Delete what `upload_certificates` has left for this instance.
+
+    That is the key, the Secret with the certificates, and the token that owns the Secret. It is no
+    error if they are gone. In the result, `forgotten` says whether the Secret still existed.
+    """
     machine, api = on_this_machine()
     return Certificates().forget(machine, api, instance_arn)
 

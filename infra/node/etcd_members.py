@@ -473,4 +473,5 @@ def _hex(number: int) -> str:
 def _last_line(problem: NodeError) -> str:
     """Return the last line of an error, cut to its last `LONGEST_REASON` characters."""
     lines = str(problem).strip().splitlines()
-    return lines[-1][-LONGEST_REASON:]
+    last_line = lines[-1]
+    return last_line[-LONGEST_REASON:]

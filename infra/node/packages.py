@@ -52,6 +52,7 @@ def fetch(url: str) -> bytes:
 
 
 def _fetch_once(url: str) -> bytes:
+    """Download a file in one attempt. Raise NodeError with the URL if that fails."""
     try:
         # S310: the address comes from the operator or from Regrow itself.
         with urllib.request.urlopen(url, timeout=DOWNLOAD_S) as answer:  # noqa: S310
@@ -261,6 +262,7 @@ class Enabled:
         return f"{self.service} at each start"
 
     def problem(self) -> str | None:
+        """Return "is not enabled", or None. Every failure of systemctl counts as not enabled."""
         try:
             run(["systemctl", "is-enabled", self.service], timeout_s=COMMAND_S)
         except NodeError:
@@ -344,6 +346,7 @@ class Images:
         return f"{', '.join(missing)} not pulled"
 
     def fix_it(self) -> None:
+        """Let kubeadm pull all images of `kubernetes_version`, within `INSTALL_S`."""
         command = ["kubeadm", "config", "images", "pull"]
         version = ["--kubernetes-version", self.kubernetes_version]
         run([*command, *version], timeout_s=INSTALL_S)

@@ -139,7 +139,11 @@ class Finding:
 
 
 def packages(wanted: Versions, system: System) -> tuple[Requirement, ...]:
-    """Return the requirements for the packages: their sources, themselves and their services."""
+    """Return the requirements for the packages: their sources, themselves and their services.
+
+    On Amazon Linux the packages come from dnf, and on other systems from apt. The services of
+    containerd and the kubelet must be enabled on both.
+    """
     major_and_minor = wanted.kubernetes.split(".")[:2]
     minor = ".".join(major_and_minor)
     url = f"https://pkgs.k8s.io/core:/stable:/v{minor}"
@@ -210,6 +214,9 @@ def of_the_machine(image: Image) -> tuple[Requirement, ...]:
     """Return the requirements that are the same for all versions of Kubernetes.
 
     Kernel settings appear twice: for the running kernel, and in a file for later boots.
+
+    `OwnFiles` copies the folders `node` and `kubernetes` to /opt/regrow. Its source is the copy of
+    Regrow that contains this module.
     """
     module_lines = [f"{module}\n" for module in MODULES]
     modules = "".join(module_lines)
@@ -235,11 +242,13 @@ def decided_by(kubeadm: Kubeadm, wanted: Versions, system: System) -> tuple[Requ
     """
     etcd_image = kubeadm.image("etcd")
     etcd_tag = etcd_image.rpartition(":")[2]
-    etcd_version = etcd_tag.partition("-")[0].lstrip("v")
+    without_revision = etcd_tag.partition("-")[0]
+    etcd_version = without_revision.lstrip("v")
+    sandbox_image = kubeadm.image("pause")
     return (
         File(
             Path("/etc/containerd/config.toml"),
-            CONTAINERD.format(sandbox=kubeadm.image("pause")),
+            CONTAINERD.format(sandbox=sandbox_image),
             then=("systemctl", "restart", "containerd"),
         ),
         File(
@@ -409,7 +418,8 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     options.kubernetes = given_version.lstrip("v")
     if not re.fullmatch(r"\d+\.\d+(\.\d+)?", options.kubernetes):
         parser.error("--kubernetes takes a version such as 1.36.3")
-    version_numbers = tuple(map(int, options.kubernetes.split(".")))
+    version_parts = options.kubernetes.split(".")
+    version_numbers = tuple(map(int, version_parts))
     if version_numbers[:2] < OLDEST:
         oldest = ".".join(map(str, OLDEST))
         parser.error(f"--kubernetes is {options.kubernetes}; Regrow needs {oldest} or newer")

@@ -53,9 +53,8 @@ def sign(
     names = ";".join(sorted_names)
     header_lines = [f"{name}:{signed[name].strip()}" for name in sorted_names]
     query_string = ""
-    canonical_request = "\n".join(
-        [method, path, query_string, *header_lines, "", names, body_sha256]
-    )
+    request_lines = [method, path, query_string, *header_lines, "", names, body_sha256]
+    canonical_request = "\n".join(request_lines)
     digest = hashlib.sha256(canonical_request.encode()).hexdigest()
     text_to_sign = "\n".join([ALGORITHM, timestamp, scope, digest])
     signature = _signature(credentials, scope, text_to_sign)

@@ -101,6 +101,9 @@ class Agent:
         """Probe the services, and restart one that hangs.
 
         Raises NodeError if the restart fails.
+
+        `next_restart` chooses at most one service. It chooses none within `SETTLES_WITHIN_S` of any
+        earlier restart.
         """
         histories = self.probe()
         restarts = self.ledger.read()
@@ -122,6 +125,9 @@ class Agent:
         """Return the current values by metric name, from the readings that were already taken.
 
         Rates cover the last `over_s` seconds. The result is empty before the first reading.
+
+        A value is missing if it could not be read, or if it needs a second reading. Only etcd's
+        leader changes always cover an hour, whatever `over_s` is.
         """
         return metrics.metric_values(tuple(self.readings), over_s)
 
@@ -146,6 +152,8 @@ class Agent:
 
         A new message alone is no change. If the API call fails, NodeError is raised, and the next
         report tries again.
+
+        A condition that another program reports on the Node is left as it is.
         """
         now_s = self.clock()
         histories = tuple(self.courses.values())

@@ -51,7 +51,8 @@ def _seconds(timestamp: bytes) -> float:
     """Convert an NTP timestamp, which counts from 1900, to seconds since 1970."""
     seconds, fraction = struct.unpack(">II", timestamp)
     whole_seconds = seconds - _SINCE_1900_S
-    return float(whole_seconds + fraction / 2**32)
+    fraction_s = fraction / 2**32
+    return float(whole_seconds + fraction_s)
 
 
 def offset_by_http(url: str, within_s: float = WITHIN_S) -> float:

@@ -78,6 +78,9 @@ def read(
 
     If a source fails or takes longer than `within_s`, its values are missing. The reading then has
     the reason in `unread`, under the name of the source.
+
+    Pass the same `checks` for every reading, because it remembers which sources are still running.
+    A source that hangs is then not started again, and occupies only one thread.
     """
     total = Sample()
     unread = {}
@@ -119,6 +122,8 @@ def processor(file: Path = Path("/proc/stat")) -> Sample:
 
     The counter `cpu` has all ticks. `cpu_busy` leaves out idle time and the time of waiting for
     I/O.
+
+    `metrics` computes `CpuUsedPercent` from the growth of both counters.
     """
     lines = file.read_text().split("\n", 1)
     # The first line has the sums for all processors.
@@ -176,6 +181,8 @@ def network(file: Path = Path("/proc/net/dev")) -> Sample:
     """Return the number of faulty packets, received and sent, of all links.
 
     The links of pods come and go, but they have no such errors.
+
+    The counter is `network_errors`. `metrics` turns it into `NetworkErrorsPerMinute`.
     """
     errors = 0.0
     # The first two lines are headings.
@@ -247,7 +254,8 @@ def _validities(kubernetes: Path, kubelet: Path) -> dict[str, _Validity]:
     """
     validities = {}
     kubelet_files = kubelet.glob("*-current.pem")
-    control_plane_files = (kubernetes / "pki").glob("**/*.crt")
+    control_plane_pki = kubernetes / "pki"
+    control_plane_files = control_plane_pki.glob("**/*.crt")
     kubeconfigs = kubernetes.glob("*.conf")
     for file in (*kubelet_files, *control_plane_files, *kubeconfigs):
         with suppress(OSError, ValueError, LookupError, StopIteration):
@@ -268,7 +276,8 @@ def left_percent(begin: datetime, end: datetime, now: datetime) -> float:
     negative if the certificate has expired.
     """
     lifetime = min(end - begin, _A_YEAR)
-    return 100 * ((end - now) / lifetime)
+    remaining = end - now
+    return 100 * (remaining / lifetime)
 
 
 def _pem_in(kubeconfig: str, field: re.Pattern[str]) -> str:
@@ -367,6 +376,9 @@ def api_server(endpoint: str) -> Sample:
 
     A request has failed if its status is 5xx. All values are running totals from the API server's
     metrics page.
+
+    `metrics` turns the counters into `ApiServerErrorsPercent`, and the histogram into
+    `ApiServerP99Ms`.
     """
     requests = "apiserver_request_total"
     durations = "apiserver_request_duration_seconds_bucket"
@@ -426,6 +438,9 @@ def etcd(port: int = 2381) -> Sample:
     """Return etcd's size in percent of its quota, its leader changes and its fsync times.
 
     They come from etcd's metrics page. kubeadm lets etcd serve this page only on this machine.
+
+    The size is a gauge. `metrics` turns the running totals of the other two into
+    `EtcdLeaderChangesPerHour` and `EtcdFsyncP99Ms`.
     """
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=WITHIN_S)
     size = "etcd_mvcc_db_total_size_in_bytes"
@@ -484,5 +499,6 @@ def samples(lines: Iterable[str], wanted: Collection[str]) -> Iterator[_MetricLi
             _, _, value_and_time = line.rpartition("}")
         else:
             _, _, value_and_time = line.partition(" ")
-        value = float(value_and_time.split()[0])
+        value_text = value_and_time.split()[0]
+        value = float(value_text)
         yield name, labels, value

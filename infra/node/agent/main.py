@@ -134,7 +134,11 @@ def periodic_tasks(machine: Machine, api: Api, agent: Agent) -> tuple[PeriodicTa
 
 
 def renew_identities(machine: Machine, api: Api) -> None:
-    """Renew the identities of Regrow's functions. Only control planes can do this."""
+    """Renew the identities of Regrow's functions. Only control planes can do this.
+
+    Only identities that are due are renewed, and each renewal is logged. If one identity fails, the
+    others are still renewed, and NodeError is raised afterwards.
+    """
     now = datetime.now(timezone.utc)
     for renewal in renew_if_due(machine, api, now=now):
         log(renewal)
@@ -278,7 +282,10 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def print_once(machine: Machine, agent: Agent, output: str) -> None:
-    """Measure the machine, and print the result in the format that `output` names."""
+    """Measure the machine, and print the result in the format that `output` names.
+
+    `output` is `prometheus`, `json` or `table`. The Prometheus format has no limits or verdicts.
+    """
     values = current_values(agent)
     if output == "prometheus":
         print(page(machine, agent), end="")

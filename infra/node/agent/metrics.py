@@ -78,6 +78,9 @@ def limits(control_plane: bool, file: Path = LIMITS_FILE) -> tuple[Limit, ...]:
     """Return the limits for this machine.
 
     A control plane has its own limits in addition to those of all machines.
+
+    Of each entry in the file, only the bound and `for_minutes` are read. The sections for the
+    cluster and for the remediator are skipped.
     """
     scopes = (MACHINE, CONTROL_PLANE) if control_plane else (MACHINE,)
     sections = json.loads(file.read_text())

@@ -57,7 +57,8 @@ def server(address: tuple[str, int], page: Callable[[], str]) -> ThreadingHTTPSe
             body = page().encode()
             self.send_response(200)
             self.send_header("Content-Type", CONTENT_TYPE)
-            self.send_header("Content-Length", str(len(body)))
+            body_bytes = len(body)
+            self.send_header("Content-Length", str(body_bytes))
             self.end_headers()
             self.wfile.write(body)
 
