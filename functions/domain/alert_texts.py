@@ -79,8 +79,9 @@ def named(texts: Sequence[str]) -> str:
 def cleanup_started(instance: InstanceId, group: str, reason: str) -> AlertMessage:
     """Return the alert that Regrow has begun to clean up after a dead machine."""
     text = (
-        f"{instance} is dead ({reason}). Regrow moves its pods and volumes to other Nodes. If the "
-        f"instance is terminated, Regrow also deletes its Node. {_NOTHING_TO_DO}"
+        f"{instance} is dead ({reason}). Regrow moves its pods and volumes to other Nodes. It "
+        "deletes the Node of a terminated instance, and keeps that of a stopped one. "
+        f"{_NOTHING_TO_DO}"
     )
     about = AlertAttributes(AlertKind.STARTED, instance, group)
     key = f"cleanup-started#{instance}"
@@ -119,11 +120,11 @@ def certificate_in_use(instance: InstanceId, node_name: str) -> AlertMessage:
     """Return the critical alert for a Node that was created again after its instance had ended."""
     subject = f"{instance} is terminated, but its certificate is in use"
     text = (
-        f"Someone created the Node of {instance} again after the instance had ended. This needs "
-        "the private key of its kubelet. Regrow deletes the Node each time, but Kubernetes cannot "
-        "revoke the certificate. Let only your machines reach port 6443 of the API server. If you "
-        f"have enabled an audit log, search it for system:node:{node_name} to find the source "
-        "address."
+        f"The kubelet's private key of {instance} may have been stolen. Someone used it to create "
+        "the Node again after the instance had ended. Regrow deletes the Node each time, but "
+        "Kubernetes cannot revoke the certificate. Let only your machines reach port 6443 of the "
+        f"API server. If you have enabled an audit log, search it for system:node:{node_name} to "
+        "find the source address."
     )
     key = f"certificate-in-use#{instance}"
     return AlertMessage(key, subject, text, DAY, CRITICAL)
@@ -283,8 +284,8 @@ def drain_timed_out(instance: InstanceId, reason: str, *, in_lifecycle_hook: boo
     if in_lifecycle_hook:
         consequence = (
             "Regrow completes the lifecycle hook, so Auto Scaling terminates the instance and "
-            "these pods with it. If a disruption budget has held them, check that budget. If they "
-            "need more time, raise Regrow's setting REGROW_DRAIN_DEADLINE_S."
+            "these pods with it. Check that the pods start elsewhere. To give future drains "
+            "more time, raise Regrow's setting REGROW_DRAIN_DEADLINE_S."
         )
     else:
         consequence = (
@@ -487,8 +488,8 @@ def launch_failed(
     else:
         consequence = "The instance is in no group and keeps running. "
     text = (
-        f"{instance} did not join: {sentence(reason)}{consequence}Look for the cause in its boot "
-        f"log:\n\n{boot_log}"
+        f"{instance} did not join: {sentence(reason)}{consequence}Its boot log may show the "
+        f"cause:\n\n{boot_log}"
     )
     about = AlertAttributes(AlertKind.FAILED, instance, group)
     subject = f"{instance} did not join the cluster"
@@ -619,7 +620,7 @@ def snapshot_failed(error: str, reason: str, bucket: str) -> AlertMessage:
     """Return the alert for a failed snapshot. `reason` says why it is needed."""
     text = (
         f"A snapshot of etcd has failed: {sentence(error)}It was due because {reason}. Regrow "
-        "continues its other work without the snapshot, and tries again by itself. Check the free "
+        "tries again by itself, but removes etcd members also without a snapshot. Check the free "
         "disk space and the SSM agent of the control planes, and their access to the "
         f"bucket {bucket}.\nWhat you can do: regrow runbook etcd"
     )

@@ -152,8 +152,8 @@ def assess(facts: Facts, queue: Role = Role.WORKER, mode: Mode = Mode.HEAL) -> V
         return Verdict(VerdictKind.UNDECIDED, reason, group, member, is_control_plane=True)
     if Role.WORKER in roles and queue is Role.CONTROL_PLANE:
         reason = (
-            f"it is a worker by {_sources_of(Role.WORKER, facts, group)}, "
-            f"but a control plane by {_sources_of(Role.CONTROL_PLANE, facts, group)}"
+            f"some sources say worker ({_sources_of(Role.WORKER, facts, group)}), "
+            f"but others say control plane ({_sources_of(Role.CONTROL_PLANE, facts, group)})"
         )
         return Verdict(VerdictKind.UNDECIDED, reason, group, member, has_conflicting_data=True)
     if queue not in roles:
@@ -186,7 +186,9 @@ def _assess_absent(facts: Facts, group: Group | None, member: GroupInstance | No
     in_standby = member is not None and member.out_of_rotation and not member.waits_in_any_hook
     only_node = member is None and facts.record is None and isinstance(facts.node, Node)
     is_standby_without_node = in_standby and isinstance(facts.node, Absent)
-    reason = f"EC2 does not know the instance, but that proves no death, because {missing_proof}"
+    reason = (
+        f"EC2 does not know the instance. Regrow does not call it dead, because {missing_proof}"
+    )
     return Verdict(
         VerdictKind.UNDECIDED,
         reason,
@@ -416,7 +418,7 @@ def _role_claims(facts: Facts, group: Group | None) -> Iterator[tuple[str, Role]
 def _sources_of(role: Role, facts: Facts, group: Group | None) -> str:
     """Name the sources that give the machine this role, each one once."""
     sources = (source for source, claimed in _role_claims(facts, group) if claimed is role)
-    return " and ".join(dict.fromkeys(sources))
+    return ", ".join(dict.fromkeys(sources))
 
 
 def find_conflict(facts: Facts) -> str | None:
@@ -489,7 +491,7 @@ def _missing_proof(facts: Facts, member: GroupInstance | None) -> str | None:
     if member and not (member.waits_in_any_hook or member.terminating):
         return f"Auto Scaling lists it as {member.lifecycle_state}"
     if isinstance(facts.fleet, ManagedGroups) and not facts.fleet.ec2_knows_others:
-        return "it knows no machine of this cluster: wrong region or account?"
+        return "EC2 finds none of this cluster's instances: wrong region or account?"
     if not known_at:
         return "Regrow has no record of it"
     record_age = facts.observed_at - min(known_at)

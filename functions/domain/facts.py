@@ -130,7 +130,7 @@ class Pause:
     def __str__(self) -> str:
         by_source = f" by its {self.source}" if self.source else ""
         if self.until == UNTIL_CORRECTED:
-            return f"{self.subject} is paused, because its {self.source} is invalid: {self.reason}"
+            return f"{self.subject} is paused by its invalid {self.source}: {self.reason}"
         until = f"{self.until:%Y-%m-%d %H:%M:%SZ}"
         return f"{self.subject} is paused{by_source} until {until}: {self.reason}"
 

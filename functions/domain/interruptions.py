@@ -166,9 +166,7 @@ def early_drain_blocker(facts: Facts) -> str | None:
     If EC2 stops the machine, its pods have to leave in any case. So one other worker is enough.
     """
     comes_back = facts.notice is None or facts.notice.runs_on
-    return _too_few_schedulable(
-        facts, "would accept pods during its maintenance", needs_half=comes_back
-    )
+    return _too_few_schedulable(facts, "could take its pods", needs_half=comes_back)
 
 
 def _too_few_schedulable(facts: Facts, condition: str, *, needs_half: bool = True) -> str | None:

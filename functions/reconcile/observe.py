@@ -291,9 +291,9 @@ def _own_node(facts: Facts, ports: Ports) -> Node | Absent | Unknown:
             and other.role is not Role.CONTROL_PLANE
         ):
             return Unknown(
-                f"{other.id} has the address of Node {node.name}, and might be using that Node "
-                f"now. If {other.id} has joined, check its clock, because Regrow recognises the "
-                "Node's machine by the times of its updates"
+                f"Node {node.name} belonged to {facts.instance_id}, but {other.id} has its address "
+                "now. Regrow leaves the Node alone until it knows which of them uses it. If "
+                f"{other.id} has joined, check its clock, because a wrong clock hides its updates"
             )
     return node
 

@@ -94,7 +94,7 @@ def judge_requests(results: RequestResults) -> tuple[Finding, ...]:
     seen_denials = pending or f"all {count}"
     return (
         Finding(
-            f"it could ask in {AT_LEAST} ways and more",
+            f"the API server accepted at least {AT_LEAST} requests",
             count >= AT_LEAST,
             f"{count} taken by the API server, {refused_count} refused by it",
         ),

@@ -187,7 +187,7 @@ def test_the_folder_of_an_html_page_is_created_before_anything_is_changed(
 
 
 def test_the_page_of_an_open_case_that_waits_for_nothing_says_that_it_is_open(functions, tmp_path):
-    functions.answers[:] = [report({**OPENED, "then": None})]
+    functions.answers[:] = [report(("00:10", "OpenCase", ""))]
     file = tmp_path / "case.html"
     assert run("history", ONE, "--html", str(file)).exit_code == 0
     assert "The case is not closed." in file.read_text()

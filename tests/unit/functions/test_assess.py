@@ -512,9 +512,9 @@ def test_a_machine_with_contradicting_roles_is_not_touched_in_the_control_plane_
         True,
         False,
     )
-    as_worker, as_control_plane = verdict.reason.split(", but a control plane by ")
+    as_worker, as_control_plane = verdict.reason.split(", but others say control plane (")
     assert as_control_plane.startswith(ROLE_SOURCES[name])
-    assert as_worker.startswith("it is a worker by its")
+    assert as_worker.startswith("some sources say worker (its")
     assert ROLE_SOURCES[name] not in as_worker
     assert isinstance(fleet_seen := OF_THE_LINE[name].fleet, ManagedGroups)
     assert (verdict.group, verdict.member) == fleet_seen.find_member(ONE)

@@ -119,7 +119,7 @@ def test_an_invalid_pause_tag_pauses_until_it_is_corrected(text: str, why: str) 
         assert found.until == UNTIL_CORRECTED
         assert found.applies_to((ONE, WORKERS), NOW + timedelta(days=365))
         assert why in str(found)
-        assert "is paused, because its tag regrow:pause-until is invalid" in str(found)
+        assert "is paused by its invalid tag regrow:pause-until" in str(found)
 
 
 @pytest.mark.parametrize(("text", "why"), NOT_UNDERSTOOD.items())

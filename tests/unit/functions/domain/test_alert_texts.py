@@ -58,7 +58,7 @@ def test_a_step_that_keeps_failing_is_named_in_words() -> None:
 
 def test_a_cleanup_alert_promises_to_delete_only_the_node_of_a_terminated_instance() -> None:
     text = alert_texts.cleanup_started(ONE, WORKERS, "EC2: stopped").text
-    assert "If the instance is terminated, Regrow also deletes its Node" in text
+    assert "deletes the Node of a terminated instance, and keeps that of a stopped one" in text
 
 
 def test_a_stolen_certificate_is_searched_for_under_the_name_of_the_node() -> None:
