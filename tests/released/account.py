@@ -1,4 +1,4 @@
-"""An AWS account in this process, with one cluster and the functions of the checkout that runs."""
+"""An in-process AWS account with one cluster and the functions of the current checkout."""
 
 from __future__ import annotations
 
@@ -20,14 +20,15 @@ from tests.released.placeholders import moved
 
 CLUSTER = "drill"
 REGION = "us-east-1"
-ANSWERED = SimpleNamespace(status_code=200)  # what boto3 asks of an HTTP response
+# boto3 needs only this attribute of an HTTP response.
+ANSWERED = SimpleNamespace(status_code=200)
 PROGRAMS: dict[str, Json] = {
     "restart-kubelet": {"restarted": "kubelet"},
     "restart-runtime": {"restarted": "containerd"},
     "upload-certificates": {"expires_at": "2036-01-01T00:00:00+00:00"},
     "forget-certificates": {"forgotten": True},
 }
-"""What the programs on the machines answer, by what they are asked to do."""
+"""The answers of the programs on the machines, by action."""
 ANSWERS_OF_AWS: dict[str, Json] = {
     "sqs.SendMessage": {},
     "sqs.SendMessageBatch": {"Successful": []},
@@ -35,7 +36,7 @@ ANSWERS_OF_AWS: dict[str, Json] = {
     "auto-scaling.RecordLifecycleActionHeartbeat": {},
     "auto-scaling.CompleteLifecycleAction": {},
 }
-"""Answers to calls that moto does not support, or that take it long."""
+"""Answers to calls that moto does not support or answers slowly."""
 
 
 class Account:
@@ -62,7 +63,7 @@ class Account:
         return json.loads(json.dumps(getattr(self.app, function)(payload, None)))
 
     def ask(self, request: Json) -> Any:
-        """Invoke the drill function; an error is shown as Lambda shows it."""
+        """Invoke the drill function. Return an error in the form that Lambda gives it."""
         try:
             return self.invoke("drill", request)
         except Exception as error:
@@ -99,7 +100,7 @@ class Account:
         return machines
 
     def launch_alone(self) -> str:
-        """Launch a worker that no group has; return its id."""
+        """Launch a worker outside any group, and return its id."""
         tags = [{"Key": key, "Value": value} for key, value in tags_of("worker").items()]
         launched = self.clients["ec2"].run_instances(
             ImageId=self.image,
@@ -153,14 +154,14 @@ class Account:
             self.api.put(f"/api/v1/namespaces/kube-system/pods/{component}-{machine}", pod)
 
     def send(self, queue: str, body: str) -> None:
-        """Put a message on a queue, as SQS moves it to the dead letters."""
+        """Put a message on a queue, as SQS does when it moves a message to a dead-letter queue."""
         url = self.clients["sqs"].get_queue_url(QueueName=f"regrow-{CLUSTER}-{queue}")["QueueUrl"]
         ordered = {"MessageGroupId": "any", "MessageDeduplicationId": str(uuid4())}
         options = ordered if queue.endswith(".fifo") else {}
         self.clients["sqs"].send_message(QueueUrl=url, MessageBody=body, **options)
 
     def reconcile(self, machine: str, notice: Json | None = None) -> None:
-        """Let the remediator receive a message about one machine, with what AWS announces."""
+        """Send the remediator a reconcile request for one machine, with an optional AWS notice."""
         announced = {"notice": json.dumps(notice)} if notice else {}
         body = json.dumps({"machine": machine, "reason": "recorded", **announced})
         self.invoke(
@@ -168,12 +169,12 @@ class Account:
         )
 
     def follow(self, name: str) -> list[Json]:
-        """Send a sample event to the inbox; return the messages that intake sends on."""
+        """Send a sample event to the inbox. Return the messages that intake forwards."""
         event = sample(name)
         return self.take_in(event if "Records" in event else inbox_event(json.dumps(event)))
 
     def take_in(self, event: Json) -> list[Json]:
-        """Invoke intake; return the messages that it sends on."""
+        """Invoke intake, and return the messages that it forwards."""
         calls_before = len(self.calls)
         self.invoke("intake", event)
         sent: list[Json] = []
@@ -202,7 +203,7 @@ class Account:
         self.clients["dynamodb"].put_item(TableName=f"regrow-{CLUSTER}", Item=item)
 
     def hold(self, machine: str, state: str) -> None:
-        """Have a lifecycle hook hold a worker in this state, because moto does not."""
+        """Put a worker into this state of a lifecycle hook, because moto does not do so itself."""
         from moto.autoscaling.models import autoscaling_backends
 
         self.clients["autoscaling"].put_lifecycle_hook(
@@ -215,13 +216,13 @@ class Account:
         held.lifecycle_state = state
 
     def make_older(self, partition: str, minutes: int) -> None:
-        """Let time pass for the items of a partition."""
+        """Move the times in the items of a partition into the past."""
         for item in self.items(partition):
             key = {name: item[name] for name in ("pk", "sk")}
             self.put_item(moved(item, timedelta(minutes=-minutes)) | key)
 
     def _create_stack(self, url: str) -> None:
-        """Create what the functions' settings name, as the stacks do."""
+        """Create the resources that the functions' settings name, as the stacks do."""
         self.api.put("/api/v1/namespaces/kube-system/configmaps/regrow-figures", {})
         network = self.clients["ec2"].describe_vpcs()["Vpcs"][0]["VpcId"]
         target_group = self.clients["elbv2"].create_target_group(
@@ -264,7 +265,7 @@ class Account:
         )
 
     def _listen(self) -> None:
-        """Note what the functions change; answer for Lambda and for the machines."""
+        """Record the changes that the functions request. Answer for Lambda and for the machines."""
         import boto3
 
         boto3.setup_default_session(region_name=REGION)
@@ -335,14 +336,14 @@ def tags_of(role: str) -> dict[str, str]:
 
 
 def moto_instance(machine: str) -> Any:
-    """Return moto's own object, since no call of AWS changes when an instance was launched."""
+    """Return moto's own object for an instance, because no AWS call changes the launch time."""
     from moto.ec2.models import ec2_backends
 
     return ec2_backends["123456789012"][REGION].get_instance(machine)
 
 
 def refuse(request: Any, **_: Any) -> Any:
-    """Answer a request that moto leaves unanswered, so that none leaves this process."""
+    """Answer a request that moto leaves unanswered, so that no request leaves this process."""
     from botocore.awsrequest import AWSResponse
     from moto.core.botocore_stubber import MockRawResponse
 
@@ -350,7 +351,7 @@ def refuse(request: Any, **_: Any) -> Any:
 
 
 def load_app() -> Any:
-    """Load app.py as a cold start does; Lambda calls the functions by their names in it."""
+    """Load app.py as a cold start does. Lambda calls the functions by their names in that file."""
     spec = importlib.util.spec_from_file_location("app", Path("app.py").resolve())
     assert spec
     assert spec.loader
@@ -361,7 +362,7 @@ def load_app() -> Any:
 
 @contextmanager
 def account() -> Iterator[Account]:
-    """Yield an account in this process; the environment is afterwards as it was before."""
+    """Yield an in-process account, and restore the environment afterwards."""
     from moto import mock_aws
 
     before = dict(os.environ)
@@ -370,7 +371,8 @@ def account() -> Iterator[Account]:
     os.environ.update(
         AWS_ACCESS_KEY_ID="testing", AWS_SECRET_ACCESS_KEY="testing", AWS_DEFAULT_REGION=REGION
     )
-    os.environ["MOTO_EC2_LOAD_DEFAULT_AMIS"] = "false"  # they take seconds
+    # Loading moto's default images takes seconds.
+    os.environ["MOTO_EC2_LOAD_DEFAULT_AMIS"] = "false"
     try:
         with mock_aws(), served(api := KubernetesApi()) as url:
             yield Account(api, url)
@@ -380,7 +382,7 @@ def account() -> Iterator[Account]:
 
 
 def inbox_event(body: str) -> Json:
-    """Return how Lambda hands one message of the inbox to intake."""
+    """Return the event with which Lambda delivers one message of the inbox to intake."""
     (record,) = sample("inbox-event")["Records"]
     return {"Records": [record | {"body": body}]}
 

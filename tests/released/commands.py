@@ -36,7 +36,7 @@ ACTION = re.compile(r"^  ([a-z-]+(?: [A-Z_]+)*)", re.MULTILINE)
 
 
 def commands() -> dict[str, Any]:
-    """Return what each command takes, by how its user calls it."""
+    """Return the options and parameters of each command, keyed by what its user types."""
     found: dict[str, Any] = {}
     for module in WITH_OPTIONS:
         found |= dict(options_of(f"python -m {module}", []))
@@ -75,8 +75,9 @@ def help_of(command: str, words: list[str]) -> str:
 
 
 def read_help(text: str) -> dict[str, Any]:
-    """Return options, choices and actions; a text by argparse has them in its first paragraph."""
-    if text.startswith("{"):  # services.py has no help, and names its actions in an error
+    """Return the options, choices and actions. argparse lists them in the first paragraph."""
+    # services.py has no help text. It names its actions in an error.
+    if text.startswith("{"):
         return {"actions": re.findall("restart-[a-z]+", text)}
     if "usage: etcd.py" in text:
         return {"actions": ACTION.findall(text)}
@@ -109,7 +110,7 @@ def read_makefile(text: str) -> dict[str, Any]:
 
 
 def parameters_of(module: str, name: str) -> dict[str, str]:
-    """Return the parameters of a function, each with its default or `required`."""
+    """Return the parameters of a function, each marked as `required` or `optional`."""
     signature = inspect.signature(getattr(importlib.import_module(module), name))
     return {
         parameter.name: "required" if parameter.default is parameter.empty else "optional"
@@ -118,6 +119,8 @@ def parameters_of(module: str, name: str) -> dict[str, str]:
 
 
 if __name__ == "__main__":
-    sys.path.append("infra")  # on machines, infra/node is the package `node`
-    warnings.simplefilter("ignore", RuntimeWarning)  # runpy's, of modules that are imported already
+    # On machines, infra/node is the package `node`.
+    sys.path.append("infra")
+    # runpy warns about modules that are already imported.
+    warnings.simplefilter("ignore", RuntimeWarning)
     print(json.dumps(commands()))

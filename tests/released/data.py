@@ -1,6 +1,6 @@
-"""What the functions leave behind: items, messages, marks on Nodes, alerts and metrics.
+"""Record the data that the functions write: items, messages, marks on Nodes, alerts and metrics.
 
-`python -m tests.released.data FILE` prints what the functions make of the stored items in FILE.
+`python -m tests.released.data FILE` prints how the functions interpret the stored items in FILE.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ LEAVES_NOTHING = re.compile("Delete|ChangeMessage")
 def written() -> Json:
     """Return every field that the functions wrote in the story, with its values.
 
-    Each is a text such as `phase = cleaning`, under the kind of thing that it belongs to.
+    Each field is a text such as `phase = cleaning`. The texts are grouped by the kind of object.
     """
     found: defaultdict[str, set[str]] = defaultdict(set)
     for kind, content in (*items(), *requests(), *changes(), *metrics()):
@@ -40,7 +40,7 @@ def written() -> Json:
 
 @cache
 def stored() -> Json:
-    """Return what lies in the table and in the queues in the middle of the story."""
+    """Return the contents of the table and the queues in the middle of the story."""
     bodies = {}
     for _, call, parameters in story().calls:
         if call == "SendMessage":
@@ -50,7 +50,7 @@ def stored() -> Json:
 
 
 def understood(before: Json) -> Json:
-    """Return what the functions make of stored items and messages, with their times as stored."""
+    """Return how the functions interpret stored items and messages, with their times as stored."""
     age = datetime.now(UTC) - datetime.fromisoformat(before["at"])
     since = timedelta(seconds=round(age.total_seconds()))
     later = moved(before, since)
@@ -72,19 +72,20 @@ def understood(before: Json) -> Json:
 
 
 def items() -> Iterator[tuple[str, Json]]:
-    """Yield each item of the table, also those that are gone by now."""
+    """Yield each item of the table, including deleted items."""
     writes = [parameters for _, _, parameters in story().calls]
     writes += [write.get("Put", {}) for call in writes for write in call.get("TransactItems", ())]
     for item in [*story().items, *(write["Item"] for write in writes if "Item" in write)]:
         content = {name: next(iter(value.values())) for name, value in item.items()}
         partition, key = content["pk"].partition("#")[0], content["sk"]
-        if partition == "said":  # its keys may change: people are then alerted once more
+        # The keys of this partition may change. The operator then only gets an alert once more.
+        if partition == "said":
             del content["sk"]
         yield f"table: {partition}{f' {key}' if partition == 'control-plane' else ''}", content
 
 
 def requests() -> Iterator[tuple[str, Json]]:
-    """Yield what was sent to the other services of AWS."""
+    """Yield the requests to AWS services other than DynamoDB."""
     for service, call, parameters in story().calls:
         if service != "dynamodb" and not LEAVES_NOTHING.match(call):
             tags = {tag["Key"]: tag["Value"] for tag in parameters.get("Tags", ())}
@@ -92,7 +93,7 @@ def requests() -> Iterator[tuple[str, Json]]:
 
 
 def changes() -> Iterator[tuple[str, Any]]:
-    """Yield what was written into Kubernetes."""
+    """Yield the write requests to Kubernetes."""
     for method, path, body in story().changes:
         yield f"Kubernetes: {method} {path}", body
 
@@ -108,13 +109,13 @@ def metrics() -> Iterator[tuple[str, Json]]:
 
 
 def plain(value: Any) -> Any:
-    """Return a value with JSON texts read, and placeholders for all that differs each time."""
+    """Return a value with its JSON texts parsed, and placeholders for parts that vary by run."""
     text = MACHINE.sub("<machine>", json.dumps(read_texts(value)))
     return stable(json.loads(text), {})
 
 
 def read_texts(value: Any) -> Any:
-    """Replace each text that holds a JSON object or a number by that, at any depth."""
+    """Parse each text that contains a JSON object or a number, at any depth."""
     if isinstance(value, dict):
         return {name: read_texts(content) for name, content in value.items()}
     if isinstance(value, list):
@@ -125,7 +126,7 @@ def read_texts(value: Any) -> Any:
 
 
 def fields(value: Any, path: str = "") -> Iterator[str]:
-    """Yield each value with the names that lead to it."""
+    """Yield each value together with its path of field names."""
     if isinstance(value, dict):
         for name, content in value.items():
             yield from fields(content, f"{path} > {name}" if path else name)
@@ -133,7 +134,8 @@ def fields(value: Any, path: str = "") -> Iterator[str]:
         for content in value:
             yield from fields(content, path)
     elif path.endswith("MessageDeduplicationId"):
-        return  # an id is used for five minutes
+        # A deduplication id matters for only five minutes.
+        return
     elif isinstance(value, (int, float)) and not isinstance(value, bool):
         yield f"{path} = <number>"
     else:

@@ -1,4 +1,4 @@
-"""Read what users copy, import or subscribe to: templates of stacks, and rights in the cluster."""
+"""Read the stack templates and cluster rights that users copy, import or subscribe to."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ Loader.add_multi_constructor("!", short_form)
 
 @cache
 def templates() -> Json:
-    """Return what each template promises, by its path, and what the stack of alarms does."""
+    """Return the interface of each template by path, and those of the alarms and functions."""
     found = {
         str(path): interface_of(yaml.load(path.read_text(), Loader))  # noqa: S506 - a safe one
         for path in sorted(Path("infra").glob("*/template.yaml"))
@@ -75,7 +75,7 @@ def interface_of(template: Json) -> Json:
 
 
 def functions() -> Json:
-    """Return what the names of functions, roles and logs are made of, and what invokes each."""
+    """Return the parts of the names of functions, roles and logs, and each function's trigger."""
     app = load_app().app
     queues = {source.name: getattr(source, "queue", "") for source in app.event_sources}
     return {
@@ -86,7 +86,7 @@ def functions() -> Json:
 
 
 def texts(value: Any) -> Any:
-    """Return a list as texts, because CloudFormation makes no difference."""
+    """Convert the items of a list to strings, because CloudFormation treats them as strings."""
     return [str(item) for item in value] if isinstance(value, list) else value
 
 
@@ -109,7 +109,7 @@ def names_in(properties: Json) -> Iterator[tuple[str, Any]]:
 
 
 def cluster_file() -> Json:
-    """Return the example of a cluster file with all its fields, and what is made of it."""
+    """Return the example cluster file with all its fields, and the stacks that result from it."""
     example = Path("infra", "cluster", "example.toml").read_text()
     text = re.sub("^# (?=[a-z_]+ = )", "", example, flags=re.MULTILINE)
     return {"text": text, "gives": stacks_of(text)}
@@ -130,7 +130,7 @@ def stacks_of(text: str) -> Json:
 
 
 def rights() -> Json:
-    """Return the objects of each manifest, who is bound to which role, and what a role allows."""
+    """Return the objects of each manifest, the subjects of each role, and each role's rights."""
     found: Json = {}
     for path in sorted(Path("infra", "kubernetes").rglob("*.yaml")):
         for thing in yaml.safe_load_all(path.read_text()):

@@ -127,5 +127,5 @@ def served(api: KubernetesApi) -> Iterator[str]:
 
 
 def moment(seconds: float = 0) -> str:
-    """Return the time so many seconds from now, as the API server writes it."""
+    """Return the time `seconds` from now, in the API server's format."""
     return f"{datetime.now(UTC) + timedelta(seconds=seconds):%Y-%m-%dT%H:%M:%SZ}"

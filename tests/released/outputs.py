@@ -38,12 +38,12 @@ REFUSED = (
     "infra/node/services.py no-such-action",
 )
 ANSWERED = {"infra.create": "create", "infra.deploy": "deploy"}
-"""What `--output json` prints is the answer of this function."""
+"""For each module, the function whose result `--output json` prints."""
 PROMETHEUS = ("infra.node.agent.prometheus", "infra.node.watching.exposition")
 LOCAL_STATUS = ("lab.worlds.status", "infra.local.worlds.status")
-"""Where these modules are, and where they were at 8a6e7b9."""
+"""The current names of these modules, and their names at 8a6e7b9."""
 PROMETHEUS_OWNERS = {"machine": "machine", "control-plane": "machine", "cluster": "cluster"}
-"""The agent writes what a control plane measures as values of its machine."""
+"""The agent reports the measurements of a control plane as metrics of its machine."""
 
 
 def outputs() -> dict[str, Any]:
@@ -58,7 +58,7 @@ def outputs() -> dict[str, Any]:
 
 
 def exit_code(command: str) -> int:
-    """Run it without credentials and without a region."""
+    """Run a command without credentials and without a region, and return its exit code."""
     environment = {"PATH": os.environ["PATH"], "HOME": "/nonexistent", "PYTHONPATH": "."}
     words = [sys.executable, *command.split()]
     done = subprocess.run(words, env=environment, capture_output=True, check=False, timeout=120)
@@ -80,7 +80,7 @@ def fields_of(kind: Any) -> Any:
 
 
 def local_status() -> Any:
-    """Return what `status --output json` prints of a local cluster with one stopped machine."""
+    """Return the result of `status --output json` for a local cluster with one stopped machine."""
     with TemporaryDirectory() as folder:
         settings = Path(folder, "settings.json")
         settings.write_text(json.dumps({"delays": "aws", "address": "10.0.0.1", "role": "worker"}))

@@ -1,4 +1,4 @@
-"""Make what two checkouts did comparable, and recorded times usable later."""
+"""Make the recordings of two checkouts comparable, and shift recorded times for later use."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from datetime import datetime, timedelta
 from typing import Any
 
 ISO_MOMENT = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?\+00:00")
-SECONDS = range(1_700_000_000, 2_500_000_000)  # since the epoch: the years in which this runs
+# A number in this range is a Unix time from the years in which these tests run.
+SECONDS = range(1_700_000_000, 2_500_000_000)
 MOMENT = re.compile(
     r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?(?:\.\d+)?(?:Z|\+00:00)?"
     r"|\d\d:\d\d:\d\dZ|\d{8}T\d{4,6}|\d{4}/\d\d/\d\d/\d{6}"
@@ -48,7 +49,10 @@ TEXTS = frozenset(
         "wrong",
     }
 )
-"""Fields with sentences for people, whose wording may change. A single word is for programs."""
+"""Fields with sentences for people, whose wording may change.
+
+A single word in such a field is kept, because programs read it.
+"""
 
 
 def stable(value: Any, names: Mapping[str, str], field: str = "") -> Any:
@@ -83,7 +87,7 @@ def placeholder(value: Any) -> str:
 
 
 def moved(value: Any, by: timedelta) -> Any:
-    """Return plain data with every time in it moved."""
+    """Return plain data with every time in it shifted by `by`."""
     if isinstance(value, dict):
         return {name: moved(content, by) for name, content in value.items()}
     if isinstance(value, list):

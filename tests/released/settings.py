@@ -1,4 +1,4 @@
-"""What the settings are called, which values they take, and what holds without them."""
+"""Record the names of the settings, the values that they accept, and their defaults."""
 
 from __future__ import annotations
 
@@ -20,13 +20,16 @@ REQUIRED = {
     "REGROW_KUBECONFIG_PATH": "/regrow/drill/kubeconfig",
     "REGROW_SNAPSHOT_BUCKET": "regrow-drill-snapshots",
 }
-"""What `deploy` sets. A later version must need no more, since old deployments lack it."""
+"""The variables that `deploy` sets.
+
+A later version must not require others, because old deployments lack them.
+"""
 NUMBERS = (0, 1, 2, 5, 10, 30, 60, 100, 600, 1800, 3600, 7200, 86_400, 172_800, 604_800)
 LISTS = ("none", "replace", "restart=90 reboot=180 replace", "app=web,example.com/tier=front")
 
 
 def settings() -> Json:
-    """Return the documented settings, and what the functions make of each."""
+    """Return the documented settings, each with its default and the values that it accepts."""
     rows = list(documented())
     quoted = {word for _, _, text in rows for word in re.findall("`([^`]+)`", text)}
     values = sorted({*map(str, NUMBERS), *LISTS, *quoted, *(default for _, default, _ in rows)})
@@ -34,7 +37,7 @@ def settings() -> Json:
 
 
 def setting(name: str, default: str, values: Iterable[str]) -> Json:
-    """Return which of these values a setting takes, and whether the default holds without it."""
+    """Return which of these values a setting accepts, and whether its default is in effect."""
     return {
         "default": default,
         "default is in effect": takes(name, default) and read({name: default}) == read({}),
@@ -52,7 +55,7 @@ def documented() -> Iterator[tuple[str, str, str]]:
 
 
 def read(chosen: dict[str, str]) -> Any:
-    """Return the settings of a deployment that has chosen these."""
+    """Return the settings of a deployment that has set these variables."""
     from functions.settings import Settings
 
     return Settings.from_env(REQUIRED | chosen)

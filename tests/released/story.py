@@ -1,4 +1,4 @@
-"""What the functions answer and leave behind in the life of one cluster."""
+"""Play the life of one cluster, and record the functions' answers and the data that they write."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.released.placeholders import stable
 
 @dataclass
 class Story:
-    """What the functions answered, and what they left behind, in the life of one cluster."""
+    """The functions' answers and the data that they wrote during the life of one cluster."""
 
     answers: Json
     followed: Json
@@ -75,7 +75,7 @@ def story() -> Story:
 
 
 def ask_about_whole_cluster(aws: Account, worker: str, control_plane: str) -> Json:
-    """Return the answers to what an operator sends while nothing is wrong."""
+    """Return the answers to an operator's requests while the cluster is healthy."""
     found = {
         name: aws.ask(sample(name))
         for name in ("report", "pause", "explain-cluster", "resume", "drill-dry-run")
@@ -87,7 +87,7 @@ def ask_about_whole_cluster(aws: Account, worker: str, control_plane: str) -> Js
 
 
 def ask_about_broken_cluster(aws: Account, workers: list[str]) -> Json:
-    """Return the answers to what an operator sends while machines are dead, silent and joining."""
+    """Return the answers to an operator's requests while machines are dead, silent and joining."""
     found = {
         f"{name} of a broken cluster": aws.ask(sample(name))
         for name in ("report", "explain-cluster", "drill")
@@ -118,7 +118,7 @@ def lose_workers(aws: Account, *, dead: str, replaced: str, silent: str) -> None
 
 
 def give_up(aws: Account, machine: str) -> None:
-    """Let a worker that a launch hook holds be late, while nobody can be alerted."""
+    """Let a worker in a launch hook miss its join deadline, while every alert fails."""
     aws.delete_topic()
     moto_instance(machine).launch_time -= timedelta(hours=1)
     aws.hold(machine, "Pending:Wait")
@@ -169,7 +169,7 @@ def let_in(aws: Account, machine: str) -> Json:
 
 
 def certificate_request(machine: str) -> str:
-    """Return what a kubelet sends for its first certificate: PEM, in base64."""
+    """Return a kubelet's request for its first certificate, as base64-encoded PEM."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization
     from cryptography.hazmat.primitives.asymmetric import ec
@@ -178,7 +178,7 @@ def certificate_request(machine: str) -> str:
         x509.NameOID.ORGANIZATION_NAME: "system:nodes",
         x509.NameOID.COMMON_NAME: f"system:node:{machine}",
     }
-    # Go encodes the names so. The library has no public argument for it.
+    # Go encodes the names with this type. The library has no public argument for it.
     printable = x509.name._ASN1Type.PrintableString
     subject = [x509.NameAttribute(oid, text, _type=printable) for oid, text in texts.items()]
     builder = x509.CertificateSigningRequestBuilder().subject_name(x509.Name(subject))

@@ -33,7 +33,7 @@ def recorded(name: str) -> Any:
 
 @pytest.fixture(scope="module", autouse=True)
 def beside() -> Iterator[dict[str, Future[Json]]]:
-    """What takes seconds and needs a process of its own, so it runs beside the other tests."""
+    """Start the slow recordings that need their own process. They run beside the other tests."""
     with chdir(CHECKOUT), ThreadPoolExecutor(max_workers=1) as other:
         yield {
             "commands": other.submit(record.printed_by, "commands"),
@@ -44,7 +44,7 @@ def beside() -> Iterator[dict[str, Future[Json]]]:
 
 @pytest.fixture(scope="module")
 def played() -> Story:
-    """The life of a cluster. A fixture, so that a story that fails is not played for each test."""
+    """Play the life of a cluster. As a fixture, a failing story is not repeated for each test."""
     return story()
 
 
@@ -55,7 +55,7 @@ def check(before: Any, now: Any, item: str) -> None:
 
 
 def differences(before: Any, now: Any, item: str) -> Iterator[str]:
-    """Say what of `before` is missing or changed in `now`; what is new there does not count."""
+    """Yield each part of `before` that is missing or changed in `now`. Ignore additions."""
     if isinstance(before, dict) and isinstance(now, dict):
         for name in before:
             if name in now:
@@ -107,7 +107,7 @@ def test_each_stack_keeps_its_parameters_outputs_and_names(template: str) -> Non
     assert set(now.get("required", ())) <= set(before.get("required", ())), "more is required"
 
 
-# Of alerts that wait to be told every version compares what is before the # alone.
+# These keys of pending alerts were renamed. Every version compares only the part before the #.
 NAMED_ANEW = {
     "sk = never-joined#<machine>": "sk = launch-failed#<machine>",
     "sk = suspended#drill-worker": "sk = launches-suspended#drill-worker",
@@ -135,7 +135,7 @@ def test_every_object_in_the_cluster_keeps_its_name_its_subjects_and_its_rights(
 
 
 CORRECTED_DEFAULTS = {"REGROW_LADDER_SILENT": "restart=90 reboot=420 replace"}
-"""EC2 forces the reboot of a machine that hangs only after some minutes: 180 s were too short."""
+"""180 s were too short, because EC2 forces the reboot of a hanging machine only after minutes."""
 
 
 @pytest.mark.parametrize("name", recorded("settings"))

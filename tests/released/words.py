@@ -37,7 +37,7 @@ def is_counting(function: ast.expr) -> bool:
 
 
 def nodes() -> Iterator[ast.AST]:
-    """Yield the syntax of what is deployed and what deploys it, without the local world."""
+    """Yield the AST nodes of the deployed code and the deployment code, without the local world."""
     for folder in FOLDERS:
         for path in sorted(Path(folder).rglob("*.py")):
             if "local" not in path.parts:
@@ -46,6 +46,6 @@ def nodes() -> Iterator[ast.AST]:
 
 @cache
 def source() -> str:
-    """Return everything in which a name may stand today."""
+    """Return the text of all current files in which a name may appear."""
     paths = (path for folder in FOLDERS for path in sorted(Path(folder).rglob("*")))
     return "\n".join(path.read_text() for path in paths if path.suffix in (".py", ".yaml", ".json"))

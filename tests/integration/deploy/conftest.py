@@ -73,7 +73,7 @@ def webhook(event, context):
 
 @dataclass(frozen=True)
 class Site:
-    """A checkout, a place to build in, and an account to deploy to."""
+    """A checkout, a build directory, and an account to deploy to."""
 
     checkout: Path
     build: Path
@@ -92,9 +92,10 @@ class Site:
         return self.session.client(service)
 
     def image(self) -> str:
-        """One that says which Kubernetes is on it, as all must."""
+        """Return an image with the Kubernetes version tag that every image must have."""
         ec2 = self.client("ec2")
-        own = ec2.describe_images(Owners=["self"])["Images"]  # moto takes its time for all others
+        # List only our own images, because moto is slow to list all others.
+        own = ec2.describe_images(Owners=["self"])["Images"]
         image: str = own[0]["ImageId"] if own else ec2.register_image(Name="regrow")["ImageId"]
         ec2.create_tags(Resources=[image], Tags=[{"Key": VERSION_TAG, "Value": "v1.36.3"}])
         return image
@@ -113,7 +114,7 @@ def site(account: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
 
 @dataclass(frozen=True)
 class World:
-    """A site whose groups launch machines that are names on a list."""
+    """A site whose groups launch fake machines, which are only names in a list."""
 
     site: Site
     machines: ListedMachines
@@ -123,8 +124,8 @@ class World:
 def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[World]:
     machines = ListedMachines()
     balancer = Balancer(claim=lambda _: None)
-    # No hook runs out here: a launch that was given up meanwhile would be another machine than the
-    # one that was seen.
+    # Hooks must not time out here. Otherwise a new machine would replace the one that the test has
+    # seen.
     cloud = Cloud(machines, replace(QUICK, hook_second_s=1.0), lambda _: None)
     cloud.install()
     balancer_api.install(balancer.health_of, balancer.second_s)

@@ -1,8 +1,7 @@
-"""moto's own server in a process of its own: nothing that another test does to moto in this process
-reaches it.
+"""Run moto's server in a separate process, so that other tests' changes to moto do not affect it.
 
-Beyond moto, it knows how functions may call themselves and are called asynchronously, and it
-changes and deletes managed policies.
+The server extends moto with Lambda's settings for recursive and asynchronous invocations. It can
+also update and delete managed policies.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ main()
 
 @contextmanager
 def plain_aws() -> Iterator[str]:
-    """The address of an empty account, for as long as the block lasts."""
+    """Yield the URL of an empty account, which exists until the block ends."""
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]

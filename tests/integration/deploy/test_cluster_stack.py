@@ -1,6 +1,4 @@
-"""The templates of a cluster, executed: groups launch machines whose user data starts the right
-role.
-"""
+"""The templates of a cluster create groups whose machines start the right role from user data."""
 
 from __future__ import annotations
 
@@ -22,11 +20,11 @@ MASTERS, WORKERS = "regrow-drill-control-plane", "regrow-drill-worker"
 IN_A_UNIT_OF_ITS_OWN = (
     "systemd-run --no-block --collect --unit=regrow-boot --property=StandardOutput=journal+console"
 )
-"""cloud-init waits for its own scripts and may end them. A unit of its own goes on without it."""
+"""cloud-init waits for its own scripts and may end them. A separate unit runs independently."""
 
 
 def make(world: World, **changes: Any) -> dict[str, str]:
-    """The stacks of a small cluster in a network of its own; the outputs of all of them."""
+    """Create the stacks of a small cluster in its own network. Return all their outputs."""
     ec2 = world.site.client("ec2")
     vpc = ec2.create_vpc(CidrBlock="10.77.0.0/16")["Vpc"]["VpcId"]
     zones = {"10.77.1.0/24": "us-east-1a", "10.77.2.0/24": "us-east-1b"}
@@ -61,7 +59,7 @@ def members(world: World, group: str, *, state: str = "InService") -> list[str]:
 
 
 def launched(world: World, group: str, machines: int = 2) -> list[str]:
-    """So many machines of the group, once they run and wait to be let in."""
+    """Wait until this many machines of the group wait in the launch hook. Return their ids."""
     eventually(lambda: len(members(world, group, state="Pending:Wait")) == machines)
     return members(world, group, state="Pending:Wait")
 
@@ -131,7 +129,7 @@ def test_a_group_of_workers_has_the_requested_share_of_spot_instances(
 
 
 def hooks_of(world: World, group: str) -> dict[str, tuple[str, int, str]]:
-    """Name -> transition, seconds, and what follows when nobody answers in that time."""
+    """Return the transition, timeout in seconds and default result of each hook, by name."""
     found = world.site.client("autoscaling").describe_lifecycle_hooks(AutoScalingGroupName=group)[
         "LifecycleHooks"
     ]
@@ -148,7 +146,7 @@ def hooks_of(world: World, group: str) -> dict[str, tuple[str, int, str]]:
 def test_every_group_has_launch_and_terminate_hooks(
     world: World,
 ) -> None:
-    """A control plane that nobody answers for is kept, with its data."""
+    """If the terminate hook of a control plane times out, the instance and its data are kept."""
     times = {"launch_hook_timeout_s": 600, "terminate_hook_timeout_s": 120}
     make(world, control_planes=times, workers={"worker": times | {"launch_hook_timeout_s": 150}})
     assert hooks_of(world, MASTERS) == {

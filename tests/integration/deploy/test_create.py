@@ -1,6 +1,4 @@
-"""`python -m infra.create` against an account: from nothing to a whole cluster, again, and back to
-nothing.
-"""
+"""Test `python -m infra.create` in an account: create a cluster, run again, and remove it."""
 
 from __future__ import annotations
 
@@ -30,7 +28,7 @@ SPOT = {"count": 1, "on_demand_percent": 0, "instance_types": ["m5.large", "m5a.
 
 
 class Told(Progress):
-    """What a person would read."""
+    """Records the progress lines that the operator would read."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -82,7 +80,7 @@ def capacity(site: Site, group: str) -> int:
 
 
 class Watching(Told):
-    """Sees how many machines are wanted when the functions' own stack is begun."""
+    """Records the groups' desired capacities when the creation of the functions' stack begins."""
 
     def __init__(self, site: Site, *groups: str) -> None:
         super().__init__()
@@ -176,7 +174,8 @@ def test_create_is_repeatable_and_an_upgrade_keeps_open_cases(
     )
     told = Told()
     made(site, described(site, "whole", control_planes={"count": 3}), told)
-    assert capacity(site, "regrow-whole-worker") == 5  # whoever has scaled it is not overruled
+    # A second run keeps the capacity to which the group was scaled.
+    assert capacity(site, "regrow-whole-worker") == 5
     fitting = {
         line.split()[1].removeprefix("regrow-whole-")
         for line in told.lines
@@ -321,7 +320,7 @@ def test_an_unsuitable_image_is_refused(
     site: Site, images: list[dict[str, Any]], said: str
 ) -> None:
     class Account:
-        """EC2, which has these images and all instance types."""
+        """A fake EC2 that has these images and all instance types."""
 
         def describe_images(self, **_: Any) -> dict[str, Any]:
             return {
@@ -349,7 +348,7 @@ def test_a_missing_image_is_named(site):
 
 def test_instance_types_outside_the_free_plan_are_refused_with_the_available_ones(site):
     class OnFreePlan:
-        """EC2, as it answers an account on the Free plan (aws-samples/eks-workshop-v2#1644)."""
+        """A fake EC2 for an account on the Free plan (aws-samples/eks-workshop-v2#1644)."""
 
         def run_instances(self, **_: Any) -> None:
             why = "The specified instance type is not eligible for Free Tier."
@@ -371,7 +370,10 @@ def test_instance_types_outside_the_free_plan_are_refused_with_the_available_one
 
 def test_a_network_uses_zones_that_offer_all_instance_types_and_keeps_them():
     class Region:
-        """The first zone lacks the instance type. A Local Zone is never asked for."""
+        """A fake region whose first zone lacks the instance type.
+
+        It asserts that the caller never asks for Local Zones.
+        """
 
         def describe_availability_zones(self, Filters: Any) -> Any:  # noqa: N803 - EC2's names
             assert {"Name": "zone-type", "Values": ["availability-zone"]} in Filters
@@ -409,7 +411,7 @@ def test_a_network_with_zones_that_aws_chose_keeps_them(site):
     formation = site.client("cloudformation")
     ensure_stack(formation, "regrow-older-network", NETWORK.read_text(), chosen_by_aws, print)
 
-    # The network's first zone does not offer this type, so a new network would be elsewhere.
+    # The network's first zone does not offer this type, so a new network would use other zones.
     workers = {"worker": {"instance_types": ["trn1.32xlarge"]}}
     description = described(site, "older", workers=workers)
     update = network_stack(description, check(description, site.session, print))
@@ -492,7 +494,8 @@ def test_missing_rights_in_the_cluster_are_reported_after_everything_else_is_dep
         DeploymentError, match=r"the functions are deployed, but .*: i-0abc: .*; run this again"
     ):
         made(site, described(site, "alone", workers={"worker": {"count": 4, "minimum": 3}}))
-    # whoever applies the rights by hand does not run this again
+    # The group must be scaled already, because an operator who applies the rights by hand does not
+    # run the command again.
     assert capacity(site, "regrow-alone-worker") == 4
     assert len(functions(site, "alone")) == 8
     assert "monitoring" in stacks(site, "alone")

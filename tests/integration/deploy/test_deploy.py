@@ -1,6 +1,4 @@
-"""`python -m infra.deploy` against an account: what it leaves there, and that running it again is
-harmless.
-"""
+"""Test which resources `python -m infra.deploy` creates, and that a second run is harmless."""
 
 from __future__ import annotations
 
@@ -38,7 +36,7 @@ def functions_of(site: Site, cluster: str) -> dict[str, Any]:
 
 
 def mappings_of(site: Site, cluster: str) -> dict[str, str]:
-    """Queue name -> mapping id; two mappings of one queue are an error."""
+    """Return the event source mapping id of each queue, by name. Fail if a queue has two."""
     found: dict[str, str] = {}
     for mapping in site.client("lambda").list_event_source_mappings()["EventSourceMappings"]:
         queue = mapping["EventSourceArn"].rpartition(":")[2]
@@ -49,7 +47,7 @@ def mappings_of(site: Site, cluster: str) -> dict[str, str]:
 
 
 def queues(cluster: str) -> set[str]:
-    """Those from which functions are woken."""
+    """Return the names of the queues that trigger functions."""
     return {f"regrow-{cluster}-{name}" for name in ("inbox", "pass.fifo")}
 
 
@@ -182,7 +180,8 @@ def test_a_changed_setting_does_not_turn_observing_into_healing(site):
     assert chosen.items() <= variables.items()
     assert (variables["REGROW_JOIN_DEADLINE_S"], "REGROW_TELL" in variables) == ("60", False)
 
-    # The groups and the cluster would keep what `regrow install` has changed there.
+    # The removal is refused, because the groups and the cluster would keep the changes of `regrow
+    # install`.
     assert command.main(["--cluster", "watched", "--remove", *places]) == 1
     assert functions_of(site, "watched")
 
@@ -242,8 +241,7 @@ def test_a_removal_deletes_everything_but_nothing_of_a_cluster_with_a_similar_na
 
 
 def test_roles_stay_until_lambda_has_deleted_its_network_interfaces(site):
-    """Lambda deletes them under the functions' roles.
-    Without the roles they would stay for good."""
+    """Lambda needs the functions' roles to delete the interfaces. Otherwise they stay forever."""
     ec2, cloudformation = site.client("ec2"), site.client("cloudformation")
     subnet = ec2.describe_subnets()["Subnets"][0]
     group = ec2.create_security_group(
@@ -262,7 +260,7 @@ def test_roles_stay_until_lambda_has_deleted_its_network_interfaces(site):
     waited_beside: list[bool] = []
 
     class InterruptedOnce(command.Progress):
-        """Lambda deletes the interface during the second run."""
+        """Interrupts the first run, and deletes the interface in the second run as Lambda would."""
 
         def say(self, text: str) -> None:
             if "network interfaces" in text:
@@ -304,7 +302,7 @@ def test_an_interrupted_removal_can_be_repeated(
 
 
 def test_a_cluster_with_an_unfinished_creation_can_be_removed(site: Site) -> None:
-    """Its stack has no outputs then."""
+    """The stack of an unfinished creation has no outputs."""
     empty = '{"Resources": {"Queue": {"Type": "AWS::SQS::Queue"}}}'
     site.client("cloudformation").create_stack(
         StackName=stack_name("half", "cluster"), TemplateBody=empty
@@ -419,7 +417,7 @@ def test_a_webhook_is_stored_as_a_secret_and_receives_alerts(site: Site) -> None
     url = "https://hooks.slack.com/services/T0/B0/secret"
 
     def deployed(slack: str | None) -> list[str]:
-        """Return who is subscribed."""
+        """Deploy, and return the subscribers of the alert topic."""
         deployment = command.deploy(
             "chat",
             session=site.session,
@@ -449,7 +447,7 @@ def test_replaced_receivers_of_alerts_are_named_without_secrets(
     places = ["--project-dir", str(site.checkout), "--build-dir", str(site.build / "told")]
 
     def deployed(*receiver: str) -> str:
-        """Return what the command says beside its result."""
+        """Deploy, and return what the command prints to stderr."""
         assert command.main(["--cluster", "told", *places, *receiver]) == 0
         return capsys.readouterr().err
 

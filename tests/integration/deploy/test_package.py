@@ -1,6 +1,4 @@
-"""The zip: the same bytes from the same sources, and byte code that Python takes without looking at
-sources.
-"""
+"""The same sources give the same zip. Python uses its byte code without checking the sources."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A group's size follows its description, and nobody's scaling is overruled by it."""
+"""A group's size follows its description, but an unchanged description keeps manual scaling."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""The CloudFormation templates: AWS's linter takes them, and what they make is what the contracts
-say.
-"""
+"""The CloudFormation templates pass AWS's linter, and their resources match the contracts."""
 
 from __future__ import annotations
 
@@ -29,7 +27,7 @@ TEMPLATES = [NETWORK, SNAPSHOTS, CLUSTER, WORKERS, REMEDIATOR]
 
 
 def silent(_: str) -> None:
-    """Says nothing."""
+    """Discard a progress message."""
 
 
 @pytest.fixture
@@ -96,7 +94,8 @@ def test_the_inbox_accepts_messages_of_auto_scaling_and_keeps_failed_ones(
         "Attributes"
     ]
     assert found["QueueArn"] == stack["InboxQueueArn"]
-    assert found.get("FifoQueue", "false") == "false"  # Auto Scaling sends to no FIFO queue
+    # Auto Scaling cannot send to a FIFO queue.
+    assert found.get("FifoQueue", "false") == "false"
     assert int(found["VisibilityTimeout"]) > next(
         one.timeout_s for one in FUNCTIONS if one.name == "intake"
     )

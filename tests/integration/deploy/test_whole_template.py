@@ -1,4 +1,4 @@
-"""The template that `regrow install --write` writes makes what a deployment makes."""
+"""The template from `regrow install --write` creates the same resources as a deployment."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def functions(site, cluster):
 
 
 def calls(site, cluster):
-    """Each rule with its schedule, the functions it calls, and what it sends them."""
+    """Return the schedule, target functions and inputs of each EventBridge rule, by name."""
     events = site.client("events")
     rules = events.list_rules(NamePrefix=f"regrow-{cluster}-")["Rules"]
     found = {}

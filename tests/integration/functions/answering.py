@@ -1,6 +1,4 @@
-"""A real HTTP server on this machine that answers what a test lays down, and keeps what it was
-asked.
-"""
+"""A real local HTTP server that sends the answers a test has prepared and records all requests."""
 
 from __future__ import annotations
 
@@ -18,7 +16,7 @@ _TAKEN: list[socket.socket] = []
 
 @dataclass(frozen=True)
 class Request:
-    """One request as it came in; `body` is read as JSON when there is one."""
+    """One received request. If it has a body, `body` is the parsed JSON."""
 
     method: str
     path: str
@@ -29,10 +27,10 @@ class Request:
 
 @dataclass(frozen=True)
 class Answer:
-    """What to answer. One that `hangs` never comes; the connection stays open until the server
-    ends.
+    """An answer that the server sends.
 
-    One that `hangs_up` closes the connection without a word.
+    With `hangs`, the server sends nothing and keeps the connection open until it stops. With
+    `hangs_up`, it closes the connection without an answer.
     """
 
     status: int = 200
@@ -45,8 +43,11 @@ class Answer:
 
 @dataclass
 class Server:
-    """`answers` are given in order, the last one again and again;
-    a path in `at` has its own one."""
+    """The prepared answers and the received requests of a server.
+
+    The server sends `answers` in order and then repeats the last one. A path in `at` always gets
+    its own answer.
+    """
 
     answers: list[Answer]
     at: Mapping[str, Answer] = field(default_factory=dict)
@@ -98,7 +99,7 @@ def answering(*answers: Answer, at: Mapping[str, Answer] | None = None) -> Itera
         do_GET = do_POST = do_PATCH = do_DELETE = do_PUT = _answer  # noqa: N815 - http.server's names
 
         def log_message(self, format: str, *args: object) -> None:  # noqa: A002
-            """The requests are kept; nobody reads a log."""
+            """Write no log, because the server already records the requests."""
 
     listening = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     listening.daemon_threads = True
@@ -115,7 +116,7 @@ def answering(*answers: Answer, at: Mapping[str, Answer] | None = None) -> Itera
 
 
 def closed_port() -> int:
-    """Return a port of this machine on which nobody listens, nor ever will: it stays taken."""
+    """Return a local port that refuses connections. It stays bound, so no server can take it."""
     one = socket.socket()
     one.bind(("127.0.0.1", 0))
     _TAKEN.append(one)

@@ -1,4 +1,4 @@
-"""One moto account for each test, in this process, and boto3 clients made as the app makes them."""
+"""Each test gets its own in-process moto account, and boto3 clients like those of the app."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ from lab.cloud import tables
 Clients = Callable[[str], Any]
 
 
-tables.install()  # tests write side by side, and DynamoDB checks its conditions and writes in one
+# Tests write concurrently, so moto must check a condition and write atomically, as DynamoDB does.
+tables.install()
 
 
 @pytest.fixture

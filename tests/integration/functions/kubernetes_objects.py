@@ -1,4 +1,4 @@
-"""Objects as the API server writes them."""
+"""Kubernetes objects in the form in which the API server returns them."""
 
 from __future__ import annotations
 

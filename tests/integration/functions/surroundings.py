@@ -1,6 +1,4 @@
-"""What the remediator finds in an account, made through the APIs: a group of tagged machines,
-queues, a table.
-"""
+"""Create the remediator's resources through the AWS APIs: a tagged group, queues and a table."""
 
 from __future__ import annotations
 
@@ -10,7 +8,8 @@ from functions.domain.resources import CLUSTER_TAG, ROLE_TAG
 from tests.integration.functions.conftest import Clients
 from tests.unit.functions.builders import CLUSTER, WORKERS
 
-IMAGE = "ami-12c6146b"  # one that moto has in every account
+# moto has this image in every account.
+IMAGE = "ami-12c6146b"
 
 
 def a_group(
@@ -59,7 +58,7 @@ def a_table(clients: Clients, name: str = "regrow-drill") -> str:
 
 
 def queue_urls(clients: Clients) -> tuple[str, str]:
-    """Create the queue of passes and the later queue; return their URLs."""
+    """Create the pass queue and the queue for delayed requests. Return their URLs."""
     sqs = clients("sqs")
     passes = sqs.create_queue(QueueName="regrow-drill-pass.fifo", Attributes={"FifoQueue": "true"})[
         "QueueUrl"
@@ -68,7 +67,7 @@ def queue_urls(clients: Clients) -> tuple[str, str]:
 
 
 def received(clients: Clients, url: str) -> list[dict[str, Any]]:
-    """Take what the queue hands out now, as one message after the other."""
+    """Receive the messages that are available in the queue now, and return them as a list."""
     answer = clients("sqs").receive_message(
         QueueUrl=url, MaxNumberOfMessages=10, MessageSystemAttributeNames=["All"]
     )

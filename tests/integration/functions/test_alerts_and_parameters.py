@@ -1,5 +1,6 @@
-"""A person is told through the topic; credentials come from the parameter, or a sentence that names
-it.
+"""Alerts reach the operator through the SNS topic, and credentials come from an SSM parameter.
+
+If the credentials cannot be read, the error names the parameter.
 """
 
 from __future__ import annotations
@@ -43,7 +44,8 @@ def test_an_alert_reaches_the_subscribers_of_the_topic(clients: Clients) -> None
     (message,) = received(clients, inbox)
     told = json.loads(message["Body"])
     assert told["Message"].startswith("look at the CSI driver\n\nTo see more: regrow ")
-    assert len(told["Subject"]) == 99  # "less than 100 characters long"
+    # SNS requires a subject that is "less than 100 characters long".
+    assert len(told["Subject"]) == 99
 
 
 def test_a_subscriber_receives_only_matching_alerts_and_a_webhook_gets_json(
@@ -88,7 +90,8 @@ def test_a_subscriber_receives_only_matching_alerts_and_a_webhook_gets_json(
         "it never joined",
         "another never joined",
     ]
-    assert (notes[1]["version"], notes[1]["source"]) == ("1.0", "custom")  # else no chat shows it
+    # A chat shows the notification only with this version and source.
+    assert (notes[1]["version"], notes[1]["source"]) == ("1.0", "custom")
     assert notes[1]["content"]["description"] == "look at its boot log"
     assert f"regrow explain {machine} " in notes[1]["content"]["nextSteps"][0]
     said = {
@@ -158,7 +161,7 @@ def test_a_parameter_with_invalid_credentials_is_named(clients: Clients, content
 
 
 def test_an_alert_with_a_subject_that_sns_refuses_is_still_sent(clients: Clients) -> None:
-    """A machine may report any condition of its Node, and names of those are in subjects."""
+    """Subjects contain the names of Node conditions, and a machine may report any condition."""
     sns, (_, inbox) = clients("sns"), queue_urls(clients)
     topic = sns.create_topic(Name="regrow-drill")["TopicArn"]
     inbox_arn = clients("sqs").get_queue_attributes(QueueUrl=inbox, AttributeNames=["QueueArn"])[
@@ -173,15 +176,16 @@ def test_an_alert_with_a_subject_that_sns_refuses_is_still_sent(clients: Clients
 
 
 def test_a_text_that_is_too_large_for_sns_is_shortened_at_the_end(clients: Clients) -> None:
-    """A storm while the cluster is paused for a reason in Japanese: each letter is 26 bytes of
-    JSON, in four copies.
+    """A storm can happen while the cluster is paused with a reason in Japanese.
+
+    Each such character takes 26 bytes of JSON, because the message has four copies of the text.
     """
     text = told_in_a_storm(clients, "\u505c\u6b62" * 10_000)
     assert text.startswith("\u505c\u6b62" * 1000)
 
 
 def test_no_command_is_cut_in_a_text_that_is_too_large_for_sns(clients: Clients) -> None:
-    """The middle of this text is in the middle of a line."""
+    """Cutting this text in half would split a command, because its middle is inside a line."""
     command = "regrow replace i-0123456789abcdef0"
     lines = told_in_a_storm(clients, f"{command}\n" * 5003).splitlines()
     assert lines.count(command) > 500

@@ -1,4 +1,4 @@
-"""The app's entry points, as Lambda calls them, against an account in this process."""
+"""Call the app's entry points as Lambda does, against an in-process AWS account."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ KUBECONFIGS = [
 
 
 def load_app() -> Client:
-    """Load the app anew, as a cold start does: it keeps settings and clients for its life."""
+    """Reload the app as a cold start does, because a loaded app keeps its settings and clients."""
     spec = importlib.util.spec_from_file_location("app", ROOT / "app.py")
     assert spec
     assert spec.loader
@@ -44,7 +44,7 @@ def load_app() -> Client:
 
 
 class Account:
-    """The account with what the app's settings name, and the app."""
+    """The app, and an account with the resources that the app's settings name."""
 
     def __init__(self, clients: Clients, urls: tuple[str, str], app: Client) -> None:
         self.clients = clients
@@ -107,7 +107,7 @@ def message(request: ReconcileRequest) -> dict[str, Any]:
 
 
 def queued(name: str) -> dict[str, Any]:
-    """The event as EventBridge puts it into the inbox, and Lambda hands it to the function."""
+    """Return a sample event as Lambda delivers it after EventBridge has put it into the inbox."""
     event = sample("inbox-event")
     event["Records"][0]["body"] = json.dumps(sample(name))
     return dict(event)
@@ -150,7 +150,7 @@ def test_an_irrelevant_event_is_logged_with_its_reason(
 
 
 def an_inbox(clients: Clients) -> tuple[str, str]:
-    """A queue as the stack makes it, and a topic that sends to it: URL and ARN."""
+    """Create an inbox like the stack's, and a topic that sends to it. Return the URL and ARN."""
     sqs, sns = clients("sqs"), clients("sns")
     url = sqs.create_queue(QueueName="regrow-drill-inbox")["QueueUrl"]
     arn = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])["Attributes"][
@@ -162,7 +162,7 @@ def an_inbox(clients: Clients) -> tuple[str, str]:
 
 
 def batch(messages: list[dict[str, Any]]) -> dict[str, Any]:
-    """What Lambda hands to the function for these messages of a queue."""
+    """Return the event with which Lambda delivers these SQS messages to a function."""
     (form,) = sample("inbox-terminate-action")["Records"]
     return {
         "Records": [
@@ -196,7 +196,8 @@ def test_an_auto_scaling_message_that_arrives_by_queue_and_topic_creates_one_pas
     messages = received(account.clients, url)
     assert len(messages) == 7
     account.invoke("intake", batch(messages))
-    account.invoke("intake", batch(messages))  # SQS may deliver them twice
+    # SQS may deliver the messages twice.
+    account.invoke("intake", batch(messages))
     assert account.looks() == [
         ReconcileRequest(InstanceId("i-0123456789abcdef0"), "drill-worker terminates it")
     ]

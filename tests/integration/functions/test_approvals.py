@@ -1,4 +1,4 @@
-"""What the approver keeps in the table, and how it knows the machine that the cluster began on."""
+"""The approver stores approvals in the table, and finds out which control plane was the first."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def test_an_approval_is_read_as_it_was_written(table: StateStore, approval: Appr
 def test_an_approval_replaces_only_the_version_that_was_read(
     table: StateStore, before: Approval, change: dict[str, Any]
 ) -> None:
-    """What another call has added counts as a change: it must not get lost."""
+    """A field that another call has added counts as a change, because it must not get lost."""
     meanwhile = replace(before, **change)
     table.write_approval(before, instead_of=None, keep_until=NOW + timedelta(days=400))
     table.write_approval(meanwhile, instead_of=before, keep_until=NOW + timedelta(days=400))

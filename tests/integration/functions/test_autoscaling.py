@@ -1,4 +1,4 @@
-"""Auto Scaling tells the cluster's groups; other clusters' and unmanaged groups are never seen."""
+"""The Auto Scaling client returns this cluster's groups, and never foreign or unmanaged groups."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""An error of AWS becomes one of ours, with service, call and code,
-whichever of botocore's it was."""
+"""Every kind of botocore error becomes a Regrow error that names the service, call and code."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the minter sends to the API server, and that no answer is taken for more than it says."""
+"""Test the minter's requests to the API server, and that it concludes only what an answer says."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""A bundle is left under its machine's name, bound to it by a tag, and never over another one."""
+"""A bundle is stored under its machine's name and bound to that machine by a tag.
+
+It never overwrites another bundle.
+"""
 
 from __future__ import annotations
 

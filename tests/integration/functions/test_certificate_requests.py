@@ -1,5 +1,6 @@
-"""Pending certificate requests are read as the API server has them, and only what was looked at is
-decided.
+"""Pending certificate requests are read as the API server has them.
+
+A decision applies only to the version of the request that was read.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ APPROVED = {
 
 
 def request_json(name: str = "csr-abcde", **status_: Any) -> dict[str, Any]:
-    """An item of a list: without kind and apiVersion."""
+    """Return a certificate request as a list item, which has no kind and no apiVersion."""
     return {
         "metadata": {
             "name": name,

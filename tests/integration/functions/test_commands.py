@@ -1,6 +1,4 @@
-"""What a control plane is asked through Run Command, how long it is waited for, and which answers
-are believed.
-"""
+"""Test Run Command on control planes: the commands, their timeouts and the accepted answers."""
 
 from __future__ import annotations
 
@@ -33,7 +31,7 @@ VICTIM = etcd_member(2, id="8e9e05c52164694d")
 
 @dataclass
 class Time:
-    """Passes when somebody sleeps, and only then."""
+    """A fake clock that advances only when `sleep` is called."""
 
     now: float = 1000.0
     slept: list[float] = field(default_factory=list)
@@ -69,7 +67,7 @@ def machine_answering(*answers: Answer) -> Iterator[tuple[SsmCommandsClient, Ser
 
 
 def asked(server: Server) -> dict[str, Any]:
-    """What the one command was that was sent."""
+    """Return the request body of the only command that was sent."""
     (sent,) = [request.body for request in server.requests if "DocumentName" in request.body]
     assert isinstance(sent, dict)
     return sent
@@ -209,9 +207,10 @@ def test_the_output_of_the_program_on_machines_is_understood() -> None:
     ("said", "leaders"),
     [
         ({"a1": "a2", "a2": "a2", "a3": "a2"}, ["a2"]),
-        # it has just died, and nobody else is elected yet
+        # The leader has just died, and no other member has been elected yet.
         ({"a1": "a2", "a2": None, "a3": "a2"}, ["a2"]),
-        ({"a1": "a1", "a2": None, "a3": "a2"}, ["a1"]),  # one has not heard of the election
+        # One member has not learned of the election.
+        ({"a1": "a1", "a2": None, "a3": "a2"}, ["a1"]),
         ({"a1": "a2", "a2": "a1", "a3": "0"}, []),
         ({"a1": "0", "a2": None, "a3": "0"}, []),
         ({"a1": "a1", "a2": "a2", "a3": "a2"}, ["a1", "a2"]),
@@ -338,7 +337,8 @@ GOOD = member_json("a1")
         "",
         "Warning: not JSON",
         "[" * 20_000,
-        json.dumps(membership(GOOD))[:100],  # as SSM cuts it off
+        # SSM truncates long output like this.
+        json.dumps(membership(GOOD))[:100],
         [],
         {},
         membership(),

@@ -1,5 +1,7 @@
-"""Dead letters are looked at without being taken, and put back whole,
-against SQS as moto has it."""
+"""Dead letters are shown without being removed, and return complete to their queue.
+
+The tests run against moto's SQS.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +48,7 @@ class Queues:
         )
 
     def gave_up(self, body: str, group: str) -> None:
-        """A pass that failed five times: SQS moves it with its message group."""
+        """Add the dead letter of a pass that failed five times. SQS keeps its message group."""
         self.sqs.send_message(
             QueueUrl=self.urls["pass-dead.fifo"],
             MessageBody=body,

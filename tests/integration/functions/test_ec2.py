@@ -1,6 +1,4 @@
-"""EC2 tells what state an instance is in, and only its own word means that there is no such
-instance.
-"""
+"""The EC2 client reads an instance's state. An instance is absent only if EC2 itself says so."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""Evictions: what is asked, and what each answer of the API server means. The answers are its own,
-word by word.
+"""Test the eviction requests, and the meaning of each answer of the API server.
+
+The answers are exact copies from a real API server.
 """
 
 from __future__ import annotations
@@ -78,7 +79,7 @@ ENDING = (
 
 @dataclass
 class Clock:
-    """Time goes by only while somebody sleeps."""
+    """A fake clock that advances only when `sleep` is called."""
 
     now: float = 100.0
     slept: list[float] = field(default_factory=list)

@@ -1,5 +1,6 @@
-"""What edges read about machines in trouble and do to them: leases, status checks, reboots,
-replacements, memory.
+"""Test how the clients read and repair unhealthy machines.
+
+This covers leases, status checks, reboots, replacements and the stored state.
 """
 
 from __future__ import annotations

@@ -1,6 +1,4 @@
-"""The two functions that let machines in are called by an instance alone, and only their own word
-counts.
-"""
+"""The two join functions receive only an instance id, and only their own answer counts."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""What a function tells is one JSON line each,
-with metrics that CloudWatch reads out of the log."""
+"""A function logs each event as one JSON line, with metrics that CloudWatch reads from the log."""
 
 from __future__ import annotations
 

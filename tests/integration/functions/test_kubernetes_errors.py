@@ -1,5 +1,6 @@
-"""Only the API server's own word about an object means absent; everything else is no answer,
-whatever it looks like.
+"""An object is absent only if the API server itself says so about that object.
+
+Any other failure counts as no answer, even if it looks similar.
 """
 
 from __future__ import annotations
@@ -183,7 +184,7 @@ def test_a_connection_that_closes_during_the_answer_is_retryable() -> None:
 
 
 def answer_with_a_node(connection: socket.socket) -> bool:
-    """Return whether anything was asked."""
+    """Answer a request with a Node. Return whether the client has sent a request."""
     asked, body = connection.recv(10_000), json.dumps(node_json()).encode()
     connection.sendall(
         b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body) if asked else b""
@@ -193,8 +194,10 @@ def answer_with_a_node(connection: socket.socket) -> bool:
 
 @contextmanager
 def answering_once_a_connection() -> Iterator[str]:
-    """As API servers behind a load balancer that die as soon as they have answered: their
-    connections stay, silent.
+    """Serve only one request on each connection, and yield the URL.
+
+    This imitates API servers behind a load balancer that die right after they have answered. Their
+    connections stay open but silent.
     """
     kept: list[socket.socket] = []
 
@@ -231,7 +234,7 @@ def test_a_connection_that_gets_no_answer_is_tried_once_more() -> None:
         listening.bind(("127.0.0.1", 0))
         listening.listen(0)
         address = listening.getsockname()
-        # There is room for one connection. The next ones get no answer.
+        # The backlog has room for one connection. Further connections get no answer.
         waiting = socket.create_connection(address)
 
         def serve() -> None:
@@ -241,7 +244,7 @@ def test_a_connection_that_gets_no_answer_is_tried_once_more() -> None:
         thread = Thread(target=serve)
 
         class Dials(logging.Handler):
-            """Makes room when the library reports a failed dial, and before it dials again."""
+            """Frees the backlog after urllib3 logs a failed connection, and before it retries."""
 
             def emit(self, _: logging.LogRecord) -> None:
                 listening.accept()[0].close()

@@ -1,5 +1,6 @@
-"""What goes to the API server: writes with preconditions, lists page by page; and how its objects
-are read.
+"""Writes to the API server have preconditions, and lists are read page by page.
+
+The tests also cover how the client parses the objects.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Where an instance is a target, and taking it out; what is not there any more is success."""
+"""The client finds an instance's load balancers and deregisters it from them.
+
+If the target or the load balancer is already gone, that counts as success.
+"""
 
 from __future__ import annotations
 
@@ -18,8 +21,9 @@ NOT_REGISTERED = "Instance is not currently registered with the LoadBalancer."
 
 
 class DescribedAsByAws:
-    """moto says `Unknown` of an instance that is not registered. AWS describes it (API reference,
-    InstanceState).
+    """Wraps a moto client so that it describes an unregistered instance as AWS does.
+
+    moto only says `Unknown`. AWS gives a description (API reference, InstanceState).
     """
 
     def __init__(self, client: Any) -> None:
@@ -43,7 +47,7 @@ def edge(clients: Clients) -> LoadBalancingClient:
 
 @pytest.fixture
 def balanced(clients: Clients) -> tuple[str, list[InstanceId]]:
-    """A target group and a classic load balancer with both instances of a group in them."""
+    """Create a target group and a classic load balancer, each with both instances of a group."""
     elb = clients("elbv2")
     vpc = clients("ec2").describe_vpcs()["Vpcs"][0]["VpcId"]
     made = elb.create_target_group(Name="web", Protocol="TCP", Port=80, VpcId=vpc)
@@ -119,7 +123,7 @@ def test_a_machine_that_could_not_be_deregistered_returns_without_permission_to_
 def test_a_machine_is_registered_again_with_each_port_although_one_of_them_serves(
     clients: Clients,
 ) -> None:
-    """Somebody has registered it again, but only with one port."""
+    """Another party may have registered the machine again, but with only one of its ports."""
     ports = {80: "healthy", 81: "draining"}
 
     class Answers:

@@ -1,4 +1,4 @@
-"""Looks go where they must: now into the line of their machine, later until the tick."""
+"""An immediate reconcile request goes into its machine's queue. A later one waits for its tick."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""The rule in front of intake lets through what intake makes something of, and next to nothing
-else.
-"""
+"""The EventBridge rule matches the events that intake uses, and almost no others."""
 
 from __future__ import annotations
 

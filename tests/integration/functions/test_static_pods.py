@@ -1,6 +1,4 @@
-"""Which pods are read as those of control planes: mirrors of static pods in kube-system, with what
-kubeadm wrote.
-"""
+"""Control plane pods are the mirror pods in kube-system that have the metadata kubeadm writes."""
 
 from __future__ import annotations
 

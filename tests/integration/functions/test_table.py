@@ -1,5 +1,6 @@
-"""The table keeps what the world cannot tell, and its conditions hold against passes that run at
-once.
+"""The table stores the state that AWS and Kubernetes cannot report.
+
+Its conditional writes stay correct when passes run concurrently.
 """
 
 from __future__ import annotations
@@ -100,9 +101,7 @@ def test_freeing_a_slot_and_closing_a_case_can_be_repeated(table: StateStore) ->
 
 
 class Meanwhile:
-    """A DynamoDB client that lets something happen right before the first call of a kind through
-    it.
-    """
+    """A DynamoDB client that calls `happens` right before the first call of `before`."""
 
     def __init__(self, client: Any, happens: Any, before: str = "transact_write_items") -> None:
         self._client = client
@@ -174,7 +173,8 @@ def test_no_more_machines_are_taken_down_for_repair_at_once_than_there_are_slots
 ) -> None:
     take_down(table, ONE)
     take_down(table, TWO, 1)
-    take_down(table, ONE, 2)  # its next rung takes no second place
+    # The next repair step of the same machine takes no second slot.
+    take_down(table, ONE, 2)
     with pytest.raises(RefusedError, match="all 2 slots for repairs are taken"):
         take_down(table, THREE, 5)
     take_down(table, THREE, 6)
@@ -216,7 +216,8 @@ def test_a_terminated_machine_keeps_its_record_but_is_no_longer_listed(
     table: StateStore,
 ) -> None:
     table.save_instance(record())
-    for _ in range(2):  # a pass that was killed does it again
+    # A pass that was killed repeats this call.
+    for _ in range(2):
         table.archive_instance(ONE, at=NOW)
         assert table.records() == ()
         assert table.load_instance_state(ONE, now=NOW).record == replace(
@@ -230,7 +231,8 @@ def test_a_terminated_machine_keeps_its_record_but_is_no_longer_listed(
 
 
 def test_all_pages_of_records_are_read(table: StateStore) -> None:
-    long = "g" * 10_000  # a page of an answer ends at 1 MB
+    # DynamoDB ends a page of results at 1 MB.
+    long = "g" * 10_000
     for number in range(1, 111):
         table.save_instance(record(machine(number), group=long))
     assert len(table.records()) == 110
@@ -374,7 +376,8 @@ def test_the_join_deadline_is_stored_for_workers_and_for_the_admitted_control_pl
         control_plane,
         Absent(),
     ]
-    table.save_instance(record())  # one that was well before, and has started again
+    # This machine was healthy before and has started again.
+    table.save_instance(record())
     assert table.load_instance_state(ONE, now=NOW).admission == worker
     table.save_worker_admission(worker.extended(NOW + timedelta(minutes=1)))
     assert table.admission_of(ONE) == worker.extended(NOW + timedelta(minutes=1))
@@ -436,7 +439,7 @@ def test_an_approval_is_read_as_it_was_written_and_replaced_only_if_it_is_unchan
         table.write_approval(nothing, instead_of=both, keep_until=NOW + timedelta(days=400))
     table.write_approval(both, instead_of=client, keep_until=NOW + timedelta(days=400))
     assert table.approvals_of(ONE) == (both,)
-    # of a machine that has no join record nothing was approved
+    # A machine without a join record has no approvals.
     assert table.load_instance_state(ONE, now=NOW).approvals == ()
     table.write_join(join(ONE), instead_of=None, keep_until=None)
     assert table.load_instance_state(ONE, now=NOW).approvals == (both,)
@@ -488,7 +491,7 @@ def test_a_postponed_alert_is_kept_unchanged_until_it_is_sent(table: StateStore)
 def test_a_flag_counts_as_acquired_even_if_the_first_answer_was_lost(
     clients: Clients, table: StateStore
 ) -> None:
-    """The client asks again by itself then, and what it finds there is its own."""
+    """The client retries by itself after a lost answer, and then finds its own flag."""
 
     class Loses:
         def __init__(self, client: Any) -> None:

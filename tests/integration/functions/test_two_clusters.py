@@ -1,6 +1,4 @@
-"""Two clusters in one account: what one lets in, keeps and leaves for machines is nothing to the
-other.
-"""
+"""Two clusters in one account share no admissions, stored state or bundles."""
 
 from __future__ import annotations
 
@@ -37,7 +35,7 @@ TOPIC = "arn:aws:sns:us-east-1:123456789012:regrow"
 
 @dataclass
 class Api:
-    """The API server of one cluster, with nothing in it but what a test puts there."""
+    """A fake API server of one cluster. It contains only the objects that a test adds."""
 
     name: str
     tokens: dict[str, BootstrapToken] = field(default_factory=dict)
@@ -94,8 +92,9 @@ class Journal:
 
 @dataclass(frozen=True)
 class Regrow:
-    """One deployment: its own table, queue names, parameters and API server, in the account of
-    both.
+    """One deployment in the shared account.
+
+    It has its own table, queue names, parameters and API server.
     """
 
     name: str
@@ -144,7 +143,7 @@ class Both:
 def launch(
     clients: Clients, name: str, cluster: str, *, instance_type: str, subnet: str
 ) -> list[str]:
-    """A group as infra/cluster makes it, of a family and in a subnet of its own."""
+    """Create a group as infra/cluster does, with its own instance family and subnet."""
     ec2, autoscaling = clients("ec2"), clients("autoscaling")
     template = ec2.create_launch_template(
         LaunchTemplateName=name,
@@ -170,7 +169,8 @@ def launch(
         "AutoScalingGroups"
     ][0]
     machines = [member["InstanceId"] for member in found["Instances"]]
-    for machine in machines:  # moto's groups leave these out of what they launch
+    # moto's groups do not apply the metadata options to the instances that they launch.
+    for machine in machines:
         ec2.modify_instance_metadata_options(
             InstanceId=machine, HttpTokens="required", HttpPutResponseHopLimit=1
         )
@@ -259,7 +259,7 @@ def test_the_token_of_one_cluster_is_unknown_in_another(both: Both) -> None:
 def test_a_machine_that_moved_to_another_cluster_gets_no_certificate_from_the_first(
     both: Both, clients: Clients
 ) -> None:
-    """A person has changed the tag of its group after it was minted for."""
+    """The operator may change the cluster tag of a group after a machine has got its token."""
     machine = InstanceId(both.of_a[0])
     both.a.mint(machine)
     (token,) = both.a.api.tokens.values()

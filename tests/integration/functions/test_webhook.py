@@ -14,7 +14,7 @@ from tests.integration.functions.test_kubernetes_errors import answering_once_a_
 
 
 def notification(message: str, subject: str | None = "i-1 is replaced") -> dict[str, object]:
-    """What SNS sends to a function (Lambda developer guide, "Using Lambda with SNS")."""
+    """Return an SNS event for a function (Lambda developer guide, "Using Lambda with SNS")."""
     return {
         "Records": [{"EventSource": "aws:sns", "Sns": {"Subject": subject, "Message": message}}]
     }

@@ -18,7 +18,7 @@ from tests.lab.local.control_plane import ControlPlane, control_plane
 
 @pytest.fixture(scope="module")
 def new_plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
-    """Start an API server without any objects. Rights of another module would change results."""
+    """Start an empty API server, because RBAC objects of another module would change results."""
     folder = tmp_path_factory.mktemp("control-plane")
     with control_plane(build.build(Progress(io.StringIO())), folder) as plane:
         yield plane

@@ -1,6 +1,4 @@
-"""Real members of etcd on this host, with certificates as kubeadm lays them out. Any of them can be
-killed.
-"""
+"""Real etcd members on this host, with certificates in kubeadm's layout. Tests can kill any."""
 
 from __future__ import annotations
 
@@ -32,9 +30,7 @@ UP_WITHIN_S = 300.0
 
 
 def write_pki(folder: Path) -> Path:
-    """An authority, and one certificate that is good for a server, a peer and kubeadm's health
-    check alike.
-    """
+    """Write a CA, and one certificate for the server, its peers and kubeadm's health check."""
     folder.mkdir()
     authority = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "etcd-ca")])
@@ -87,7 +83,7 @@ class Process:
 
 @dataclass
 class Members:
-    """A cluster of etcd. `names` are in the order in which they were started."""
+    """An etcd cluster. `names` lists the members in the order in which they were started."""
 
     folder: Path
     pki: Path
@@ -95,7 +91,7 @@ class Members:
     processes: dict[str, Process] = field(default_factory=dict)
 
     def found(self, *names: str, **settings: str) -> None:
-        """Start a new cluster of these."""
+        """Start a new cluster with these members."""
         for name in names:
             self.processes[name] = Process(name, _free_url(), _free_url())
         everybody = ",".join(f"{name}={self.processes[name].peer_url}" for name in names)
@@ -104,7 +100,7 @@ class Members:
         self.wait_until_they_answer(*names)
 
     def restore(self, name: str, snapshot: Path) -> None:
-        """Make a cluster of one out of it, as the run-book does (docs/runbooks/etcd.md)."""
+        """Restore a snapshot to a single-member cluster, as docs/runbooks/etcd.md describes."""
         self.processes[name] = Process(name, _free_url(), _free_url())
         peer = self.processes[name].peer_url
         command = [str(self.programs / "etcdutl"), "snapshot", "restore", str(snapshot)]
@@ -128,12 +124,13 @@ class Members:
         self.wait_until_they_answer(name)
 
     def at(self, name: str) -> Etcd:
-        """As the program finds etcd on the machine of this member."""
+        """Return the etcd client that the node program would use on this member's machine."""
         return Etcd(self.processes[name].client_url, self.pki)
 
     def announce_learner(self, name: str, *, by: str) -> str:
-        """What kubeadm join does before it starts etcd, which wants to have seen all voters for
-        five seconds first.
+        """Add a learner, as `kubeadm join` does before it starts etcd. Return its id.
+
+        etcd accepts a learner only after it has seen all voters for five seconds.
         """
         self.processes[name] = Process(name, _free_url(), _free_url())
         peer = self.processes[name].peer_url
@@ -149,8 +146,9 @@ class Members:
             time.sleep(0.5)
 
     def remove(self, name: str, *, by: str) -> None:
-        """Have it removed, which etcd does once it has seen a quorum for five seconds, and a busy
-        host later.
+        """Remove a member, and retry until etcd accepts the request.
+
+        etcd must first see a quorum for five seconds. On a busy host, this takes longer.
         """
         id_, deadline = self.id(name, by=by), time.monotonic() + UP_WITHIN_S
         while True:
@@ -184,13 +182,11 @@ class Members:
         return subprocess.run(whole, input=given, capture_output=True, text=True, check=False)
 
     def put(self, name: str, size_bytes: int) -> bool:
-        """Whether a value of that size is taken."""
+        """Write a value of this size, and return whether etcd has accepted it."""
         return self.ctl(name, "put", "key", given="v" * size_bytes).returncode == 0
 
     def wait_until_they_answer(self, *names: str) -> None:
-        """Until every one of them says the same of who leads, and every voter among all is known by
-        name.
-        """
+        """Wait until these members answer under their names and agree on the leader."""
         deadline = time.monotonic() + UP_WITHIN_S
         while True:
             try:
@@ -235,7 +231,8 @@ class Members:
             f"--peer-cert-file={certificate}",
             f"--peer-key-file={key}",
             "--unsafe-no-fsync",
-            "--election-timeout=3000",  # who leads is not to change because this host is busy
+            # The timeout is long, so that a busy host does not cause a leader change.
+            "--election-timeout=3000",
             *(f"--{setting.replace('_', '-')}={value}" for setting, value in settings.items()),
         ]
         with (self.folder / f"{name}.log").open("ab") as log:

@@ -1,5 +1,4 @@
-"""What a machine's agent reads and asks, against real files,
-certificates and processes that hang."""
+"""Test the agent's collectors and probes against real files, certificates and hanging processes."""
 
 from __future__ import annotations
 
@@ -44,7 +43,7 @@ server.serve_forever()
 
 @contextmanager
 def process() -> Iterator[tuple[int, subprocess.Popen[str]]]:
-    """One that answers with the HTTP status that its path names, and its port."""
+    """Start a server that answers with the HTTP status in the path. Yield its port and process."""
     command = [sys.executable, "-c", _SERVES]
     with subprocess.Popen(
         command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
@@ -80,7 +79,7 @@ def test_a_runtime_that_accepts_connections_but_does_not_answer_hangs(tmp_path: 
     with socket.socket(socket.AF_UNIX) as silent:
         silent.bind(str(path))
         silent.listen(0)
-        # in the end too many wait to connect
+        # The probe is repeated so that the socket's backlog fills up.
         said = {probes.runtime(str(path), within_s=0.2).state for _ in range(3)}
     assert said == {ServiceState.HANGS}
 
@@ -95,8 +94,7 @@ def test_only_services_with_a_static_pod_manifest_are_checked(tmp_path: Path) ->
 
 
 def certificate(days: float, life_days: float = 365) -> str:
-    """One that ends after so many days of its life, with its key behind it,
-    as the kubelet's are."""
+    """Return a certificate that expires in `days`, followed by its key as in a kubelet's file."""
     key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "system:node:i-0abc")])
     made = x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
@@ -115,7 +113,7 @@ def test_the_certificate_with_the_least_remaining_lifetime_is_reported(
     with pytest.raises(NodeError):
         collectors.certificates(tmp_path, tmp_path)
     for name in ("kubelet-client-current.pem", "pki/ca.crt", "pki/etcd/server.crt"):
-        # beyond 2050: another form
+        # The other certificates expire after 2050, so their dates have another encoding.
         days, life_days = (36.5, 365) if name == first else (20_000, 30_000)
         (tmp_path / name).write_text(certificate(days, life_days))
     (tmp_path / "pki" / "empty.crt").touch()
@@ -128,12 +126,14 @@ def test_the_certificate_with_the_least_remaining_lifetime_is_reported(
 @pytest.mark.parametrize(
     ("life_days", "days", "told"),
     [
-        (1, 0.1, False),  # when kubelets renew theirs at the latest
+        # This is the latest point at which a kubelet renews its certificate.
+        (1, 0.1, False),
         (30, 3, False),
         (30, 2, True),
         (365, 30, False),
         (365, 29, True),
-        (3650, 300, False),  # dated back by kubeadm, or an authority's own
+        # Such a certificate was backdated by kubeadm, or belongs to a CA.
+        (3650, 300, False),
         (3650, 29, True),
     ],
 )
@@ -162,7 +162,7 @@ def test_the_clock_is_compared_with_a_time_service(ahead_s: float) -> None:
         threading.Thread(target=answer).start()
         asked_s = time.monotonic()
         found_s = offset_by_ntp(service.getsockname())
-        # by more it cannot be wrong, however busy this host is
+        # The error cannot exceed the round-trip time, however busy this host is.
         on_its_way_s = time.monotonic() - asked_s
         assert found_s == pytest.approx(ahead_s, abs=on_its_way_s + 0.001)
 
@@ -204,7 +204,7 @@ def test_a_check_that_hangs_stops_no_other_and_is_not_started_twice() -> None:
 
 
 def test_metrics_are_read_from_the_real_kernel_files() -> None:
-    """Of this very host: no more is known of them than that they make sense."""
+    """The values come from this host, so the test can only check that they are plausible."""
     found = collectors.read(
         Checks(),
         {

@@ -1,4 +1,4 @@
-"""A machine's own AWS calls against moto's server: the answers that the boot rests on."""
+"""Test the AWS calls that a machine needs to boot, against moto's server."""
 
 from __future__ import annotations
 
@@ -118,9 +118,7 @@ def test_an_endpoint_that_does_not_answer_is_tried_several_times() -> None:
 
 @pytest.mark.parametrize("code", ["ThrottlingException", "RequestTimeout"])
 def test_a_throttled_or_timed_out_call_is_repeated(code: str) -> None:
-    """Systems Manager, Auto Scaling and S3 do that with HTTP 400, as they refuse what will never
-    do.
-    """
+    """Systems Manager, Auto Scaling and S3 use HTTP 400 for these and for permanent errors."""
     throttled = answer_json({"__type": code, "message": "Rate exceeded"}, 400)
     with answering(throttled, throttled, answer_json({"Parameter": {"Value": "there"}})) as server:
         assert (
@@ -150,7 +148,8 @@ def test_deleting_a_parameter_twice_succeeds(api: Api) -> None:
     api.publish("/regrow/e/join/i-0abc", "hidden")
     api.delete_parameter("/regrow/e/join/i-0abc")
     assert api.parameter("/regrow/e/join/i-0abc") is None
-    api.delete_parameter("/regrow/e/join/i-0abc")  # gone is success
+    # Deleting a missing parameter succeeds.
+    api.delete_parameter("/regrow/e/join/i-0abc")
 
 
 def machine_of(cluster: str) -> Machine:
@@ -172,7 +171,7 @@ def bundle_for(machine: Machine, *, token: str = TOKEN, **changed: str) -> str:
 
 
 class Pauses:
-    """A clock that only waiting moves on. At each wait it does what is to happen at it."""
+    """A fake clock that advances only when `sleep` is called. Each call runs the next event."""
 
     def __init__(self, *events: Callable[[], object]) -> None:
         self.now_s = 0.0
@@ -190,7 +189,7 @@ class Pauses:
 
 
 def nothing() -> None:
-    """Happens most of the time."""
+    """Do nothing during a wait."""
 
 
 def test_a_worker_waits_until_its_bundle_is_there(
@@ -202,9 +201,11 @@ def test_a_worker_waits_until_its_bundle_is_there(
     )
     found = wait_for_bundle(machine, api, deadline=60, clock=pauses.clock, sleep=pauses.sleep)
     assert found == Bundle("https://10.77.0.10:6443", AUTHORITY, TOKEN)
-    assert pauses.now_s < 2.0  # it looks often at first
+    # The machine polls often at first.
+    assert pauses.now_s < 2.0
     said = capsys.readouterr().out
-    assert said.count("it is not there yet") == 1  # once, however long it takes
+    # The message appears once, however long the wait takes.
+    assert said.count("it is not there yet") == 1
     assert TOKEN not in said
 
 
@@ -226,7 +227,7 @@ def test_each_obstacle_is_reported_once(capsys: pytest.CaptureFixture[str]) -> N
     machine = machine_of("hard")
 
     class Hindered:
-        """AWS on a bad day: refuses, is silent, refuses again, and in the end answers."""
+        """A fake AWS that alternates refusals and silence, and finally returns the bundle."""
 
         def __init__(self) -> None:
             refused = AwsError("GetParameter", "AccessDeniedException", "no tag allows it")
@@ -280,7 +281,7 @@ def test_after_a_failed_join_the_bundle_is_read_again(
     api.publish(machine.bundle_parameter, bundle_for(machine))
 
     class OldTokenIsRefused(Kubeadm):
-        """A cluster that has another token for the machine since it fetched its bundle."""
+        """A fake kubeadm whose cluster has replaced the token since the machine read its bundle."""
 
         tried: list[str] = []
         resets = 0
@@ -304,7 +305,7 @@ def test_after_a_failed_join_the_bundle_is_read_again(
     worker(machine, api, kubeadm, clock=pauses.clock, sleep=pauses.sleep)
     assert kubeadm.tried == [TOKEN, renewed]
     assert kubeadm.resets == 1
-    # nothing on the machine can read it again
+    # The bundle is deleted, so that nothing on the machine can read it again.
     assert api.parameter(machine.bundle_parameter) is None
     said = capsys.readouterr().out
     assert "not joined: kubeadm join ended with 1" in said
@@ -323,7 +324,7 @@ def test_a_machine_that_has_joined_does_not_touch_its_bundle(api: Api, tmp_path:
 def test_a_failed_join_is_not_reset_if_the_kubelet_has_a_certificate(
     api: Api, tmp_path: Path
 ) -> None:
-    """No token is made for that launch again, and its Node may be there already."""
+    """Regrow creates no further token for this launch, and the Node may already exist."""
     machine = machine_of("late")
     api.publish(machine.bundle_parameter, bundle_for(machine))
 

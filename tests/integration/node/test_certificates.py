@@ -1,5 +1,6 @@
-"""The authorities on their way to a joining control plane: real kubeadm and API server, and a
-parameter store.
+"""Test how the CAs reach a joining control plane.
+
+The tests use a real kubeadm, a real API server and a parameter store.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ AUTHORITY = base64.b64encode(
 
 @pytest.fixture(scope="module")
 def plane(new_plane: ControlPlane) -> ControlPlane:
-    """A cluster as kubeadm init leaves it, as far as uploading its authorities looks at it."""
+    """Prepare the parts of a cluster from `kubeadm init` that the upload of its CAs needs."""
     folder = new_plane.authority.folder
     for phase in ("front-proxy-ca", "etcd-ca", "sa"):
         options = [f"--cert-dir={folder}"] + (
@@ -82,7 +83,7 @@ def uploaded(plane: ControlPlane) -> Any:
 
 
 def opened(secret: Any, name: str, key: str) -> bytes:
-    """As kubeadm join opens it: AES-GCM, the nonce first."""
+    """Decrypt an entry of the Secret as `kubeadm join` does: AES-GCM, with the nonce first."""
     sealed = base64.b64decode(secret.data[name])
     return AESGCM(bytes.fromhex(key)).decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], None)
 
@@ -115,7 +116,7 @@ def test_the_certificate_key_is_stored_in_one_parameter_for_one_instance_only(
     assert not list(certificates.secrets.iterdir())
     assert stat.S_IMODE(certificates.secrets.stat().st_mode) == 0o700
 
-    # Once more, for the same machine: another key, and the first one opens nothing any more.
+    # A second upload for the same machine creates a new key. The first key then decrypts nothing.
     (owner,) = secret.metadata.owner_references
     certificates.upload(MACHINE, api, ARN)
     names = {

@@ -1,5 +1,6 @@
-"""Control planes that start together: one makes the cluster, the others join it, each with what was
-left for it.
+"""When control planes start together, one creates the cluster.
+
+The others join it, each with its own bundle and certificate key.
 """
 
 from __future__ import annotations
@@ -69,7 +70,8 @@ def test_of_three_control_planes_that_start_together_one_creates_the_cluster(
         assert api.parameter("/regrow/three/founder/1") == "i-0a"
         assert api.parameter("/regrow/three/founder/2") is None
     said = capsys.readouterr().out
-    assert said.count("waiting: i-0a makes the cluster") == 1  # for the third it was made already
+    # The third machine did not wait, because the cluster already existed.
+    assert said.count("waiting: i-0a makes the cluster") == 1
     assert said.count("cluster three was made by i-0a") == 2
 
 
@@ -103,7 +105,7 @@ def machines(endpoint: str) -> Iterator[Machines]:
 
 @dataclass(frozen=True)
 class Machines:
-    """Three that EC2 knows; the first is the one that may make the cluster."""
+    """Three instances that exist in EC2. The first one may create the cluster."""
 
     ec2: Any
     first: str
@@ -120,7 +122,8 @@ def test_if_the_first_control_plane_ends_a_waiting_one_replaces_it(
     assert founds(machines.first, "taken", api, tmp_path)
     ends = Pauses(nothing, nothing, lambda: machines.end(machines.first))
     assert founds(machines.second, "taken", api, tmp_path, ends)
-    assert ends.waits == 3  # not while it ran
+    # The second machine did not take over while the first one was running.
+    assert ends.waits == 3
     made = Pauses(
         nothing, lambda: api.publish("/regrow/taken/initialised-by", machines.second, secret=False)
     )
@@ -211,8 +214,9 @@ def test_no_control_plane_creates_a_cluster_while_aws_does_not_answer(
 
 @dataclass(frozen=True)
 class Tried(ControlPlaneKubeadm):
-    """kubeadm, as a cluster sees it that takes one key alone; `dies` is what happens on the machine
-    meanwhile.
+    """A fake kubeadm whose cluster accepts only the key `takes`.
+
+    A failing join calls `dies`, which simulates what happens on the machine meanwhile.
     """
 
     takes: str = KEY
@@ -256,7 +260,8 @@ def test_a_control_plane_waits_for_bundle_and_key_and_deletes_both(
     said = capsys.readouterr().out
     assert KEY not in said
     assert TOKEN not in said
-    control_plane(machine, api, kubeadm)  # a second boot
+    # The machine boots a second time.
+    control_plane(machine, api, kubeadm)
     assert len(kubeadm.tries) == 1
 
 
@@ -284,7 +289,8 @@ def test_once_etcd_has_started_a_failed_join_is_neither_reset_nor_repeated(
     api.publish(machine.bundle_parameter, bundle_for(machine))
     api.publish(machine.certificate_key_parameter(machine.node_name), KEY)
     kubeadm = kubeadm_in(tmp_path, takes=RENEWED, dies=lambda: (tmp_path / "etcd.yaml").touch())
-    for _ in range(2):  # nor by a second boot
+    # A second boot does not reset or repeat the join either.
+    for _ in range(2):
         with pytest.raises(NodeError, match="Regrow will remove its member"):
             control_plane(machine, api, kubeadm, sleep=Pauses().sleep)
         assert len(kubeadm.tries) == 1
@@ -353,7 +359,7 @@ def test_completing_a_launch_that_no_longer_waits_succeeds(message: bytes, succe
             self.wfile.write(HOOK_REFUSAL % message)
 
         def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the library's name
-            """Tests say nothing."""
+            """Write no log."""
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Answer) as server:
         Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()

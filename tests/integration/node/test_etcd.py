@@ -1,6 +1,4 @@
-"""What the machine's program finds out about etcd and changes of it, with real members that really
-die.
-"""
+"""Test how the node program reads and changes etcd, with real members that the tests kill."""
 
 from __future__ import annotations
 
@@ -40,7 +38,7 @@ def etcd(tmp_path: Path, pki: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator
 
 
 def seen(etcd: Etcd) -> dict[str, Any]:
-    """The answer as whoever asked gets it."""
+    """Return the member list as its caller receives it, after a round trip through JSON."""
     answer: dict[str, Any] = json.loads(json.dumps(etcd.members().document()))
     return answer
 
@@ -64,7 +62,7 @@ def test_members_are_listed_correctly_and_a_dead_one_is_removed_by_another(
         assert member["status"]["raft_index"] > 0
     (leader,) = {member["status"]["leader"] for member in listed.values()}
     assert leader in {member["id"] for member in listed.values()}
-    # the form in which etcdctl takes ids
+    # The id has the format that etcdctl accepts.
     assert etcd.ctl("one", "member", "list").stdout.count(leader) == 1
 
     etcd.kill("three")
@@ -99,7 +97,8 @@ def test_a_removal_that_would_cost_the_quorum_is_refused_and_a_lost_quorum_is_re
     etcd.kill("two")
     lost = seen(etcd.at("one"))
     assert lost["linearizable"] is False
-    assert {member["id"] for member in lost["members"]} == set(ids.values())  # what it remembers
+    # Without a quorum, etcd lists the members that it remembers.
+    assert {member["id"] for member in lost["members"]} == set(ids.values())
     assert [member["name"] for member in lost["members"] if "error" not in member["status"]] == [
         "one"
     ]
@@ -117,7 +116,8 @@ def test_a_removal_that_would_cost_the_quorum_is_refused_and_a_lost_quorum_is_re
         for voters in range(1, 6)
         for others_dead in range(voters)
         for victim_dead in (False, True)
-        if others_dead + victim_dead < voters  # else nobody is left to ask
+        # At least one member must be alive to answer.
+        if others_dead + victim_dead < voters
     ],
 )
 def test_real_etcd_removes_a_voter_exactly_when_the_quorum_rule_allows_it(

@@ -1,5 +1,6 @@
-"""The functions' identities, renewed by a control plane while they are in use: real kubeadm, API
-server and RBAC.
+"""A control plane renews the functions' identities while they are in use.
+
+The tests use a real kubeadm, a real API server and RBAC.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ from infra.node.signing import Credentials
 from tests.lab.local.control_plane import ControlPlane
 
 LEEWAY_S = 60
-"""The API server takes a token for so much longer (go-jose's DefaultLeeway)."""
+"""The API server accepts a token for this long after it expires (go-jose's DefaultLeeway)."""
 
 
 @pytest.fixture(scope="module")
@@ -53,7 +54,7 @@ def machine(plane: ControlPlane) -> Machine:
 
 @pytest.fixture
 def api(api: Api, machine: Machine) -> Api:
-    """Of an account in which the cluster is published."""
+    """Return the client of an account in which the cluster is published."""
     api.publish(machine.initialised_parameter, machine.node_name, overwrite=True, secret=False)
     return api
 
@@ -67,7 +68,7 @@ def issuer(plane: ControlPlane, tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
 
 @pytest.fixture
 def function(ssm: Any, machine: Machine) -> Callable[[str], KubernetesApi]:
-    """What a function asks with that has been warm for long."""
+    """Return a factory for the Kubernetes client of a warm function, with cached credentials."""
 
     def warm(identity: str) -> KubernetesApi:
         kubernetes = KubernetesApi(
@@ -82,7 +83,7 @@ def function(ssm: Any, machine: Machine) -> Callable[[str], KubernetesApi]:
 def leave_ended(
     api: Api, machine: Machine, plane: ControlPlane, identity: str, **user: str
 ) -> None:
-    """Publish an identity that was good once."""
+    """Publish an expired identity."""
     document = {
         "server": plane.server,
         "ca_data": plane.authority.data,
@@ -103,7 +104,7 @@ def now() -> datetime:
 
 
 def token_that_ends_in(seconds: float, plane: ControlPlane, name: str) -> str:
-    """As the API server makes them, which makes none for less than ten minutes."""
+    """Sign a token as the API server does, because it issues none for less than ten minutes."""
     account = client.CoreV1Api(plane.admin).read_namespaced_service_account(name, "regrow")
     audience = "https://kubernetes.default.svc"
     ends = int(time.time() + seconds - LEEWAY_S)
@@ -130,8 +131,9 @@ def token_that_ends_in(seconds: float, plane: ControlPlane, name: str) -> str:
 
 
 LARGEST_PARAMETER = 4096
-"""Characters: of the standard tier (SSM API reference, PutParameter). The local one takes larger
-ones too.
+"""The character limit of the standard tier (SSM API reference, PutParameter).
+
+The local AWS also accepts larger parameters.
 """
 
 
@@ -193,7 +195,7 @@ def test_a_leaked_identity_has_no_rights_while_its_function_continues_with_a_tok
     issuer: Issuer,
     function: Callable[[str], KubernetesApi],
 ) -> None:
-    """As docs/runbooks/credentials.md says."""
+    """The run-book docs/runbooks/credentials.md relies on this."""
     renew(machine, api, now=now(), issuer=issuer, only=["remediate"])
     kubernetes = function("remediate")
     leaked = kubernetes.credentials()
@@ -208,7 +210,7 @@ def test_a_leaked_identity_has_no_rights_while_its_function_continues_with_a_tok
 
 
 def eventually_refused(kubernetes: KubernetesApi) -> None:
-    """The API server learns of a binding that is gone by a watch."""
+    """Wait for a 403, because the API server learns of a deleted binding through a watch."""
     deadline = time.monotonic() + 300
     with pytest.raises(RetryableError, match="403"):
         while time.monotonic() < deadline:
@@ -237,7 +239,7 @@ def test_workers_and_machines_of_unpublished_clusters_renew_no_credentials(
     def refused() -> Credentials:
         raise AssertionError("a worker may not ask")
 
-    # it has the cluster's authority, without its key
+    # A worker has the cluster's CA certificate, but not the CA's key.
     worker = replace(issuer, admin=tmp_path / "admin.conf")
     assert renew_if_due(machine, Api("us-east-1", refused), now=now(), issuer=worker) == []
     unpublished = replace(machine, cluster="other")

@@ -1,4 +1,4 @@
-"""What a control plane proves of its new cluster before it says that the cluster exists."""
+"""Test the checks that a control plane runs on its new cluster before it publishes the cluster."""
 
 from __future__ import annotations
 
@@ -24,8 +24,10 @@ DENIED_BY_POLICY = (
 
 @pytest.fixture
 def kubectl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Answers:
-    """A kubectl that answers one call after the other, the last answer for good; the folder has
-    what it was given.
+    """Return a function that installs a fake kubectl and returns its folder.
+
+    The fake gives the answers in order and then repeats the last one. It saves the input of each
+    call in the folder.
     """
 
     def answering(*answers: tuple[int, str, str]) -> Path:

@@ -1,5 +1,6 @@
-"""On a cluster that others have made, the functions have the rights that their user gave them, and
-they renew their own tokens.
+"""On an existing cluster, the functions have only the rights that the user has granted.
+
+They renew their own tokens there.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ def plane(new_plane: ControlPlane) -> ControlPlane:
 
 
 def function(plane: ControlPlane, account: str, *, age: timedelta = timedelta(0)) -> KubernetesApi:
-    """The function with a token of its account that was made so long ago."""
+    """Return a function's client, with a token of its service account that is `age` old."""
     core = client.CoreV1Api(plane.admin)
     body = {"spec": {"expirationSeconds": 30 * 86_400}}
     made = core.create_namespaced_service_account_token(account, "regrow", body).status
@@ -51,7 +52,7 @@ def function(plane: ControlPlane, account: str, *, age: timedelta = timedelta(0)
 
 
 def may(plane: ControlPlane, api: KubernetesApi, verb: str, resource: str, **more: str) -> bool:
-    """Ask the API server itself, in the function's name."""
+    """Ask the API server whether the function may send this request, with the function's token."""
     attributes = {"verb": verb, "resource": resource, **more}
     review = {"spec": {"resourceAttributes": attributes}}
     token = api.credentials().token
@@ -97,7 +98,8 @@ def test_a_function_cannot_create_tokens_for_other_accounts(plane: ControlPlane)
 
 def test_a_removal_leaves_nothing_in_the_cluster_and_can_be_repeated(plane: ControlPlane) -> None:
     objects = [*objects_to_observe(on_eks=False), *objects_to_heal(on_eks=False)]
-    # Without its controller, a deleted namespace would end never, and other tests need it.
+    # Keep the namespace, because other tests need it. Without its controller, its deletion would
+    # never finish.
     objects = [each for each in objects if each["kind"] != "Namespace"]
     delete(plane.admin, reversed(objects))
     delete(plane.admin, reversed(objects))

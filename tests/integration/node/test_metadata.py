@@ -1,6 +1,4 @@
-"""The metadata client against a server that insists on version 2, as instances with
-HttpTokens=required do.
-"""
+"""Test the metadata client against a server that requires IMDSv2, as HttpTokens=required does."""
 
 from __future__ import annotations
 
@@ -25,7 +23,7 @@ ROLE_PATH = "/latest/meta-data/iam/security-credentials/"
 
 
 class Service(ThreadingHTTPServer):
-    """A metadata service whose tokens can be made to run out."""
+    """A fake metadata service whose session tokens a test can expire."""
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), Answer)
@@ -77,7 +75,7 @@ class Answer(BaseHTTPRequestHandler):
         self.wfile.write(text.encode())
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the library's name
-        """Tests say nothing."""
+        """Write no log."""
 
 
 @pytest.fixture

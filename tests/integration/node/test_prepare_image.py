@@ -1,4 +1,4 @@
-"""What is decided by kubeadm, and read by containerd: the very programs."""
+"""Test the versions and settings of an image against the real kubeadm and containerd."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The agent's unit lets it do its work under a real systemd, and nothing else."""
+"""Under a real systemd, the agent's unit permits the agent's work and nothing else."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""What the agent does with the machine, in the place of its program: run under its unit, on a
-machine of systemd.
+"""Perform the agent's operations on a machine.
+
+test_unit.py runs this script instead of the agent, in the agent's unit under a real systemd.
 """
 
 import json
