@@ -1,4 +1,4 @@
-"""What is different on EKS: where the API server is, and how the functions get access.
+"""Find the API server of an EKS cluster, and give the functions access to it.
 
 The functions need no tokens there. Each function logs in with its IAM role, and an access entry
 puts that role into Kubernetes groups.

@@ -84,7 +84,7 @@ class Installation:
 
     @cached_property
     def configuration(self) -> dict[str, Any]:
-        """What Lambda says of one function. All functions have the same settings and network."""
+        """One function's Lambda configuration. All functions have the same settings and network."""
         any_name = min(self.functions)
         function = f"regrow-{self.cluster}-{any_name}"
         client = self.account.client("lambda")

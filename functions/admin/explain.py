@@ -52,7 +52,7 @@ _NOT_READ = Unknown("pods are read only for a single machine")
 
 @dataclass(frozen=True)
 class Explanation:
-    """What a pass would do about one machine.
+    """The decision that a pass would make about one machine.
 
     `control_plane` is the state of all control planes. It is set only if the machine is one.
     """
@@ -63,7 +63,7 @@ class Explanation:
 
 @dataclass(frozen=True)
 class Overview:
-    """What Regrow would do about each machine, in the order of their ids.
+    """The decisions that Regrow would make about all machines, in the order of their ids.
 
     `blocker` says why Regrow does nothing at all. `pauses` has all current pauses from the table,
     tags and annotations. `invalid_pauses` has the invalid tags and annotations. `last_sweep` is

@@ -8,7 +8,7 @@ from enum import Enum
 
 
 class AlertKind(Enum):
-    """What an alert reports. Subscribers can filter by it."""
+    """The kind of event that an alert reports. Subscribers can filter by it."""
 
     STARTED = "started"
     REFUSED = "refused"

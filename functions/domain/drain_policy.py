@@ -14,7 +14,7 @@ _MAX_REASONS = 5
 
 
 class OnDeadline(Enum):
-    """What happens to pods that are still there when the drain times out."""
+    """The rule for pods that are still there when the drain times out."""
 
     # The pods end with the machine, and the operator gets an alert.
     RELEASE = "release"
@@ -23,7 +23,7 @@ class OnDeadline(Enum):
 
 
 class PodRule(Enum):
-    """What happens to a pod that `kubectl drain` evicts only with a flag."""
+    """The rule for a pod that `kubectl drain` evicts only with a flag."""
 
     EVICT = "evict"
     # The pod stays until the drain times out. Then `OnDeadline` decides.

@@ -145,7 +145,7 @@ class FailedLaunch:
 
 @dataclass(frozen=True)
 class StoredState:
-    """What the table has about one machine.
+    """The items that the table stores about one machine.
 
     - `case`, `record`, `repair_record`: None if the table has no such item for the machine.
     - `joins`, `approvals`: at most one for each launch. `joins` has the latest launch last.

@@ -1,4 +1,4 @@
-"""What Regrow would have done for a machine in a group that it only observes."""
+"""The steps that Regrow would have taken for a machine in a group that it only observes."""
 
 from __future__ import annotations
 

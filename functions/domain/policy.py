@@ -16,7 +16,7 @@ MAINTENANCE_MARGIN = timedelta(minutes=1)
 
 
 class Rebalance(Enum):
-    """What Regrow does after a rebalance recommendation for a Spot instance.
+    """Regrow's response to a rebalance recommendation for a Spot instance.
 
     AWS rarely interrupts such instances.
     """

@@ -62,7 +62,7 @@ WARM_POOL = {
     (Transition.TERMINATING, "AutoScalingGroup", "WarmPool"): "returns it to its warm pool",
     (Transition.TERMINATING, "WarmPool", "EC2"): "terminates it in its warm pool",
 }
-"""What Auto Scaling does, by transition, origin and destination.
+"""A description of each Auto Scaling action, by transition, origin and destination.
 
 Without a warm pool, an instance only moves between EC2 and the group itself.
 """

@@ -46,7 +46,7 @@ _API_VERSION = re.compile(r"v(\d{1,3}\.\d{1,3})\.\d{1,3}(?:[-+].*)?")
 
 @dataclass(frozen=True)
 class ClusterFacts:
-    """What the API server reports about itself and one machine, and the tags of its image.
+    """The API server's facts about itself and one machine, and the tags of the machine's image.
 
     - `node`: the Node that has the instance id as its name.
     - `version`: the version of the API server.

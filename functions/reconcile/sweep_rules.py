@@ -41,7 +41,7 @@ Assessment = tuple[Facts, Verdict]
 
 @dataclass(frozen=True)
 class SweepResult:
-    """What one sweep has found.
+    """The findings of one sweep.
 
     - `checked_count`: how many machines the snapshot has.
     - `requests`: the passes to order. The pass over all control planes comes first.

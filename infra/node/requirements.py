@@ -1,4 +1,4 @@
-"""What a machine needs before it can become a Node.
+"""The requirements that a machine must meet before it can become a Node.
 
 Each requirement knows its current state and its fix. Those of `at_boot` take a few milliseconds and
 need no other program. Without them, kubeadm or the kubelet would fail later with a less clear
@@ -35,7 +35,7 @@ class Requirement(Protocol):
 
     @property
     def fix(self) -> str:
-        """What the operator can do about it."""
+        """The advice that tells the operator how to meet this requirement."""
 
     def problem(self) -> str | None:
         """The current state if it is wrong, or None."""

@@ -30,7 +30,9 @@ CORDON_HOLDS_AFTER = timedelta(minutes=2)
 
 @dataclass(frozen=True)
 class EvictionPlan:
-    """What happens to each pod. It is in `evict`, `delete` or `kept`, or is being deleted already.
+    """The next step of a drain for each pod.
+
+    Each pod is in `evict`, `delete` or `kept`, or is being deleted already.
 
     The drain goes on while `waited_for` has pods. `kept` has a reason for each pod. `abandoned` has
     the pods that end with the machine. The operator gets an alert about them.

@@ -35,7 +35,7 @@ class Deployed:
 
 @dataclass(frozen=True)
 class AsynchronousSettings:
-    """What Lambda does after an asynchronous invocation. Destinations are ARNs."""
+    """Lambda's retry and destination settings for asynchronous calls. Destinations are ARNs."""
 
     retries: int = 2
     max_age_s: float = 21600.0
