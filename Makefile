@@ -1,12 +1,15 @@
-# The two commands that matter: `make drill` and `make test`. Everything they need is brought by `.venv` and the cache.
+# The two main commands are `make drill` and `make test`.
+# They install everything they need into `.venv` and the cache.
 PYTHON ?= python3
 DRILL ?= worker
 DELAYS ?= instant
 WORLD ?= drill
 CONTROL_PLANES ?= 1
 WORKER_GROUPS ?= 1
-export KUBERNETES  # of local clusters: 1.34 or 1.37
-# Python keeps all byte code in one folder. Without it, each process compiles moto and the Kubernetes client again.
+# KUBERNETES selects the version of local clusters: 1.34 or 1.37.
+export KUBERNETES
+# Python keeps all byte code in one folder.
+# Without it, each process compiles moto and the Kubernetes client again.
 unexport PYTHONDONTWRITEBYTECODE
 export PYTHONPYCACHEPREFIX ?= $(or $(REGROW_CACHE),$(HOME)/.cache/regrow)/bytecode
 VENV := .venv
@@ -25,7 +28,8 @@ OF_ITS_OWN := tests/e2e/test_leftovers.py
 help: ## what there is to do
 	@grep -hE '^[a-z0-9_-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-18s %s\n", $$1, $$2}'
 
-python: # new enough
+# Check that Python is new enough.
+python:
 	@$(PYTHON) -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' || \
 		{ echo "Regrow needs Python 3.11 or newer with its venv module (Debian: apt-get install python3-venv)." >&2; exit 1; }
 
@@ -37,7 +41,7 @@ $(VENV)/complete: requirements.txt requirements-dev.txt | python
 		$(VENV)/bin/pip install --disable-pip-version-check -r requirements-dev.txt
 	@touch $@
 
-# Programs are compiled while Python packages are installed. An unfit host ends both.
+# Programs are compiled while Python packages are installed. An unsuitable host stops both.
 drill: python ## lose a machine of a real cluster and watch it heal (DRILL=worker|missed|scale-in|spot|health|volume|…; docs/local.md has them all)
 	@trap 'kill $$! 2>/dev/null; true' EXIT; trap 'exit 130' INT TERM; \
 		$(PYTHON) -m lab.building.modules & \
@@ -52,22 +56,24 @@ test: $(VENV)/complete ## what must hold before a change lands
 test-all: $(VENV)/complete ## every test, on each version of Kubernetes, in parts; it continues where it stopped
 	@$(RUN) tests/parts.py $(PARTS)
 
-# Before any test, since it takes minutes once and a test that takes so long is taken for one that hangs.
+# Build the programs before any test, because the first build takes minutes.
+# A test that took so long would count as hanging.
 programs: $(VENV)/complete
 	@$(RUN) -m lab.building.build >/dev/null
 
+# The images have Python 3.9, which mypy no longer supports. So infra/node is checked for 3.10.
 lint: $(VENV)/complete ## style, types, import layers
 	$(VENV)/bin/ruff check .
 	$(VENV)/bin/ruff format --check .
 	$(VENV)/bin/mypy
-	$(VENV)/bin/mypy --python-version 3.10 infra/node  # what images have; of 3.9 mypy knows nothing any more
+	$(VENV)/bin/mypy --python-version 3.10 infra/node
 	PYTHONPATH=. $(VENV)/bin/lint-imports --no-logo
 	$(VENV)/bin/cfn-lint infra/*/template.yaml
 
 unit: $(VENV)/complete ## decisions, as tables and properties
 	$(VENV)/bin/pytest --numprocesses=2 -m "not before_release" tests/unit tests/regrow tests/lab/unit tests/faults
 
-# Two runs, for the reason that `integration_aws` has.
+# pytest runs twice, for the same reason as in `integration_aws`.
 clients: $(VENV)/complete ## each client against its real other side; a cluster is created and removed
 	$(VENV)/bin/pytest $(BY_FILE) tests/integration/functions
 	$(VENV)/bin/pytest -m every_change tests/integration/deploy
@@ -82,7 +88,8 @@ integration: ## each client and program against its real other side
 	@$(MAKE) --no-print-directory integration_aws
 	@$(MAKE) --no-print-directory integration_kubernetes
 
-# Two runs: in a process that has extended moto for the local world, the other tests would find it extended.
+# pytest runs twice, because some tests extend moto for the local world.
+# The other tests would see these extensions if they ran in the same process.
 integration_aws: programs
 	$(VENV)/bin/pytest $(BY_FILE) tests/integration/functions
 	$(VENV)/bin/pytest $(BY_FILE) tests/lab/cloud tests/integration/deploy
@@ -91,12 +98,13 @@ integration_kubernetes: programs
 	$(VENV)/bin/pytest $(BY_FILE) -m "not before_release" tests/integration/node
 	$(VENV)/bin/pytest $(BY_FILE) tests/lab/local
 
-# Clusters wait more than they work. A third one beside two would need more inotify instances than hosts commonly allow (128).
+# Two clusters run in parallel, because clusters mostly wait.
+# A third cluster would need more inotify instances than hosts commonly allow (128).
 e2e: programs ## drills and bad input on real clusters: two, that share the tests
 	$(VENV)/bin/pytest $(TWO_CLUSTERS) -m "not before_release" --ignore=$(OF_ITS_OWN) tests/e2e
 	$(VENV)/bin/pytest $(OF_ITS_OWN)
 
-# With nothing beside it: on two processors four machines that join take all there is.
+# These tests run alone, because four joining machines fully use two processors.
 e2e_control_planes: programs ## drills of three control planes
 	$(VENV)/bin/pytest -m "not before_release" tests/e2e_control_planes
 
@@ -134,7 +142,7 @@ existing_clusters: programs
 	$(LOCAL) drill same-address
 	$(LOCAL) drill secure-joins
 
-# The drill has versions of its own, and builds them.
+# This drill builds its own Kubernetes versions, so it does not need `programs`.
 upgrades: $(VENV)/complete
 	$(LOCAL) drill upgrade-kubernetes --world drills-upgrade
 
