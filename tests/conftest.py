@@ -1,8 +1,7 @@
-"""Of all tests: each run tries the same examples of a property, and none is judged by how long they
-take.
+"""Hypothesis settings for all tests: every run tries the same examples, without a deadline.
 
-So what fails is what was changed, and no busy machine. `--hypothesis-profile=default` looks for new
-ones.
+A failure therefore comes from a change in the code, and never from a busy host. Use
+`--hypothesis-profile=default` to search for new examples.
 """
 
 from __future__ import annotations

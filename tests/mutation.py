@@ -1,11 +1,11 @@
-"""Change what decides, one small change at a time, and tell which changes no test notices.
+"""Mutation tests: make one small change at a time to the decision code, and list undetected ones.
 
-mutmut makes the changes: each function is compiled with all its mutants beside it, and a switch
-says which one is called. Here every test is run for each mutant of the functions that it calls, in
-one process and without collecting anew, which takes minutes where a process for each mutant takes
-hours.
+mutmut creates the mutants. Each function is compiled together with all its mutants, and a switch
+selects the version that is called. Every test runs once for each mutant of the functions that it
+calls. All runs share one process and one test collection, so they take minutes. One process per
+mutant would take hours.
 
-    python tests/mutation.py                             all of it, set by set
+    python tests/mutation.py                             all sets, one after the other
     python tests/mutation.py quorum -m 'not hypothesis'  one set, with options for pytest
 """
 
@@ -31,7 +31,7 @@ from mutmut.mutation.file_mutation import MutatedFile, mutate_file_contents
 from mutmut.mutation.trampoline import set_mutant_under_test
 from mutmut.state import state
 
-# modules, and the tests that are about them
+# Each set names the modules to mutate and the tests that cover them.
 SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
     "join": (
         (
@@ -117,7 +117,8 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
         ),
     ),
 }
-LIMIT_S = 60  # of one test under one mutant
+# This is the time limit for one test with one mutant.
+LIMIT_S = 60
 PYTEST = (
     "-q",
     "--tb=no",
@@ -130,11 +131,14 @@ PYTEST = (
 
 
 class TooLongError(BaseException):
-    """A mutant that does not end is noticed too; nothing that catches errors may catch this one."""
+    """A test ran too long with a mutant, so the mutant counts as detected.
+
+    This is a BaseException, so that the error handlers of the tested code do not catch it.
+    """
 
 
 class Mutated(MetaPathFinder, Loader):
-    """Gives the modules that are named with their mutants in them."""
+    """An import hook that loads the given modules together with their mutants."""
 
     def __init__(self, paths: Iterable[Path]) -> None:
         self.paths = {".".join(path.with_suffix("").parts): path for path in paths}
@@ -152,7 +156,7 @@ class Mutated(MetaPathFinder, Loader):
         exec(self.compiled[module.__name__], module.__dict__)  # noqa: S102
 
     def change(self, mutant: str) -> str:
-        """What the mutant is, as the lines that differ."""
+        """Return the lines in which the mutant differs from the original function."""
         module, _, name = mutant.rpartition(".")
         file = self.files[module]
         lines = file.code.splitlines()
@@ -168,8 +172,10 @@ class Mutated(MetaPathFinder, Loader):
 
 
 class EachMutant:
-    """Runs every test as it is, then once for each mutant that it may notice and that none before
-    it has.
+    """A pytest plugin that runs each test on the original code and then on the mutants.
+
+    A test runs once for each mutant of the functions that it calls. Mutants that an earlier test
+    has detected are skipped.
     """
 
     def __init__(self, mutated: Mutated) -> None:
@@ -183,7 +189,7 @@ class EachMutant:
                 )
 
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
-        # for few, as they take longest
+        # Property tests are the slowest, so they run last, when few mutants are left.
         items.sort(key=lambda item: item.get_closest_marker("hypothesis") is not None)
 
     @pytest.hookimpl(tryfirst=True)
@@ -195,7 +201,8 @@ class EachMutant:
                 mutant for mutant in self.alive[function] if not self._fails(item, mutant)
             ]
         self.reached |= reached
-        if self._fails(item, ""):  # also when it has run so often
+        # The test must still pass on the original code after all these repetitions.
+        if self._fails(item, ""):
             self.broken.append(item.nodeid)
         item.session._setupstate.teardown_exact(nextitem)
         return True
@@ -214,13 +221,16 @@ class EachMutant:
 
 
 def names_only(node: libcst.BaseString) -> Iterable[libcst.BaseString]:
-    """A changed word of a reason changes no decision; a name, a label, a state does."""
+    """Mutate only strings without spaces, such as names, labels and states.
+
+    These strings affect decisions, whereas the wording of a reason does not.
+    """
     words = isinstance(node, libcst.SimpleString) and " " in node.value
     return () if words else mutators.operator_string(node)
 
 
 def main(arguments: Sequence[str]) -> int:
-    """Run one of the sets, or one after the other, each in a process of its own."""
+    """Run the named set. Without arguments, run all sets in turn, each in its own process."""
     if not arguments:
         return max(
             subprocess.run([sys.executable, __file__, one], check=False).returncode for one in SETS
@@ -235,7 +245,7 @@ def main(arguments: Sequence[str]) -> int:
     signal.signal(signal.SIGALRM, _too_long)
     hypothesis.settings.register_profile(
         "mutation",
-        # the same examples each time, however busy the machine is
+        # This profile tries the same examples in every run, however busy the host is.
         parent=hypothesis.settings.get_profile("ci"),
         phases=(hypothesis.Phase.explicit, hypothesis.Phase.generate),
     )

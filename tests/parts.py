@@ -1,9 +1,9 @@
-"""`make test-all`: every test there is, in parts of at most an hour.
+"""`make test-all` runs every test, in parts of at most an hour.
 
-A part that has passed does not run again until a file changes that it depends on. So an interrupted
-run continues where it stopped, also in another checkout of the same code. `make test-all` ends with
-an error unless all parts have passed. `make test-all PARTS="e2e unit" KUBERNETES=1.34` runs
-only these parts, on this version.
+A part that has passed does not run again until a file that it depends on changes. An interrupted
+run therefore continues where it stopped, also in another checkout of the same code. `make test-all`
+ends with an error unless all parts have passed. `make test-all PARTS="e2e unit" KUBERNETES=1.34`
+runs only these parts, on this version.
 """
 
 from __future__ import annotations
@@ -43,9 +43,11 @@ TESTS_ON_CLUSTERS = {
     "existing_clusters": "",
     "upgrades": "",
 }
-"""The folder whose test modules a part runs. No other part reads them. These parts read no page."""
+"""The folder of test modules that each of these parts runs. No other part reads these modules, and
+these parts read no documentation page.
+"""
 COMMAND, WRITES_PAGES = "regrow/", "regrow/page.py"
-"""The command, and its module that writes the pages of drills."""
+"""The folder of the `regrow` command, and its module that writes the pages about drills."""
 
 
 def main() -> int:

@@ -8,6 +8,6 @@ from infra.deployment.template_files import REMEDIATOR, resources
 
 
 def event_pattern() -> dict[str, Any]:
-    """What EventBridge puts into the inbox."""
+    """Return the pattern of the events that EventBridge sends to the inbox queue."""
     pattern: dict[str, Any] = resources(REMEDIATOR)["EventRule"]["Properties"]["EventPattern"]
     return pattern

@@ -1,4 +1,4 @@
-"""A login, and an account in which the cluster `prod` has Regrow."""
+"""Fixtures for an AWS login and for an account in which the cluster `prod` has Regrow."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def login(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def functions(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
-    """Each invocation is answered in turn."""
+    """Yield a fake Lambda API that gives the prepared answers in order, one per invocation."""
     names = ("other", "regrow-prod-drill", "regrow-prod-read")
     listed = {"Functions": [{"FunctionName": name} for name in names]}
     with answering(answer_json({}), at={FUNCTIONS: answer_json(listed)}) as server:

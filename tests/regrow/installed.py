@@ -1,4 +1,4 @@
-"""An account where Regrow is installed: its functions answer what a test lays down."""
+"""An account in which Regrow is installed. Each test prepares the answers of the functions."""
 
 from __future__ import annotations
 
@@ -25,5 +25,5 @@ def answered(server: Server, world: World, **request: Any) -> None:
 
 
 def invoked(server: Server) -> list[str]:
-    """The functions that were invoked, in order."""
+    """Return the names of the invoked functions, in order."""
     return [request.path.split("/")[-2] for request in server.requests if request.method == "POST"]

@@ -1,4 +1,4 @@
-"""A small Kubernetes API server that answers reads, with a kubeconfig that leads to it."""
+"""A small Kubernetes API server that answers read requests, and a kubeconfig for it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from threading import Thread
 from typing import Any
 
 API, AUTHORITY = "https://10.0.0.10:6443", "Q0E="
-"""What the cluster publishes for machines that join."""
+"""The API address and the CA certificate that the cluster publishes for joining machines."""
 CLUSTER_INFO = "/api/v1/namespaces/kube-public/configmaps/cluster-info"
 VERSION = dict.fromkeys(
     (
@@ -33,7 +33,7 @@ VERSION = dict.fromkeys(
 
 @dataclass
 class Objects:
-    """What the server knows, and which requests it got that were no reads."""
+    """The objects that the server returns, and the write requests that it has received."""
 
     nodes: list[dict[str, Any]] = field(default_factory=list)
     leases: list[dict[str, Any]] = field(default_factory=list)

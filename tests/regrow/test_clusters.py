@@ -1,4 +1,4 @@
-"""A cluster is made from a file, and removed only by its name."""
+"""A cluster is created from a file, and is deleted only if the user gives its name."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ EXAMPLE = Path(__file__).parents[2] / "infra" / "cluster" / "example.toml"
 
 @pytest.fixture
 def aws(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Server]:
-    """An account that refuses everything. The user's profile is in another region."""
+    """Yield an account that denies every request. The user's profile is in another region."""
     config = tmp_path / "config"
     config.write_text("[default]\nregion = us-east-1\n[profile team]\nregion = us-east-1\n")
     keys = "aws_access_key_id = AKIATEAM\naws_secret_access_key = secret\n"
@@ -24,7 +24,7 @@ def aws(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Server]:
     monkeypatch.setenv("AWS_CONFIG_FILE", str(config))
     monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(tmp_path / "credentials"))
     for name in ("AWS_DEFAULT_REGION", "AWS_REGION", "AWS_PROFILE"):
-        # The command may set the variable, and only a variable that was set is restored.
+        # The command may set the variable, and monkeypatch restores only variables it has set.
         monkeypatch.setenv(name, "")
         monkeypatch.delenv(name)
     with answering(answer_json({"__type": "AccessDenied", "message": "no"}, 403)) as server:

@@ -1,4 +1,4 @@
-"""On EKS, the functions' roles get access entries. The requests are checked by EKS's own model."""
+"""On EKS, the functions' roles get access entries. The EKS API model validates the requests."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def client(service):
 
 
 class Account:
-    """A session whose clients answer as they are told."""
+    """An AWS session whose clients return the answers that a test has prepared."""
 
     def __init__(self):
         self.clients = {service: client(service) for service in ("eks", "iam")}

@@ -19,7 +19,7 @@ def installed(account):
 
 
 def tag_group(**joins):
-    """Give one group Regrow's tags. No Node leads to it, as if it had no machine."""
+    """Put Regrow's tags on one group. No Node belongs to the group, as if it had no machines."""
     tags = {"regrow:cluster": "prod", "regrow:role": "worker", **joins}
     group = {"ResourceId": "web", "ResourceType": "auto-scaling-group", "PropagateAtLaunch": False}
     boto3.client("autoscaling", REGION).create_or_update_tags(
@@ -51,7 +51,8 @@ def test_uninstall_is_refused_while_new_machines_need_regrow_to_join(installed, 
 
 def test_kubeadms_way_to_join_stays_while_regrow_does_not_know_a_new_group(installed):
     tag_group(**{"regrow:joins": "by-regrow"})
-    join_all(installed)  # so Regrow finds the group `batch`, which no `regrow install` has seen
+    # After this, Regrow finds the group `batch`, which `regrow install` has never seen.
+    join_all(installed)
     for command in (("secure-joins", "--finish"), ("heal", "batch"), ("observe", "batch")):
         result = installed.run(*command)
         assert result.exit_code == 3, result.output

@@ -1,4 +1,4 @@
-"""Each way in which AWS can refuse the user has one clear sentence, and says what to do."""
+"""For each kind of refusal by AWS, the command prints one clear sentence and says what to do."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ ASSUMED = b"""<AssumeRoleResponse xmlns="https://sts.amazonaws.com/doc/2011-06-1
 
 @pytest.fixture
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A home without any login."""
+    """Return a home directory without AWS credentials."""
     for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"):
         monkeypatch.delenv(name)
     monkeypatch.setenv("HOME", str(tmp_path))
@@ -63,7 +63,7 @@ def test_an_expired_sso_login_names_the_command_that_renews_it(home: Path) -> No
     name = hashlib.sha1(START_URL.encode()).hexdigest()  # noqa: S324 - as the AWS CLI names it
     token = {"startUrl": START_URL, "accessToken": "x", "expiresAt": "2020-01-01T00:00:00Z"}
     (cache / f"{name}.json").write_text(json.dumps(token))
-    # botocore looks for the cache where the home is when it is imported
+    # Use a new process, because botocore derives the cache path from HOME when it is imported.
     command = [sys.executable, "-m", "regrow", "status", "--profile", "team"]
     command += ["--region", "us-east-1"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
@@ -132,7 +132,7 @@ def in_terminal(columns: int, *arguments: str) -> str:
     shown, terminal = pty.openpty()
     fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))
     command = [sys.executable, "-m", "regrow", *arguments, "--region", "us-east-1"]
-    # They would win over the size of the terminal.
+    # These variables would override the size of the terminal.
     sizes = ("COLUMNS", "LINES")
     environment = {name: value for name, value in os.environ.items() if name not in sizes}
     environment["TERM"] = "xterm"
@@ -142,7 +142,8 @@ def in_terminal(columns: int, *arguments: str) -> str:
         while True:
             try:
                 text += os.read(shown, 4096)
-            except OSError:  # the program has ended
+            # Reading fails when the program has ended.
+            except OSError:
                 break
         running.wait()
     os.close(shown)

@@ -28,7 +28,7 @@ ADVICE = 3
 
 
 def session():
-    """Each command on the page, with the lines that are shown below it."""
+    """Yield each command on the page, with the output lines that are shown below it."""
     blocks = re.findall(r"^```\n(.*?)^```", PAGE.read_text(), re.DOTALL | re.MULTILINE)
     for block in blocks:
         for command in re.findall(r"^\$ (regrow .*\n(?:(?!\$ ).*\n)*)", block, re.MULTILINE):
@@ -49,7 +49,7 @@ def run(command, folder):
 
 
 def normal(line):
-    """Without what differs from cluster to cluster."""
+    """Return the line without the values that differ between clusters."""
     return " ".join(VARIES.sub("#", line).split())
 
 
@@ -73,7 +73,8 @@ def test_the_session_runs_as_it_is_shown(tmp_path, monkeypatch):
         if command == "regrow history":
             assert in_world(sys.executable, "-c", KILL).returncode == 0
             await_history(tmp_path)
-            shown = shown[:1]  # the rest is about that machine
+            # The remaining lines describe one particular machine.
+            shown = shown[:1]
         said = {normal(line) for line in run(command, tmp_path).splitlines()}
         missing = [line for line in shown if line.strip() and not is_said(line, said)]
         assert not missing, f"{command} does not say {missing}, but {said}"

@@ -1,4 +1,4 @@
-"""Which machines belong to a cluster that Regrow does not know yet."""
+"""The command finds the machines of a cluster that Regrow does not know yet."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def machines_in(vpc):
 
 
 def nodes_at(addresses, **changes):
-    """Nodes as plain kubeadm, k3s and RKE2 make them: they name no instance."""
+    """Return Nodes without a provider ID, as plain kubeadm, k3s and RKE2 create them."""
     usual: dict[str, Any] = {"provider_id": "", "created_at": datetime.now(UTC)}
     return [
         node(machine(number), name=f"worker-{number}", addresses=(at,), **usual | changes)

@@ -1,5 +1,6 @@
-"""A command that terminates a machine shows each step until the cluster is whole, and can write a
-page about it.
+"""A command that terminates a machine shows each step until the cluster has recovered.
+
+The command can also write a page about these steps.
 """
 
 from __future__ import annotations
@@ -24,7 +25,10 @@ DID = answer_json({"did": "replace", "machine": ONE, "group": WORKERS})
 
 
 def report(*entries: tuple[str, str, str]) -> Answer:
-    """What the function answers. Each entry has a time, a step and what is waited for after it."""
+    """Return the function's answer with this history.
+
+    Each entry has a time, a step, and what Regrow waits for after the step.
+    """
     history = [
         {
             "at": f"2026-11-21T12:{at}+00:00",
@@ -86,7 +90,7 @@ def test_the_page_shows_phases_to_scale_and_escapes_what_the_cluster_says(
     page = file.read_text()
     assert "its group terminates &lt;it&gt;. Closed after 40 s." in page
     assert "<it>" not in page
-    # 10 s of 40 s until the machine was removed, then 30 s until the replacement was there
+    # Of the 40 s, removing the machine took 10 s and waiting for the replacement took 30 s.
     assert 'x="0.0" width="250.0"' in page
     assert 'x="250.0" width="750.0"' in page
     assert "<script" not in page
@@ -95,7 +99,7 @@ def test_the_page_shows_phases_to_scale_and_escapes_what_the_cluster_says(
 
 def test_an_interrupted_wait_says_that_regrow_continues(functions: Server) -> None:
     functions.answers[:] = [report(OPENED)]
-    # A shell starts programs in the background with this signal ignored.
+    # Restore SIGINT, because a shell starts background programs with this signal ignored.
     heard = ["env", "--default-signal=INT", sys.executable, "-m", "regrow"]
     command = [*heard, "history", ONE, "--wait", "--region", "us-east-1"]
     with subprocess.Popen(command, stderr=subprocess.PIPE, env=os.environ, text=True) as running:
@@ -133,7 +137,7 @@ def test_a_machine_that_regrow_cannot_repair_ends_the_wait(functions, monkeypatc
 
 
 def explained(verdict: str, *plan: dict[str, str]) -> Answer:
-    """What the function answers about the present state of a machine."""
+    """Return the function's answer about the current state of a machine."""
     return answer_json(
         {"verdict": verdict, "reason": "EC2: running", "refused": None, "plan": plan}
     )

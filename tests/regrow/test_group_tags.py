@@ -31,7 +31,7 @@ def test_another_installation_keeps_a_group_joining_through_regrow():
 
 @pytest.fixture
 def stale(monkeypatch):
-    """A group as it was before it launched its first machine."""
+    """Provide a description of a group from before it launched its first machine."""
     monkeypatch.setenv("MOTO_EC2_LOAD_DEFAULT_AMIS", "false")
     with mock_aws():
         template = {"ImageId": "ami-0123456789abcdef0", "InstanceType": "t3.medium"}
@@ -52,7 +52,7 @@ def client(service):
 
 
 def launches_another_before(call):
-    """Return a client with which the group launches a machine just before this call."""
+    """Return a client that makes the group launch another machine just before this call."""
     autoscaling = client("autoscaling")
 
     def launch(**_):

@@ -97,7 +97,7 @@ def test_a_machine_that_its_group_ends_gets_no_more_requests():
 
 
 def half_cleaned():
-    """A machine is dead, and its Node has Regrow's taint. The Node names no instance."""
+    """Set up a dead machine whose Node has Regrow's taint but no provider ID."""
     world = a_cluster(volumes=False)
     name = name_after_address(world, ONE)
     kill(world, ONE)

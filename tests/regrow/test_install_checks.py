@@ -129,7 +129,7 @@ SSO_ROLE = "arn:aws:iam::123456789012:role/aws-reserved/sso.amazonaws.com/Admin"
 
 @pytest.fixture
 def assumed_role():
-    """Clients of STS and IAM for a session of a role with a path, and the answers of IAM."""
+    """Yield STS and IAM clients, and the IAM stubber, for a session of a role that has a path."""
     sts, iam = (boto3.client(service, "eu-west-1") for service in ("sts", "iam"))
     session = "arn:aws:sts::123456789012:assumed-role/Admin/anna@example.com"
     role = {"Path": "/", "RoleName": "Admin", "RoleId": "A" * 16, "CreateDate": 0, "Arn": SSO_ROLE}

@@ -1,4 +1,4 @@
-"""What `regrow status` says about a cluster before Regrow is installed there."""
+"""`regrow status` describes a cluster before Regrow is installed there."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Where Regrow is installed, the command asks its functions and says what they answer."""
+"""If Regrow is installed, the command invokes its functions and prints their answers."""
 
 from __future__ import annotations
 
@@ -300,7 +300,7 @@ def test_control_characters_from_a_node_do_not_reach_the_terminal(functions):
 
 
 def without_quorum() -> World:
-    """A cluster whose API server is dead, because two of three members of etcd are."""
+    """Return a cluster whose API server is down, because two of three etcd members are dead."""
     world = a_cluster(2, volumes=False, control_planes=3)
     kill(world, machine(0xC2), machine(0xC3))
 

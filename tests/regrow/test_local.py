@@ -1,4 +1,4 @@
-"""The local cluster needs root, and says so with the command to type."""
+"""The local cluster needs root. The error message says so and shows the command to type."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""No command changes another cluster than the one that the user means."""
+"""A command changes only the cluster that the user means."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ OTHERS_AUTHORITY = "T1RIRVI="
 
 
 def install_functions(cluster, **settings):
-    """Regrow's functions for a cluster, with these settings."""
+    """Create Regrow's functions for a cluster, with these settings."""
     iam, functions = boto3.client("iam", REGION), boto3.client("lambda", REGION)
     trusted = {"Service": "lambda.amazonaws.com"}
     statement = {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": trusted}

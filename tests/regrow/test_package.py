@@ -1,4 +1,4 @@
-"""The command works from an installed package, with no checkout in reach."""
+"""The command works from an installed package, without access to a checkout."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ OLDEST, NEWEST = "3.11", "3.14"
 
 
 class Environment:
-    """An empty environment with one version of Python, outside of the checkout."""
+    """An empty virtual environment with one version of Python, outside the checkout."""
 
     def __init__(self, folder: Path, python: str) -> None:
         self.folder = folder
@@ -44,7 +44,7 @@ class Environment:
 
 
 def interpreter(python: str) -> Path | str:
-    """This process's Python if it has the version, or conda-forge's, which is kept."""
+    """Return the running Python if it has this version, or else a cached one from conda-forge."""
     if python == f"{sys.version_info.major}.{sys.version_info.minor}":
         return sys.executable
 

@@ -1,4 +1,4 @@
-"""New machines can join at every moment while `regrow secure-joins` changes a group, and after."""
+"""New machines can join at any time during and after `regrow secure-joins`."""
 
 from __future__ import annotations
 

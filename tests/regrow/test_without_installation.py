@@ -40,12 +40,12 @@ class Account:
 
 @pytest.fixture
 def account(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Account]:
-    """Two groups without any tag of Regrow, and a control plane in no group."""
+    """Yield an account with two groups without Regrow's tags, and a control plane in no group."""
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "config"))
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "testing")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "testing")
     monkeypatch.setenv("MOTO_EC2_LOAD_DEFAULT_AMIS", "false")
-    # moto does not know instance refreshes
+    # moto does not implement instance refreshes.
     monkeypatch.setattr(
         AutoScalingResponse,
         "describe_instance_refreshes",

@@ -1,4 +1,4 @@
-"""Functions that write side by side keep what each of them has written, as with DynamoDB itself."""
+"""When functions write concurrently, all their writes are kept, as in the real DynamoDB."""
 
 from __future__ import annotations
 

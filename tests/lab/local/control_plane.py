@@ -1,8 +1,7 @@
-"""A control plane with no machines, for what only it decides: etcd, API server,
-kube-controller-manager on this host.
+"""A control plane without machines, for tests of decisions that only Kubernetes can make.
 
-They are the very programs that the local world's control plane runs. Of kube-controller-manager
-only that is on which has to do with certificates and tokens.
+etcd, the API server and kube-controller-manager run on this host, from the same binaries as in the
+local world. Only the controllers for certificates and tokens are enabled.
 """
 
 from __future__ import annotations
@@ -44,9 +43,7 @@ CONTROLLERS += ",bootstrap-signer-controller,token-cleaner-controller"
 
 @dataclass(frozen=True)
 class Authority:
-    """Signs whatever it is asked to sign; of its files kube-controller-manager signs with the same
-    key.
-    """
+    """A certificate authority that signs anything. kube-controller-manager uses the same key."""
 
     folder: Path
     key: rsa.RSAPrivateKey
@@ -76,9 +73,7 @@ class Authority:
         return base64.b64encode(self.certificate.public_bytes(Encoding.PEM)).decode()
 
     def user(self, name: str, *groups: str, ended: bool = False) -> dict[str, str]:
-        """What a kubeconfig has of a user; of one whose certificate has `ended`, it did so a minute
-        ago.
-        """
+        """Return a user's kubeconfig entry. With `ended`, its certificate expired a minute ago."""
         key = ec.generate_private_key(ec.SECP256R1())
         attributes = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, group) for group in groups]
         subject = x509.Name([*attributes, x509.NameAttribute(NameOID.COMMON_NAME, name)])
@@ -89,7 +84,7 @@ class Authority:
         }
 
     def server(self, name: str = "kube-apiserver", *hosts: str) -> None:
-        """Write the certificate of a server on this host, which may have other names, too."""
+        """Write the certificate for a server on this host. `hosts` are additional names."""
         key = ec.generate_private_key(ec.SECP256R1())
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         (self.folder / "server.crt").write_bytes(
@@ -153,7 +148,7 @@ class ControlPlane:
         assert done.returncode == 0, done.stderr
 
     def start(self, name: str) -> None:
-        """Return when it runs; of the API server, when it is ready."""
+        """Start the program. If it is the API server, wait until it is ready."""
         log = self.authority.folder / f"{name}.log"
         with log.open("ab") as output:
             command = [str(self.programs / name), *self.commands[name]]
@@ -163,7 +158,7 @@ class ControlPlane:
 
     @contextmanager
     def outage(self) -> Iterator[None]:
-        """Without an API server meanwhile."""
+        """Stop the API server for the duration of the block."""
         self.running["kube-apiserver"].kill()
         self.running["kube-apiserver"].wait()
         yield
@@ -174,7 +169,7 @@ class ControlPlane:
 def control_plane(
     programs: Path, folder: Path, api_server_options: Sequence[str] = ()
 ) -> Iterator[ControlPlane]:
-    """`programs` is the directory with the local world's binaries; logs are in `folder`."""
+    """Run a control plane from the local world's binaries in `programs`. Logs go to `folder`."""
     authority = Authority.made_in(folder)
     authority.server()
     accounts = rsa.generate_private_key(65537, 2048)

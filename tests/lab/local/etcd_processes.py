@@ -1,4 +1,4 @@
-"""A real etcd cluster of processes on this host, asked over its own JSON gateway."""
+"""A real etcd cluster of processes on this host, called through etcd's JSON gateway."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from functions.domain.etcd import Etcd, EtcdMember
 
 HOST = "127.0.0.1"
 WITHIN_S = 180.0
-# a healthy member of an idle cluster needs milliseconds; an election takes half a second
+# A healthy member of an idle cluster answers in milliseconds. An election takes half a second.
 ANSWERS_WITHIN_S = 1.0
 
 Seen = TypeVar("Seen")
@@ -27,7 +27,7 @@ Seen = TypeVar("Seen")
 
 @dataclass
 class Process:
-    """One member. It has no TLS, and is as quick to elect as processes of one host can be."""
+    """One etcd member, without TLS. Its elections are as fast as one host allows."""
 
     name: str
     client: int
@@ -48,7 +48,10 @@ class Process:
         self.running.wait()
 
     def etcd(self, *, linearizable: bool = True) -> Etcd:
-        """All members, or those that it remembers, each with what it says of itself."""
+        """Return all members, each with the status that it reports itself.
+
+        Without `linearizable`, the list holds the members that this member remembers.
+        """
         listed = self.ask("cluster/member/list", {"linearizable": linearizable})
         with ThreadPoolExecutor() as together:
             members = tuple(together.map(_member, listed["members"]))
@@ -65,8 +68,10 @@ class Processes:
 
 @contextmanager
 def etcd_cluster(programs: Path, folder: Path, size: int) -> Iterator[Processes]:
-    """A cluster that takes writes. etcd's own check of changes is off: what it would refuse is to
-    be shown.
+    """Run a cluster that accepts writes.
+
+    etcd's own check of membership changes is off, so that tests can show the effect of a change
+    that etcd would refuse.
     """
     ports = free_ports(2 * size)
     members: list[Process] = []
@@ -103,7 +108,7 @@ def etcd_cluster(programs: Path, folder: Path, size: int) -> Iterator[Processes]
 
 
 def until(seen: Callable[[], Seen | None]) -> Seen:
-    """Return the first thing that is seen and is not nothing."""
+    """Call `seen` until it returns a true value, and return that value."""
     deadline = time.monotonic() + WITHIN_S
     while True:
         with suppress(OSError):
@@ -114,7 +119,7 @@ def until(seen: Callable[[], Seen | None]) -> Seen:
 
 
 def _member(raw: dict[str, Any]) -> EtcdMember:
-    """The gateway says 64-bit numbers as text, and leaves out what is empty."""
+    """Parse a member. The gateway sends 64-bit numbers as strings and omits empty fields."""
     status: dict[str, Any] = {}
     for url in raw.get("clientURLs", ()):
         with suppress(OSError):
@@ -132,7 +137,7 @@ def _member(raw: dict[str, Any]) -> EtcdMember:
 
 
 def _ask(url: str, path: str, question: dict[str, Any]) -> dict[str, Any]:
-    """Raises OSError when it does not answer, or says that it cannot."""
+    """Send a request. Raise OSError if the member does not answer or returns an error."""
     request = Request(  # noqa: S310
         f"{url}/v3/{path}", json.dumps(question).encode(), {"Content-Type": "application/json"}
     )
@@ -146,7 +151,7 @@ def _ask(url: str, path: str, question: dict[str, Any]) -> dict[str, Any]:
 
 
 def free_ports(count: int) -> list[int]:
-    """Held together until all are found, so that none is found twice."""
+    """Return free ports. All stay bound until the last is found, so that they are distinct."""
     with ExitStack() as held:
         sockets = [held.enter_context(socket.socket()) for _ in range(count)]
         for one in sockets:

@@ -1,6 +1,7 @@
-"""STS for one question, who signed this request, at its own name and over TLS.
+"""A fake STS that only reports who signed a request. It uses TLS and the real host name.
 
-Programs reach it as an HTTPS proxy that answers by itself. So they need no other name server.
+Programs use it as an HTTPS proxy, and the proxy answers by itself. They therefore need no special
+DNS server.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ OWNER = "123456789012"
 
 @contextmanager
 def sts(folder: Path, roles: Mapping[str, Credentials]) -> Iterator[dict[str, str]]:
-    """Yield the environment of a program that is to ask this STS. `roles` are all that it knows."""
+    """Yield the environment variables that direct a program to this STS. It knows only `roles`."""
     authority = Authority.made_in(folder)
     authority.server("sts", NAME)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -50,7 +51,7 @@ def sts(folder: Path, roles: Mapping[str, Credentials]) -> Iterator[dict[str, st
             self.wfile.write(body.encode())
 
         def log_message(self, *_: object) -> None:
-            """Test output stays short."""
+            """Log nothing, so that the test output stays short."""
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Answering)
     threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -64,7 +65,7 @@ def sts(folder: Path, roles: Mapping[str, Credentials]) -> Iterator[dict[str, st
 
 
 def signer_of(path: str, headers: Any, roles: Mapping[str, Credentials]) -> str | None:
-    """Return the role whose key has signed this request, with the headers that it names."""
+    """Return the role whose key has signed this request, including its signed headers."""
     query = {name: values[0] for name, values in parse_qs(urlsplit(path).query).items()}
     signature = query.pop("X-Amz-Signature")
     signed = {name: headers[name] for name in query["X-Amz-SignedHeaders"].split(";")}

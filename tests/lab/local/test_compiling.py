@@ -1,6 +1,4 @@
-"""Programs compile from their modules; what goes wrong is told with its remedy and the compiler's
-words.
-"""
+"""Programs compile from their Go modules. An error shows its remedy and the compiler's output."""
 
 import io
 import os

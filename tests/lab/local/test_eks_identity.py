@@ -1,4 +1,4 @@
-"""An API server that asks aws-iam-authenticator, as EKS does, knows a function by its role."""
+"""An API server with aws-iam-authenticator, as on EKS, identifies a function by its role."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def plane(tmp_path_factory):
 
 
 def start_authenticator(folder, webhook, environment):
-    """It would ask EC2's metadata service for the region. Here, it must not."""
+    """Start the authenticator, and keep it from asking EC2's metadata service for the region."""
     access = {
         "roleARN": f"arn:aws:iam::{OWNER}:role/regrow-prod-read",
         "username": "regrow-read",

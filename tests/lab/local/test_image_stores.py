@@ -1,4 +1,4 @@
-"""Unpacked images of earlier versions go, but not from under a world that is up."""
+"""Unpacked images of earlier versions are deleted, unless a running world uses them."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_only_unused_image_stores_are_deleted(tmp_path: Path) -> None:
 
 
 def world_of(store: Path, name: str) -> int:
-    """A world with this store; its lock, which is what being up means."""
+    """Create a world with this store, and return its lock. The lock marks the world as running."""
     place = WorldPaths.of(name, store.parents[1])
     lock = take_lock(place.lock)
     assert lock is not None

@@ -1,6 +1,4 @@
-"""Tokens, certificates and policies where Kubernetes has a say: our code with a real API server,
-and what signs.
-"""
+"""Tests of Regrow's tokens, certificates and policies with a real API server and a real signer."""
 
 from __future__ import annotations
 
@@ -74,8 +72,9 @@ def plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
 
 
 def heeds(plane: ControlPlane) -> bool:
-    """Whether the API server goes by the rights that were applied: it hears of them after it has
-    stored them.
+    """Return whether the API server enforces the applied permissions yet.
+
+    They take effect only some time after the API server has stored them.
     """
     needed = {
         "mint": {"verb": "create", "resource": "secrets", "namespace": "kube-system"},
@@ -180,13 +179,14 @@ def issued_now(id_: InstanceId = ONE, **changes: Any) -> JoinRecord:
 
 @pytest.fixture
 def joining(plane: ControlPlane) -> Iterator[Joining]:
-    """A machine whose token the real minter's edge has made."""
+    """Yield a joining machine whose token was created by the minter's real client."""
     world = Cluster(
         joins=(issued_now(),),
         instances={ONE: a_machine()},
         groups=lists(member(ONE, "Pending:Wait"), member(TWO)),
     )
-    slow = (10.0, 60.0)  # a host with much to do
+    # The timeouts are long, because the host may be busy.
+    slow = (10.0, 60.0)
     joining = Joining(
         plane,
         world,
@@ -199,8 +199,7 @@ def joining(plane: ControlPlane) -> Iterator[Joining]:
 
 @pytest.fixture
 def mastering(joining: Joining) -> Iterator[Joining]:
-    """As `joining`, with a control plane: it has the worker's place,
-    and a token of its own group."""
+    """Yield `joining` with a control plane in place of the worker, and a control plane token."""
     joining.minter.delete_token(TOKEN_ID, None)
     joining.world.joins = (issued_now(role=Role.CONTROL_PLANE, token_id=MASTERS_TOKEN_ID),)
     joining.world.groups = lists(member(ONE, "Pending:Wait"), role=Role.CONTROL_PLANE)
@@ -227,7 +226,7 @@ def holder(joining: Joining) -> client.ApiClient:
 def join(
     joining: Joining, key: ec.EllipticCurvePrivateKey | None = None
 ) -> tuple[bytes, client.ApiClient]:
-    """As a kubelet does it; its certificate, and the API server as it then sees it."""
+    """Join as a kubelet does. Return the certificate and an API client that uses it."""
     key = key or ec.generate_private_key(ec.SECP256R1())
     made = joining.ask(holder(joining), client_csr(ONE, key=key))
     joining.approve()
@@ -354,7 +353,7 @@ def test_c01_to_c14_no_hostile_request_that_the_api_server_accepts_is_approved(
             assert refusal.status in (400, 422)
             refused.append(way)
     while joining.approve()["held"]:
-        """A call decides ten requests of a machine."""
+        """Each call decides ten requests of a machine."""
     assert {joining.word_on(name) for name in sent.values()} == {"Denied"}
     assert len(sent) > 30
     assert not [way for way in refused if not way.startswith(("c09", "c12", "c13"))]
@@ -368,8 +367,9 @@ def test_c01_to_c14_no_hostile_request_that_the_api_server_accepts_is_approved(
 
 @pytest.fixture(scope="module")
 def certificate_key(plane: ControlPlane) -> str:
-    """Under which kubeadm has left the authorities in the cluster; it has left its configuration as
-    well.
+    """Upload the certificate authorities and the configuration with kubeadm.
+
+    Return the key that encrypts the certificate authorities.
     """
     key = secrets.token_hex(32)
     folder = plane.authority.folder
@@ -410,7 +410,7 @@ def certificate_key(plane: ControlPlane) -> str:
 
 
 KUBEADM = "kubeadm.k8s.io/v1beta4"
-# not a loopback one, which kubeadm would look for another in place of
+# This is not a loopback address, because kubeadm would replace that with another address.
 HERE = {"advertiseAddress": ADDRESS}
 FOUNDER = {"name": "founder", "criSocket": "unix:///none"}
 
@@ -423,7 +423,7 @@ def kubeadm(plane: ControlPlane, *arguments: str) -> subprocess.CompletedProcess
 def fetch_authorities(
     joining: Joining, certificate_key: str, tmp_path: Path
 ) -> subprocess.CompletedProcess[str]:
-    """As kubeadm join does it first of all."""
+    """Download the certificate authorities, as `kubeadm join` does first."""
     bundle = Bundle(
         server=joining.plane.server, ca_data=joining.plane.authority.data, token=joining.token.whole
     )
@@ -516,7 +516,7 @@ def test_j14_tokens_of_workers_and_functions_cannot_read_the_authorities(joining
 def test_the_minter_keeps_the_secret_on_which_the_uploaded_authorities_depend(
     joining: Joining,
 ) -> None:
-    """What holds the time of that Secret is a token by its type alone: it lets nobody in."""
+    """The owner that sets their lifetime has the type of a token, but cannot authenticate."""
     admin = client.CoreV1Api(joining.plane.admin)
     (owner,) = admin.read_namespaced_secret(CERTIFICATES, "kube-system").metadata.owner_references
     proxy = admin.read_namespaced_secret(owner.name, "kube-system")
@@ -669,7 +669,7 @@ def test_e10_a_token_of_one_role_admits_no_machine_of_the_other(
     assert joining.word_on(name) == "Denied"
 
 
-# --- what holds when our own code is wrong
+# --- protections that hold even if Regrow's own code is wrong
 
 
 def put_word(api: client.ApiClient, joining: Joining, name: str, word: str) -> Any:
@@ -768,12 +768,12 @@ def test_r07_r09_the_minters_policy_refuses_forbidden_tokens(
         joining.minter.create_token(a_token(**({"id": "bad999"} | changes)))
 
 
-# --- whom a machine shows its token to
+# --- servers to which a machine sends its token
 
 
 @dataclass
 class Listener:
-    """Somebody who would like to be taken for the API server."""
+    """A server that pretends to be the API server."""
 
     context: ssl.SSLContext
     listening: socket.socket = field(default_factory=lambda: socket.create_server(("127.0.0.1", 0)))
@@ -785,7 +785,8 @@ class Listener:
         return f"https://127.0.0.1:{self.listening.getsockname()[1]}"
 
     def listen(self) -> None:
-        with suppress(OSError):  # at the end, when it is closed
+        # The loop ends with this error when the socket is closed.
+        with suppress(OSError):
             while True:
                 connection, _ = self.listening.accept()
                 self.connections += 1
@@ -814,9 +815,7 @@ def listening(authority: Authority) -> Iterator[Listener]:
 def test_j18_kubeadm_sends_its_token_only_to_a_server_that_the_bundles_authority_signed(
     plane: ControlPlane, tmp_path: Path, trusted: bool
 ) -> None:
-    """With the bundle's own authority it does: so what keeps the token from the other one is the
-    authority alone.
-    """
+    """The trusted case is the control: it proves that only the authority makes the difference."""
     (tmp_path / "other").mkdir()
     authority = Authority.made_in(tmp_path / "other")
     with listening(authority) as listener:

@@ -1,6 +1,6 @@
-"""What is in the cache is complete, whoever was killed and however many made it at once.
+"""A cache entry is always complete, even if builds are killed or run at the same time.
 
-The other side is real: processes of their own, a Go compiler, the kernel's locks and kills.
+The tests use real processes, a real Go compiler, and the kernel's locks and signals.
 """
 
 import os
@@ -15,7 +15,7 @@ import pytest
 from lab.building.cache import make_once
 from lab.progress import Progress
 
-# Compiles pause into the directory argv[1], and notes in the file argv[2] that it did.
+# This program compiles `pause` into the directory argv[1], and records that in the file argv[2].
 MAKER = """
 import sys
 from pathlib import Path
@@ -36,7 +36,7 @@ def make(partial):
 print(make_once(Path(sys.argv[1]), make, Progress()))
 """
 
-# Never finishes what it makes, but says that it has begun.
+# This program reports that its build has begun, and never finishes it.
 DAWDLER = """
 import sys, time
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The probe tries on the real host what a world will do, and leaves nothing of its tries behind."""
+"""The probe tries a world's operations on the real host, and leaves nothing behind."""
 
 import os
 import subprocess
@@ -29,7 +29,7 @@ def test_the_checks_leave_nothing_behind(tmp_path: Path, monkeypatch: pytest.Mon
     probe()
     assert list(tmp_path.iterdir()) == []
     assert sorted(path.name for path in Path("/sys/class/net").iterdir()) == links
-    # which skips those of others that go meanwhile
+    # os.walk skips the cgroups that other processes remove in the meantime.
     there = (Path(path).name for path, _, _ in os.walk(CGROUPS))
     assert not [name for name in there if name.startswith("regrow-try-")]
 

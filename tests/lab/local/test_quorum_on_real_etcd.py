@@ -1,7 +1,7 @@
-"""The rule of who may be removed, held against real etcd of one to five voters.
+"""The rule for removing a member is checked against a real etcd with one to five voters.
 
-Where it says yes, the member is removed and what is left takes writes. Where it says no, there is
-nothing that could agree on a removal, or the removal is forced and nothing takes writes any more.
+If the rule allows a removal, the member is removed and the remaining cluster accepts writes. If the
+rule forbids it, either no quorum exists for the removal, or a forced removal ends all writes.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ ALLOWED = [
     for voters, victim, others in ROWS
     if (most := MOST_OTHERS_UNHEALTHY[victim][voters]) is not None and others <= most
 ]
-# Enough agree now to remove it, and too few would be left.
+# In these rows, a quorum exists for the removal, but too few members would remain afterwards.
 WOULD_BREAK = [(voters, "answering", others) for voters, others in ((1, 0), (3, 1), (5, 2))]
 CANNOT_AGREE = [row for row in ROWS if row not in ALLOWED and row not in WOULD_BREAK]
 
@@ -44,7 +44,7 @@ def programs() -> Path:
 
 
 def victim_of(cluster: Processes) -> tuple[Process, list[Process]]:
-    """The one that leads, which is the hardest to lose, and the others."""
+    """Return the leader, whose loss is the hardest case, and the other members."""
     leader = until(lambda: cluster.members[0].etcd().leader)
     return cluster.named(leader.name), [one for one in cluster.members if one.name != leader.name]
 
@@ -73,8 +73,9 @@ def test_a_removal_that_the_quorum_rule_allows_leaves_an_etcd_that_accepts_write
             hand_over(cluster, leaving, asked)
 
         def allowed() -> EtcdMember | None:
-            """The rule goes by who answers in time, which on a busy host is not everybody each
-            time.
+            """Return the member if the rule allows its removal.
+
+            The rule counts the members that answer in time, and on a busy host some answer late.
             """
             member = member_of(asked, leaving)
             return (
@@ -98,8 +99,9 @@ def test_a_removal_that_the_quorum_rule_allows_leaves_an_etcd_that_accepts_write
 
 
 def hand_over(cluster: Processes, leaving: Process, asked: Process) -> None:
-    """Let the heir lead, as is done before a leader leaves. On a busy host others are elected in
-    between.
+    """Transfer leadership to the best successor, as Regrow does before a leader leaves.
+
+    On a busy host, other members may be elected in between.
     """
     heir = until(lambda: quorum.best_new_leader(asked.etcd(), member_of(asked, leaving)))
 
@@ -130,7 +132,7 @@ def test_a_removal_that_the_quorum_rule_forbids_would_end_all_writes(
         assert quorum.removal_blocker(until(asked.etcd), member, dead=False) is not None
 
         def forced() -> bool:
-            """etcd may end or fall silent before it can say that it was done."""
+            """Force the removal. etcd may exit or stop answering before it confirms the removal."""
             with suppress(OSError):
                 remove(asked, member)
             return leaving.running.poll() is not None or not leaving.takes_writes()
@@ -172,7 +174,7 @@ def test_every_row_of_the_quorum_table_is_tested() -> None:
 def test_a_member_without_a_quorum_does_not_count_as_hanging(
     programs: Path, tmp_path: Path
 ) -> None:
-    """Started again, it would help nobody, and be missed when the others come back."""
+    """A restart would not help, and the member would be missing when the others return."""
     with etcd_cluster(programs, tmp_path, 3) as cluster:
         left, *lost = cluster.members
         for one in lost:

@@ -1,5 +1,6 @@
-"""What is approved by its bytes is signed for those names alone: Kubernetes' own code reads the
-same requests.
+"""Kubernetes signs an approved request only for the names that Regrow has read from its bytes.
+
+The tests let Kubernetes' own code parse the same requests.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ class Request:
     serving: bool
 
     def by_us(self) -> ParsedRequest | None:
-        """What the approver would let through, None when it would not."""
+        """Return the parsed request if the approver would accept it, or else None."""
         asked = (read_serving_request if self.serving else read_client_request)(self.request, ONE)
         if (
             isinstance(asked, InvalidRequest)
@@ -70,7 +71,7 @@ Kubernetes = Callable[[Iterable[Request]], list[dict[str, Any]]]
 
 @pytest.fixture(scope="module")
 def program(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Built from the very modules that the local world's API server is built from."""
+    """Build the Go program from the same modules as the local world's API server."""
     folder = tmp_path_factory.mktemp("certificate_requests")
     (sources := folder / "reading").mkdir()
     (temporary := folder / "tmp").mkdir()
@@ -103,7 +104,7 @@ def kubernetes(program: Path) -> Kubernetes:
 
 
 def is_go_base64(text: str) -> bool:
-    """Whether it can be in an object of the API at all."""
+    """Return whether the text is valid base64, which an API object requires."""
     try:
         return bool(b64decode(text, validate=True))
     except ValueError:
@@ -111,8 +112,9 @@ def is_go_base64(text: str) -> bool:
 
 
 def assert_signed_for_the_same(requests: list[Request], kubernetes: Kubernetes) -> int:
-    """Assert that Kubernetes sees in what we let through what we see in it; return how many
-    requests that is.
+    """Assert that Kubernetes and Regrow read the same from each request that Regrow accepts.
+
+    Return the number of these requests.
     """
     answers = zip(requests, kubernetes(requests), strict=True)
     let_through = [(ours, seen) for one, seen in answers if (ours := one.by_us())]
@@ -160,16 +162,14 @@ def test_no_hostile_sample_is_signed_for_another_identity_than_regrow_reads(
         Request(serving_csr(ONE, name, *GOOD), serving=True) for name in STRANGE_NAMES.values()
     ]
     assert assert_signed_for_the_same(clients, kubernetes) == 0
-    # whose names lack the main ones
+    # One request passes the parser: the one with neither the Node's name nor its primary address.
     assert assert_signed_for_the_same([*forms, *names], kubernetes) == 1
 
 
 def test_without_strict_parsing_kubernetes_would_sign_for_another_node(
     kubernetes: Kubernetes,
 ) -> None:
-    """The attacks are real: each of these passes every check of Kubernetes, with the other node's
-    name.
-    """
+    """The attacks are real: each passes all checks of Kubernetes with the other Node's name."""
     attacks = [
         csr
         for name, csr in CONVICTING.items()

@@ -1,4 +1,4 @@
-"""What the witness of drills sees is what an API server sends, with its revision."""
+"""The drills' witness sees the objects that an API server sends, with their revisions."""
 
 from __future__ import annotations
 
@@ -87,8 +87,9 @@ SERVED: dict[str, tuple[dict[str, Any], dict[str, Any]]] = {
 
 @pytest.fixture
 def kubeconfig(tmp_path: Path) -> Iterator[Path]:
-    """Of a server that lists each object at revision 7, tells of its change at revision 8, and
-    hangs up.
+    """Yield the kubeconfig of a fake API server.
+
+    The server lists each object at revision 7, reports its change at revision 8, and disconnects.
     """
     ended = Event()
 
@@ -110,7 +111,7 @@ def kubeconfig(tmp_path: Path) -> Iterator[Path]:
             self.wfile.write(json.dumps(answer).encode() + b"\n")
 
         def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the library's name
-            """Tests say nothing."""
+            """Log nothing, so that the test output stays short."""
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         server.daemon_threads = True

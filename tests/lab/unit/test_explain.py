@@ -1,4 +1,4 @@
-"""A person reads in one line each what would be done about a machine, and what is in the way."""
+"""The explanation shows each planned step for a machine, and each blocker, on one line."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A machine on paper is switched on and off like any other, and real hardware never hears of it."""
+"""A fake machine starts and stops like any other, without a call to the real hardware."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from lab.machines.hardware import MachineSpec
 
 
 class Recorded:
-    """Real hardware that only writes down what it is asked."""
+    """A stand-in for the real hardware that only records its calls."""
 
     def __init__(self) -> None:
         self.asked: list[tuple[str, str]] = []

@@ -1,6 +1,4 @@
-"""A host that works is never refused; one that does not is refused with every reason and its remedy
-at once.
-"""
+"""A suitable host is accepted. Any other is refused with all reasons and remedies at once."""
 
 from dataclasses import replace
 from pathlib import Path

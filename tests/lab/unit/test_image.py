@@ -1,4 +1,4 @@
-"""The image archive is a valid OCI layout that holds the programs, and the same bytes each time."""
+"""The image archive is a valid OCI layout with the programs, and every build is identical."""
 
 import hashlib
 import io
@@ -44,7 +44,7 @@ def read(archive: Path, name: str) -> bytes:
 
 
 def blob(archive: Path, descriptor: dict[str, Any]) -> bytes:
-    """The blob that a descriptor points to, which must be what the descriptor says."""
+    """Return the blob that a descriptor points to, after checking its digest and size."""
     content = read(archive, "blobs/" + descriptor["digest"].replace(":", "/"))
     assert descriptor["digest"] == f"sha256:{hashlib.sha256(content).hexdigest()}"
     assert descriptor["size"] == len(content)

@@ -1,4 +1,4 @@
-"""Long work is visible: lines in a log, one moving line on a terminal."""
+"""Long work shows its progress: as lines in a log, or as one updated line on a terminal."""
 
 import io
 import itertools

@@ -1,5 +1,6 @@
-"""A failing program is told in our sentence and its own last words; what may be the network is
-tried again.
+"""The error for a failed program has our own message and the end of the program's output.
+
+A failure that the network may have caused is retried.
 """
 
 from pathlib import Path

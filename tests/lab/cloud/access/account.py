@@ -1,6 +1,4 @@
-"""An account with the project's stacks in it, and clients that sign as its functions and its
-machines.
-"""
+"""An account with the project's stacks, and clients that sign as its functions and machines."""
 
 from __future__ import annotations
 
@@ -23,7 +21,8 @@ from tests.lab.cloud.machines.rig import eventually
 ACCOUNT = "123456789012"
 REGION = "us-east-1"
 CLUSTER = "tried"
-IMAGE = "ami-03cf127a"  # one that moto has
+# moto knows this AMI.
+IMAGE = "ami-03cf127a"
 TTL_HEADER, TOKEN_HEADER = "X-aws-ec2-metadata-token-ttl-seconds", "X-aws-ec2-metadata-token"
 ADMINISTRATOR = {"aws_access_key_id": "test", "aws_secret_access_key": "test"}
 STAYING = ("Pending:Wait", "InService")
@@ -32,7 +31,7 @@ REFUSALS = {"AccessDenied", "AccessDeniedException", "AuthorizationError", "Unau
 
 @dataclass(frozen=True)
 class Account:
-    """`outputs` are those of all stacks together."""
+    """An account with deployed stacks. `outputs` holds the outputs of all stacks."""
 
     cloud: Cloud
     outputs: dict[str, str]
@@ -40,7 +39,7 @@ class Account:
     _clients: dict[tuple[str, str, str | None], Any] = field(default_factory=dict)
 
     def client(self, service: str, keys: dict[str, str] | None = None) -> Any:
-        """The administrator's client, or that of whom these keys were given to."""
+        """Return a client that signs with these keys, or by default as the administrator."""
         given = keys or ADMINISTRATOR
         made = self._clients.get(
             (service, given["aws_access_key_id"], given.get("aws_session_token"))
@@ -54,7 +53,7 @@ class Account:
         return made
 
     def function(self, name: str) -> dict[str, str]:
-        """The keys that an environment of this function has."""
+        """Return the credentials of an execution environment of this function."""
         function = Deployed(
             name=f"regrow-{CLUSTER}-{name}",
             arn=f"arn:aws:lambda:{REGION}:{ACCOUNT}:function:regrow-{CLUSTER}-{name}",
@@ -76,7 +75,7 @@ class Account:
         }
 
     def machine(self, instance_id: str) -> dict[str, str]:
-        """The keys that the metadata service gives to this machine."""
+        """Return the credentials that the metadata service gives to this instance."""
         described = self.client("ec2").describe_instances(InstanceIds=[instance_id])
         address = described["Reservations"][0]["Instances"][0]["PrivateIpAddress"]
         role = self._metadata(address, "")
@@ -88,7 +87,7 @@ class Account:
         }
 
     def run(self, profile: str) -> str:
-        """A running machine with this instance profile."""
+        """Launch an instance with this instance profile, and return its ID once it is running."""
         ec2 = self.client("ec2")
         made = ec2.run_instances(
             ImageId=IMAGE,
@@ -106,7 +105,7 @@ class Account:
         return str(described["Reservations"][0]["Instances"][0]["State"]["Name"])
 
     def members(self, group: str) -> list[str]:
-        """The machines of a group that stay, as soon as there are as many as it wants."""
+        """Wait until the group has its desired capacity, and return the members that stay."""
 
         def found() -> list[str]:
             described = self.client("autoscaling").describe_auto_scaling_groups(
@@ -137,7 +136,7 @@ class Account:
 
 
 def outcome(client: Any, operation: str, **arguments: Any) -> str:
-    """`ok`, or the error's code."""
+    """Call the operation, and return `ok` or the error code."""
     try:
         getattr(client, operation)(**arguments)
     except ClientError as error:

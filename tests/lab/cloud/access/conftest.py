@@ -1,4 +1,4 @@
-"""One account for each module of tests."""
+"""Each test module gets its own account."""
 
 from __future__ import annotations
 
@@ -22,15 +22,14 @@ from tests.lab.cloud.access.account import CLUSTER, IMAGE, Account
 from tests.lab.cloud.machines.rig import QUICK, ListedMachines
 
 MACHINES_STAY = replace(QUICK, hook_second_s=1.0)
-"""In their launch hooks, longer than any module lasts: no call is about a machine that is just
-being replaced.
+"""Instances wait in their launch hooks for longer than any test module runs. Therefore no call
+concerns an instance that is being replaced.
 """
 
 
 @pytest.fixture(scope="module")
 def account() -> Iterator[Account]:
-    """All stacks are deployed as they are in the checkout,
-    with machines that are names on a list."""
+    """Yield an account with all stacks of the checkout. Its machines are only entries in a list."""
     balancer = Balancer(claim=lambda _: None)
     cloud = Cloud(ListedMachines(), MACHINES_STAY, lambda _: None)
     cloud.install()
@@ -47,7 +46,7 @@ def account() -> Iterator[Account]:
 def _deployed(cloud: Cloud) -> Account:
     empty = Account(cloud, {}, "")
     ec2, formation = empty.client("ec2"), empty.client("cloudformation")
-    # Inside 127.0.0.0/8, so that the tests can speak to the metadata service from a machine's
+    # The VPC is inside 127.0.0.0/8, so that tests can call the metadata service from a machine's
     # address.
     vpc = ec2.create_vpc(CidrBlock="127.79.0.0/16")["Vpc"]["VpcId"]
     subnets = [

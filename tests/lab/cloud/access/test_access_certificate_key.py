@@ -1,5 +1,6 @@
-"""The key to the encrypted authorities: left by one control plane for the next one, and read by
-that machine alone.
+"""A control plane stores the certificate key for the next one, which alone may read it.
+
+The key decrypts the cluster's certificate authorities.
 """
 
 from __future__ import annotations
@@ -29,8 +30,9 @@ class Machines:
         return self.account.client("ssm", self.account.machine(instance_id))
 
     def leave_key(self, reader: str) -> str:
-        """As the one that has joined leaves it; its name."""
-        name = f"{KEYS}/{reader}-{uuid.uuid4()}"  # a name of its own for each test
+        """Store a key for `reader` as the joined control plane, and return the parameter's name."""
+        # Each test uses its own parameter name.
+        name = f"{KEYS}/{reader}-{uuid.uuid4()}"
         tags = [{"Key": "InstanceArn", "Value": instance_arn(reader)}]
         self.ssm(self.joined).put_parameter(Name=name, Value="key", Type="SecureString", Tags=tags)
         return name
@@ -47,7 +49,7 @@ def name(machines: Machines) -> str:
 
 
 def reads(ssm: Any, name: str) -> set[str]:
-    """What comes of every way to read it."""
+    """Try every way to read the parameter, and return the outcomes."""
     return {
         outcome(ssm, "get_parameter", Name=name, WithDecryption=True),
         outcome(ssm, "get_parameter", Name=f"{name}:1"),

@@ -1,6 +1,4 @@
-"""Every call to AWS that a function's edges make passes under its role, and the calls of the
-others' edges do not.
-"""
+"""A function's role allows all AWS calls of its own clients, and denies other functions' calls."""
 
 from __future__ import annotations
 
@@ -52,7 +50,7 @@ KEPT = NOW + timedelta(days=400)
 
 @pytest.fixture(scope="module", autouse=True)
 def _published(account: Account) -> None:
-    """What a control plane has published."""
+    """Store the parameters that a control plane publishes."""
     ssm, some = account.client("ssm"), base64.b64encode(b"some").decode()
     fields = ("ca_data", "client_certificate_data", "client_key_data")
     kubeconfig = json.dumps({"server": API_SERVER.url, **dict.fromkeys(fields, some)})
@@ -66,7 +64,7 @@ def _published(account: Account) -> None:
 
 @dataclass(frozen=True)
 class Edges:
-    """The edges as one function has them."""
+    """The clients of one function, with the credentials of its role."""
 
     account: Account
     function: str
@@ -233,7 +231,7 @@ CALLS: dict[str, tuple[set[str], Call]] = {
     ),
     "put it back into a target group": (
         {"remediate"},
-        # A registered machine would need no right.
+        # For an instance that is already registered, the call would need no permission.
         lambda edges: edges.load_balancing.register(
             _some_machine(), edges.account.outputs["ApiTargetGroupArn"]
         ),
@@ -349,7 +347,7 @@ CALLS: dict[str, tuple[set[str], Call]] = {
 
 
 def deregister(edges):
-    """Only a registered target makes the client call DeregisterTargets."""
+    """Register the instance first, because the client deregisters only registered targets."""
     target_group = edges.account.outputs["ApiTargetGroupArn"]
     targets = [{"Id": edges.machine}]
     admin = edges.account.client("elbv2")
@@ -358,8 +356,11 @@ def deregister(edges):
 
 
 def allowed(call: Call, edges: Edges) -> bool:
-    """A refusal is for a person to mend, and so a ConfigurationError;
-    nothing else here may be one."""
+    """Return whether AWS allows the call.
+
+    A denial raises ConfigurationError, because the operator must fix it. No other failure may raise
+    that error here.
+    """
     try:
         call(edges)
     except ConfigurationError as error:

@@ -1,6 +1,4 @@
-"""What each call needs: the action, the resource and the keys that the Service Authorization
-Reference names.
-"""
+"""Each call needs the action, resource and keys named in the Service Authorization Reference."""
 
 from __future__ import annotations
 
@@ -40,7 +38,10 @@ def needed(service: str, operation: str, params: dict[str, Any]) -> Needed:
 
 
 def check(service: str, operation: str, params: dict[str, Any], expected: Needed) -> None:
-    """Every expected key is there with its values, and `()` says that it is not."""
+    """Assert that the call needs the expected actions, resources and condition keys.
+
+    The value `()` means that the key must be absent.
+    """
     found = needed(service, operation, params)
     assert [(action, resource) for action, resource, _ in found] == [(a, r) for a, r, _ in expected]
     for (*_, context), (*_, keys) in zip(found, expected, strict=True):

@@ -1,6 +1,4 @@
-"""What a joining machine is given by a parameter of its own: only that machine may read it, in no
-way another one.
-"""
+"""Each joining machine gets its own SSM parameter, which no other machine can read in any way."""
 
 from __future__ import annotations
 
@@ -17,16 +15,16 @@ OWN, GENEROUS = f"regrow-{CLUSTER}-worker", "generous"
 JOIN = f"/regrow/{CLUSTER}/join"
 DENIED = "AccessDeniedException"
 TOO_MUCH = {"Effect": "Allow", "Action": ["ssm:*", "kms:*"], "Resource": "*"}
-"""More than AmazonSSMManagedInstanceCore gives: whoever attaches that must not open what is other
-machines'.
+"""This statement allows more than AmazonSSMManagedInstanceCore does. Even with it attached, a
+machine must not reach the parameters of other machines.
 """
 
 
 def workers_statements(account: Account) -> list[dict[str, Any]]:
-    """The policy that the cluster's template gives to its workers, as the account has it.
+    """Return the statements of the workers' policy that the cluster's template has deployed.
 
-    Not by IAM's API: moto answers GetRolePolicy about what a stack made with something that is no
-    JSON.
+    Read them from moto's backend, because moto's GetRolePolicy returns invalid JSON for a policy
+    that a stack has created.
     """
     assert account.outputs["WorkerRoleArn"].endswith(f"/{OWN}")
     statements: list[dict[str, Any]] = (
@@ -40,7 +38,7 @@ def document(statements: list[dict[str, Any]]) -> str:
 
 
 def make(account: Account, role: str, statements: list[dict[str, Any]]) -> None:
-    """A role that instances have by a profile of its name."""
+    """Create a role with these statements, and an instance profile of the same name."""
     iam = account.client("iam")
     iam.create_role(RoleName=role, AssumeRolePolicyDocument="{}")
     iam.put_role_policy(RoleName=role, PolicyName="join", PolicyDocument=document(statements))
@@ -49,7 +47,7 @@ def make(account: Account, role: str, statements: list[dict[str, Any]]) -> None:
 
 
 def give_too_much(account: Account, role: str) -> None:
-    """Attach another policy beside the role's own, as a person may."""
+    """Attach a broad policy in addition to the role's own, as an operator might."""
     iam = account.client("iam")
     policy = iam.create_policy(
         PolicyName=f"{role}-has-too-much", PolicyDocument=document([TOO_MUCH])
@@ -59,7 +57,7 @@ def give_too_much(account: Account, role: str) -> None:
 
 @pytest.fixture(scope="module", params=[OWN, GENEROUS])
 def role(account: Account, request: pytest.FixtureRequest) -> str:
-    """As the cluster's template makes it, and with far too much attached beside that."""
+    """Return the workers' role, once as deployed and once with a far too broad policy attached."""
     name = str(request.param)
     if name == GENEROUS:
         make(account, name, workers_statements(account))
@@ -68,15 +66,18 @@ def role(account: Account, request: pytest.FixtureRequest) -> str:
 
 
 class Pair:
-    """Two machines of one role."""
+    """Two instances with the same role."""
 
     def __init__(self, account: Account, role: str) -> None:
         self.account = account
         self.a, self.b = account.run(role), account.run(role)
 
     def put(self, owner: str, **tags: str) -> str:
-        """A parameter for that machine, tagged for it unless other tags are said; its name."""
-        # A name of its own for each test: what a machine was given once is not given again.
+        """Create a parameter for the instance `owner`, and return its name.
+
+        The parameter is tagged for that instance unless other tags are given.
+        """
+        # Each test uses its own name, because a machine never gets the same parameter twice.
         name = f"{JOIN}/{owner}-{uuid.uuid4()}"
         given = [
             {"Key": key, "Value": value}
@@ -98,7 +99,7 @@ def pair(account: Account, role: str) -> Pair:
 
 @pytest.fixture
 def name(pair: Pair) -> str:
-    """What A was given."""
+    """Create a parameter for instance A, and return its name."""
     return pair.put(pair.a)
 
 
@@ -156,9 +157,7 @@ def test_a_machine_cannot_read_a_path_above_parameters_of_others(
 def test_without_that_refusal_a_broad_policy_could_read_everything_below_a_path(
     account: Account,
 ) -> None:
-    """As in AWS, where only the path is decided about: the refusals for single parameters do not
-    reach it.
-    """
+    """AWS authorizes only the path, so the denials for single parameters do not apply."""
     name = "pathfinder"
     make(
         account,
@@ -192,9 +191,7 @@ def test_a_machine_cannot_take_over_a_parameter_of_another(pair: Pair, name: str
 
 
 def test_a_machine_cannot_change_its_own_parameter(pair: Pair, name: str) -> None:
-    """Else it could hand its bundle on to another machine, or leave that one something else to
-    join.
-    """
+    """Otherwise it could pass its bundle to another machine, or make that one join elsewhere."""
     ssm, tags = pair.ssm(pair.a), [{"Key": "InstanceArn", "Value": instance_arn(pair.b)}]
     assert (
         outcome(ssm, "add_tags_to_resource", ResourceType="Parameter", ResourceId=name, Tags=tags)
@@ -243,7 +240,7 @@ def test_no_function_reads_the_parameter_of_a_machine(pair: Pair, name: str) -> 
 
 
 def test_the_role_gives_no_access_outside_of_a_machine(pair: Pair, role: str, name: str) -> None:
-    """Whoever may assume the role, under the name of a machine even, has no source instance."""
+    """A session from AssumeRole has no source instance, even if it is named after an instance."""
     sts, arn = pair.account.client("sts"), f"arn:aws:iam::{ACCOUNT}:role/{role}"
     given = sts.assume_role(RoleArn=arn, RoleSessionName=pair.a)["Credentials"]
     keys = {

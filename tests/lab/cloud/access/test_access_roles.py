@@ -1,4 +1,4 @@
-"""Functions and machines may do over HTTP what the deployed roles say, and nothing else."""
+"""Over HTTP, functions and machines may do exactly what the deployed roles allow."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ STRANGER = "stranger"
 
 @pytest.fixture(scope="module", autouse=True)
 def _surroundings(account: Account) -> None:
-    """What a control plane has published, and another cluster's things beside ours."""
+    """Create the parameters that a control plane publishes, and a second cluster's resources."""
     for name in (KUBECONFIG, f"/regrow/{STRANGER}/kubeconfig/remediate"):
         account.client("ssm").put_parameter(Name=name, Value="secret", Type="SecureString")
     account.client("sqs").create_queue(QueueName=f"regrow-{STRANGER}-later")
@@ -64,7 +64,7 @@ def _surroundings(account: Account) -> None:
 
 
 def arguments(account: Account, given: dict[str, Any]) -> dict[str, Any]:
-    """`$Output` stands for an output of the stacks."""
+    """Return the arguments with each `$Name` replaced by the stack output of that name."""
     return {
         name: account.outputs[value[1:]]
         if isinstance(value, str) and value.startswith("$")
@@ -74,7 +74,7 @@ def arguments(account: Account, given: dict[str, Any]) -> dict[str, Any]:
 
 
 def assumed(account: Account, role: str) -> dict[str, str]:
-    """The keys of a session that neither an instance nor a function has begun."""
+    """Return the credentials of a role session that belongs to no instance and no function."""
     given = account.client("sts").assume_role(RoleArn=role, RoleSessionName="person")["Credentials"]
     return {
         "aws_access_key_id": given["AccessKeyId"],
@@ -252,7 +252,7 @@ def test_the_drill_may_terminate_a_worker_and_no_control_plane(account: Account)
 
 
 def test_remediate_reboots_and_replaces_only_machines_of_its_own_cluster(account: Account) -> None:
-    # without tags, and in no group
+    # The instance `alien` has no tags and is in no group.
     worker, alien = account.members(WORKERS)[0], account.run(WORKERS)
     keep = {"ShouldDecrementDesiredCapacity": False}
     ec2, groups = (
@@ -293,7 +293,7 @@ def test_remediate_sends_its_two_documents_only_to_machines_of_its_own_cluster(
         "DocumentName": f"regrow-{CLUSTER}-machine",
         "Parameters": {"action": ["restart-kubelet"]},
     }
-    # No agent has registered here, and who is refused would not hear of that.
+    # No SSM agent has registered here. Only an authorized caller gets this error about it.
     assert outcome(ssm, "send_command", InstanceIds=[machine], **asked) == "InvalidInstanceId"
     assert outcome(ssm, "send_command", InstanceIds=[alien], **asked) == "AccessDeniedException"
     shell = {"DocumentName": "AWS-RunShellScript", "Parameters": {"commands": ["reboot"]}}
@@ -327,10 +327,11 @@ def test_remediate_completes_hooks_and_deregisters_targets_only_of_its_own_clust
 def test_lambda_may_manage_network_interfaces_but_function_code_may_not(
     account: Account, function: str
 ) -> None:
-    """Lambda itself comes with the function's role, and without the key that the function's own
-    calls carry.
+    """The Lambda service uses the function's role too.
+
+    Only the calls of the function's code carry the condition key `lambda:SourceFunctionArn`.
     """
-    # An address of its own: one that moto draws may be a machine's.
+    # Use a fixed address, because a random address from moto may belong to a machine.
     made = account.client("ec2").create_network_interface(
         SubnetId=account.subnet, PrivateIpAddress="127.79.1.240"
     )
@@ -472,7 +473,7 @@ def test_a_presigned_request_of_a_role_is_refused(account: Account) -> None:
 
 
 def signed_request(account: Account, function: str, service: str, path: str, body: bytes) -> str:
-    """The answer to a request that no SDK would make."""
+    """Send a signed request that no SDK would send, and return the answer."""
     keys = account.function(function)
     given = Credentials(
         keys["aws_access_key_id"], keys["aws_secret_access_key"], keys["aws_session_token"]
@@ -610,5 +611,6 @@ def test_a_team_with_the_managed_policy_may_query_regrow_but_not_start_a_drill(
         name: outcome(functions, "invoke", FunctionName=f"regrow-{CLUSTER}-{name}")
         for name in ("read", "drill")
     }
-    # The right is there. The function is not, because only the stacks are in this account.
+    # The call to `read` is authorized. The function is missing, because this account has only the
+    # stacks.
     assert invoked == {"read": "ResourceNotFoundException", "drill": "AccessDeniedException"}

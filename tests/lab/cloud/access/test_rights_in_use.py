@@ -1,5 +1,6 @@
-"""A function's role allows what the function's edges ask for, and nothing else: measured where AWS
-decides about it.
+"""A function's role allows exactly the actions that the function's clients use.
+
+The actions are recorded where the local AWS authorizes them.
 """
 
 from __future__ import annotations
@@ -40,9 +41,7 @@ CLASSIC = "classic"
 
 @pytest.fixture(scope="module")
 def used(account: Account, tmp_path_factory: pytest.TempPathFactory) -> dict[str, set[str]]:
-    """By function, the actions that AWS was asked to allow while each of its edges' methods was
-    called.
-    """
+    """Call every method of each function's clients, and return the IAM actions per function."""
     account.client("elb").create_load_balancer(
         LoadBalancerName=CLASSIC,
         Listeners=[{"Protocol": "TCP", "LoadBalancerPort": 80, "InstancePort": 80}],
@@ -56,7 +55,7 @@ def used(account: Account, tmp_path_factory: pytest.TempPathFactory) -> dict[str
         for function in ("intake", *FUNCTIONS):
             edges = Edges(account, function)
             for call in calls_of(edges):
-                # that it was allowed is enough
+                # The call only has to be authorized. It may fail afterwards.
                 with suppress(RetryableError, ConfigurationError, PermanentError):
                     call()
     finally:
@@ -70,7 +69,7 @@ def used(account: Account, tmp_path_factory: pytest.TempPathFactory) -> dict[str
 
 
 def calls_of(edges: Edges) -> Iterator[Callable[[], Any]]:
-    """Those that each edge is tried with, and those that need a machine in a certain state."""
+    """Yield the usual test calls of each client, then those that need a certain machine state."""
     for functions, call in CALLS.values():
         if edges.function in functions:
             yield lambda call=call: call(edges)  # type: ignore[misc]
@@ -135,7 +134,10 @@ def of_a_person(edges: Edges) -> Iterator[Callable[[], Any]]:
 
 
 def commands(edges: Edges, machine: InstanceId) -> SsmCommandsClient:
-    """With an agent that is there and does nothing; half a minute is over at once."""
+    """Return a Run Command client for an instance whose agent is registered but does nothing.
+
+    The client has a fake clock, so half a minute passes at once.
+    """
     keys = edges.account.machine(machine)
     given = Credentials(
         keys["aws_access_key_id"], keys["aws_secret_access_key"], keys["aws_session_token"]

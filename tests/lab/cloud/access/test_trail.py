@@ -1,6 +1,4 @@
-"""The trail has each call that a role's session was allowed to make, under its caller's name, and
-no other.
-"""
+"""The trail records exactly the allowed calls of role sessions, under the caller's name."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""An AWS in this process with a balancer whose seconds last a tenth of one."""
+"""A local AWS in this process, with a load balancer whose clock runs ten times as fast."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _hosts = itertools.count(10)
 
 @dataclass
 class Balancing:
-    """A load balancer's API and what is needed to fill it."""
+    """The Elastic Load Balancing API, with helpers that create load balancers and targets."""
 
     client: Callable[[str], Any]
     vpc: str
@@ -30,7 +30,7 @@ class Balancing:
     all_of_them: Balancer
 
     def address(self) -> str:
-        """A loopback address that nothing else uses."""
+        """Return an unused loopback address."""
         return f"127.77.0.{next(_hosts)}"
 
     def group(self, name: str, **settings: Any) -> str:
@@ -49,8 +49,9 @@ class Balancing:
         return str(created["TargetGroups"][0]["TargetGroupArn"])
 
     def balancer(self, name: str, group_arn: str) -> str:
-        """A network load balancer in front of the group; the address where it listens, on port
-        7443.
+        """Create a Network Load Balancer for the target group, and return its address.
+
+        The load balancer listens on port 7443.
         """
         elbv2, address = self.client("elbv2"), self.address()
         made = elbv2.create_load_balancer(
@@ -78,7 +79,7 @@ class Balancing:
         )
 
     def health(self, group_arn: str) -> dict[str, tuple[str, str | None]]:
-        """State and reason of each target that is described."""
+        """Return the health state and the reason for each target of the group."""
         found = self.client("elbv2").describe_target_health(TargetGroupArn=group_arn)[
             "TargetHealthDescriptions"
         ]

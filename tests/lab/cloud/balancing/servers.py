@@ -1,4 +1,4 @@
-"""Real servers to stand behind a balancer, each on a loopback address of its own."""
+"""Real servers that act as load balancer targets, each on its own loopback address."""
 
 from __future__ import annotations
 
@@ -16,9 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 
 class NamingServer(socketserver.ThreadingTCPServer):
-    """Sends its name to who connects, then what it is sent, until the client half-closes; then
-    `bye`.
-    """
+    """A server that sends its name and then echoes its input. After a half-close it sends `bye`."""
 
     allow_reuse_address = True
     daemon_threads = True
@@ -31,7 +29,7 @@ class NamingServer(socketserver.ThreadingTCPServer):
         ).start()
 
     def handle_error(self, request: object, client_address: object) -> None:
-        """Clients of these tests come and go as they like."""
+        """Ignore errors, because the clients of these tests disconnect at any time."""
 
     def end(self) -> None:
         self.shutdown()
@@ -48,7 +46,7 @@ class _Naming(socketserver.BaseRequestHandler):
 
 
 class StatusServer(ThreadingHTTPServer):
-    """Answers every GET with `status`, which a test may change."""
+    """A server that answers every GET with `status`, which a test may change."""
 
     def __init__(self, address: str, port: int, tls: ssl.SSLContext | None = None) -> None:
         self.status = 200
@@ -74,11 +72,11 @@ class _Status(BaseHTTPRequestHandler):
         self.end_headers()
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - http.server's name
-        """Checks are many."""
+        """Log nothing, because there are many health checks."""
 
 
 def self_signed(directory: Path) -> ssl.SSLContext:
-    """A server's TLS with a certificate that nobody trusts."""
+    """Return a TLS context for a server with an untrusted, self-signed certificate."""
     key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "nobody")])
     now = datetime.now(UTC)
@@ -106,7 +104,7 @@ def connected(
 
 
 def named(address: str, port: int, *, source: str = "", timeout_s: float = 60.0) -> str:
-    """The name of the server that a new connection reaches, or the error that it meets."""
+    """Open a new connection, and return the name of the server or of the error."""
     try:
         with connected(address, port, source=source, timeout_s=timeout_s) as connection:
             return connection.recv(100).decode() or "closed"

@@ -1,5 +1,4 @@
-"""The balancer: who gets connections, what health says,
-what becomes of connections that are there."""
+"""Tests of the load balancer: routing, target health, and the handling of open connections."""
 
 from __future__ import annotations
 
@@ -127,8 +126,8 @@ def test_a_draining_target_keeps_its_connections_and_gets_no_new_ones(elb: Balan
         eventually(lambda: elb.states(group).get(new) == "healthy")
         elb.deregister(group, old)
         assert elb.health(group)[old] == ("draining", "Target.DeregistrationInProgress")
-        # The balancer looks ten times a second. As long as it has not, half of all connections go
-        # to the old one.
+        # The load balancer reads its targets ten times a second. Until the next reading, half of
+        # all connections go to the old target.
         eventually(lambda: {named(balancer, PORT) for _ in range(40)} == {"new"})
         connection.sendall(b"still here")
         assert connection.recv(100) == b"still here"
@@ -188,8 +187,8 @@ def test_connections_of_an_unhealthy_target_end_if_configured_and_another_is_hea
             lambda: elb.health(group)[target] == ("unhealthy", "Target.ResponseCodeMismatch")
         )
         if survives:
-            # The balancer ends connections each time it looks at its targets. It has looked at them
-            # again when it has checked a new one.
+            # The load balancer closes connections each time it reads its targets. A health check of
+            # a new target proves that it has read them again.
             new = elb.address()
             elb.register(group, new)
             eventually(lambda: elb.states(group)[new] == "unhealthy")

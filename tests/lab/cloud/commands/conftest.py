@@ -12,5 +12,5 @@ __all__ = ["aws"]
 
 @pytest.fixture
 def delays(request: pytest.FixtureRequest) -> Delays:
-    """An agent is lost after a minute, or as the test asks for it."""
+    """Return delays with which an agent counts as lost after a minute, unless a test sets them."""
     return dataclasses.replace(QUICK, command_second_s=getattr(request, "param", 0.1))

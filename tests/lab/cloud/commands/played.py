@@ -1,6 +1,4 @@
-"""A machine whose agent is played by the test: it signs with what the metadata service gave to that
-machine.
-"""
+"""An instance whose SSM agent the test simulates, with credentials from the metadata service."""
 
 from __future__ import annotations
 
@@ -23,7 +21,7 @@ ANY = {
     "Action": ["ssm:UpdateInstanceInformation", "ec2messages:*"],
     "Resource": "*",
 }
-"""What AmazonSSMManagedInstanceCore says about Run Command."""
+"""The Run Command permissions of the policy AmazonSSMManagedInstanceCore."""
 STEP = "run"
 ACTIONS = ["members", "remove"]
 DOCUMENT: dict[str, Any] = {
@@ -46,7 +44,7 @@ DOCUMENT: dict[str, Any] = {
 
 
 class RefusedError(Exception):
-    """The text is AWS's code."""
+    """AWS has refused a call. The message is the AWS error code."""
 
 
 @dataclass
@@ -86,7 +84,7 @@ class PlayedAgent:
         )
 
     def message(self, visibility_s: int = 10) -> dict[str, Any]:
-        """The next one, waited for."""
+        """Wait for the next message, and return it."""
         found = self.call(
             "GetMessages", Destination=self.instance_id, VisibilityTimeoutInSeconds=visibility_s
         )
@@ -113,9 +111,7 @@ class PlayedAgent:
 def machine(
     aws: Aws, *statements: dict[str, Any], tags: dict[str, str] | None = None
 ) -> PlayedAgent:
-    """A running instance whose role has these statements, and its agent before it has said
-    anything.
-    """
+    """Launch an instance whose role has these statements, and return its unregistered agent."""
     name = f"role-{len(aws.client('iam').list_roles()['Roles'])}"
     iam = aws.client("iam")
     iam.create_role(RoleName=name, AssumeRolePolicyDocument="{}")
@@ -139,7 +135,7 @@ def registered(aws: Aws, **options: Any) -> PlayedAgent:
 
 
 def as_role(aws: Aws, service: str, agent: PlayedAgent) -> Any:
-    """A client with the machine's credentials."""
+    """Return a client with the instance's credentials."""
     keys = agent.credentials
     return aws.client(
         service,

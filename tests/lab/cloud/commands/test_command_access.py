@@ -1,4 +1,4 @@
-"""Who may send a command is decided about the document and about each machine."""
+"""Sending a command requires permission for the document and for each instance."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""With the stacks of the checkout: every machine takes the commands that are for it, and none that
-are another's.
-"""
+"""With the stacks of the checkout, each machine receives its own commands and no others."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A stack makes a command document, changes what it says, and takes it away."""
+"""A stack creates, updates and deletes an SSM command document."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def template(text: str, method: str | None = "NewVersion") -> str:
 
 
 def runs(aws: Aws) -> str:
-    """What a machine is sent to run by this document now."""
+    """Return the script that this document currently sends to a machine."""
     agent = registered(aws)
     aws.client("ssm").send_command(
         DocumentName="etcd", InstanceIds=[agent.instance_id], Parameters={"action": ["members"]}

@@ -1,6 +1,4 @@
-"""A command reaches the machine that it names, once, and its end is told; one that nobody takes
-runs out.
-"""
+"""A command reaches its instance once, and its result is reported. Undelivered commands expire."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""A machine puts a file into a bucket that a stack made, signed by itself, as far as its role
-allows.
-"""
+"""A machine uploads a file to a stack's bucket with its own credentials, if its role allows."""
 
 from __future__ import annotations
 

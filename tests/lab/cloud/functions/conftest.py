@@ -1,5 +1,6 @@
-"""A small AWS in this process: moto's server with functions, queues and rules that really work, in
-seconds.
+"""A small AWS in this process: moto's server with working functions, queues and rules.
+
+It takes only seconds to start.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ ROLE_ACTIONS = [
     "lambda:InvokeFunction",
     "sqs:SendMessage",
 ]
-"""What the functions of these tests call, and what Lambda does in their name."""
+"""The actions that the test functions call, and that Lambda calls on their behalf."""
 
 
 @pytest.fixture(scope="session")
@@ -40,7 +41,8 @@ def emulator() -> Emulator:
 @pytest.fixture(scope="module")
 def aws(emulator: Emulator, tmp_path_factory: pytest.TempPathFactory) -> Iterator[LocalAws]:
     state = tmp_path_factory.mktemp("world")
-    held = socket.socket()  # until the cloud listens on it: nobody else gets this port meanwhile
+    # Reserve the port until the local AWS listens on it, so that no other process takes it.
+    held = socket.socket()
     held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     held.bind(("127.0.0.1", 0))
     port = int(held.getsockname()[1])
@@ -58,8 +60,8 @@ def aws(emulator: Emulator, tmp_path_factory: pytest.TempPathFactory) -> Iterato
     cloud.start()
     held.close()
     pollers = Pollers(functions)
-    # No Schedules: the tests' rules fire by a clock of their own, and not by the real one beside
-    # it.
+    # Schedules is left out, because the tests fire rules with their own clock. The real clock must
+    # not fire them too.
     parts = (functions, bus, pollers)
     for part in parts:
         part.start()

@@ -1,6 +1,4 @@
-"""What the tests of functions, queues and rules say most often: a function that obeys its event,
-and waiting.
-"""
+"""Helpers for the tests of functions, queues and rules: a scriptable handler, and waiting."""
 
 from __future__ import annotations
 
@@ -20,8 +18,8 @@ from lab.cloud.events.bus import EventBus
 from lab.cloud.functions.environments import Functions
 from lab.cloud.functions.pollers import Pollers
 
-# What the functions of these tests do is told by their event; each run leaves a line in a file that
-# tests read.
+# The event tells this handler what to do. Each run writes a line to a ledger file that the tests
+# read.
 HANDLER = """
 import json, os, sys, time
 LEDGER = os.environ["LEDGER"]
@@ -66,7 +64,7 @@ def handler(event, context):
 
 @dataclass
 class LocalAws:
-    """The parts, and what the tests say most often."""
+    """The parts of the local AWS, with the helpers that tests need most often."""
 
     endpoint: str
     functions: Functions
@@ -87,7 +85,7 @@ class LocalAws:
         )
 
     def deploy(self, name: str, source: str = HANDLER, **settings: Any) -> str:
-        """A function with that source; returns its ARN."""
+        """Deploy a function with this source code, and return its ARN."""
         variables = {"LEDGER": str(self.state / f"{name}.jsonl"), **settings.pop("variables", {})}
         arn: str = self.client("lambda").create_function(
             FunctionName=name,
@@ -103,15 +101,15 @@ class LocalAws:
         return arn
 
     def ledger(self, name: str, did: str | None = None) -> list[dict[str, Any]]:
-        """What the function noted, in order;
-        a line that is still being written is not there yet."""
+        """Return the function's ledger entries in order, without a line that is incomplete."""
         file = self.state / f"{name}.jsonl"
         *whole, _ = (file.read_text() if file.exists() else "").split("\n")
         return [note for note in map(json.loads, whole) if did in (None, note["did"])]
 
     def queue(self, name: str, **attributes: str) -> tuple[str, str]:
-        """A queue with these attributes; its URL and ARN. What is not told otherwise comes back
-        after minutes only.
+        """Create a queue with these attributes, and return its URL and ARN.
+
+        By default, a received message becomes visible again only after five minutes.
         """
         sqs, patient = self.client("sqs"), {"VisibilityTimeout": "300"}
         url = sqs.create_queue(QueueName=name, Attributes={**patient, **attributes})["QueueUrl"]
@@ -128,7 +126,7 @@ def zipped(source: str) -> bytes:
 
 
 def eventually(holds: Callable[[], Any], within_s: float = 120.0) -> Any:
-    """Wait until `holds()` is true and return what it gave; AssertionError after `within_s`."""
+    """Wait until `holds()` is true, and return its value. Fail after `within_s` seconds."""
     deadline = time.monotonic() + within_s
     while not (result := holds()):
         assert time.monotonic() < deadline, f"did not come true within {within_s} s"

@@ -1,4 +1,4 @@
-"""Rules: who gets an event, who does not, and what is on record about it."""
+"""EventBridge rules deliver an event only to matching targets, and each delivery is recorded."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_an_event_reaches_only_the_function_of_a_matching_rule(aws: LocalAws) ->
             "detail",
         )
     }
-    # It is written down when the target has it, which may have begun by then.
+    # The delivery is recorded after the target has the event, so the target may start first.
     delivered = eventually(
         lambda: aws.bus.deliveries(lambda delivery: delivery.event_id == note["event"]["id"])
     )

@@ -1,4 +1,4 @@
-"""What drills do to functions is what these then see, and is undone to the letter."""
+"""Functions see the changes that drills make to them, and each change is undone exactly."""
 
 from __future__ import annotations
 

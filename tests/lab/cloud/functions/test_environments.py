@@ -1,5 +1,7 @@
-"""Functions: cold and warm, an environment for each concurrent run, errors, time limits, kills, and
-whose code runs.
+"""Tests of Lambda's execution environments.
+
+They cover cold and warm starts, one environment per concurrent run, errors, timeouts, kills, and
+which code runs.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The roads to intake in the local AWS: its rule on the bus, and the inbox with its topics."""
+"""In the local AWS, events reach intake through its rule, its inbox queue and the SNS topics."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ EVENTS = sorted(LOOKED_AT.keys() | DROPPED.keys())
 
 @pytest.fixture(scope="module")
 def woken(aws: LocalAws) -> set[str]:
-    """The samples that came through the rule, told by their ids; each was published once."""
+    """Publish each sample event once, and return the IDs of the events that the rule delivers."""
     _, arn = aws.queue("intake-of-events")
     events = aws.client("events")
     events.put_rule(Name="intake-of-events", EventPattern=json.dumps(event_pattern()))
@@ -60,7 +60,7 @@ def test_the_bus_invokes_the_intake_only_for_relevant_events(woken: set[str], na
 
 
 def received(aws: LocalAws, url: str, number: int) -> list[str]:
-    """So many messages of the queue, which are then done with."""
+    """Receive and delete this many messages from the queue, and return their bodies."""
     found: list[str] = []
 
     def enough() -> bool:
@@ -105,7 +105,7 @@ def test_messages_from_topics_and_rules_are_read_in_their_own_envelopes(
 
 
 def inbox(aws: LocalAws, name: str, queue_arn: str, passes: str) -> None:
-    """Our own function on that queue."""
+    """Deploy Regrow's intake function, and connect it to this queue."""
     aws.deploy(name, source=THE_APP, variables=variables("intake", passes))
     aws.client("lambda").create_event_source_mapping(
         EventSourceArn=queue_arn, FunctionName=name, BatchSize=10
@@ -138,21 +138,21 @@ def test_a_batch_with_invalid_messages_creates_all_passes_and_is_not_repeated(
 
 
 def left(aws: LocalAws, url: str) -> int:
-    """How many messages the queue holds, seen by somebody or not."""
+    """Return the number of messages in the queue, visible or in flight."""
     names = ["ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"]
     found = aws.client("sqs").get_queue_attributes(QueueUrl=url, AttributeNames=names)["Attributes"]
     return sum(int(found[name]) for name in names)
 
 
 def taken(aws: LocalAws, url: str) -> ReconcileRequest:
-    """The next look on the queue, which is then done with."""
+    """Receive and delete the next reconcile request from the queue, and return it."""
     (message,) = eventually(lambda: aws.client("sqs").receive_message(QueueUrl=url).get("Messages"))
     aws.client("sqs").delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
     return ReconcileRequest.from_json(message["Body"])
 
 
 def told(aws: LocalAws, function: str) -> int:
-    """How many looks the function says it has ordered."""
+    """Return how many reconcile requests the function has sent, according to its log."""
     return (
         (aws.state / "log" / "functions" / f"{function}.log")
         .read_text()
@@ -168,7 +168,7 @@ def test_a_launch_reported_through_every_channel_at_once_is_one_pass_for_each_ev
     sns, events, autoscaling = aws.client("sns"), aws.client("events"), aws.client("autoscaling")
     topic = sns.create_topic(Name="launches")["TopicArn"]
     sns.subscribe(TopicArn=topic, Protocol="sqs", Endpoint=arn)
-    # EC2's own events are others, about the same machine
+    # Leave out EC2's own events, which are separate events about the same instance.
     pattern = {**event_pattern(), "source": ["aws.autoscaling"]}
     events.put_rule(Name="launch-intake", EventPattern=json.dumps(pattern))
     events.put_targets(Rule="launch-intake", Targets=[{"Id": "1", "Arn": arn}])
@@ -194,7 +194,8 @@ def test_a_launch_reported_through_every_channel_at_once_is_one_pass_for_each_ev
     autoscaling.put_notification_configuration(
         AutoScalingGroupName="launches", TopicARN=topic, NotificationTypes=kinds
     )
-    tests = [json.loads(body) for body in received(aws, url, 2)]  # Auto Scaling has tried both
+    # Auto Scaling has sent a test notification to both the queue and the topic.
+    tests = [json.loads(body) for body in received(aws, url, 2)]
     assert [machines(json.dumps(body)) for body in tests] == [[], []]
 
     aws.client("sqs").purge_queue(QueueUrl=url)
@@ -207,6 +208,7 @@ def test_a_launch_reported_through_every_channel_at_once_is_one_pass_for_each_ev
     )
     second = taken(aws, passes)
     assert (second.instance, second.reason) == (first.instance, "launches launched it")
-    # Each came by the bus, and by the hook's queue or the topic; all were ordered.
+    # Each event came through the bus, and also through the hook's queue or the topic. All four
+    # deliveries caused a reconcile request.
     eventually(lambda: told(aws, "launch-inbox") == 4)
     assert aws.client("sqs").receive_message(QueueUrl=passes).get("Messages") is None

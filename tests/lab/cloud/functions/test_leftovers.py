@@ -1,4 +1,4 @@
-"""Nothing of the functions outlives the process that runs them."""
+"""All processes of the functions end with the process that runs the local AWS."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ import pytest
 
 from tests.lab.cloud.functions.local_aws import eventually
 
-# One environment in a handler that sleeps, and one that is warm; the emulators are started from a
-# thread that lives on.
+# This program starts two environments: one sleeps in its handler, and the other is warm. The thread
+# that starts the emulators keeps running.
 PROGRAM = """
 import sys, threading, time
 from concurrent.futures import ThreadPoolExecutor
@@ -39,7 +39,7 @@ APP = "import time\ndef handler(event, context): time.sleep(event['sleep_s'])\n"
 
 
 def processes_in(directory: Path) -> list[int]:
-    """Every process whose working directory it is."""
+    """Return the IDs of all processes that have this working directory."""
     found = []
     for entry in Path("/proc").iterdir():
         try:
@@ -60,7 +60,7 @@ def test_all_emulators_and_functions_end_with_a_killed_aws_process(tmp_path: Pat
     )
     assert process.stdout is not None
     assert process.stdout.readline() == b"ready\n"
-    # Of each environment: unshare, the emulator, and Python.
+    # Each environment has three processes: unshare, the emulator and Python.
     eventually(lambda: len(processes_in(tmp_path)) == 6)
     process.send_signal(signal.SIGKILL)
     process.wait()

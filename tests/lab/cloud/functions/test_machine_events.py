@@ -1,5 +1,4 @@
-"""The circle inside AWS: a machine ends, its event reaches a function through a rule and a
-queue."""
+"""When an instance ends, its event reaches a function through a rule and a queue."""
 
 from __future__ import annotations
 

@@ -1,5 +1,7 @@
-"""Queue mappings: batches, redelivery, dead letters, order within a group, concurrency, and
-mappings that change.
+"""Tests of SQS event source mappings.
+
+They cover batches, redelivery, dead letters, order within a message group, concurrency, and changes
+to a mapping.
 """
 
 from __future__ import annotations
@@ -19,11 +21,11 @@ from lab.cloud.loop_detection import MOST_RUNS
 from tests.lab.cloud.functions.local_aws import LocalAws, eventually
 
 WARMS = b'{"show": ["TZ"]}'
-"""The only order that is not noted."""
+"""This event warms a function up. It is the only one that the handler keeps out of its ledger."""
 
 
 def mapped(aws: LocalAws, name: str, queue_arn: str, **settings: Any) -> str:
-    """The function `name`, deployed and mapped to the queue; the mapping's id."""
+    """Deploy the function `name`, map it to the queue, and return the mapping's ID."""
     aws.deploy(name)
     made = aws.client("lambda").create_event_source_mapping(
         EventSourceArn=queue_arn, FunctionName=name, **settings
@@ -37,7 +39,7 @@ def send(aws: LocalAws, url: str, order: dict[str, Any], **options: Any) -> str:
 
 
 def left(aws: LocalAws, url: str) -> tuple[int, int]:
-    """How many messages are visible and in flight."""
+    """Return the numbers of visible messages and of messages in flight."""
     names = ["ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible"]
     attributes = aws.client("sqs").get_queue_attributes(QueueUrl=url, AttributeNames=names)[
         "Attributes"
@@ -76,7 +78,7 @@ def test_a_warm_function_receives_a_message_at_once(aws: LocalAws) -> None:
         batch["at"] - int(batch["records"][0]["attributes"]["SentTimestamp"]) / 1000
         for batch in aws.ledger("quick", "batch")
     ]
-    # Some 5 ms on an idle host; a poller that slept between looks would be far slower each time.
+    # An idle host needs about 5 ms. A poller that slept between polls would always be far slower.
     assert min(took_s[1:]) < 0.5
 
 
@@ -87,13 +89,13 @@ def test_a_failed_message_is_repeated_and_finally_dead_lettered(
     redrive = json.dumps({"deadLetterTargetArn": dead_arn, "maxReceiveCount": 2})
     url, arn = aws.queue("failing", VisibilityTimeout="4", RedrivePolicy=redrive)
     mapped(aws, "failing", arn)
-    # so that the first run begins long before the message is visible again
+    # Warm the function up, so that the first run begins long before the message is visible again.
     aws.functions.invoke("failing", WARMS)
     message_id = send(aws, url, {"raise": "always"})
     dead = eventually(lambda: aws.client("sqs").receive_message(QueueUrl=dead_url).get("Messages"))
     begun = aws.ledger("failing", "begin")
     assert [note["order"]["count"] for note in begun] == [1, 2]
-    # Visibility counts from the receive, which is a little before the first run.
+    # The visibility timeout starts at the receive call, shortly before the first run.
     assert begun[1]["at"] - begun[0]["at"] >= 1
     assert dead[0]["MessageId"] == message_id
     assert left(aws, url) == (0, 0)
@@ -103,7 +105,8 @@ def test_a_changed_visibility_timeout_applies_to_the_next_message(aws: LocalAws)
     url, arn = aws.queue("impatient", VisibilityTimeout="60")
     mapped(aws, "impatient", arn)
     send(aws, url, {})
-    eventually(lambda: aws.ledger("impatient", "end"))  # and now the poller waits for the next one
+    # After this run, the poller is waiting for the next message.
+    eventually(lambda: aws.ledger("impatient", "end"))
     aws.client("sqs").set_queue_attributes(QueueUrl=url, Attributes={"VisibilityTimeout": "1"})
     send(aws, url, {"raise": "always"})
     eventually(lambda: len(aws.ledger("impatient", "begin")) >= 3)
@@ -188,12 +191,14 @@ def test_a_duplicate_within_five_minutes_is_dropped_even_if_the_first_was_delete
 def test_a_delayed_message_arrives_when_its_delay_is_over(aws: LocalAws) -> None:
     url, arn = aws.queue("delayed")
     mapped(aws, "delayed", arn)
-    send(aws, url, {})  # a cold start is none of the delay
+    # Warm the function up, so that the cold start does not count as part of the delay.
+    send(aws, url, {})
     eventually(lambda: aws.ledger("delayed", "end"))
     send(aws, url, {}, DelaySeconds=1)
     _, batch = eventually(lambda: len(found := aws.ledger("delayed", "batch")) == 2 and found)
     waited_s = batch["at"] - int(batch["records"][0]["attributes"]["SentTimestamp"]) / 1000
-    assert 1.0 <= waited_s < 15  # a poller that slept through its long poll would need 20
+    # A poller that slept through its long poll would need 20 s.
+    assert 1.0 <= waited_s < 15
 
 
 GOES_ROUND = """
@@ -217,7 +222,8 @@ def test_a_function_that_triggers_itself_through_a_queue_is_stopped_unless_allow
     send(aws, url, {})
     eventually(lambda: "round was not run" in caplog.text)
     assert len(aws.ledger("round", "run")) == MOST_RUNS
-    assert left(aws, url) == (0, 1)  # to be tried again
+    # The message stays in flight and will be retried.
+    assert left(aws, url) == (0, 1)
 
     functions.put_function_recursion_config(FunctionName="round", RecursiveLoop="Allow")
     send(aws, url, {})
@@ -227,7 +233,7 @@ def test_a_function_that_triggers_itself_through_a_queue_is_stopped_unless_allow
 
 def test_only_the_reported_messages_of_a_batch_are_repeated(aws: LocalAws) -> None:
     url, arn = aws.queue("partial", VisibilityTimeout="300")
-    # The window is over as soon as the batch is full.
+    # The batching window ends as soon as the batch is full.
     window = {"BatchSize": 2, "MaximumBatchingWindowInSeconds": 60}
     mapped(aws, "partial", arn, **window, FunctionResponseTypes=["ReportBatchItemFailures"])
     send(aws, url, {"report": True})

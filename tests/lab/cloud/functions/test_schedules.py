@@ -1,4 +1,4 @@
-"""Rules that fire by the clock. The clock is handed in: a minute takes no time."""
+"""Tests of scheduled rules. They use a fake clock, so a minute takes no time."""
 
 from __future__ import annotations
 

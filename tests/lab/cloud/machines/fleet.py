@@ -1,4 +1,4 @@
-"""A group in a test, made and asked through the API."""
+"""An Auto Scaling group that a test creates and queries through the API."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class Fleet:
 
     @classmethod
     def of(cls, aws: Aws, size: int, minimum: int = 0, **options: Any) -> Fleet:
-        """A new group of this size, from 0 (or `minimum`) to 5 machines."""
+        """Create a group of this size. Its minimum is `minimum`, and its maximum is 5."""
         name = "workers"
         data = {"ImageId": "ami-0abcdef1234567890", "InstanceType": "t3.medium"}
         aws.client("ec2").create_launch_template(LaunchTemplateName=name, LaunchTemplateData=data)
@@ -50,14 +50,14 @@ class Fleet:
         return {member["InstanceId"] for member in self.members()}
 
     def state(self, instance_id: str) -> str:
-        """Its lifecycle state, or an empty string when it is no member."""
+        """Return the instance's lifecycle state, or an empty string if it is not in a group."""
         found = self.api.describe_auto_scaling_instances(InstanceIds=[instance_id])[
             "AutoScalingInstances"
         ]
         return str(found[0]["LifecycleState"]) if found else ""
 
     def wait_in_service(self, count: int) -> list[dict[str, Any]]:
-        """Until the group has exactly this many members and all are in service."""
+        """Wait until the group has exactly this many members and all are in service."""
 
         def settled() -> list[dict[str, Any]]:
             members = self.members()
@@ -69,7 +69,7 @@ class Fleet:
         return eventually(settled)
 
     def wait_state(self, state: str) -> str:
-        """The id of the first member in this state, as soon as there is one."""
+        """Wait until a member is in this state, and return the ID of the first such member."""
 
         def found() -> str:
             return next(

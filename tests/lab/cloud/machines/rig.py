@@ -1,6 +1,4 @@
-"""One AWS in this process, with machines that only exist on a list, asked through its API over
-HTTP.
-"""
+"""A local AWS in this process, called over HTTP. Its machines are only entries in a list."""
 
 from __future__ import annotations
 
@@ -29,11 +27,11 @@ QUICK = dataclasses.replace(
     os_shutdown_grace_s=0.01,
     status_check_s=0.05,
 )
-"""A hook's shortest timeout, 30 s, lasts 0.6 s, and an hour longer than any test."""
+"""With these delays, the shortest hook timeout (30 s) lasts 0.6 s. An hour outlasts any test."""
 
 
 class ListedMachines:
-    """Hardware that starts and ends at once and keeps a record of what it was asked."""
+    """Fake hardware that starts and stops machines at once, and records each call."""
 
     def __init__(self) -> None:
         self.calls: list[tuple[Any, ...]] = []
@@ -82,13 +80,13 @@ class ListedMachines:
             self._cut.discard(instance_id)
 
     def reachable(self) -> frozenset[str]:
-        """Only EC2's status checks ask for this, once in each round."""
+        """Return the reachable instances. Only EC2's status checks call this, once per round."""
         with self._lock:
             self.status_checks += 1
             return frozenset(self._on - self._cut)
 
     def crash(self, instance_id: str) -> None:
-        """The machine is gone and nobody was asked."""
+        """End the machine as a crash would, without a call from EC2."""
         with self._lock:
             self._on.discard(instance_id)
 
@@ -100,7 +98,7 @@ class ListedMachines:
 
 @dataclasses.dataclass
 class Aws:
-    """The running AWS and what a test asks it."""
+    """The running local AWS, with the queries that tests need."""
 
     cloud: Cloud
     machines: ListedMachines
@@ -110,7 +108,7 @@ class Aws:
     _clients: dict[tuple[str, ...], Any] = dataclasses.field(default_factory=dict)
 
     def client(self, service: str, **credentials: str) -> Any:
-        """Made once, since that takes longer than all that most tests ask of it."""
+        """Return a cached client, because creating one takes longer than most tests' calls."""
         given = {"aws_access_key_id": "test", "aws_secret_access_key": "test", **credentials}
         made = self._clients.get((service, *given.values()))
         if made is None:
@@ -137,7 +135,7 @@ class Aws:
         return str(self.instance(instance_id)["State"]["Name"])
 
     def run(self, **options: Any) -> str:
-        """One running instance."""
+        """Launch one instance, and return its ID once it is running."""
         image = {
             "ImageId": "ami-0abcdef1234567890",
             "MinCount": 1,
@@ -151,7 +149,7 @@ class Aws:
 
 
 def eventually(request: Callable[[], T], within_s: float = 120) -> T:
-    """What `look` gives as soon as it is true; fails when it does not come true in time."""
+    """Wait until `request()` is true, and return its value. Fail after `within_s` seconds."""
     until = time.monotonic() + within_s
     while not (seen := request()):
         assert time.monotonic() < until, f"did not come true within {within_s} s"
@@ -160,7 +158,7 @@ def eventually(request: Callable[[], T], within_s: float = 120) -> T:
 
 
 def never(request: Callable[[], Any], for_s: float = 0.15) -> None:
-    """Fails when `look` comes true in this time."""
+    """Fail if `request()` becomes true within `for_s` seconds."""
     until = time.monotonic() + for_s
     while time.monotonic() < until:
         assert not request()
@@ -186,7 +184,7 @@ def aws(delays: Delays) -> Iterator[Aws]:
         aws_access_key_id="test",
         aws_secret_access_key="test",
     )
-    # Inside 127.0.0.0/8, so that the tests can speak to the metadata service from a machine's
+    # The VPC is inside 127.0.0.0/8, so that tests can call the metadata service from a machine's
     # address.
     vpc = ec2.create_vpc(CidrBlock="127.77.0.0/16")["Vpc"]["VpcId"]
 

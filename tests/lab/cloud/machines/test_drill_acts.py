@@ -1,6 +1,4 @@
-"""What drills do to groups, templates, hooks and parameters works on AWS's APIs, and is undone to
-the letter.
-"""
+"""Drills change groups, templates, hooks and parameters through AWS APIs, and undo it exactly."""
 
 from __future__ import annotations
 
@@ -45,7 +43,10 @@ class Session:
 
 @pytest.fixture
 def cluster(aws: Aws, tmp_path: Path) -> Cluster:
-    """Two workers in service, in a group with both hooks, as the cluster's template makes it."""
+    """Return a cluster with two workers in service.
+
+    Their group has both lifecycle hooks, as in the cluster's template.
+    """
     ec2 = aws.client("ec2")
     data = {
         "ImageId": "ami-0abcdef1234567890",
@@ -148,7 +149,8 @@ def test_a_resumed_group_launches_again_and_loses_its_suspension_tag(cluster: Cl
     )
     assert group(cluster) != before
     resume(cluster)
-    resume(cluster)  # nothing to resume is no error
+    # Resuming a group that is not suspended is not an error.
+    resume(cluster)
     assert group(cluster) == before
 
 

@@ -1,4 +1,4 @@
-"""Stacks make groups that really launch, and change them in place."""
+"""Stacks create groups that launch machines, and update these groups in place."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ def template(
 
 
 def make(aws: Aws) -> Fleet:
-    """A stack whose two machines are in service."""
+    """Create a stack, and return its group once both machines are in service."""
     aws.client("cloudformation").create_stack(StackName="s", TemplateBody=template(aws))
     fleet = Fleet("workers", aws.client("autoscaling"))
     eventually(lambda: [each["LifecycleState"] for each in fleet.members()] == ["Pending:Wait"] * 2)

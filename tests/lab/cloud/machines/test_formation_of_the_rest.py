@@ -1,5 +1,6 @@
-"""Stacks make queues, tables, topics and alarms in full, change them with what is in them, and take
-them away.
+"""Stacks create queues, tables, topics and alarms with all their settings, and delete them.
+
+An update keeps the contents of these resources.
 """
 
 from __future__ import annotations
@@ -210,7 +211,7 @@ def test_a_resource_is_created_and_deleted_with_its_condition(aws: Aws) -> None:
 
 
 def rights(aws, role):
-    """The inline policies of a role."""
+    """Return the inline policies of a role."""
     iam = aws.client("iam")
     names = iam.list_role_policies(RoleName=role)["PolicyNames"]
     found = {name: iam.get_role_policy(RoleName=role, PolicyName=name) for name in names}

@@ -300,7 +300,8 @@ def test_classic_load_balancers_contain_the_machines_in_service(aws: Aws) -> Non
     assert behind() == [instance_id]
     named = {"LoadBalancerName": "old", "Instances": [{"InstanceId": instance_id}]}
     assert elb.describe_instance_health(**named)["InstanceStates"][0]["State"] == "InService"
-    for _ in range(2):  # again is no error
+    # Deregistering a second time is not an error.
+    for _ in range(2):
         elb.deregister_instances_from_load_balancer(
             LoadBalancerName="old", Instances=[{"InstanceId": instance_id}]
         )

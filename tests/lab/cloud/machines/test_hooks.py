@@ -1,4 +1,4 @@
-"""Hooks hold a machine until somebody, or the clock, completes them."""
+"""A lifecycle hook holds an instance until a caller completes the hook or it times out."""
 
 from __future__ import annotations
 
@@ -29,8 +29,9 @@ def specification(transition: str, timeout_s: int = 3600, **options: Any) -> dic
 
 
 def leaving(aws: Aws, timeout_s: int = 3600, **options: Any) -> tuple[Fleet, str]:
-    """A group of one with a terminate hook, and the machine of it that has just been killed from
-    outside.
+    """Create a group with one instance and a terminate hook, and return both group and instance.
+
+    The instance has just been terminated through EC2, bypassing the group.
     """
     fleet = Fleet.of(
         aws,
@@ -43,13 +44,13 @@ def leaving(aws: Aws, timeout_s: int = 3600, **options: Any) -> tuple[Fleet, str
 
 
 def arriving(aws: Aws, timeout_s: int = 3600, **options: Any) -> tuple[Fleet, str]:
-    """A group of one with a launch hook, and the machine that waits for it."""
+    """Create a group with a launch hook, and return it with its one waiting instance."""
     fleet = Fleet.of(
         aws,
         size=1,
         LifecycleHookSpecificationList=[specification("LAUNCHING", timeout_s, **options)],
     )
-    # By its event, which stays: a short wait may be over before anybody looks.
+    # Take the ID from the recorded event, because a short wait may end before the test sees it.
     return fleet, eventually(lambda: aws.events_of(LAUNCH))[0]["detail"]["EC2InstanceId"]
 
 
@@ -158,7 +159,8 @@ def test_an_abandoned_launch_also_waits_for_the_terminate_hook(aws: Aws) -> None
     fleet.complete("on-launching", "ABANDON", InstanceId=abandoned)
     eventually(lambda: fleet.state(abandoned) == "Terminating:Wait")
     eventually(lambda: aws.events_of(TERMINATE, abandoned))
-    eventually(lambda: fleet.ids() - {abandoned})  # its replacement does not wait for it
+    # The group launches the replacement without waiting for the abandoned instance.
+    eventually(lambda: fleet.ids() - {abandoned})
     never(lambda: aws.state(abandoned) != "running")
     fleet.complete("on-terminating", InstanceId=abandoned)
     eventually(lambda: aws.state(abandoned) == "terminated")
@@ -184,12 +186,13 @@ def test_an_expired_terminate_hook_continues(aws: Aws) -> None:
 def test_a_heartbeat_restarts_the_timeout(
     aws: Aws, held: Callable[..., tuple[Fleet, str]], hook: str, state: str
 ) -> None:
-    fleet, machine = held(aws, timeout_s=200)  # lasts 4 s
+    # With the delays of these tests, this timeout lasts 4 s.
+    fleet, machine = held(aws, timeout_s=200)
     eventually(lambda: fleet.state(machine) == state)
     seen_s = time.monotonic()
 
     def outlasts_its_timeout() -> bool:
-        """AWS refuses the heartbeat if the machine does not wait any more."""
+        """Send a heartbeat, which AWS refuses if the instance has stopped waiting."""
         fleet.api.record_lifecycle_action_heartbeat(
             AutoScalingGroupName=fleet.name, LifecycleHookName=hook, InstanceId=machine
         )

@@ -1,5 +1,4 @@
-"""What befalls a host is done to its machine, not told by EC2,
-and found out by its status checks."""
+"""A host failure affects the machine on it. EC2 reveals it only through its status checks."""
 
 from __future__ import annotations
 
@@ -51,7 +50,8 @@ def all_ok(aws: Aws, machine: str) -> bool:
 def test_a_dead_host_fails_both_checks_while_ec2_says_running(aws: Aws, cluster: Cluster) -> None:
     dead, alive = aws.run(), aws.run()
     assert all_ok(aws, dead)
-    died_at = datetime.now(UTC).replace(microsecond=0)  # EC2 tells whole seconds
+    # EC2 reports times in whole seconds.
+    died_at = datetime.now(UTC).replace(microsecond=0)
     host_dies(cluster, dead)
     assert dead not in aws.machines.running()
     eventually(lambda: checks(aws, dead)["SystemStatus"] == "impaired")

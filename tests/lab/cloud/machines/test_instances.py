@@ -1,4 +1,4 @@
-"""EC2's instances are machines: what the API says of them is what the hardware did."""
+"""Each EC2 instance is backed by a machine, and the API reports what that machine really did."""
 
 from __future__ import annotations
 
@@ -53,7 +53,8 @@ def test_a_start_after_a_stop_has_a_new_launch_time(aws: Aws) -> None:
     ec2.stop_instances(InstanceIds=[instance_id])
     eventually(lambda: aws.state(instance_id) == "stopped")
     assert aws.instance(instance_id)["LaunchTime"] == first
-    eventually(lambda: datetime.now(UTC).replace(microsecond=0) > first)  # EC2 tells whole seconds
+    # EC2 reports times in whole seconds.
+    eventually(lambda: datetime.now(UTC).replace(microsecond=0) > first)
     ec2.start_instances(InstanceIds=[instance_id])
     assert aws.instance(instance_id)["LaunchTime"] > first
 

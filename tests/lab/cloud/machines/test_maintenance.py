@@ -1,5 +1,6 @@
-"""What EC2 schedules is listed by EC2, told once by AWS Health for all its instances, and happens
-when it is time.
+"""EC2 lists a scheduled event and carries it out on time.
+
+AWS Health reports the event once for all affected instances.
 """
 
 from __future__ import annotations

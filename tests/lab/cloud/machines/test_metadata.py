@@ -1,4 +1,4 @@
-"""The metadata service, asked from a machine's own address."""
+"""Tests of the instance metadata service, which they call from a machine's own address."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ USER_DATA = "#!/bin/sh\necho hello\n"
 
 
 class Caller:
-    """Somebody at this address."""
+    """An HTTP client that calls the metadata service from this address."""
 
     def __init__(self, aws: Aws, address: str) -> None:
         port = urlsplit(aws.cloud.metadata_endpoint).port
@@ -48,7 +48,7 @@ class Caller:
 
 @pytest.fixture
 def instance_id(aws: Aws) -> str:
-    """A machine with everything that the service tells of."""
+    """Return an instance that has a value for everything that the metadata service reports."""
     iam = aws.client("iam")
     iam.create_role(RoleName="worker", AssumeRolePolicyDocument="{}")
     iam.create_instance_profile(InstanceProfileName="worker")

@@ -1,5 +1,6 @@
-"""Auto Scaling tells queues and topics: of machines that wait for a hook, of activities that ended,
-and once to try.
+"""Auto Scaling notifies queues and topics about waiting instances and finished activities.
+
+It also sends one test notification.
 """
 
 from __future__ import annotations
@@ -17,9 +18,7 @@ TEST = "autoscaling:TEST_NOTIFICATION"
 
 
 class Inbox:
-    """A queue, what has come into it so far, and the role in whose name Auto Scaling may write to
-    it.
-    """
+    """A queue, its messages so far, and the role with which Auto Scaling may send to it."""
 
     def __init__(self, aws: Aws, action: str | None = None) -> None:
         self.sqs = aws.client("sqs")
@@ -46,7 +45,7 @@ class Inbox:
         return self._bodies
 
     def wait(self, key: str, value: str) -> dict[str, Any]:
-        """The first message with this value."""
+        """Wait for the first message in which `key` has this value, and return it."""
         return (
             eventually(
                 lambda: next((body for body in self.bodies() if body.get(key) == value), None)
@@ -56,7 +55,7 @@ class Inbox:
 
 
 def subscribed(aws: Aws, inbox: Inbox) -> str:
-    """A topic whose messages come into the inbox, wrapped."""
+    """Create a topic that delivers to the inbox in SNS envelopes, and return its ARN."""
     sns = aws.client("sns")
     topic = str(sns.create_topic(Name="news")["TopicArn"])
     sns.subscribe(TopicArn=topic, Protocol="sqs", Endpoint=inbox.arn)

@@ -1,4 +1,4 @@
-"""`regrow observe` and `regrow uninstall` remove Regrow's hooks, and lose no machine by it."""
+"""`regrow observe` and `regrow uninstall` remove Regrow's hooks without losing a machine."""
 
 from __future__ import annotations
 

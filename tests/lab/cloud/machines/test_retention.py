@@ -1,5 +1,7 @@
-"""A group that says so keeps an instance whose terminate hook is abandoned,
-until somebody ends it."""
+"""A group with a retention policy keeps an instance whose terminate hook is abandoned.
+
+The instance stays until it is terminated explicitly.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,7 @@ TERMINATE: dict[str, Any] = {"RetentionTriggers": {"TerminateHookAbandon": "term
 def leaving(
     aws: Aws, policy: dict[str, Any] | None, timeout_s: int = 3600, result: str = "ABANDON"
 ) -> tuple[Fleet, str]:
-    """A group of one, whose machine waits for its terminate hook."""
+    """Return a group and its only instance, which waits in the terminate hook."""
     options: dict[str, Any] = {"InstanceLifecyclePolicy": policy} if policy else {}
     fleet = Fleet.of(aws, 1, **options)
     instance_id = str(fleet.wait_in_service(1)[0]["InstanceId"])

@@ -1,6 +1,4 @@
-"""Spot instances are interrupted as AWS does it: announced, given two minutes, told to shut down,
-and then taken.
-"""
+"""Spot interruptions work as in AWS: a warning, two minutes, a shutdown request, then the end."""
 
 from __future__ import annotations
 
@@ -38,14 +36,14 @@ class Session:
 
 @pytest.fixture
 def delays(request: pytest.FixtureRequest) -> Delays:
-    """Two minutes last 240 ms, or what the test asks for."""
+    """Return delays with which two minutes last 240 ms, unless the test sets another value."""
     return dataclasses.replace(QUICK, notice_second_s=getattr(request, "param", 0.002))
 
 
 time_to_look = pytest.mark.parametrize(
     "delays", [0.05], indirect=True, ids=["two minutes last six seconds"]
 )
-"""For what is only so before the machine is taken."""
+"""This mark is for tests that check a state which exists only before the interruption."""
 
 
 @pytest.fixture

@@ -1,6 +1,4 @@
-"""The stacks of one cluster's remediator and of its alarms, in an AWS whose minutes pass when a
-test says so.
-"""
+"""The remediator stack and the alarm stack of one cluster, in an AWS whose clock tests advance."""
 
 from __future__ import annotations
 

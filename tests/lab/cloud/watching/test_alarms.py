@@ -1,5 +1,6 @@
-"""Every alarm fires when what it is about is so, and clears when it is over: each is told by its
-real source.
+"""Every alarm fires when its condition holds, and clears afterwards.
+
+Each metric comes from its real source.
 """
 
 from __future__ import annotations
@@ -37,7 +38,10 @@ LIMITS = read_limits()
 
 
 def machines_say(limit: Limit, worst: float) -> Tell:
-    """A control plane says `worst`, all other machines what is well within the limit."""
+    """Return a source in which one control plane reports the value `worst`.
+
+    All other machines report a value well within the limit.
+    """
     well = limit.bound + 10 if limit.below else 0
     said = [("drill-worker", well), ("drill-control-plane", worst), ("drill-control-plane", well)]
 
@@ -57,7 +61,7 @@ def machines_say(limit: Limit, worst: float) -> Tell:
 
 
 def dimensions(group: str) -> list[dict[str, str]]:
-    """Those that the agent of a machine sends its figures with."""
+    """Return the dimensions with which a machine's agent sends its metrics."""
     machine = Machine(
         Identity(ONE, "us-east-1a", "us-east-1", "10.77.1.1"), Image(), CLUSTER, "", group
     )
@@ -107,7 +111,7 @@ def a_case_of_three_hours(world: World) -> None:
 
 
 def messages(queue: str, count: int) -> Tell:
-    """So many messages lie in the queue."""
+    """Return a source that keeps this many messages in the queue."""
 
     def tell(watched: Watched) -> None:
         sqs = watched.client("sqs")
@@ -132,15 +136,16 @@ def messages(queue: str, count: int) -> Tell:
 
 
 def errors(function: str, count: int) -> Tell:
-    """What Lambda itself says of an invocation (tests/lab/cloud/functions has one that really
-    fails).
+    """Return a source that reports Lambda's own Errors metric for a function.
+
+    tests/lab/cloud/functions has a test in which an invocation really fails.
     """
     of = {"FunctionName": f"regrow-{CLUSTER}-{function}"}
     return lambda watched: metrics.put("AWS/Lambda", {"Errors": count}, of, watched.now)
 
 
 def nothing(watched: Watched) -> None:
-    """Nobody says anything."""
+    """Report no metrics."""
 
 
 WELL_AND_NOT: dict[str, tuple[Tell, Tell]] = {

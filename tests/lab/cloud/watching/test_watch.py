@@ -1,4 +1,4 @@
-"""Who hears of an alarm that changes its state, by itself and by the clock."""
+"""Alarms change their state as time passes, and each change notifies the right receivers."""
 
 from __future__ import annotations
 

@@ -1,5 +1,4 @@
-"""A cluster that is watched: what is told of it, minute by minute,
-and what its alarms make of it."""
+"""A monitored cluster: the metrics that it reports each minute, and the states of its alarms."""
 
 from __future__ import annotations
 
@@ -32,7 +31,7 @@ class Watched:
     now: datetime = field(default_factory=lambda: datetime.now(UTC))
 
     def begin(self) -> None:
-        """Nothing was ever measured, and no alarm knows anything."""
+        """Delete all metrics, and reset every alarm to INSUFFICIENT_DATA."""
         backend = cloudwatch_backends[ACCOUNT][REGION]
         backend.metric_data.clear()
         for alarm in backend.alarms.values():
@@ -41,7 +40,7 @@ class Watched:
         self.events.clear()
 
     def minute(self, tell: Callable[[Watched], None]) -> None:
-        """Let something be told, and CloudWatch look at its alarms at the end of the minute."""
+        """Let `tell` report metrics, then evaluate the alarms at the end of the minute."""
         tell(self)
         self.now += MINUTE
         Watch(self.events.append).evaluate(self.now)
@@ -49,7 +48,7 @@ class Watched:
     def until(
         self, alarm: str, state: State, tell: Callable[[Watched], None], *, within: int
     ) -> int:
-        """How many minutes of being told so it takes until the alarm is in that state."""
+        """Call `tell` each minute until the alarm has this state, and return the minutes taken."""
         for minute in range(1, within + 1):
             self.minute(tell)
             if self.state(alarm) is state:
@@ -60,7 +59,7 @@ class Watched:
         return State(cloudwatch_backends[ACCOUNT][REGION].alarms[alarm].state_value)
 
     def changes(self, alarm: str) -> list[str]:
-        """The states that EventBridge was told of, in order."""
+        """Return the alarm's states that were reported to EventBridge, in order."""
         told = [
             event["detail"]
             for event in self.events
@@ -69,9 +68,7 @@ class Watched:
         return [detail["state"]["value"] for detail in told if detail["alarmName"] == alarm]
 
     def function_says(self, function: str, run: Callable[[Log], object]) -> None:
-        """Run some of a function's own code; CloudWatch gets the lines that it writes, as if it ran
-        now.
-        """
+        """Run code of a function, and pass its log lines to CloudWatch at the simulated time."""
         written = io.StringIO()
         with contextlib.redirect_stdout(written):
             journal = Log(cluster=CLUSTER, function=function)

@@ -1,6 +1,4 @@
-"""A world whose AWS is the real one of the local world, and whose machines boot for real but run no
-Kubernetes.
-"""
+"""A local world with its full local AWS. Its machines really boot, but run no Kubernetes."""
 
 from __future__ import annotations
 
@@ -35,7 +33,7 @@ class Session:
 
 @dataclass(frozen=True)
 class Site:
-    """`inside` calls a function in a thread that is in the world's network."""
+    """A test's access to the world. `inside` calls a function in the world's network."""
 
     cluster: Cluster
     threads: ThreadPoolExecutor
@@ -47,7 +45,7 @@ class Site:
         return self.inside(lambda: getattr(self.cluster.client("ec2"), operation)(**arguments))
 
     def run(self, script: str, **options: Any) -> str:
-        """A machine whose user data, this shell script, has said `armed`."""
+        """Launch a machine with this shell script as user data. Wait until it prints `armed`."""
         image = self.ec2("describe_images", Owners=["self"])["Images"][0]["ImageId"]
         subnet = self.ec2("describe_subnets", Filters=[{"Name": "tag:Name", "Values": ["regrow"]}])[
             "Subnets"
@@ -80,7 +78,7 @@ class Site:
         return file.read_text() if file.exists() else ""
 
     def execute(self, instance_id: str, *argv: str) -> str:
-        """What a command in the machine prints."""
+        """Run a command in the machine, and return its output."""
         command = self.cluster.world.machine_command(instance_id, argv)
         return subprocess.run(
             command, capture_output=True, text=True, timeout=120, check=True

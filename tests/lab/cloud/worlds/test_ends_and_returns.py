@@ -1,6 +1,4 @@
-"""What EC2 does to instances, by a person's order or its own, is done to the real machine behind
-each.
-"""
+"""Each EC2 action on an instance reaches the real machine, whether a user or EC2 started it."""
 
 from __future__ import annotations
 
@@ -22,7 +20,7 @@ HIBERNATING: dict[str, Any] = {
 
 
 def booted(site: Site, machine: str) -> int:
-    """How often its user data has run."""
+    """Return how often the machine's user data has run."""
     return len((site.place(machine).written / "etc/booted").read_text().splitlines())
 
 
@@ -32,7 +30,7 @@ def said(site: Site, machine: str) -> str:
 
 
 def boot_id(site: Site, machine: str) -> str:
-    # it may say that it is ready before it is listed
+    # The machine may report that it is ready before its PID file exists.
     eventually(site.cluster.world.place.machine(machine).pid.exists)
     return site.execute(machine, "cat", "/proc/sys/kernel/random/boot_id")
 
@@ -87,7 +85,7 @@ def test_scheduled_maintenance_reboots_the_machines_on_time(site: Site) -> None:
 
 
 def status(site: Site, machine: str) -> tuple[str, str]:
-    """What EC2's checks of the system and of the instance say."""
+    """Return the results of EC2's system status check and instance status check."""
     (found,) = site.ec2("describe_instance_status", InstanceIds=[machine])["InstanceStatuses"]
     return found["SystemStatus"]["Status"], found["InstanceStatus"]["Status"]
 

@@ -1,6 +1,7 @@
-// What the API server and its signer make of certificate requests, by their own code: `read` takes requests on standard
-// input and says what each would be signed for; `make NODE NAME...` prints a client and a serving request as a kubelet
-// of that node and those names makes them.
+// This program reads certificate requests with the code of the API server and its signer.
+// `read` takes requests on standard input and prints what each would be signed for.
+// `make NODE NAME...` prints a client request and a serving request, as the kubelet of that Node
+// would create them for these names.
 package main
 
 import (
@@ -26,7 +27,7 @@ type request struct {
 }
 
 type seen struct {
-	Refused       string   `json:"refused"` // by the API server when it is made, or by the signer when it is approved
+	Refused       string   `json:"refused"` // why the API server (on creation) or the signer (on approval) refuses
 	CommonName    string   `json:"common_name"`
 	Organizations []string `json:"organizations"`
 	Names         []string `json:"names"`

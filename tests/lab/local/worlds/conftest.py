@@ -14,7 +14,7 @@ from tests.lab.local.worlds.light import LightWorld, light_world
 
 @pytest.fixture(scope="module")
 def state() -> Iterator[Path]:
-    """A state directory of this module's own: worlds that are up on this host are not disturbed."""
+    """Yield a state directory for this module alone, so that running worlds are not disturbed."""
     before = os.environ.get("REGROW_STATE")
     directory = Path(tempfile.mkdtemp(prefix="regrow-state-", dir="/var/tmp"))
     os.environ["REGROW_STATE"] = str(directory)

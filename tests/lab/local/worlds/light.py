@@ -1,6 +1,4 @@
-"""A world whose machines have no container runtime, and the switches of its hardware, from a test's
-point of view.
-"""
+"""A world whose machines have no container runtime, and a test's controls for its hardware."""
 
 from __future__ import annotations
 
@@ -29,7 +27,7 @@ def light_world(name: str) -> LightWorld:
 
 
 def eventually(holds: Callable[[], Any], within_s: float = 180.0) -> Any:
-    """What `holds` returns once it is true."""
+    """Wait until `holds()` is true, and return its value."""
     deadline = time.monotonic() + within_s
     while not (result := holds()):
         assert time.monotonic() < deadline, f"not within {within_s} s"
@@ -40,7 +38,8 @@ def eventually(holds: Callable[[], Any], within_s: float = 180.0) -> Any:
 class LightWorld:
     def __init__(self, world: World) -> None:
         self.world = world
-        # Threads that live in the world's network; what a test opens in them is opened in there.
+        # These threads run in the world's network, so the sockets that they open are in that
+        # network.
         self.inside = ThreadPoolExecutor(max_workers=4, initializer=world.enter_network)
 
     def end(self) -> None:
@@ -57,13 +56,13 @@ class LightWorld:
         return json.loads(text)
 
     def machine(self, script: str = "") -> Machine:
-        """A machine that is not started yet, with user data that runs the shell script."""
+        """Return a machine that is not started yet. Its user data runs the shell script."""
         number = next(_numbers)
         user_data = f"#!/bin/sh\n{script}\n" if script else ""
         return Machine(self, f"i-{number:017x}", f"10.77.1.{10 + number}", user_data)
 
     def fetch(self, address: str, port: int, timeout_s: float = 30.0) -> int | None:
-        """The HTTP status that a server in the world answers with; None if it does not."""
+        """Return the HTTP status from a server in the world, or None if it does not answer."""
         try:
             return int(self.inside.submit(_request, address, port, None, timeout_s).result()[0])
         except OSError:
@@ -98,7 +97,7 @@ class Machine:
         return self.instance_id in self.light.call("running")
 
     def run(self, *argv: str) -> str:
-        """What a command in the machine prints."""
+        """Run a command in the machine, and return its output."""
         done = subprocess.run(
             self.light.world.machine_command(self.instance_id, argv),
             capture_output=True,

@@ -1,7 +1,6 @@
-"""The AWS process of a light world: a metadata service for user data, and the machines' switches
-over HTTP.
+"""The AWS process of a light world. It serves user data and controls the machines over HTTP.
 
-Run by a world as `standin.py NAME`. POST / with {"call": "start", ...} calls the method of
+A world runs it as `standin.py NAME`. POST / with {"call": "start", ...} calls that method of
 `Machines`.
 """
 
@@ -20,7 +19,7 @@ from lab.network.plan import AWS_ENDPOINT, METADATA
 
 machines = Machines.of_world(sys.argv[1])
 metadata: dict[str, dict[str, str]] = {}
-"""Address -> what the metadata service tells the machine that has it."""
+"""The instance metadata for each machine, by the machine's address."""
 
 
 def call(name: str, arguments: dict[str, Any]) -> Any:
@@ -69,7 +68,7 @@ class Answer(BaseHTTPRequestHandler):
         self.wfile.write(text.encode())
 
     def log_message(self, *_: Any) -> None:
-        """Quiet: the log is for what goes wrong."""
+        """Log no requests, so that the log shows only errors."""
 
 
 if __name__ == "__main__":

@@ -1,8 +1,8 @@
-"""What holds for machines holds on a host with version 2 of control groups too.
+"""Machines also work on a host with cgroup v2.
 
-Checked on any host: in a mount namespace of its own the version 2 tree takes the place of what is
-mounted there. Its controllers may belong to version 1, so this shows where processes go and how
-they freeze and end, not their limits.
+The test runs on any host, because it mounts the v2 tree over the existing one in a separate mount
+namespace. The controllers may still belong to v1. The test therefore covers placing, freezing and
+ending processes, but not their limits.
 """
 
 from __future__ import annotations

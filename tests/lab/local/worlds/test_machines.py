@@ -1,4 +1,4 @@
-"""What EC2 can rely on when it orders something of a machine."""
+"""Tests of the machine operations that the local EC2 relies on."""
 
 from __future__ import annotations
 
@@ -83,12 +83,14 @@ def test_a_killed_machine_ends_at_once_and_leaves_only_its_disk(light: LightWorl
     assert groups(machine)
     started_s = time.monotonic()
     machine.call("kill")
-    assert time.monotonic() - started_s < 100  # what it runs would go on for hours
+    # Without the kill, the machine's program would run for hours.
+    assert time.monotonic() - started_s < 100
     assert not machine.runs
     assert groups(machine) == []
     assert cable(machine.instance_id) not in cables(light)
     assert (machine.place.written / "etc/mark").read_text() == "kept\n"
-    machine.call("kill")  # nothing left to do is no error
+    # Killing a machine that has already ended is not an error.
+    machine.call("kill")
 
 
 def test_machines_share_their_storage_and_it_outlives_them(
@@ -126,7 +128,8 @@ def test_a_program_that_exceeds_the_shutdown_time_is_killed(light: LightWorld) -
     assert machine.logs("armed")
     started_s = time.monotonic()
     machine.call("shutdown", grace_s=0.5)
-    assert 0.5 <= time.monotonic() - started_s < 100  # it would go on for ever
+    # Without the grace period's limit, the shutdown would never end.
+    assert 0.5 <= time.monotonic() - started_s < 100
     assert not machine.runs
 
 
@@ -158,7 +161,8 @@ def test_a_machine_that_powers_itself_off_is_not_running_and_can_be_started(
     machine = light.machine().start()
     assert machine.logs("no script")
     power_off = light.world.machine_command(machine.instance_id, ["systemctl", "poweroff"])
-    subprocess.run(power_off, check=False)  # it may itself be ended before it can end well
+    # The shutdown may kill this command before it exits successfully.
+    subprocess.run(power_off, check=False)
     eventually(lambda: not machine.runs)
     assert groups(machine) == []
     machine.start()
@@ -230,14 +234,15 @@ def test_a_frozen_machine_can_be_killed(light: LightWorld) -> None:
     machine.call("freeze")
     started_s = time.monotonic()
     machine.call("kill")
-    assert time.monotonic() - started_s < 100  # what it runs would go on for hours
+    # Without the kill, the machine's program would run for hours.
+    assert time.monotonic() - started_s < 100
     assert groups(machine) == []
 
 
 def test_machines_reach_each_other_and_each_others_pods(light: LightWorld) -> None:
     one, other = light.machine().start(), light.machine(SERVER).start()
     assert eventually(lambda: light.fetch(other.address, 8000)) == 200
-    # A pod's address, put where a pod network would put it.
+    # Add a pod's address in the place where a pod network would add it.
     number = other.address.rsplit(".", 1)[1]
     other.run("python3", "-c", _ADD_TO_LOOPBACK.format(address=f"10.201.{number}.9"))
     fetch = (
@@ -302,7 +307,8 @@ def test_operations_on_a_stopped_machine_report_that_it_does_not_run(
 
 def test_a_start_that_fails_gives_its_reason_and_leaves_nothing(light: LightWorld) -> None:
     machine = light.machine()
-    machine.address = "10.77.200.1"  # has no pod subnet
+    # This address has no pod subnet.
+    machine.address = "10.77.200.1"
     with pytest.raises(MachineError, match="has no pod subnet"):
         machine.start()
     assert groups(machine) == []

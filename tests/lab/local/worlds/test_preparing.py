@@ -1,7 +1,7 @@
-"""A stock machine is made fit to be a Node by the node's own program: real apt and dpkg, from
-sources on its own disk.
+"""The program `node/prepare.py` makes a stock machine ready to be a Node.
 
-What would reach into the kernel of this host is stood in for: modules, swap.
+The test uses real apt and dpkg, with package sources on the machine's disk. Kernel modules and swap
+are faked, because they would affect this host's kernel.
 """
 
 from __future__ import annotations
@@ -46,8 +46,8 @@ PACKAGES = [
     ("cri-tools", "1.36.0-1.1", {}),
     ("conntrack", "1:1.4-1", {}),
 ]
-# Only what is on this host's kernel, and can neither be brought nor be taken away here, may be
-# left.
+# Only these requirements may stay unmet. They depend on this host's kernel, which the test cannot
+# change.
 OF_THE_KERNEL = {
     "cgroup v2",
     "net.bridge.bridge-nf-call-iptables",
@@ -68,7 +68,7 @@ chmod +x /usr/local/sbin/swapoff /usr/local/sbin/modprobe
 
 
 def write_sources(folder: Path) -> None:
-    """A repository of apt and a release of etcd."""
+    """Write an apt repository and an etcd release into the folder."""
     index = []
     for name, version, programs in PACKAGES:
         root = folder / "root" / f"{name}-{version}"
@@ -131,7 +131,7 @@ def python(machine: Machine, *arguments: str) -> subprocess.CompletedProcess[str
 
 
 def prepare(machine: Machine, *options: str) -> dict[str, Any]:
-    """What it says of each requirement."""
+    """Run `prepare.py`, and return its report for each requirement."""
     done = python(machine, "/opt/regrow/node/prepare.py", *WANTED, "--output=json", *options)
     assert done.stdout, done.stderr
     said = json.loads(done.stdout)
@@ -148,7 +148,8 @@ def test_a_stock_machine_is_prepared_once_and_then_not_changed(stock: Machine) -
     assert {"packages", "swap"} <= those(before, "amiss")
     assert "kubelet is not installed" in before["packages"]["found"]
     assert all(before[name]["fix"] for name in those(before, "amiss"))
-    assert prepare(stock, "--check") == before  # nothing was changed
+    # The first check has changed nothing.
+    assert prepare(stock, "--check") == before
 
     made = prepare(stock)
     left = those(made, "amiss")

@@ -1,7 +1,7 @@
-"""The image's init does for containerd and the kubelet what systemd does on EC2.
+"""The image's init manages containerd and the kubelet as systemd does on EC2.
 
-The two programs here are scripts with their names and their outward behaviour; init cannot tell the
-difference.
+In these tests, both programs are scripts with the same names and the same visible behaviour. init
+cannot tell the difference.
 """
 
 from __future__ import annotations

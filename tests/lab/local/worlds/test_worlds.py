@@ -1,4 +1,4 @@
-"""Worlds begin and end whole, beside each other, and leave nothing behind however they end."""
+"""Worlds start and stop completely, run side by side, and leave nothing behind on any exit."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_an_aws_process_that_never_answers_is_an_error(state: Path) -> None:
 def test_a_world_ends_with_its_aws_process(state: Path) -> None:
     light = light_world("ending")
     machine = light.machine("exec sleep 600").start()
-    # What kills it may be over with the world before it can say that it did.
+    # The kill command may end together with the world, before it can report success.
     subprocess.run(light.world.command(["pkill", "-KILL", "-f", "standin.py ending"]), check=False)
     eventually(lambda: not processes_of(state))
     with pytest.raises(WorldError, match="is not up"):

@@ -1,4 +1,4 @@
-"""What a world could leave on the host."""
+"""Find the traces that a world could leave on the host."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ SETTINGS = [
     "vm/overcommit_memory",
     "vm/panic_on_oom",
 ]
-"""Those that a kubelet, or a router, would change where it may."""
+"""The kernel settings that a kubelet or a router would change if it were allowed to."""
 
 
 @dataclass(frozen=True)
 class Traces:
-    """All of it, of the worlds of one state directory."""
+    """All traces of the worlds that use one state directory."""
 
     mounts: tuple[str, ...]
     links: tuple[str, ...]
@@ -37,7 +37,7 @@ def traces(state: Path) -> Traces:
     mounts = [line.split()[4] for line in Path("/proc/self/mountinfo").read_text().splitlines()]
     suffix = WorldPaths(state, "").group
     tops = (tree.mount / TOP for tree in hierarchies())
-    # Those of other worlds may go meanwhile, which os.walk does not mind.
+    # The cgroups of other worlds may disappear in the meantime, which os.walk tolerates.
     groups = [path for top in tops for path, _, _ in os.walk(top) if suffix in Path(path).name]
     return Traces(
         tuple(mount for mount in mounts if "regrow" in mount),
@@ -50,8 +50,10 @@ def traces(state: Path) -> Traces:
 
 
 def processes_of(state: Path) -> list[int]:
-    """Every process that a world of this state directory started has it in its environment,
-    machines' or not.
+    """Return all processes that the worlds of this state directory have started.
+
+    Inside or outside a machine, a process shows the directory in its environment, command line or
+    cgroup.
     """
     found = []
     for entry in Path("/proc").iterdir():
@@ -60,7 +62,9 @@ def processes_of(state: Path) -> list[int]:
                 groups = (entry / "cgroup").read_text()
                 about = (entry / "cmdline").read_bytes() + (entry / "environ").read_bytes()
             except (FileNotFoundError, ProcessLookupError, PermissionError):
-                continue  # it has just ended, or not even root may look into it, so it is not ours
+                # The process has just ended, or even root may not inspect it. It is not one of
+                # ours.
+                continue
             if os.fsencode(state) in about or WorldPaths(state, "").group in groups:
                 found.append(int(entry.name))
     return found

@@ -1,4 +1,4 @@
-"""What a month costs follows from what was counted, by list prices, with nothing left out."""
+"""The monthly cost is computed from all counted usage, at list prices."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The page about calls says what was counted, and a call of which nobody has said why stops it."""
+"""The page about calls shows their counts. A call without a stated reason stops the bench."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""Condition operators hold when IAM says that they do, also where a key is missing or has several
-values.
-"""
+"""Condition operators behave as in IAM, also if a key is missing or has several values."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which statements of a policy apply, and what is decided when they contradict each other."""
+"""Tests of which policy statements apply, and of the decision when statements conflict."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Refusals are read by botocore as the errors that AWS's services give."""
+"""botocore parses the local AWS's refusals as the errors that the real services return."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from lab.cloud.access.access import Access
 from lab.cloud.access.policies import Decision
 from lab.cloud.access.refusals import Kind, Refusal, denied, refusal
 
-# The service as requests are signed for it, its model, whether it speaks JSON, and its codes in the
-# order of `Kind`.
+# Each row has the service's signing name, its botocore model, whether it uses JSON, and its error
+# codes. The codes are in the order of `Kind`.
 SERVICES = [
     (
         "ec2",
@@ -79,7 +79,7 @@ CASES = [
 
 
 def read(model: str, json_form: bool, answer: Refusal) -> dict[str, str]:
-    """What botocore takes out of it, with the protocol that the request was made in."""
+    """Return the error that botocore parses from the answer, using the request's protocol."""
     service = get_session().get_service_model(model)
     protocol = service.metadata["protocol"]
     assert json_form == (protocol in ("json", "rest-json"))

@@ -1,4 +1,4 @@
-"""What the emulator's answers mean, which mark nothing by a header."""
+"""The Lambda emulator's answers are interpreted correctly, although no header marks errors."""
 
 from __future__ import annotations
 

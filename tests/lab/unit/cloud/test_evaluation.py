@@ -9,9 +9,9 @@ from lab.cloud.watching.evaluation import Rule, State, evaluate
 OK, ALARM, UNKNOWN = State.OK, State.ALARM, State.UNKNOWN
 STAYS = None
 
-# The tables of the CloudWatch user guide, "Configuring how CloudWatch alarms treat missing data": 0
-# is within the limit, X beyond, - missing; then the states for missing, ignore, breaching,
-# notBreaching.
+# These tables are from the CloudWatch user guide, "Configuring how CloudWatch alarms treat missing
+# data". In the data points, 0 is within the limit, X is beyond it, and - is missing. The columns
+# after them give the states for missing, ignore, breaching and notBreaching.
 THREE_OF_THREE = [
     ("0-X-X", OK, OK, OK, OK),
     ("0XX-X", ALARM, ALARM, ALARM, ALARM),

@@ -1,4 +1,4 @@
-"""When schedule expressions fire."""
+"""Rate and cron expressions fire at the right times."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 
 from lab.cloud.events.expressions import ExpressionError, parse
 
-# A Sunday.
+# This day is a Sunday.
 NOON = datetime(2026, 3, 1, 12, 0, 0, tzinfo=UTC)
 
 

@@ -1,4 +1,4 @@
-"""SQS's memory of deduplication ids."""
+"""SQS FIFO queues remember deduplication IDs."""
 
 from __future__ import annotations
 

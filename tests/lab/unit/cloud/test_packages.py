@@ -1,4 +1,4 @@
-"""Unpacking what was deployed."""
+"""Tests of unpacking a function's deployment package."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How many batches of a queue are worked off at once."""
+"""Tests of how many batches of a queue are processed at the same time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a function's answer says about the messages of its batch."""
+"""A function's answer decides which messages of its batch are retried."""
 
 from __future__ import annotations
 

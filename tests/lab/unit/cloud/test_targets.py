@@ -1,4 +1,4 @@
-"""What checks make of a target's health."""
+"""The results of health checks decide a target's health state."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""A drain that a budget holds up is told well only when one entry names both the pod and its
-budget.
-"""
+"""The report of a blocked drain must name the pod and its PodDisruptionBudget in one entry."""
 
 from __future__ import annotations
 

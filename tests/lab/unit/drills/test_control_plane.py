@@ -1,4 +1,4 @@
-"""A drill of control planes says that all is well only of what it has seen."""
+"""A control plane drill reports success only for what it has observed."""
 
 from __future__ import annotations
 

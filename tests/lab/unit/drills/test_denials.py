@@ -1,6 +1,4 @@
-"""A permission that is missing fails a drill; a machine that asks too early for its own bundle does
-not.
-"""
+"""A missing permission fails a drill. A machine's early request for its own bundle does not."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""The witness of etcd reads what etcdctl says, tells what became different, and judges what must
-hold in the end.
-"""
+"""The etcd witness parses etcdctl's output, reports changes, and checks the final state."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A drill says "healed" only of a cluster that is."""
+"""A drill reports "healed" only if the cluster really is healed."""
 
 from __future__ import annotations
 

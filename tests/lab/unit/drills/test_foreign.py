@@ -1,6 +1,4 @@
-"""A drill says that a stranger was left alone only when nothing of his and nothing of the cluster's
-was touched.
-"""
+"""The drill with a foreign machine passes only if that machine and the cluster are unchanged."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Programs that drills send to machines as text use names that the machines' code has."""
+"""The scripts that drills send to machines use only names that exist in the machines' code."""
 
 from __future__ import annotations
 

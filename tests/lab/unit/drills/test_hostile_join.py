@@ -1,6 +1,4 @@
-"""A drill with a hostile machine is passed only when nothing it asked for was approved and nothing
-of it is left.
-"""
+"""The hostile machine's drill passes only if no request was approved and no trace of it is left."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""A Spot machine was treated well only when each thing came in time, and advice alone moved
-nothing.
-"""
+"""A Spot drill passes only if each step was in time and a rebalance notice alone moved no pod."""
 
 from __future__ import annotations
 

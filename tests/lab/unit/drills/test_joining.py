@@ -1,6 +1,4 @@
-"""What a drill says of the way in: whatever is left of it, or came in another way, breaks a
-promise.
-"""
+"""In a drill, any leftover of a join and any unauthorized join breaks a promise."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""A drill says that a machine left in order only when each thing came after the one that it must
-wait for.
-"""
+"""A drill reports an orderly departure only if each step came after the step it depends on."""
 
 from __future__ import annotations
 
@@ -97,7 +95,7 @@ def change(before: SeenPod | None, now: SeenPod | None) -> Change:
 
 
 def ended(watcher: Watcher, last: SeenPod) -> dict[str, bool]:
-    """What the watcher says after a pod that is well has become like this and then gone."""
+    """Change a healthy pod to `last`, delete it, and return the pods that the watcher has lost."""
     watcher.on_change(change(pod(last.name, node=last.node), last))
     watcher.on_change(change(last, None))
     return watcher.lost

@@ -1,5 +1,6 @@
-"""Machines ahead of maintenance are closed, emptied and kept; called off, they are as a person left
-them.
+"""Before maintenance, machines are cordoned, drained and kept.
+
+If the maintenance is cancelled, they return to the state in which the operator left them.
 """
 
 from __future__ import annotations

@@ -1,6 +1,4 @@
-"""A drill says that failing launches were handled only of those whose reason a person can find, and
-hears once.
-"""
+"""A failed launch counts as handled only if the operator can find its reason and gets one alert."""
 
 from __future__ import annotations
 

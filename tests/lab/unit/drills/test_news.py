@@ -1,6 +1,4 @@
-"""The milestones of a drill are about the machine that goes and about those that come, each at its
-own time.
-"""
+"""A drill's milestones cover the leaving machine and the new machines, each with its own time."""
 
 from __future__ import annotations
 
@@ -43,7 +41,7 @@ def node(name: str, **changes: Any) -> SeenNode:
 
 @dataclass
 class Seen:
-    """What a witness has seen so far."""
+    """The objects that a witness has seen so far."""
 
     nodes: Mapping[str, SeenNode] = field(
         default_factory=lambda: {name: node(name) for name in (OLD, STAYS)}
@@ -54,7 +52,7 @@ class Seen:
 
 
 class Scene:
-    """News with what they are read from."""
+    """A `News` object together with the sources that it reads."""
 
     def __init__(self, directory: Path) -> None:
         self.events, self.table, self.seen = (
@@ -71,7 +69,7 @@ class Scene:
         )
 
     def event(self, seconds: float, machine: str, what: str) -> None:
-        """One that AWS published."""
+        """Record an event as if AWS had published it."""
         action = " " in what
         detail = {"EC2InstanceId": machine} if action else {"instance-id": machine, "state": what}
         event = {
@@ -160,7 +158,8 @@ def test_a_token_that_existed_only_between_two_checks_counts_as_minted(tmp_path:
     scene = Scene(tmp_path)
     scene.event(0, OLD, "shutting-down")
     scene.table["join"] = [join_record("ended") | {"secret_uid": {"S": "u"}}]
-    scene.news.read()  # a busy host tells of the token before it tells of the launch
+    # On a busy host, the token is reported before the launch.
+    scene.news.read()
     scene.event(1, NEW, "pending")
     assert scene.timeline.milestone_seconds() == {"launched": 1.0, "minted": 2.0}
 

@@ -1,6 +1,4 @@
-"""A machine that was stopped is out of service and kept; started again, nothing of that is left on
-it.
-"""
+"""A stopped machine is taken out of service and kept. After its start, no mark of that remains."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""A storm is weathered when nearly every machine is cordoned in time, none is missing, and all are
-empty.
-"""
+"""A storm drill passes only if all machines are cordoned and empty, and nearly all in time."""
 
 from __future__ import annotations
 

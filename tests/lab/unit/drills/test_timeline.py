@@ -1,4 +1,4 @@
-"""What a drill tells is in seconds since its first act, and nothing is told twice or lost."""
+"""A drill's timeline counts seconds from its first action, and shows each entry exactly once."""
 
 from __future__ import annotations
 

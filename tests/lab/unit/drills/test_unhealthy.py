@@ -1,5 +1,6 @@
-"""A machine that ran and did not work was treated well only when what is gentle came first, and
-proof before force.
+"""The drill of a running but unhealthy machine checks the order of the repair.
+
+The gentle repair steps must come first. Force is allowed only after proof of the termination.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The drill of a volume finds two writers, lost data and a Node that went too early."""
+"""The volume drill detects two writers, lost data and a Node that was deleted too early."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ VICTIM = SeenNode(
 
 
 def written(writers: str, numbers: list[int] | None = None) -> tuple[Line, ...]:
-    """A line of each writer in turn, a tenth of a second apart."""
+    """Return one line for each writer in turn, a tenth of a second apart."""
     counted = numbers or list(range(1, len(writers) + 1))
     return tuple(
         Line(number, writer, at * TENTH_NS)

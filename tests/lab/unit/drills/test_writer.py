@@ -1,6 +1,4 @@
-"""What a writer says of a drill: how long nobody could write, and whether a confirmed write was
-lost.
-"""
+"""A drill's writer reports how long writes failed, and whether a confirmed write was lost."""
 
 from __future__ import annotations
 
@@ -62,7 +60,8 @@ def test_failures_are_counted_by_their_kind() -> None:
         (WELL, []),
         (replace(WELL, read_back=3), [LOST]),
         (replace(WELL, read_back=None), [LOST]),
-        (replace(WELL, read_back=5), []),  # one that was not confirmed may have got through
+        # An unconfirmed write may still have succeeded.
+        (replace(WELL, read_back=5), []),
         (replace(WELL, attempts=(*WELL.attempts, Attempt(5, 2.8, 15.0, "TimeoutError"))), [GAP]),
         (Writes(attempts((0, 2, "TimeoutError")), read_back=0), [GAP, LOST]),
     ],

@@ -1,5 +1,6 @@
-"""The agent of a real machine of a world runs what Systems Manager sends, as root, under the
-machine's own role.
+"""On a real machine of a local world, the agent runs the commands from Systems Manager.
+
+The commands run as root, with the machine's own IAM role.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ def aws(site: Site, service: str, operation: str, **arguments: Any) -> Any:
 
 
 def machine(site: Site, *statements: dict[str, Any]) -> str:
-    """A running machine whose role has these statements."""
+    """Launch a machine whose role has these statements, and return its ID once it is running."""
     name = f"role-{len(aws(site, 'iam', 'list_roles')['Roles'])}"
     aws(site, "iam", "create_role", RoleName=name, AssumeRolePolicyDocument="{}")
     if statements:
@@ -68,7 +69,7 @@ def known(site: Site) -> set[str]:
 
 @pytest.fixture(scope="module")
 def managed(site: Site) -> str:
-    """A machine whose agent has registered."""
+    """Return a machine whose agent has registered."""
     instance_id = machine(site, ANY)
     eventually(lambda: instance_id in known(site), within_s=SLOW_S)
     return instance_id
@@ -76,7 +77,7 @@ def managed(site: Site) -> str:
 
 @pytest.fixture(scope="module")
 def send(site: Site, managed: str) -> Callable[..., str]:
-    """Sends a script to the machine; gives the command's id."""
+    """Return a function that sends a script to the machine and returns the command's ID."""
     count = 0
 
     def sent(
@@ -111,7 +112,7 @@ def invocation(site: Site, command: str, instance_id: str) -> dict[str, Any]:
 
 
 def ended(site: Site, command: str, instance_id: str, within_s: float = SLOW_S) -> dict[str, Any]:
-    """The invocation, once it has come to an end."""
+    """Wait until the command invocation has ended, and return it."""
 
     def final() -> dict[str, Any] | None:
         found = invocation(site, command, instance_id)
@@ -188,7 +189,8 @@ def test_a_frozen_machine_does_not_run_an_expired_command_later(
         assert ended(site, late, managed)["StatusDetails"] == "DeliveryTimedOut"
     finally:
         control.thaw()
-    # The agent takes messages in their order: when it has run this one, it has dropped the other.
+    # The agent handles messages in order. Once this command has run, the agent has dropped the
+    # expired command.
     assert ended(site, send("true"), managed)["Status"] == "Success"
     assert not marker.exists()
 
