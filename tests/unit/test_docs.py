@@ -23,7 +23,7 @@ PAGES = sorted(
 SOURCES = sorted(
     source for folder in ("functions", "regrow") for source in (CHECKOUT / folder).rglob("*.py")
 )
-"""Their messages name commands, too."""
+"""The messages in these source files also name commands."""
 PATH = re.compile(r"(?:app\.py|(?:docs|events|functions|infra|lab|regrow|tests)/[\w./*-]+)")
 COMMANDS_IN_TEXTS = ("functions/domain/alert_texts.py", "infra/node/limits.json")
 
@@ -61,7 +61,7 @@ def test_every_path_exists(page):
 
 
 def commands(page):
-    """Each command line that begins with `regrow`, in a block or in a sentence."""
+    """Return each command line that begins with `regrow`, from code blocks and from sentences."""
     blocks = re.findall(r"```.*?\n(.*?)```", page.read_text(), re.DOTALL)
     lines = [line for block in blocks for line in block.splitlines()]
     lines += re.findall(r"`([^`\n]+)`", prose(page))

@@ -1,4 +1,4 @@
-"""No test here asks a metadata service for credentials, as boto3 does where it has none."""
+"""Set dummy credentials, so that boto3 never asks a metadata service for them in these tests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The roles of the functions, as the remediator's template has them."""
+"""Helpers that read the IAM roles of the functions from the remediator's template."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ ROLES = {
 
 
 def shared_policies(role: str) -> list[dict[str, Any]]:
-    """The policies that name a role of the remediator, if Regrow heals all groups."""
+    """Return the policies that name this role and exist when Regrow heals all groups."""
     found = [
         entry["Properties"]
         for entry in resources(REMEDIATOR).values()
@@ -23,6 +23,6 @@ def shared_policies(role: str) -> list[dict[str, Any]]:
 
 
 def named(statement: dict[str, Any], field: str) -> set[str]:
-    """What a statement says in a field that may hold one or several."""
+    """Return the values of a statement's field, which may hold one string or a list."""
     given = statement[field]
     return {given} if isinstance(given, str) else set(given)

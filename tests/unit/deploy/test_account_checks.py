@@ -1,4 +1,4 @@
-"""What the checks of an account find before anything is made or changed."""
+"""Tests of the account checks that run before anything is created or changed."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from infra.deployment.template_files import WORKERS
 
 
 class AccountWithoutLaunches:
-    """EC2, which lets the caller read everything and launch nothing."""
+    """A fake EC2 client that lets the caller read everything but denies every launch."""
 
     def describe_images(self, **_: Any) -> Any:
         tags = [{"Key": VERSION_TAG, "Value": "v1.36.3"}]

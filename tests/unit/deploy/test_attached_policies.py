@@ -1,4 +1,4 @@
-"""A stack can be deleted although users have attached policies to its roles, or its own policy."""
+"""A stack can be deleted even if users attached policies to its roles or attached its policy."""
 
 from __future__ import annotations
 

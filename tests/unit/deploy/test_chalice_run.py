@@ -1,4 +1,4 @@
-"""Lambda refuses some calls for a while, and some regions refuse others for good."""
+"""Lambda refuses some calls temporarily, and some regions refuse other calls permanently."""
 
 import json
 from itertools import count
@@ -21,7 +21,7 @@ def refusal(code, message="so it is"):
 
 
 def refusing(times, code=IN_USE):
-    """A call that is refused so many times."""
+    """Return a function that fails with `code` on its first `times` calls and then succeeds."""
     left = iter([True] * times)
 
     def call():
@@ -49,7 +49,10 @@ def test_a_call_that_stays_refused_fails_with_the_reason(code, most):
 
 
 class Lambda:
-    """One function with one queue mapping. Both are still being made when they are deleted."""
+    """A fake Lambda client with one function and one event source mapping.
+
+    Both are still being created when the test deletes them.
+    """
 
     state = "Creating"
 
@@ -84,7 +87,10 @@ class Lambda:
 
 
 class LambdaThatDeletes(Lambda):
-    """An earlier run has deleted the mapping, but Lambda is not done. It takes no second order."""
+    """A fake Lambda client that is still deleting the mapping for an earlier run.
+
+    It refuses a second request to delete the mapping.
+    """
 
     state = "Deleting"
 
@@ -100,7 +106,7 @@ class LambdaThatDeletes(Lambda):
 
 
 class Refusing:
-    """Lambda, which refuses to read or change whether functions may call themselves."""
+    """A fake Lambda client that refuses to read or change the recursion configuration."""
 
     def __init__(self, answer):
         self.answer = answer
@@ -167,8 +173,9 @@ def test_a_missing_right_to_allow_loops_is_an_error():
 
 
 class Formation:
-    """CloudFormation, whose first creation fails since a queue of that name was deleted a moment
-    ago.
+    """A fake CloudFormation client whose first stack creation fails.
+
+    This happens when a queue with the same name was deleted a moment ago.
     """
 
     def __init__(self, reason):

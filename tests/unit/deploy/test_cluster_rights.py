@@ -1,5 +1,6 @@
-"""Rights in the cluster are brought as the checkout has them, and none to a certificate that
-leaked.
+"""A deployment applies the Kubernetes rights of the checkout.
+
+It grants no rights to a leaked certificate.
 """
 
 from __future__ import annotations
@@ -40,8 +41,9 @@ NOT_DELIVERED = FAILED | {
 
 @dataclass
 class Account:
-    """Systems Manager and Auto Scaling of a cluster with two control planes, as far as the rights
-    need them.
+    """A fake of Systems Manager and Auto Scaling for a cluster with two control planes.
+
+    It has only the calls that are needed to apply the rights.
     """
 
     becomes: Mapping[str, dict[str, Any]] = field(default_factory=lambda: {ONE: DONE, TWO: DONE})
@@ -80,13 +82,13 @@ class Account:
         return self
 
     def wait(self, **_: Any) -> None:
-        """It has ended."""
+        """Return at once, because the command has already ended."""
 
     def get_command_invocation(self, CommandId: str, InstanceId: str) -> dict[str, Any]:  # noqa: N803
         return self.becomes[InstanceId]
 
     def subjects(self) -> set[str]:
-        """Who gets rights by what was sent."""
+        """Return the names of the subjects to which the sent manifests grant rights."""
         items = json.loads(gzip.decompress(base64.b64decode(self.sent)))["items"]
         return {subject["name"] for one in items for subject in one.get("subjects", ())}
 
@@ -142,7 +144,7 @@ def test_the_document_accepts_the_manifests_and_the_agent_can_read_its_patterns(
     ]
     taken = [one for made in documents for one in made["Content"].get("parameters", {}).values()]
     patterns = [one.get("allowedPattern", "") for one in taken]
-    # Go's expressions repeat nothing more than a thousand times (regexp/syntax).
+    # Go's regular expressions allow at most a thousand repetitions (regexp/syntax).
     assert (
         max(int(most) for pattern in patterns for most in re.findall(r"(\d+)\}", pattern)) <= 1000
     )

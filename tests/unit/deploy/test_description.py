@@ -1,5 +1,6 @@
-"""A cluster's description: what is wrong with it is said at once, by field, before anything is
-made.
+"""All errors in a cluster description are reported together, before anything is created.
+
+Each error names its field.
 """
 
 from __future__ import annotations

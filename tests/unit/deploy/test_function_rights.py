@@ -1,4 +1,4 @@
-"""What each function may do in AWS, by the policies of the remediator's template."""
+"""Tests of each function's IAM permissions, as the remediator's template defines them."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from tests.unit.deploy.roles import ROLES, named, shared_policies
 
 
 def arn_of(service: str) -> str:
-    """The beginning of each ARN of a service, as templates write it."""
+    """Return the ARN prefix of a service in the form that the templates use."""
     return f"arn:${{AWS::Partition}}:{service}:${{AWS::Region}}:${{AWS::AccountId}}"
 
 
 def statements(role: str) -> list[dict[str, Any]]:
-    """What a role of the remediator may do: its own policies and those that name it."""
+    """Return the statements of a role's inline policies and of the policies that name the role."""
     own = resources(REMEDIATOR)[role]["Properties"]["Policies"]
     documents = [policy["PolicyDocument"] for policy in (*own, *shared_policies(role))]
     return [statement for document in documents for statement in document["Statement"]]
 
 
 def actions(role: str) -> set[str]:
-    """What a role is granted."""
+    """Return the actions that a role is allowed."""
     granted = (statement for statement in statements(role) if statement["Effect"] == "Allow")
     return {action for statement in granted for action in named(statement, "Action")}
 
@@ -104,8 +104,10 @@ def test_only_the_listed_roles_may_take_actions_that_change_something(
 
 
 def partitions(role: str, *, writing: bool) -> set[str]:
-    """The partitions of the table that a role may write, or may read;
-    `*` where nothing limits it."""
+    """Return the partition keys of the table that a role may write or read.
+
+    The result contains `*` if a statement has no limit.
+    """
     changes = {"dynamodb:PutItem", "dynamodb:UpdateItem", "dynamodb:DeleteItem"}
     found: set[str] = set()
     for statement in statements(role):
@@ -159,7 +161,7 @@ def test_each_role_reads_and_writes_only_its_own_partitions_of_the_table(
 
 
 def resources_of(role: str, action: str) -> list[str]:
-    """On what a role may do it."""
+    """Return the resources on which a role may perform the action."""
     found: list[str] = []
     for statement in statements(role):
         given, on = statement["Action"], statement["Resource"]
@@ -247,7 +249,8 @@ OF_LAMBDA = {
     ),
     *("sqs:ReceiveMessage", "sqs:DeleteMessage", "sqs:GetQueueAttributes"),
 }
-"""What Lambda itself does under a function's role: logs, interfaces in the VPC, polling."""
+"""Lambda itself uses these actions under a function's role, for logs, VPC interfaces and polling.
+"""
 
 
 @pytest.mark.parametrize("role", sorted(ROLES - {"IntakeRole", "WebhookRole"}))

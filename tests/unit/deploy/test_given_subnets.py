@@ -1,4 +1,4 @@
-"""What is checked about subnets that the user gives, before a cluster is made in them."""
+"""Tests of the checks on the user's own subnets, which run before a cluster is created in them."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from infra.deployment.way_out import CALLED_BY_FUNCTIONS, refuse_closed_subnets
 
 @dataclass(frozen=True)
 class Vpc:
-    """A VPC with two subnets, each in a zone of its own. Routes lead nowhere at first."""
+    """A VPC with two subnets in different zones. At first it has no route to the outside."""
 
     ec2: Any
     id: str
@@ -85,7 +85,7 @@ def test_an_internet_gateway_is_no_way_out_for_functions(vpc):
 
 
 class RouteTables:
-    """EC2, with one route table for all subnets and no endpoints."""
+    """A fake EC2 client with one route table for all subnets and no endpoints."""
 
     def __init__(self, *routes: dict[str, str]) -> None:
         local = {"DestinationCidrBlock": "10.5.0.0/16", "GatewayId": "local", "State": "active"}
@@ -102,7 +102,7 @@ class RouteTables:
 
 
 class SharedRouteTables(RouteTables):
-    """The same VPC, as an account sees it that does not own it."""
+    """The same VPC, seen from an account that does not own it."""
 
     def describe_security_groups(self, **_: Any) -> Any:
         return {"SecurityGroups": []}
@@ -117,9 +117,9 @@ OFFICE = {"DestinationCidrBlock": "10.0.0.0/8", "State": "active"}
     [
         EVERYWHERE | {"NatGatewayId": "nat-1"},
         EVERYWHERE | {"TransitGatewayId": "tgw-1"},
-        # a firewall
+        # This route leads to a firewall.
         EVERYWHERE | {"GatewayId": "vpce-1"},
-        # Another network may have the endpoints for all.
+        # Another network may provide the endpoints for all networks.
         OFFICE | {"TransitGatewayId": "tgw-1"},
         OFFICE | {"GatewayId": "vgw-1"},
     ],

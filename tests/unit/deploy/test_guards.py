@@ -1,4 +1,4 @@
-"""What holds for every resource of every template, whoever adds one."""
+"""Rules for every resource of every template, including resources that are added later."""
 
 from __future__ import annotations
 
@@ -22,18 +22,20 @@ from infra.deployment.template_files import (
 TEMPLATES = (NETWORK, SNAPSHOTS, CLUSTER, WORKERS, REMEDIATOR)
 EVERY = pytest.mark.parametrize("template", TEMPLATES, ids=lambda path: path.parent.name)
 KNOW_NO_RESOURCE = re.compile(
-    # Service Authorization Reference, of each service
+    # Source: the Service Authorization Reference of each service.
     r"(ec2|autoscaling|elasticloadbalancing):Describe\w+"
     r"|ec2:\w+(NetworkInterface|PrivateIpAddresses)|ssm:GetCommandInvocation"
     r"|(ssmmessages|ec2messages):\w+|ssm:(Describe|Get|List|Update)\w*(Association|Document|InstanceInformation)\w*"
 )
-"""Actions that only `*` can be the resource of, or that Lambda and the SSM Agent ask for as AWS's
-own policies say.
+"""These actions may have `*` as their resource.
+
+Either they support no other resource, or AWS's own policies grant them so to Lambda and the SSM
+Agent.
 """
 
 
 def of_type(kind: str) -> list[tuple[str, dict[str, Any]]]:
-    """Those of all templates, named by their folder and logical name."""
+    """Return the resources of this type from all templates, named by folder and logical ID."""
     return [
         (f"{template.parent.name}.{name}", resource)
         for template in TEMPLATES
@@ -43,7 +45,7 @@ def of_type(kind: str) -> list[tuple[str, dict[str, Any]]]:
 
 
 def words(part: object) -> Iterator[str]:
-    """All text in a part of a template, references among it."""
+    """Yield every string in a part of a template, including references."""
     if isinstance(part, dict):
         for key, value in part.items():
             yield key
@@ -156,8 +158,8 @@ def test_every_group_is_managed_and_has_launch_and_terminate_hooks() -> None:
         properties = group["Properties"]
         tags = {tag["Key"] for tag in properties["Tags"] if tag["PropagateAtLaunch"]}
         assert {"regrow:cluster", "regrow:role"} <= tags, name
-        # Part of the group, so that it holds the very first machine; one that nobody lets go on is
-        # not the cluster's.
+        # The launch hook is part of the group, so that it also holds the very first machine. A
+        # machine whose hook is never completed does not belong to the cluster.
         (arriving,) = properties["LifecycleHookSpecificationList"]
         assert arriving["LifecycleTransition"] == "autoscaling:EC2_INSTANCE_LAUNCHING", name
         assert (arriving["LifecycleHookName"], arriving["DefaultResult"]) == (
@@ -203,9 +205,9 @@ def test_nothing_is_reachable_from_outside_the_network() -> None:
 
 
 def test_a_network_without_internet_has_an_endpoint_for_every_service_called_from_inside() -> None:
-    """By the prefixes of the actions that roles are allowed."""
+    """The test derives the services from the prefixes of the actions that the roles are allowed."""
     named = {"cloudwatch": "monitoring"}
-    # SSM asks KMS in the caller's name; Lambda writes the functions' logs itself
+    # SSM calls KMS on behalf of the caller. Lambda writes the functions' logs itself.
     not_from_inside = {"kms", "logs"}
     called = {
         action.partition(":")[0]

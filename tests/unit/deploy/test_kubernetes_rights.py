@@ -1,4 +1,4 @@
-"""What functions and joining machines may do in the cluster, by the manifests."""
+"""Tests of the Kubernetes rights that the manifests give to functions and joining machines."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_cluster_roles_have_no_wildcards_and_read_no_secrets_but_encrypted_autho
 
 
 def rights(role: str) -> dict[str, set[str]]:
-    """What a ClusterRole, and the Roles of its name, let do with each resource."""
+    """Return the verbs that a ClusterRole and the Roles of its name allow on each resource."""
     found: dict[str, set[str]] = {}
     for document in manifests():
         if document["metadata"]["name"].startswith(role):
@@ -151,7 +151,7 @@ def test_a_policy_matches_its_identity_by_name_and_group_and_refuses_on_errors(
 
 
 def variable(policy: str, name: str) -> str:
-    """Its expression; each line break of it is a space by YAML."""
+    """Return the expression of a policy's variable. YAML turns each line break into a space."""
     (found,) = [one for one in policies()[policy]["spec"]["variables"] if one["name"] == name]
     return str(found["expression"])
 
@@ -166,7 +166,7 @@ def test_the_approvers_policy_has_the_same_groups_and_longest_lifetime_as_the_fu
 
 
 def test_the_encoded_groups_in_the_policy_are_those_of_joining_machines() -> None:
-    """CEL has no base64, so the policy holds the groups' names as a Secret's data show them."""
+    """CEL has no base64, so the policy holds the group names encoded as in a Secret's data."""
     encoded = [base64.b64encode(group.encode()).decode() for group in TOKEN_GROUPS.values()]
     assert variable("regrow-mint", "groups") == str(encoded)
     assert set(TOKEN_GROUPS) == set(Role)

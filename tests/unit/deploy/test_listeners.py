@@ -1,4 +1,4 @@
-"""Who does not hear of alarms, by a topic's subscriptions as SNS lists them."""
+"""The subscriptions of an SNS topic show which receivers do not get alarms."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the templates say of machines: their rights, their groups and the commands for them."""
+"""Tests of the machines' IAM permissions, Auto Scaling groups and commands in the templates."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def cluster_statements(role: str) -> list[dict[str, Any]]:
 
 
 def of_agents() -> set[str]:
-    """What a machine's SSM Agent may do."""
+    """Return the actions that a machine's SSM Agent is allowed."""
     (statement,) = resources(CLUSTER)["RunCommand"]["Properties"]["PolicyDocument"]["Statement"]
     return named(statement, "Action")
 
@@ -109,7 +109,7 @@ def test_a_machines_credentials_work_only_from_version_2_of_the_metadata_service
 
 @pytest.mark.parametrize("role", ["WorkerRole", "ControlPlaneRole"])
 def test_j11_only_ec2_can_assume_a_machines_role(role: str) -> None:
-    """Whoever else may assume it names the session as he likes, after another machine too."""
+    """Any other principal could choose any session name, including that of another machine."""
     (trusted,) = resources(CLUSTER)[role]["Properties"]["AssumeRolePolicyDocument"]["Statement"]
     assert trusted == {
         "Effect": "Allow",
@@ -132,7 +132,7 @@ def of_control_planes(policy: str) -> list[dict[str, Any]]:
 
 
 def test_a_control_plane_is_allowed_only_the_calls_that_its_program_makes() -> None:
-    """By infra/node/aws.py, with what SSM asks KMS for in its name."""
+    """The list has the calls of infra/node/aws.py and the KMS calls that SSM makes for them."""
     allowed = {
         action
         for s in cluster_statements("ControlPlaneRole")
@@ -213,8 +213,9 @@ def test_no_machine_can_take_over_the_certificate_key_of_another_machine() -> No
 def decided_about_a_certificate_key(
     action: str, *, held: str | None, wanted: str | None = None, given: dict[str, str] | None = None
 ) -> Decision:
-    """By the policy about them, with the tag InstanceArn that one has and the one that the request
-    sets.
+    """Return the decision of the certificate key policy about an action.
+
+    `held` is the tag InstanceArn of the existing key. `wanted` is the value that the request sets.
     """
     statements = [{**one, "Resource": "*"} for one in of_control_planes("certificate-key")]
     policy = Policy.parse("certificate-key", {"Version": "2012-10-17", "Statement": statements})
@@ -223,8 +224,9 @@ def decided_about_a_certificate_key(
 
 
 def test_the_timeout_of_a_health_check_is_shorter_than_its_interval() -> None:
-    """Elastic Load Balancing refuses others: "Health check interval must be greater than the
-    timeout".
+    """Elastic Load Balancing refuses other values.
+
+    Its error is "Health check interval must be greater than the timeout".
     """
     checks = resources(CLUSTER)["ApiTargetGroup"]["Properties"]
     assert (
@@ -250,7 +252,7 @@ def test_a_founder_completes_launches_of_its_own_group_alone() -> None:
 
 
 def test_cloudformation_does_not_wait_for_machines_that_regrow_admits() -> None:
-    """It does for as many as a group wants, which is its least where the template does not say."""
+    """CloudFormation waits for a group's desired capacity, which defaults to its minimum size."""
     groups = (
         resources(CLUSTER)["ControlPlaneGroup"]["Properties"],
         resources(WORKERS)["Group"]["Properties"],
@@ -265,7 +267,7 @@ def test_cloudformation_does_not_wait_for_machines_that_regrow_admits() -> None:
 def test_the_first_boot_runs_in_the_same_systemd_unit_as_later_boots(
     template: Path, name: str
 ) -> None:
-    """cloud-init waits for its own scripts and may end them, but not this unit."""
+    """cloud-init waits for its own scripts and may kill them. It leaves this unit alone."""
     launched = resources(template)[name]["Properties"]["LaunchTemplateData"]
     script, _ = launched["UserData"]["Fn::Base64"]
     assert f"\nexec {' '.join(AS_UNIT)} python3 /opt/regrow/node/boot.py " in script
@@ -322,7 +324,7 @@ def test_a_machines_agent_takes_commands_and_reads_no_parameter(role: str) -> No
 
 
 def test_the_first_agent_has_its_rights_when_it_starts() -> None:
-    """One that is refused at first asks again much later."""
+    """An SSM Agent whose first request is denied tries again only much later."""
     assert "RunCommand" in resources(CLUSTER)["ControlPlaneGroup"]["DependsOn"]
 
 

@@ -16,7 +16,7 @@ from infra.deployment.network_interfaces import await_interfaces_gone
 
 @dataclass
 class Account:
-    """EC2 with one network interface of Lambda, and Lambda with functions in these networks."""
+    """A fake of EC2 with one Lambda network interface, and of Lambda with the given functions."""
 
     description: str
     functions: tuple[Mapping[str, Any], ...] = ()
@@ -38,7 +38,7 @@ class Account:
 
 
 class Waits(Exception):  # noqa: N818 - no error
-    """Ends a removal as soon as it says that it waits."""
+    """This exception ends a removal as soon as the removal reports that it is waiting."""
 
 
 def removal_waits(account: Account) -> bool:

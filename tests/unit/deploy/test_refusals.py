@@ -1,4 +1,4 @@
-"""What a deployment refuses before it touches an account."""
+"""Tests of the input that a deployment refuses before it touches an account."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ GIVEN = {
         if name.endswith("_URL")
     },
 }
-"""What every deployment gives the functions."""
+"""Every deployment passes these environment variables to the functions."""
 
 
 @pytest.fixture
@@ -96,7 +96,8 @@ def test_a_pass_ends_before_sqs_delivers_its_message_again() -> None:
 def test_the_mint_function_ends_before_its_lock_expires() -> None:
     timeouts = {function.name: function.timeout_s for function in FUNCTIONS}
     assert timeouts["mint"] < MINT_LOCK.total_seconds()
-    assert timeouts["mint"] < timeouts["remediate"]  # which waits for it
+    # The function `remediate` waits for the function `mint`.
+    assert timeouts["mint"] < timeouts["remediate"]
     assert timeouts["approve"] < timeouts["remediate"]
 
 
@@ -162,7 +163,7 @@ def test_the_documented_settings_and_defaults_are_those_of_the_deployment() -> N
 
 
 def _each(names: str, defaults: str) -> Iterator[tuple[str, str]]:
-    """A row of several settings has a default for each."""
+    """Pair each setting of a table row with its default. A row may list several settings."""
     several = [name.strip(" `") for name in names.split(",")]
     return zip(
         several,

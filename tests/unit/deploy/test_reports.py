@@ -1,4 +1,4 @@
-"""While a stack is awaited, people read what AWS says is wrong with it."""
+"""While a deployment waits for a stack, it shows the operator the problems that AWS reports."""
 
 from datetime import UTC, datetime, timedelta
 

@@ -1,4 +1,4 @@
-"""The page of rights is read by who decides whether Regrow may be let into an account."""
+"""Reviewers use the page of rights to approve Regrow for an account, so it must be accurate."""
 
 from __future__ import annotations
 

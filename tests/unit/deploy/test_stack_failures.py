@@ -1,4 +1,4 @@
-"""What is said of a stack that CloudFormation could not make or change."""
+"""Tests of the message about a stack that CloudFormation could not create or update."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from infra.deployment.stack import ensure_stack, first_failure
 
 def test_the_failure_that_caused_the_others_is_reported() -> None:
     class Account:
-        """An account whose stack failed: newest event first, as CloudFormation lists them."""
+        """An account whose stack failed. Like CloudFormation, it lists the newest event first."""
 
         def describe_stack_events(self, **_: str) -> dict[str, Any]:
             cancelled = {
@@ -52,7 +52,7 @@ EXPORTED = "Export regrow-mine-api-endpoint cannot be updated as it is in use"
 
 
 class RolledBack:
-    """A stack whose update was refused as a whole, and whose way back ended at a group."""
+    """A stack whose update was refused as a whole, and whose rollback then failed at a group."""
 
     def describe_stack_events(self, **_: str) -> dict[str, Any]:
         events = [

@@ -1,4 +1,4 @@
-"""Times that cannot fit together are refused before anything is deployed, with the numbers."""
+"""Conflicting timeouts are refused before anything is deployed, and the error gives the numbers."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Small builders of facts: a test says only what matters to it."""
+"""Small builders of facts, so that a test states only the values that matter to it."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def launched(
     age: timedelta = timedelta(seconds=30),
     **changes: Unpack[InstanceChanges],
 ) -> Instance:
-    """An instance that has just been launched."""
+    """Return an instance that has just been launched."""
     usual: InstanceChanges = {"launched_at": NOW - age}
     return instance(id_, **usual | changes)
 
@@ -103,7 +103,7 @@ def launched(
 def join(
     id_: InstanceId = ONE, state: JoinState = JoinState.ISSUED, **changes: Unpack[JoinRecordChanges]
 ) -> JoinRecord:
-    """The join record of `launched(id_)`."""
+    """Return the join record of `launched(id_)`."""
     issued_at = changes.get("issued_at", NOW)
     whole = JoinRecord(
         instance=id_,
@@ -143,7 +143,7 @@ def group(*members: GroupInstance, **changes: Unpack[GroupChanges]) -> Group:
 
 
 def node(id_: InstanceId = ONE, **changes: Unpack[NodeChanges]) -> Node:
-    """A Ready Node of a worker; `uid` tells it from other Nodes of its name."""
+    """Return a worker's Ready Node. Its `uid` distinguishes it from other Nodes of that name."""
     whole = Node(
         name=id_,
         uid=f"uid-of-{id_}",
@@ -160,7 +160,7 @@ def node(id_: InstanceId = ONE, **changes: Unpack[NodeChanges]) -> Node:
 
 
 def said(at: datetime) -> tuple[Condition, ...]:
-    """The conditions of a Node whose kubelet said at that time that it is well."""
+    """Return the conditions of a Node whose kubelet reported Ready at the given time."""
     return (Condition("Ready", "True", heartbeat_at=at),)
 
 
@@ -173,8 +173,10 @@ def not_ready(
     message: str = "",
     **changes: Unpack[NodeChanges],
 ) -> Node:
-    """A Node whose kubelet is silent, as the controller manager says, or that says by itself
-    (False) that it is ill.
+    """Return a Node that is not Ready.
+
+    The status Unknown means that the controller manager found the kubelet silent. The status False
+    means that the kubelet itself reported a problem.
     """
     usual: NodeChanges = {
         "ready": False,
@@ -184,8 +186,9 @@ def not_ready(
 
 
 def silent(seconds: float, **changes: Unpack[FactsChanges]) -> Facts:
-    """A worker whose kubelet was heard of last so long ago, which the controller manager has
-    noticed 40 s later.
+    """Return the facts of a worker whose kubelet last reported `seconds` ago.
+
+    The controller manager noticed the silence 40 s after that report.
     """
     heard_at = NOW - timedelta(seconds=seconds)
     return facts_but(
@@ -243,7 +246,7 @@ def fleet(*groups: Group, others_known: bool = True) -> ManagedGroups:
 
 
 def facts(**changes: Unpack[FactsChanges]) -> Facts:
-    """A healthy worker in a whole group, unless the changes say otherwise."""
+    """Return the facts of a healthy worker in a complete group, with the changes applied."""
     whole = Facts(
         cluster=CLUSTER,
         instance_id=ONE,
@@ -258,5 +261,5 @@ def facts(**changes: Unpack[FactsChanges]) -> Facts:
 
 
 def facts_but(changes: FactsChanges, **usual: Unpack[FactsChanges]) -> Facts:
-    """The facts of a test's own builder: as usual there, unless its caller changes them."""
+    """Return facts for a test's own builder. The caller's `changes` override `usual`."""
     return facts(**usual | changes)

@@ -1,4 +1,4 @@
-"""What a test may change about each of the builders' facts, by name and type."""
+"""The names and types of the fields that a test may change in each builder."""
 
 from __future__ import annotations
 

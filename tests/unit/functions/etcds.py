@@ -1,4 +1,4 @@
-"""Small builders of etcd as it was seen: a test says only what matters to it."""
+"""Small builders of etcd's observed state, so that a test states only what matters to it."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from tests.unit.functions.builders import machine
 
 
 def address(number: int) -> str:
-    """The same as that of `builders.instance` and `builders.node` of this number."""
+    """Return the address that `builders.instance` and `builders.node` use for this number."""
     return f"10.77.1.{number}"
 
 
 def etcd_member(number: int, **changes: Any) -> EtcdMember:
-    """A healthy voter on the machine of this number, named and addressed as kubeadm does it."""
+    """Return a healthy voter on the machine of this number, with kubeadm's name and URLs."""
     whole = EtcdMember(
         id=f"{0x8E9E05C52164694D + number:x}",
         name=machine(number),
@@ -30,7 +30,7 @@ def etcd_member(number: int, **changes: Any) -> EtcdMember:
 
 
 def unstarted(number: int, **changes: Any) -> EtcdMember:
-    """A learner that was added and has never started."""
+    """Return a learner that was added and has never started."""
     nothing = {
         "name": "",
         "client_urls": (),
@@ -42,7 +42,7 @@ def unstarted(number: int, **changes: Any) -> EtcdMember:
 
 
 def etcd_of(*members: EtcdMember, **changes: Any) -> Etcd:
-    """Led by the first voter that answers, where none is said to lead."""
+    """Return etcd with these members. If none is the leader, the first voter that answers leads."""
     leading = next((one for one in members if one.voter and one.responds), None)
     if leading and not any(one.is_leader for one in members):
         members = tuple(replace(one, is_leader=one is leading) for one in members)

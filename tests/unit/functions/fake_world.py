@@ -1,9 +1,8 @@
-"""The state of one small world in memory, and what must never happen in it.
+"""The in-memory state of a small fake world, with checks for events that must never happen.
 
-Every call to it is numbered and goes through `before` and `after`, by which a test lets calls fail,
-ends the function in the middle (`Crash`), or lets something else happen at that very point. What
-calls really changed is in `effects`; what must never happen is noticed the moment it does, in
-`violations`.
+Every call is numbered and goes through `before` and `after`. A test uses them to fail a call, to
+kill the function (`Crash`), or to inject another event. `effects` lists the changes that calls
+really made. `violations` records each forbidden event at the moment when it happens.
 """
 
 from __future__ import annotations
@@ -48,7 +47,7 @@ class Crash(BaseException):
 
 @dataclass(frozen=True)
 class Call:
-    """One call to the outside; `number` counts from 1."""
+    """One call to an external service. `number` counts from 1."""
 
     number: int
     service: str
@@ -56,123 +55,143 @@ class Call:
 
 
 def _nothing(call: Call) -> None:
-    """Let the call be."""
+    """Leave the call unchanged."""
 
 
 @dataclass
 class World:
-    """The state of every service. Tests set it up and read it directly; functions see `outside_of`
-    it (fakes.py).
+    """The state of every fake service.
+
+    Tests set it up and read it directly. Functions reach it through `outside_of` in fakes.py.
     """
 
     now: datetime = NOW
     instances: dict[InstanceId, Instance] = field(default_factory=dict)
     groups: dict[str, Group] = field(default_factory=dict)
     targets: set[tuple[InstanceId, str]] = field(default_factory=set)
-    # of targets that were taken out
+    # The time at which the open requests of each deregistered target end.
     requests_end: dict[tuple[InstanceId, str], datetime] = field(default_factory=dict)
     requests_take: timedelta = timedelta(0)
     scheduled: dict[InstanceId, tuple[ScheduledEvent, ...]] = field(default_factory=dict)
     interrupted: dict[InstanceId, Notice] = field(default_factory=dict)
     nodes: dict[str, Node] = field(default_factory=dict)
     pods: dict[Pod, str] = field(default_factory=dict)
-    identity_left: float | None = 0.8  # of its life
-    shown: dict[str, float] = field(default_factory=dict)  # figures, in the cluster itself
-    pending_since: list[datetime] = field(default_factory=list)  # pods that no machine runs yet
+    # The remaining fraction of the identity's lifetime.
+    identity_left: float | None = 0.8
+    # The metrics that were published in the cluster itself.
+    shown: dict[str, float] = field(default_factory=dict)
+    # For each pod that no machine runs yet, the time since which it has been pending.
+    pending_since: list[datetime] = field(default_factory=list)
     attachments: dict[str, str] = field(default_factory=dict)
-    etcd: dict[str, EtcdMember] = field(default_factory=dict)  # by id; named after their machines
-    # until then etcd has no other leader than the one that was said to lead
+    # The etcd members by ID. Each member is named after its machine.
+    etcd: dict[str, EtcdMember] = field(default_factory=dict)
+    # Until this time, etcd elects no new leader and keeps the one that the test has set.
     elected_at: datetime = NOW
-    etcd_pods_look_ready: bool = False  # whatever becomes of etcd in them
-    # components of control planes that crash
+    # If true, the etcd pods are Ready regardless of the state of etcd inside them.
+    etcd_pods_look_ready: bool = False
+    # The control plane components that keep crashing.
     never_ready: set[tuple[InstanceId, str]] = field(default_factory=set)
-    lease: tuple[str, datetime] | None = None  # who is changing etcd's membership, and until when
+    # The holder and the expiry time of the lease for changing etcd's membership.
+    lease: tuple[str, datetime] | None = None
     admission: Admission | None = None
-    admissions: dict[InstanceId, Admission] = field(default_factory=dict)  # of workers
+    # The admissions of workers.
+    admissions: dict[InstanceId, Admission] = field(default_factory=dict)
     invitations: dict[InstanceId, Invitation] = field(default_factory=dict)
     control_plane_seen_at: datetime | None = None
     snapshots: list[tuple[datetime, str]] = field(default_factory=list)
     snapshot_begun: RunningSnapshot | None = None
     snapshot_begun_until: datetime = NOW
     snapshot_takes: timedelta = timedelta(0)
-    # when each ends, and its key
+    # The end time and the snapshot key of each command.
     snapshot_commands: dict[str, tuple[datetime, str]] = field(default_factory=dict)
-    certificates_for: InstanceId | None = None  # what kubeadm's upload-certs has left, and for whom
-    # kubeadm gets no further in etcd; a worker asks for nothing
+    # The machine for which kubeadm's upload-certs has stored the certificates.
+    certificates_for: InstanceId | None = None
+    # Machines whose join is stuck. On a control plane, kubeadm makes no progress in etcd. A worker
+    # requests no certificate.
     stuck: set[InstanceId] = field(default_factory=set)
-    mute: set[InstanceId] = field(default_factory=set)  # their kubelets never ask for a certificate
-    # names of members that no machine of ours runs
+    # Machines whose kubelets never request a certificate.
+    mute: set[InstanceId] = field(default_factory=set)
+    # The names of etcd members that run on none of our machines.
     runs_elsewhere: set[str] = field(default_factory=set)
-    # healthy targets of the API's load balancer
+    # The healthy targets of the API's load balancer.
     serving: set[InstanceId] = field(default_factory=set)
-    budgeted: set[str] = field(default_factory=set)  # names of pods that a disruption budget holds
-    # to be left, as AWS recommends, and until when
+    # The names of pods that a disruption budget protects.
+    budgeted: set[str] = field(default_factory=set)
+    # Machines with a rebalance recommendation, and the time until which it is valid.
     advised: dict[InstanceId, datetime] = field(default_factory=dict)
     drains_on_advice: bool = False
-    cordoned_by_people: set[str] = field(default_factory=set)  # uids of Nodes
-    # by a lifecycle hook that is not ours
+    # The UIDs of Nodes that the operator has cordoned.
+    cordoned_by_people: set[str] = field(default_factory=set)
+    # Machines that wait in a lifecycle hook that is not Regrow's.
     held_by_others: set[InstanceId] = field(default_factory=set)
-    # machines that return from service to their warm pool
+    # Machines that return from service to their warm pool.
     reused: set[InstanceId] = field(default_factory=set)
-    # names of pods that still ran when AWS took their machine
+    # The names of pods that were still running when AWS interrupted their machine.
     lost: list[str] = field(default_factory=list)
     joins: dict[InstanceId, JoinRecord] = field(default_factory=dict)
     approvals: dict[InstanceId, Approval] = field(default_factory=dict)
-    # machines that mint lets in for nothing, and why
+    # Machines to which `mint` always refuses a token, each with the reason.
     refused: dict[InstanceId, str] = field(default_factory=dict)
     abandoned: set[FailedLaunch] = field(default_factory=set)
     heartbeats: list[tuple[InstanceId, Transition]] = field(default_factory=list)
-    # with their default result
+    # The time at which each lifecycle hook times out with its default result.
     hooks_end: dict[tuple[InstanceId, Transition], datetime] = field(default_factory=dict)
     consoles: dict[InstanceId, str] = field(default_factory=dict)
     cases: dict[InstanceId, Case] = field(default_factory=dict)
     places: dict[int, InstanceId] = field(default_factory=dict)
-    # on a doubt, and until when each counts
+    # Machines that were taken down for a repair, and the time until which each holds its slot.
     taken_down: dict[InstanceId, datetime] = field(default_factory=dict)
     records: dict[InstanceId, InstanceRecord] = field(default_factory=dict)
     ended: dict[InstanceId, InstanceRecord] = field(default_factory=dict)
     pauses: dict[str, Pause] = field(default_factory=dict)
-    # machines whose kubelet was heard of last then
+    # Machines with a silent kubelet, and the time of its last report.
     silent: dict[InstanceId, datetime] = field(default_factory=dict)
-    # Whose kubelet writes a Node that is not named after its instance, and when each lease was
-    # renewed.
+    # `kubelets` gives the machine behind each Node that is not named after its instance. `leases`
+    # gives the time at which each lease was last renewed.
     kubelets: dict[str, InstanceId] = field(default_factory=dict)
     leases: dict[str, datetime] = field(default_factory=dict)
     # Control planes whose own API server is dead, and since when.
     unserved: dict[InstanceId, datetime] = field(default_factory=dict)
-    # machines whose status checks fail since then
+    # Machines whose status checks fail, and since when.
     impaired: dict[InstanceId, datetime] = field(default_factory=dict)
-    etcd_seen: tuple[EtcdMember, ...] = ()  # what was answered last
-    # they run, and do not reach one
+    # The members in the latest answer from etcd.
+    etcd_seen: tuple[EtcdMember, ...] = ()
+    # Running machines that cannot reach one of their EBS volumes.
     without_volumes: dict[InstanceId, datetime | None] = field(default_factory=dict)
-    mended_by: dict[InstanceId, RepairAction] = field(
-        default_factory=dict
-    )  # what brings a silent machine back; else nothing
-    shut_off: set[InstanceId] = field(default_factory=set)  # machines that no load balancer reaches
-    # machines whose clocks are wrong, by so much
+    # The repair step that brings each silent machine back. Without an entry, no step helps.
+    mended_by: dict[InstanceId, RepairAction] = field(default_factory=dict)
+    # Machines that no load balancer reaches.
+    shut_off: set[InstanceId] = field(default_factory=set)
+    # Machines whose clocks are wrong, each with its offset.
     clocks_off: dict[InstanceId, timedelta] = field(default_factory=dict)
-    # machines that what was done brings back then
+    # The time at which each machine recovers after a successful repair step.
     mends_at: dict[InstanceId, datetime] = field(default_factory=dict)
     repair_records: dict[InstanceId, RepairRecord] = field(default_factory=dict)
     breakers: dict[str, CircuitBreaker] = field(default_factory=dict)
     observations: dict[tuple[InstanceId, datetime], Observation] = field(default_factory=dict)
-    refreshing: set[str] = field(default_factory=set)  # groups with an instance refresh
-    sold_out: bool = False  # EC2 has no machine to give
-    # uids of Nodes that stay when they are deleted
+    # Groups with an instance refresh.
+    refreshing: set[str] = field(default_factory=set)
+    # If true, EC2 has no capacity for new instances.
+    sold_out: bool = False
+    # The UIDs of Nodes that remain after they are deleted.
     finalized: set[str] = field(default_factory=set)
-    said: dict[str, datetime] = field(default_factory=dict)  # until when each counts as said
+    # The expiry time of each flag, such as the flag that an alert was already sent.
+    said: dict[str, datetime] = field(default_factory=dict)
     said_at: dict[str, datetime] = field(default_factory=dict)
     history: list[tuple[InstanceId, dict[str, object]]] = field(default_factory=list)
     passes: list[ReconcileRequest] = field(default_factory=list)
     later: list[ReconcileRequest] = field(default_factory=list)
     dead_letters: list[DeadLetter] = field(default_factory=list)
-    inbox: list[str] = field(default_factory=list)  # what was put back into it
+    # The messages that were put back into the inbox.
+    inbox: list[str] = field(default_factory=list)
     deduplication: dict[str, datetime] = field(default_factory=dict)
     alerts: list[tuple[str, str]] = field(default_factory=list)
-    alerts_about: list[AlertAttributes] = field(default_factory=list)  # of each of them
-    # subject and text of each of them
+    # The attributes of each alert.
+    alerts_about: list[AlertAttributes] = field(default_factory=list)
+    # The subject and the text of each alert.
     alerts_in_words: list[tuple[str, str]] = field(default_factory=list)
-    events: list[tuple[str, str]] = field(default_factory=list)  # each Node's, by their reasons
+    # The Node name and the reason of each Kubernetes event.
+    events: list[tuple[str, str]] = field(default_factory=list)
     aside: list[PendingAlert] = field(default_factory=list)
     told: list[tuple[str, dict[str, object]]] = field(default_factory=list)
     calls: list[Call] = field(default_factory=list)
@@ -185,7 +204,7 @@ class World:
     lock: Any = field(default_factory=RLock)
 
     def mend(self) -> None:
-        """Let those be heard of again that were brought back, and note which API servers are dead.
+        """Let repaired machines report again, and record which API servers are dead.
 
         The API server of a control plane needs the etcd member beside it (kubeadm, stacked etcd).
         """
@@ -229,8 +248,10 @@ class World:
         return self.role_of(one) is Role.CONTROL_PLANE
 
     def why_it_leaves(self, one: InstanceId) -> str | None:
-        """Say what would justify emptying a machine now:
-        only what AWS itself says about it counts."""
+        """Return the reason that justifies draining a machine now, or None.
+
+        Only the information that AWS itself gives about the machine counts.
+        """
         machine = self.instances.get(one)
         if machine is None or machine.state not in _RUNS:
             return "it has ended, or ends"
@@ -254,9 +275,7 @@ class World:
     def did(
         self, what: str, to: str, *, machine: Instance | None, only_if_ended: bool = True
     ) -> None:
-        """Note an effect, and that it was wrong when it took something from a machine that still
-        runs.
-        """
+        """Record an effect, and record a violation if it took something from a running machine."""
         self.effects.append((what, to))
         if only_if_ended and machine and machine.state not in _ENDED:
             self.violations.append(f"{what} {to} while its machine is {machine.state.value}")

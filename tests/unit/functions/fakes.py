@@ -1,5 +1,6 @@
-"""Every service that functions call, answering from one fake world, with the real ones'
-preconditions and conflicts.
+"""Fakes of every service that the functions call.
+
+They answer from one fake world and have the preconditions and conflicts of the real services.
 """
 
 from __future__ import annotations
@@ -81,7 +82,8 @@ _RUNS = (InstanceState.PENDING, InstanceState.RUNNING)
 HOOK_TIMEOUT = timedelta(minutes=10)
 STARTS_IN, BOOTS_IN = timedelta(seconds=5), timedelta(seconds=30)
 COMMAND_ENDS = timedelta(minutes=2)
-TOKEN_RENEWED = timedelta(minutes=1)  # before it runs out
+# A token is renewed this long before it expires.
+TOKEN_RENEWED = timedelta(minutes=1)
 WAITS_FOR_SNAPSHOT = timedelta(seconds=15)
 
 
@@ -127,8 +129,9 @@ class _Edge:
         self.world.after(call)
 
     def judge_rung(self, what: str, one: InstanceId) -> None:
-        """Note it when a machine is taken down that nothing is wrong with, or while too many others
-        are down.
+        """Record a violation if a repair step takes down a healthy machine.
+
+        Also record a violation if too many other machines are already down.
         """
         world, repair, limits = self.world, SETTINGS.policy.repair, SETTINGS.policy.limits
         silent_for = world.now - world.silent.get(one, world.now)
@@ -140,7 +143,8 @@ class _Edge:
         )
         if silent_for < repair.silent_after and not impaired and not signs:
             world.violations.append(f"{one} was {what}, and nothing was wrong with it")
-        whole = group.in_service >= group.desired  # then nobody misses those that leave
+        # If the group is complete, its terminating machines do not count as missing.
+        whole = group.in_service >= group.desired
         ours = [there for there in group.members if not (whole and there.terminating)]
         down = [there.id for there in ours if there.id != one and self._is_down(there)]
         if len(down) + 1 > max(limits.group_floor, limits.group_percent * len(ours) // 100):
@@ -177,7 +181,10 @@ class FakeEc2(_Edge):
             return tuple(world.instances[one] for one in instances if one in world.instances)
 
     def at_addresses(self, addresses: Iterable[str]) -> tuple[Instance, ...]:
-        """A terminated instance has lost its address, which EC2 may have given to another one."""
+        """Return the instances that have one of these addresses.
+
+        A terminated instance has lost its address, and EC2 may have given it to another instance.
+        """
         with self.call("at_addresses") as world:
             there, wanted = world.instances.values(), set(addresses)
             return tuple(instance for instance in there if instance.node_addresses & wanted)
@@ -265,11 +272,14 @@ class FakeAutoScaling(_Edge):
             return True
 
     def _judge(self, instance: InstanceId, transition: Transition, *, abandon: bool) -> None:
-        """Note what must never be: a machine let go with pods that could be elsewhere, or put into
-        service too soon.
+        """Record a violation if a lifecycle hook is completed too early.
+
+        A machine must not be released with pods that could run elsewhere, or enter service too
+        soon.
         """
         world, node = self.world, self.world.node_of(instance)
-        known = world.instances.get(instance)  # EC2 forgets those that have ended
+        # EC2 forgets terminated instances.
+        known = world.instances.get(instance)
         running = known is not None and known.state is InstanceState.RUNNING
         left = [
             pod.name for pod, where in world.pods.items() if where == instance and pod.blocks_drain
@@ -305,7 +315,8 @@ class FakeAutoScaling(_Edge):
         with self.call("heartbeat") as world:
             world.heartbeats.append((instance, transition))
             state = world.groups[group].member(instance)
-            for each in Transition:  # on the way into a warm pool either hook may hold it
+            # Either hook may hold an instance that is on its way into a warm pool.
+            for each in Transition:
                 if each is transition or (state and state.lifecycle_state == INTO_WARM_POOL):
                     world.hooks_end[instance, each] = world.now + HOOK_TIMEOUT
 
@@ -350,8 +361,9 @@ class FakeAutoScaling(_Edge):
 
 
 class FakeJoining(_Edge):
-    """Mints for machines that Auto Scaling launches and that have no Node, and ends what they had
-    else.
+    """A fake that mints tokens for machines that Auto Scaling launches and that have no Node.
+
+    For any other machine, it revokes the token that the machine had.
     """
 
     def mint(self, instance: InstanceId) -> JoinResult:
@@ -374,7 +386,8 @@ class FakeJoining(_Edge):
                 world.joins[instance] = join(
                     instance, issued_at=world.now, launched_at=launched_at, group=group, role=role
                 )
-                if record is None:  # else it is the same launch's token, renewed
+                # If a record exists, this call only renews the token of the same launch.
+                if record is None:
                     world.did("mint", instance, machine=None)
                 return JoinResult("minted", "it may join")
             if record and record.is_open:
@@ -548,7 +561,10 @@ class FakeKubernetes(_Edge):
             return self._renewals(world)
 
     def _renewals(self, world: World) -> dict[str, datetime]:
-        """Only the kubelet of a machine that runs renews a lease (Kubernetes, "Leases")."""
+        """Return the time at which each Node's lease was last renewed.
+
+        Only the kubelet of a running machine renews a lease (Kubernetes, "Leases").
+        """
         for name in world.nodes:
             machine = world.machine_of(name)
             if machine and machine.state is InstanceState.RUNNING:
@@ -557,11 +573,11 @@ class FakeKubernetes(_Edge):
         return {name: world.leases.get(name, NOW - LEASE_TIMEOUT) for name in world.nodes}
 
     def static_pods(self) -> tuple[StaticPod, ...]:
-        """A kubelet runs what lies in its own /etc/kubernetes/manifests, whatever labels its Node
-        has.
+        """Return the static pods of the control planes.
 
-        Source: Kubernetes, "Create static Pods"; kubeadm writes these manifests on control planes
-        alone.
+        A kubelet runs the manifests in its own /etc/kubernetes/manifests, whatever labels its Node
+        has (Kubernetes, "Create static Pods"). kubeadm writes these manifests only on control
+        planes.
         """
         with self.call("static_pods") as world:
             return tuple(
@@ -637,10 +653,10 @@ class FakeKubernetes(_Edge):
                 world.did("restore", node.uid, machine=None)
 
     def delete_pods(self, pods: Iterable[Pod], *, grace_s: int | None) -> None:
-        # one request each, as the API has it: a crash can come between two of them
+        # The API needs one request for each pod, so a crash can happen between two deletions.
         for pod in pods:
             with self.call("delete_pod") as world:
-                # another pod of this name has another uid, and so is not this one
+                # A new pod with the same name has another UID, so it does not match.
                 if pod in world.pods:
                     machine = world.machine_of(world.pods.pop(pod)) if grace_s == 0 else None
                     world.pods.pop(pod, None)
@@ -654,7 +670,7 @@ class FakeKubernetes(_Edge):
                     blocked.append(BlockedPod(pod, "the budget allows none"))
                 elif pod in world.pods:
                     where = world.pods.pop(pod)
-                    # Only its kubelet, or the end of its machine, ends a pod.
+                    # A pod ends only when its kubelet stops it or its machine ends.
                     if world.kubelet_of(where) in world.silent | world.unserved:
                         world.pods[replace(pod, is_terminating=True)] = where
                     if not pod.is_terminating:
@@ -687,7 +703,7 @@ class FakeKubernetes(_Edge):
                 del world.nodes[name]
 
     def _judge(self, what: str, node_name: str, *, only_advised_may: bool = False) -> None:
-        """Note it when a machine is closed or emptied that nobody takes out."""
+        """Record a violation if a machine is cordoned or drained although it is not leaving."""
         if node_name in self.world.nodes and self.world.machine_of(node_name):
             because = self.world.why_it_leaves(self.world.kubelet_of(node_name))
             if because is None or (
@@ -707,8 +723,9 @@ class FakeKubernetes(_Edge):
 
 
 def _as_seen(node: Node, world: World) -> Node:
-    """As the controller manager has it: 40 s after a kubelet was heard of last it calls its Node's
-    state unknown.
+    """Return the Node as the controller manager shows it.
+
+    The controller manager sets the Ready status to Unknown 40 s after the kubelet's last report.
     """
     unreachable_since = world.heard_at(world.kubelet_of(node.name)) + LEASE_TIMEOUT
     if unreachable_since > world.now:
@@ -995,7 +1012,7 @@ class FakeTable(_Edge):
 
 
 def _ends_quorum(member: str, members: Iterable[EtcdMember]) -> bool:
-    """Whether fewer than a majority are well now, or would be without this voter."""
+    """Return whether the healthy voters lack a majority, now or without this voter."""
     voters = {one.id: one.healthy for one in members if one.voter}
     left = [healthy for voter, healthy in voters.items() if voter != member]
     return member in voters and (
@@ -1004,8 +1021,9 @@ def _ends_quorum(member: str, members: Iterable[EtcdMember]) -> bool:
 
 
 class FakeCommands(_Edge):
-    """Machines that run answer for etcd, as far as enough of its voters do; one that is silent
-    restarts nothing.
+    """A fake of the commands that run on machines.
+
+    A running machine answers for etcd if enough voters answer. A silent machine restarts nothing.
     """
 
     def restart(self, on: InstanceId, service: str) -> None:
@@ -1056,7 +1074,7 @@ class FakeCommands(_Edge):
             return None
 
     def _judge(self, member: EtcdMember) -> None:
-        """Note it when a member goes without the lease, or while its machine is to stay."""
+        """Record a violation if a member is removed without the lease or its machine stays."""
         world = self.world
         if world.lease is None or world.lease[1] <= world.now or member.id not in world.lease[0]:
             world.violations.append(f"{member.id} was removed without the lease")
@@ -1131,7 +1149,10 @@ class FakeCommands(_Edge):
             yield world
 
     def _members(self, world: World) -> tuple[EtcdMember, ...]:
-        """As they are now: one answers when its machine runs, and one that answers leads."""
+        """Return the current etcd members.
+
+        A member answers when its machine runs. The leader is one of the members that answer.
+        """
         runs = {
             str(one.id) for one in world.instances.values() if one.state is InstanceState.RUNNING
         }

@@ -1,6 +1,4 @@
-"""Calls one after the other where the functions make several at once, so that each run makes them
-in the same order.
-"""
+"""An executor that runs concurrent calls one after another, so that their order is repeatable."""
 
 from __future__ import annotations
 
@@ -13,15 +11,16 @@ T = TypeVar("T")
 
 
 class InTurn(Executor):
-    """Has done what it is handed before it returns."""
+    """An executor that finishes each task before `submit` returns."""
 
     def __init__(self, at_most: int) -> None:
-        """As many at once as that are one."""
+        """Ignore `at_most`, because only one task runs at a time."""
 
     def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         done: Future[T] = Future()
         try:
             done.set_result(fn(*args, **kwargs))
-        except BaseException as error:  # the end of the function too, as a thread would keep it
+        # Store even a simulated crash of the function in the future, as a thread would.
+        except BaseException as error:
             done.set_exception(error)
         return done

@@ -1,4 +1,4 @@
-"""The sample payloads in events/, and what must follow from each."""
+"""The sample payloads in events/, and the expected result of each."""
 
 from __future__ import annotations
 
@@ -19,7 +19,8 @@ NO_CAPACITY = (
 )
 SPOT, REBALANCE, MAINTENANCE = "spot-interruption", "rebalance-recommendation", "maintenance"
 
-# Machine, reason, and of a notice: cause, what, and for how many seconds from its time on.
+# The fields are the machine, the reason and an optional notice. A notice has its cause, its action
+# and its duration in seconds.
 Followed = tuple[str, str, tuple[str, str, int] | None]
 
 
@@ -113,11 +114,12 @@ NO_EVENTS = {
         "resume",
     ),
 }
-"""Payloads of other functions."""
+"""These samples are payloads of other functions."""
 
 LET_IN = LOOKED_AT.keys() | {"autoscaling-launch-unsuccessful", "health-no-machine"}
-"""What the rule in front of intake takes: also failed launches, which are counted, and what it
-cannot tell apart.
+"""The EventBridge rule in front of intake matches these samples.
+
+They include failed launches, which are counted, and events that the rule cannot filter out.
 """
 
 STRANGER = 'Regrow ignores a message of this kind: {"order": 4711}'
@@ -146,7 +148,7 @@ INBOX: dict[str, list[list[Followed] | str]] = {
         [request("drill-worker launches it", TWO)],
     ],
 }
-"""What follows from each message of a batch; a text is why nothing does."""
+"""The expected result of each message in a batch. A string is the reason why it is ignored."""
 
 
 def sample(name: str) -> Any:
@@ -158,7 +160,7 @@ def bodies(name: str) -> list[str]:
 
 
 def changed(name: str, change: Callable[[Any], None]) -> Any:
-    """The sample with a change that is made in place."""
+    """Return the sample after `change` has modified it in place."""
     event = sample(name)
     change(event)
     return event

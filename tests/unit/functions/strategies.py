@@ -1,4 +1,4 @@
-"""Any facts that one pass can come to hold, for properties that no table of cases can cover."""
+"""Hypothesis strategies for any facts of a pass, for properties that no table can cover."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Mere advice of AWS to leave machines never closes so many that pods find no place."""
+"""Rebalance recommendations never cordon so many Nodes that pods cannot be scheduled."""
 
 from __future__ import annotations
 
@@ -40,7 +40,11 @@ NOTED = {NOTICE_ANNOTATION: ADVICE.to_json()}
 
 
 def one_of(workers: int, others: int | Unknown) -> Facts:
-    """An advised worker of so many in service; so many others take pods."""
+    """Return the facts of a worker with a rebalance recommendation.
+
+    Its group has `workers` machines in service. `others` is the number of other workers that accept
+    pods.
+    """
     members = [member(machine(number)) for number in range(1, workers + 1)]
     elsewhere = (
         others
@@ -145,7 +149,10 @@ def test_only_a_rebalance_notice_without_consequences_may_cordon_a_worker(
 
 
 def steps_of(there: Node) -> tuple[Step, ...]:
-    """One of two workers with this Node is advised to be left, and the other takes pods."""
+    """Return the steps for a worker with this Node and a rebalance recommendation.
+
+    The only other worker accepts pods.
+    """
     seen = replace(one_of(2, 1), node=there, notice=ADVICE)
     return make_plan(assess(seen), seen, Policy(rebalance=Rebalance.CORDON)).steps
 
@@ -157,7 +164,8 @@ def test_a_rebalance_notice_is_recorded_first_and_cordons_a_worker_once_without_
     assert steps_of(node(annotations=NOTED)) == (cordon,)
     closed = NOTED | {CORDONED_ANNOTATION: NOW.isoformat()}
     assert steps_of(node(annotations=closed, unschedulable=True)) == ()
-    assert steps_of(node(annotations=closed)) == ()  # a person has opened it again
-    # for another reason, so far
+    # The operator has uncordoned the Node.
+    assert steps_of(node(annotations=closed)) == ()
+    # So far, this Node is cordoned for another reason.
     drains = {DRAINING_ANNOTATION: NOW.isoformat(), NOTICE_ANNOTATION: TAKEN.to_json()}
     assert steps_of(node(annotations=drains, unschedulable=True)) == (cordon,)

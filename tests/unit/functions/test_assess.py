@@ -1,4 +1,4 @@
-"""What proves what: a table for every rule, and properties that hold for any facts."""
+"""Tests of which facts lead to which verdict: a table for every rule, and general properties."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ SPOT = Notice(Cause.SPOT, "terminate", NOW, NOW + SPOT_NOTICE)
 MAINTENANCE = Notice(Cause.MAINTENANCE, "instance-reboot", NOW, NOW + timedelta(minutes=5))
 
 VERDICTS: dict[str, tuple[Facts, VerdictKind, str]] = {
-    # EC2: terminated or stopped
+    # EC2 reports that the instance is terminated or stopped.
     "terminated": (facts(instance=TERMINATED), VerdictKind.DEAD, "EC2: terminated"),
     "terminated, its Node gone": (
         facts(instance=TERMINATED, node=Absent()),
@@ -109,7 +109,7 @@ VERDICTS: dict[str, tuple[Facts, VerdictKind, str]] = {
         VerdictKind.UNDECIDED,
         "unknown: no answer",
     ),
-    # EC2: the operating system may still run
+    # EC2 reports a state in which the operating system may still run.
     "shutting down": (
         facts(instance=instance(ONE, InstanceState.SHUTTING_DOWN)),
         VerdictKind.LEAVING,
@@ -125,7 +125,7 @@ VERDICTS: dict[str, tuple[Facts, VerdictKind, str]] = {
         VerdictKind.LEAVING,
         "Auto Scaling: Terminating:Wait",
     ),
-    # EC2: no such id
+    # EC2 does not know the instance ID.
     "forgotten, with all three proofs": (
         facts(**FORGOTTEN),
         VerdictKind.DEAD,
@@ -184,7 +184,7 @@ VERDICTS: dict[str, tuple[Facts, VerdictKind, str]] = {
         VerdictKind.UNDECIDED,
         "younger than",
     ),
-    # reads that failed
+    # A read has failed.
     "EC2 silent": (facts(instance=SILENT), VerdictKind.UNDECIDED, "unknown: no answer"),
     "Auto Scaling silent": (facts(fleet=SILENT), VerdictKind.UNDECIDED, "unknown: no answer"),
     "Kubernetes silent": (
@@ -197,7 +197,7 @@ VERDICTS: dict[str, tuple[Facts, VerdictKind, str]] = {
         VerdictKind.UNDECIDED,
         "unknown: no answer",
     ),
-    # out of service by will
+    # The machine was taken out of service on purpose.
     "on standby": (
         facts(fleet=fleet(group(member(ONE, "Standby")))),
         VerdictKind.STANDBY,
@@ -213,7 +213,7 @@ VERDICTS: dict[str, tuple[Facts, VerdictKind, str]] = {
         VerdictKind.UNDECIDED,
         "unknown: no answer",
     ),
-    # announced
+    # AWS has sent a notice.
     "Spot interruption": (facts(notice=SPOT), VerdictKind.LEAVING, "AWS will terminate it"),
     "maintenance, its Node lost": (
         facts(notice=MAINTENANCE, node=Absent(), stored=memory(record=record())),
@@ -225,7 +225,7 @@ VERDICTS: dict[str, tuple[Facts, VerdictKind, str]] = {
         VerdictKind.JOINING,
         "Auto Scaling: Pending:Wait",
     ),
-    # arriving
+    # The machine is joining.
     "in service, new, no Node": (
         facts(instance=launched(), node=Absent()),
         VerdictKind.JOINING,
@@ -241,7 +241,7 @@ VERDICTS: dict[str, tuple[Facts, VerdictKind, str]] = {
         VerdictKind.HEALTHY,
         "EC2: running",
     ),
-    # doubtful
+    # The machine is unhealthy.
     "its kubelet silent": (
         silent(60),
         VerdictKind.UNHEALTHY,
@@ -252,7 +252,7 @@ VERDICTS: dict[str, tuple[Facts, VerdictKind, str]] = {
         VerdictKind.HEALTHY,
         "EC2: pending",
     ),
-    # healthy
+    # The machine is healthy.
     "listed, but not tagged": (
         facts(instance=instance(tags={})),
         VerdictKind.HEALTHY,
@@ -265,7 +265,7 @@ VERDICTS: dict[str, tuple[Facts, VerdictKind, str]] = {
         VerdictKind.HEALTHY,
         "EC2: pending",
     ),
-    # foreign
+    # Regrow does not manage the machine.
     "an instance of no group": (
         facts(instance=instance(tags={}), fleet=WITHOUT_IT, node=Absent()),
         VerdictKind.UNMANAGED,
@@ -304,7 +304,7 @@ VERDICTS: dict[str, tuple[Facts, VerdictKind, str]] = {
         VerdictKind.UNMANAGED,
         "no managed group",
     ),
-    # one voice for control plane is enough
+    # One source is enough to identify a control plane.
     "control plane by its group": (
         facts(instance=TERMINATED, fleet=fleet(group(member(ONE), role=Role.CONTROL_PLANE))),
         VerdictKind.UNDECIDED,
@@ -349,7 +349,7 @@ VERDICTS: dict[str, tuple[Facts, VerdictKind, str]] = {
         VerdictKind.UNDECIDED,
         "valid tag regrow:role",
     ),
-    # the Node of another machine
+    # The Node belongs to another machine.
     "its Node is another instance's": (
         facts(instance=TERMINATED, node=node(provider_id=f"aws:///us-east-1a/{TWO}")),
         VerdictKind.UNDECIDED,
@@ -375,7 +375,7 @@ VERDICTS: dict[str, tuple[Facts, VerdictKind, str]] = {
         VerdictKind.DEAD,
         "EC2: terminated",
     ),
-    # The lifecycle state in its group
+    # These cases vary the machine's lifecycle state in its group.
     "forgotten, while its terminate hook holds it": (
         facts(**FORGOTTEN | {"fleet": fleet(group(member(ONE, "Terminating:Wait")))}),
         VerdictKind.DEAD,

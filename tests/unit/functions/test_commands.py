@@ -1,5 +1,6 @@
-"""The manual invoke does what a person asks for, or says why not; a drill never makes two troubles
-of one.
+"""A manual invocation does what the operator asks, or says why it refuses.
+
+A drill never adds a second failure to an existing one.
 """
 
 from __future__ import annotations
@@ -38,7 +39,8 @@ EVENTS = Path(__file__).parents[3] / "events"
 
 def ask(world: World, request: object) -> dict[str, Any]:
     said = handle(request, desk_of(world), SETTINGS, now=NOW)
-    return dict(json.loads(json.dumps(said)))  # what Lambda makes of it
+    # Convert the answer to JSON and back, as Lambda does.
+    return dict(json.loads(json.dumps(said)))
 
 
 def opt_out(world: World, kind: str, name: Any) -> None:

@@ -1,5 +1,7 @@
-"""What the steps for a control plane say and name, when one in trouble can be spared, and who needs
-a pass at all.
+"""Tests of the details of control plane plans.
+
+They cover the contents of the steps, when an unhealthy control plane can be spared, and which
+machines need a pass.
 """
 
 from __future__ import annotations
@@ -136,7 +138,7 @@ def ago(seconds: float) -> datetime:
 
 
 def taken(notice: Notice, *, drained: bool = True, **changes: Any) -> Facts:
-    """A control plane of a Spot group that AWS takes while its group goes on with it."""
+    """Return the facts of a Spot control plane that AWS interrupts while its group keeps it."""
     marks = {NOTICE_ANNOTATION: notice.to_json(), CORDONED_ANNOTATION: ""}
     marks |= {DRAINING_ANNOTATION: NOW.isoformat()} if drained else {}
     there = node(labels=LABELS, unschedulable=True, annotations=marks)
@@ -547,11 +549,11 @@ def test_an_election_after_a_dead_leader_that_still_answers_is_not_reported_at_o
     assert waits.sends_alert is tells
 
 
-# One in trouble
+# Unhealthy control planes
 
 
 def in_trouble(*tried: RepairAction, **changes: Any) -> Facts:
-    """A control plane whose kubelet has been silent for twenty minutes."""
+    """Return the facts of a control plane whose kubelet has been silent for twenty minutes."""
     rungs = tuple(RepairAttempt(rung, ago(900)) for rung in tried)
     known = memory(repair_record=RepairRecord(ONE, NAME, ago(1200), rungs))
     worker = silent_worker(1200, instance=instance(ONE, tags=TAGS), fleet=of_three(), stored=known)
@@ -657,7 +659,7 @@ def test_a_silence_attributed_to_the_api_server_is_reported_only_if_it_lasts() -
         assert kinds(plan_of(of, SICK)) == steps
 
 
-# Who needs a pass
+# Machines that need a pass
 
 HEALTHY, PARKED = a_control_plane(), a_control_plane(listed="Standby")
 ENDED = a_control_plane(InstanceState.TERMINATED, node=Absent())
@@ -708,7 +710,7 @@ def test_a_pass_is_needed_only_where_something_may_be_to_do(
     assert needs_pass(of, assess(of, Role.CONTROL_PLANE), RepairPolicy(), there) is needs
 
 
-# Whom to ask, and who waits for whom
+# The choice of the machine to ask, and the order in which machines wait
 
 
 def test_a_machine_that_answered_for_etcd_is_removed_by_another_healthy_voter() -> None:

@@ -1,5 +1,6 @@
-"""From what was seen of a control plane and of etcd to the steps: a table, their order, and what no
-plan ever holds.
+"""Tests of the steps that follow from the state of a control plane and of etcd.
+
+They cover a table of cases, the order of the steps, and steps that no plan may contain.
 """
 
 from __future__ import annotations
@@ -105,7 +106,7 @@ def of_three(state: str = "InService", **changes: Unpack[GroupChanges]) -> Any:
 def a_control_plane(
     state: InstanceState = InstanceState.RUNNING, listed: str = "InService", **changes: Any
 ) -> Facts:
-    """ONE of three."""
+    """Return the facts of ONE, which is one of three control planes."""
     whole = {
         "instance": instance(ONE, state, tags=TAGS),
         "fleet": of_three(listed),
@@ -115,7 +116,10 @@ def a_control_plane(
 
 
 def seen(*members: EtcdMember, **changes: Any) -> ControlPlaneState:
-    """etcd of these, each tied to the machine that it is named after, asked of THREE."""
+    """Return the state of etcd with these members, as THREE reports it.
+
+    Each member is linked to the machine that it is named after.
+    """
     etcd = etcd_of(
         *(members or (etcd_member(1), etcd_member(2), etcd_member(3))), queried_instance=THREE
     )

@@ -1,4 +1,4 @@
-"""A dead letter is put back as far as it is understood, and is never lost on the way."""
+"""Regrow puts back the parts of a dead letter that it understands, and loses no dead letter."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ def test_showing_dead_letters_leaves_them_in_their_queue() -> None:
 def test_a_returned_reconcile_request_gets_a_new_id_and_its_machine_is_healed() -> None:
     world = a_cluster(3, volumes=False)
     kill(world, ONE)
-    # it was sent a moment ago: under that id it would be swallowed
+    # The request was sent a moment ago, so SQS would drop a second message with the same ID.
     world.deduplication["event-1"] = NOW
     world.dead_letters = [letter(LOOK.to_json())]
     handle({"do": "put-back"}, desk_of(world), SETTINGS, now=NOW)

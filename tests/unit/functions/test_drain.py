@@ -1,5 +1,6 @@
-"""How a drain begins, and the step that asks pods to go: when it is done, and what it says about
-those that may not.
+"""Tests of the start of a drain and of the step that evicts pods.
+
+They check when that step is finished and how it reports blocked pods.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ BUDGET = "The disruption budget web needs 2 healthy pods and has 2 currently"
 
 @dataclass
 class Budgeted(FakeKubernetes):
-    """Disruption budgets hold these pods."""
+    """A fake Kubernetes client in which disruption budgets protect the pods in `held`."""
 
     held: frozenset[Pod] = frozenset()
     asked: list[Pod] = field(default_factory=list)

@@ -1,4 +1,4 @@
-"""Whatever comes in, intake knows what follows from it, and says why nothing does."""
+"""Intake turns any input into reconcile requests, or gives the reason why it ignores the input."""
 
 from __future__ import annotations
 
@@ -325,7 +325,7 @@ CONTENTS = [
 
 
 def places(value: Any, path: tuple[str | int, ...] = ()) -> list[tuple[str | int, ...]]:
-    """Every place in a payload, outermost first."""
+    """Return the path of every value in a payload, outermost first."""
     inner = (
         value.items()
         if isinstance(value, dict)
@@ -338,7 +338,7 @@ def places(value: Any, path: tuple[str | int, ...] = ()) -> list[tuple[str | int
 
 @st.composite
 def mutated(draw: st.DrawFn, originals: list[Any]) -> Any:
-    """A payload of AWS with some of its fields missing, doubled or replaced."""
+    """Draw an AWS payload with some of its fields missing, duplicated or replaced."""
     payload = copy.deepcopy(draw(st.sampled_from(originals)))
     for _ in range(draw(st.integers(1, 3))):
         *outer, last = draw(st.sampled_from([place for place in places(payload) if place]))
@@ -359,7 +359,9 @@ def mutated(draw: st.DrawFn, originals: list[Any]) -> Any:
 
 @st.composite
 def messages(draw: st.DrawFn) -> str:
-    """The body of a message: anything, or something of AWS that was changed, cut off, or put into
+    """Draw a message body.
+
+    It is arbitrary text, or an AWS payload that may be changed, truncated or wrapped in SNS
     envelopes.
     """
     body = draw(st.text() | st.builds(json.dumps, ANYTHING | mutated(CONTENTS) | mutated(SAMPLES)))
@@ -369,7 +371,10 @@ def messages(draw: st.DrawFn) -> str:
 
 
 def check_sound(read: tuple[EventRequest, ...] | IgnoredEvent) -> None:
-    """A reason that can be logged, or looks that the queue takes and a pass can read."""
+    """Assert that the result is a reason that can be logged, or valid reconcile requests.
+
+    A request is valid if the queue accepts it and a pass can read it.
+    """
     if isinstance(read, IgnoredEvent):
         assert read.reason.isprintable()
         assert 0 < len(read.reason) < 500

@@ -1,5 +1,6 @@
-"""What would be done, and why, is said of one machine and of all, and nothing at all is done by
-saying it.
+"""`explain` shows the planned steps and their reasons for one or all machines.
+
+It changes nothing.
 """
 
 from __future__ import annotations
@@ -70,7 +71,7 @@ READS = {
 
 
 def explain(world: World, one: InstanceId | None = None) -> dict[str, Any]:
-    """Ask, and see that nothing but reads was called."""
+    """Call `explain`, assert that it made only read calls, and return its answer."""
     world.calls.clear()
     request = {"do": "explain"} | ({"machine": one} if one else {})
     said = handle(request, desk_of(world), SETTINGS, now=world.now)

@@ -1,5 +1,4 @@
-"""A plan that is right in itself is still refused when a person,
-other work or the table says no."""
+"""A correct plan is still refused if the operator, other work or the table forbids it."""
 
 from __future__ import annotations
 
@@ -175,8 +174,9 @@ LETS_IT_GO = fleet(group(member(ONE, "Terminating:Wait"), member(TWO)))
 def test_without_the_table_a_drain_continues_only_shortly_before_aws_ends_the_machine(
     taken_in: timedelta | None, *, waits: bool
 ) -> None:
-    """Nobody knows whether a person has paused it; a lifecycle hook waits for as long as it is told
-    to.
+    """Without the table, Regrow cannot know whether the operator has paused the machine.
+
+    Waiting is safe, because heartbeats keep a lifecycle hook waiting.
     """
     notice = (
         None
@@ -189,7 +189,7 @@ def test_without_the_table_a_drain_continues_only_shortly_before_aws_ends_the_ma
 
 
 def test_without_the_table_no_hook_is_completed_even_if_aws_ends_the_machine_soon() -> None:
-    """It may be paused, and what AWS has announced may be no more than a reboot."""
+    """The machine may be paused, and the event that AWS announced may be only a reboot."""
     reboot = Notice(Cause.MAINTENANCE, "instance-reboot", NOW, NOW + timedelta(minutes=1))
     drained = facts(
         fleet=LETS_IT_GO,
@@ -246,7 +246,7 @@ SO_FAR: dict[RepairAction, list[tuple[RepairAction, float]]] = {
 
 
 def due(rung: RepairAction, **changes: Any) -> Facts:
-    """A machine whose next rung is due."""
+    """Return the facts of a machine for which this repair step is due."""
     return silent(1200, **{"stored": memory(repair_record=tried(ONE, *SO_FAR[rung]))} | changes)
 
 
@@ -334,7 +334,7 @@ def test_unreadable_leases_stop_every_repair_step_and_are_reported_only_if_they_
 def test_a_group_that_already_lacks_machines_loses_no_more_but_its_others_are_repaired(
     desired: int, listed: int, lacks: int | None
 ) -> None:
-    """A fifth of it may be missing, and always one."""
+    """A fifth of a group may be missing at once, and the limit is always at least one machine."""
     members = [member(ONE), *(member(machine(number)) for number in range(10, 9 + listed))]
     short = fleet(group(*members, desired=desired))
     most = max(1, desired // 5)
@@ -372,8 +372,9 @@ def test_a_circuit_breaker_that_expired_or_has_another_scope_stops_nothing(
 
 
 def test_health_problems_are_recorded_during_a_pause() -> None:
-    """Nothing is done to a machine by it, and nobody has to hear that it is left alone before
-    anything is due.
+    """Recording a problem does not change the machine.
+
+    The operator needs no alert about the pause before a repair step is due.
     """
     paused = memory(pauses=(pause(),))
     for seen in (
@@ -655,7 +656,7 @@ def test_no_machine_is_drained_for_maintenance_if_too_few_others_can_take_its_po
 
 def test_a_drain_for_maintenance_continues_even_if_no_other_machine_takes_pods() -> None:
     marks = {CORDONED_ANNOTATION: "", DRAINING_ANNOTATION: (NOW - timedelta(minutes=1)).isoformat()}
-    # somebody has opened it: it is to be closed again
+    # The Node was uncordoned during the drain, so Regrow must cordon it again.
     begun = node(unschedulable=False, annotations=marks)
     assert refusal(replace(planned(frozenset()), node=begun)) is None
 

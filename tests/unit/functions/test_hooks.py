@@ -1,4 +1,4 @@
-"""Which hooks are kept from running out."""
+"""Tests of which lifecycle hooks get heartbeats so that they do not time out."""
 
 from __future__ import annotations
 

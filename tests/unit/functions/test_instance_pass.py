@@ -1,4 +1,4 @@
-"""One pass: what it reads, does, keeps, tells and orders; and what it never does."""
+"""Tests of what one pass reads, changes, stores, reports and requests, and what it never does."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def a_pass(world: World, request: ReconcileRequest = LOOK) -> Decision:
 
 
 def refusing(method: str, error: RegrowError) -> World:
-    """A world with a dead worker in which one method never works."""
+    """Return a world with a dead worker, in which every call of `method` fails."""
     world = a_cluster(volumes=False)
     kill(world, ONE)
 
@@ -169,7 +169,8 @@ def test_a_pass_without_a_free_slot_is_refused_and_repeated() -> None:
 def test_a_step_that_finds_no_free_slot_waits_and_is_reported_if_that_lasts() -> None:
     world = a_cluster(workers=4)
     kill(world, ONE)
-    world.places = {0: machine(3), 1: machine(4)}  # no case of them could be seen yet
+    # Two other machines hold the slots, and their cases are not visible yet.
+    world.places = {0: machine(3), 1: machine(4)}
     a_pass(world)
     ((_, entry),) = world.history
     assert "OpenCase is refused" in str(entry["then"])

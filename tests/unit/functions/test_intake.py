@@ -1,4 +1,4 @@
-"""What comes in becomes passes, once each; nothing that comes in can keep anything else back."""
+"""Each incoming message leads to its passes once, and no message can block another."""
 
 from __future__ import annotations
 
@@ -23,7 +23,10 @@ from tests.unit.functions.samples import DROPPED, INBOX, LOOKED_AT, ONE, TWO, bo
 
 @dataclass
 class FifoQueue:
-    """Takes each deduplication id once, and refuses looks at some machines."""
+    """A fake FIFO queue that accepts each deduplication ID once.
+
+    It refuses reconcile requests for the machines in `refuses`.
+    """
 
     taken: dict[str, ReconcileRequest] = field(default_factory=dict)
     refuses: set[str] = field(default_factory=set)
@@ -48,7 +51,7 @@ def told(world: World, what: str) -> list[dict[str, object]]:
 
 
 def event(name: str) -> str:
-    """As EventBridge puts it into the inbox."""
+    """Return a sample event in the form in which EventBridge puts it into the inbox."""
     return json.dumps(sample(name))
 
 
@@ -133,7 +136,8 @@ def test_due_reconcile_requests_are_merged_for_each_machine_and_tick() -> None:
     ]
     enqueue_passes([*chains, event("ec2-terminated"), "poison"], queue, FakeJournal(world))
     assert list(queue.taken.values()) == [
-        ReconcileRequest(InstanceId(ONE), "chain 0"),  # the event calls for a look of its own
+        # The event needs its own reconcile request.
+        ReconcileRequest(InstanceId(ONE), "chain 0"),
         ReconcileRequest(InstanceId(TWO), "chain 0", due_s=1000),
     ]
     assert len(told(world, "event_dropped")) == 1
@@ -242,6 +246,7 @@ def test_a_repeated_request_does_not_discard_new_information_in_the_same_batch()
         InstanceId(ONE), "Regrow waits for the result of it", due_s=1_795_000_000
     ).to_json()
     enqueue_passes([due], queue, FakeJournal(world))
-    for _ in range(2):  # the batch may come twice itself
+    # The batch itself may be delivered twice.
+    for _ in range(2):
         enqueue_passes([due, event("ec2-terminated")], queue, FakeJournal(world))
     assert queue.machines == [ONE, ONE]

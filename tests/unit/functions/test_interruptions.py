@@ -1,6 +1,4 @@
-"""Of all that AWS has announced about a machine, what can still come true counts, the most urgent
-first.
-"""
+"""Only the AWS notices that can still come true count for a machine, the most urgent first."""
 
 from __future__ import annotations
 
@@ -143,7 +141,7 @@ def test_a_worker_that_the_operator_cordoned_is_not_uncordoned_when_it_is_needed
 def test_a_cordon_that_came_long_after_regrows_belongs_to_the_operator(
     closed_again: int | None, *, ours: bool
 ) -> None:
-    """They had taken ours off, which leaves its mark."""
+    """Regrow's annotation stays on the Node when the operator removes Regrow's cordon."""
     added = (
         None
         if closed_again is None

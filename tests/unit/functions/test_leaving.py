@@ -1,6 +1,4 @@
-"""A machine that leaves, moment by moment: what is written on its Node, when its pods are asked,
-its last words.
-"""
+"""Tests of the stages of a leaving machine: marks on its Node, evictions, and the last steps."""
 
 from __future__ import annotations
 
@@ -84,7 +82,7 @@ def drained_for(age: timedelta, notice: Notice | None = None, **marks: str) -> N
 
 
 def held_for(age: timedelta, *there: Pod, **changes: Unpack[FactsChanges]) -> Facts:
-    """A machine that its hook holds, closed for new work for that long."""
+    """Return the facts of a machine that waits in its hook and has been cordoned for `age`."""
     return facts_but(changes, fleet=HELD, node=drained_for(age), pods=there)
 
 
@@ -107,7 +105,7 @@ def kinds(seen: Facts, policy: Policy = POLICY) -> list[type[Step]]:
     return [type(step) for step in plan_of(seen, policy)]
 
 
-# What is written on the Node
+# Marks on the Node
 
 
 def test_the_cordon_records_the_notice_and_a_rebalance_notice_starts_no_drain() -> None:
@@ -181,7 +179,7 @@ def test_a_pod_with_local_data_stays_for_a_reboot_but_is_evicted_for_an_interrup
     assert set(one(EvictPods, announced(SPOT, MINUTE, WEB, cache)).pods) == {WEB, cache}
 
 
-# Its load balancers
+# Load balancers
 
 
 def test_deregistration_is_repeated_while_the_drain_waits_for_open_requests() -> None:
@@ -193,7 +191,7 @@ def test_deregistration_is_repeated_while_the_drain_waits_for_open_requests() ->
     assert DeregisterTargets not in kinds(held_for(20 * MINUTE, WEB, targets=serves))
 
 
-# Pods, in their order and in time
+# The order and the timing of evictions
 
 
 def test_pods_of_higher_priority_wait_until_the_last_third_of_the_time() -> None:
@@ -253,7 +251,7 @@ def test_without_a_deadline_requests_get_five_minutes_and_the_drain_has_no_end()
     )
 
 
-# How often it is looked at
+# The interval between reconcile requests
 
 
 @pytest.mark.parametrize(
@@ -302,7 +300,7 @@ def test_pods_that_cannot_be_listed_are_requested_again() -> None:
     assert plan_of(held_for(MINUTE, pods=Unknown("no answer")))[-1] == Requeue(LATER, "no answer")
 
 
-# What is said
+# Reasons in the plan
 
 
 @pytest.mark.parametrize(
@@ -331,7 +329,7 @@ def test_the_reason_says_why_a_pod_is_not_evicted() -> None:
     )
 
 
-# Its last words
+# The last steps of a drain
 
 
 def test_at_the_deadline_remaining_pods_are_reported_and_the_hook_completes() -> None:
@@ -373,7 +371,7 @@ def test_the_last_alert_of_a_drain_names_the_pods_that_stayed() -> None:
 
 
 def test_pods_that_are_terminating_count_as_remaining_until_they_are_stuck() -> None:
-    """A shorter grace is asked for, and what is stuck past its grace is given up."""
+    """Regrow requests a shorter grace period, and gives up on pods that are stuck beyond theirs."""
     hasty = Policy(drain=DrainPolicy(grace_s=30, stuck_pod_timeout=MINUTE))
     slow = replace(WEB, is_terminating=True, deletion_deadline=NOW + 10 * MINUTE)
     stuck = replace(DB, is_terminating=True, deletion_deadline=NOW - 2 * MINUTE)
@@ -387,11 +385,11 @@ def test_an_ordered_drain_ends_when_no_pod_is_left() -> None:
     assert CompleteLifecycleAction in kinds(held_for(MINUTE), IN_ORDER)
 
 
-# A kubelet that is silent
+# Silent kubelets
 
 
 def unheard(seconds: float, *pods: Pod, **changes: Any) -> Facts:
-    """Let go while its kubelet is silent."""
+    """Return the facts of a machine that its group terminates while its kubelet is silent."""
     gone = silent(seconds)
     assert isinstance(gone.node, Node)
     marked = replace(

@@ -1,4 +1,4 @@
-"""What the sweep measures is what it read; of what it could not read it says nothing."""
+"""The sweep publishes metrics only for the data that it could read."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from tests.unit.functions.fake_world import Call, World
 from tests.unit.functions.fakes import outside_of
 from tests.unit.functions.worlds import a_cluster, kill
 
-IDENTITY = {"IdentityLeftPercent": 80}  # of its life, in a cluster as the fakes have it
+# In the fake cluster, the identity has this percentage of its lifetime left.
+IDENTITY = {"IdentityLeftPercent": 80}
 
 
 def measured(world: World) -> dict[str, object]:

@@ -1,5 +1,6 @@
-"""Which Node is whose: by its own word, then by our record, then by its address, and never by
-guessing.
+"""Regrow matches a Node to an instance without guessing.
+
+It uses the Node's own claim first, then Regrow's record, then the Node's address.
 """
 
 from __future__ import annotations
@@ -37,8 +38,9 @@ TERMINATED = instance(ONE, InstanceState.TERMINATED)
 
 
 def old_style(**changes: Any) -> Node:
-    """The Node of a machine that joined before Regrow: named after its address, and it says no
-    providerID.
+    """Return the Node of a machine that joined before Regrow was installed.
+
+    The Node is named after its address and has no providerID.
     """
     whole: dict[str, Any] = {
         "name": NAME,

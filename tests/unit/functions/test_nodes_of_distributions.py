@@ -15,7 +15,7 @@ ADDRESS = "10.77.1.1"
 
 
 def of_rancher(distribution):
-    """Both write the same fields under their own names."""
+    """Return a Node of k3s or RKE2. Both write the same fields under their own names."""
     labels = {"node.kubernetes.io/instance-type": distribution, "kubernetes.io/hostname": HOST}
     named = f"{distribution}.io"
     annotations = {f"{named}/hostname": HOST, f"{named}/internal-ip": ADDRESS}

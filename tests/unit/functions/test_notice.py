@@ -1,4 +1,4 @@
-"""What AWS has announced is heeded as long as it can be true, whatever is written on a Node."""
+"""An AWS notice applies as long as it can be true, whatever text is written on a Node."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""An opt-out by tag or annotation is a pause with an end; what a machine says of itself holds for a
-while at most.
+"""An opt-out by tag or annotation is a pause with an end.
+
+A pause that a machine sets on itself lasts only for a limited time.
 """
 
 from __future__ import annotations
@@ -220,8 +221,7 @@ ANY_TEXT = st.text(max_size=60) | st.datetimes(timezones=st.timezones() | st.non
 
 @given(ANY_TEXT, st.timedeltas(timedelta(0), 2 * LONGEST_PAUSE))
 def test_no_annotation_pauses_longer_than_the_longest_pause(text: str, after: timedelta) -> None:
-    """However it is renewed: what holds at `NOW + after` has held since NOW,
-    which is written down."""
+    """Renewing the annotation must not extend the pause, because its start at NOW is recorded."""
     seen = of_node(text, observed_at=NOW + after, annotation_pause_since=NOW)
     for found in pauses_of(seen):
         assert found.until <= NOW + LONGEST_PAUSE

@@ -1,4 +1,4 @@
-"""Which steps follow from which facts, in which order; and what no plan ever holds."""
+"""Tests of which steps follow from which facts, in which order, and which steps never occur."""
 
 from __future__ import annotations
 
@@ -134,7 +134,7 @@ def draining(since: timedelta = timedelta(minutes=1)) -> Node:
 
 
 def told(notice: Notice, *, drains: bool = True) -> Node:
-    """The Node of a machine whose notice a pass has heeded."""
+    """Return the Node of a machine after a pass has acted on its notice."""
     base = draining() if drains else node(unschedulable=True, annotations={CORDONED_ANNOTATION: ""})
     return replace(base, annotations=base.annotations | {NOTICE_ANNOTATION: notice.to_json()})
 
@@ -153,7 +153,10 @@ def planned(begins: datetime, *, description: str = "", **changes: Unpack[FactsC
 
 
 def arriving(**changes: Any) -> Facts:
-    """A worker that its launch hook holds, launched half a minute ago, without a Node."""
+    """Return the facts of a worker that waits in its launch hook.
+
+    It was launched half a minute ago and has no Node.
+    """
     whole: dict[str, Any] = {"instance": launched(), "fleet": LAUNCHING, "node": Absent()}
     seen = facts(**whole | changes)
     if isinstance(seen.stored, Unknown) or not isinstance(seen.instance, Instance):
@@ -169,7 +172,10 @@ GIVEN_UP_AFTER = POLICY.join_deadline + SIMULTANEOUS_WITHIN
 
 
 def given_up(*others: str, **changes: Any) -> Facts:
-    """A worker that has not joined in time, which is known of it and of these others."""
+    """Return the facts of a worker that has not joined in time.
+
+    Its failed launch is recorded. Each group name in `others` adds another failed launch.
+    """
     abandoned = tuple(
         FailedLaunch(group_name, machine(number))
         for number, group_name in enumerate(others, start=100)
@@ -1090,7 +1096,7 @@ def test_a_machine_with_a_certificate_but_no_node_is_reported_as_such() -> None:
 
 
 def test_launches_that_waited_for_the_cluster_are_neither_given_up_nor_counted_as_failed() -> None:
-    """Not while there is none, and not before they had the time to join that any launch has."""
+    """A launch cannot fail while there is no cluster. Afterwards it gets the full time to join."""
     waited = replace(given_up("large", "large"), stored=memory())
     no_cluster = replace(waited, node=Unknown("its identity is not published"))
     assert {type(step) for step in plan_of(no_cluster).steps} == {SendHeartbeat, Requeue}
@@ -1115,8 +1121,9 @@ def test_launches_that_waited_for_the_cluster_are_neither_given_up_nor_counted_a
 def test_the_join_deadline_is_extended_by_time_without_reconcile_requests(
     seen_s_ago: int, left_s: int, then_left_s: int | None
 ) -> None:
-    """`left_s` is what is left of its time by what was written down; that is written again each ten
-    seconds.
+    """`left_s` is the time left according to the stored admission.
+
+    Regrow rewrites the admission every ten seconds.
     """
     before = Admission(ONE, NOW + timedelta(seconds=left_s), NOW - timedelta(seconds=seen_s_ago))
     waiting = arriving(instance=launched(age=timedelta(hours=1)))
@@ -1293,7 +1300,7 @@ def test_a_running_machine_is_released_only_without_pods_or_after_an_alert(
         for step in steps
         if isinstance(step, CompleteLifecycleAction) and step.transition is Transition.TERMINATING
     ]
-    # on its way out of a warm pool: nothing was ever scheduled there
+    # No pod was ever scheduled on a machine that is terminated in a warm pool.
     parked = kind_of(seen) is VerdictKind.STANDBY
     if going and not parked and kind_of(seen) is not VerdictKind.DEAD:
         told = any(isinstance(step, AlertDrainTimedOut) for step in steps)
@@ -1311,7 +1318,8 @@ def test_a_launch_is_completed_only_with_a_ready_node_of_that_instance(seen: Fac
             and not step.abandon
         ):
             if kind_of(seen) is VerdictKind.STANDBY:
-                continue  # it goes into a warm pool, not into service
+                # The machine goes into a warm pool, not into service.
+                continue
             assert isinstance(seen.node, Node)
             assert (seen.node.ready, seen.node.provider_id) == (True, f"aws:///us-east-1a/{ONE}")
 
@@ -1333,8 +1341,7 @@ def test_a_launch_is_given_up_only_after_its_deadline_with_proof_or_when_it_is_d
 
 @given(FACTS)
 def test_machines_that_are_undecided_or_not_managed_are_never_changed(seen: Facts) -> None:
-    """Our own notes may be closed, and what was ours taken back;
-    nothing of the machine is changed."""
+    """Regrow may close its own cases and revoke its own tokens, but never changes the machine."""
     kind = kind_of(seen)
     if kind is VerdictKind.UNDECIDED:
         assert {type(step) for step in plan_of(seen).steps} <= {
@@ -1349,7 +1356,7 @@ def test_machines_that_are_undecided_or_not_managed_are_never_changed(seen: Fact
 @given(FACTS)
 def test_no_step_on_a_dead_machine_comes_before_its_case_is_open(seen: Facts) -> None:
     plan = plan_of(seen)
-    # What it could join with goes in any case.
+    # The join token is revoked even if no case is open.
     acts = [step for step in plan.steps if not isinstance(step, RevokeJoinToken | Requeue)]
     if (
         kind_of(seen) is VerdictKind.DEAD
@@ -1367,9 +1374,9 @@ def test_a_completed_plan_is_not_needed_again(seen: Facts) -> None:
         before = plan_of(seen)
         seen = carried_out(before, seen)
     after = plan_of(seen)
-    # Deregistering what is not registered changes nothing; a case is closed at last, and then it is
-    # closed. What asks another function, and a hook's heartbeat, go on until their answer changes
-    # something.
+    # Some steps may appear again. Deregistering a target that is not registered changes nothing.
+    # The case is closed last, and only once. Calls to other functions and lifecycle heartbeats
+    # repeat until their answer changes something.
     asking = {
         IssueJoinToken,
         ExtendJoinDeadline,
@@ -1385,8 +1392,7 @@ def test_a_completed_plan_is_not_needed_again(seen: Facts) -> None:
 
 
 def carried_out(plan: Plan, seen: Facts) -> Facts:
-    """The facts that the next pass finds when every step was taken and nothing else has
-    happened."""
+    """Return the facts that the next pass finds if every step ran and nothing else happened."""
     changes: dict[str, Any] = {}
     node_, memory_, fleet_ = seen.node, seen.stored, seen.fleet
     assert isinstance(memory_, StoredState)

@@ -1,5 +1,6 @@
-"""Which pods a drain evicts, deletes, waits for, leaves and gives up: kubectl's own rows, and what
-it cannot say.
+"""Tests of which pods a drain evicts, deletes, waits for, leaves and gives up on.
+
+They include kubectl's own test cases and cases that kubectl cannot express.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ class Fate(Enum):
 
 
 def pod(name: str = "web-0", **fields: Any) -> Pod:
-    """One of a ReplicaSet, unless the fields say otherwise."""
+    """Return a pod that belongs to a ReplicaSet, unless the fields say otherwise."""
     return replace(builders.pod(name), **{"owner": "rs"} | fields)
 
 
@@ -56,11 +57,12 @@ def bare(**fields: Any) -> Pod:
 
 
 def ending(left_s: float, **fields: Any) -> Pod:
-    """One whose grace is over in so many seconds."""
+    """Return a terminating pod whose grace period ends in `left_s` seconds."""
     return pod(is_terminating=True, deletion_deadline=NOW + timedelta(seconds=left_s), **fields)
 
 
-KUBECTL = DrainPolicy(unmanaged=PodRule.KEEP, local_data=PodRule.KEEP)  # with no flag set
+# This policy matches `kubectl drain` without flags.
+KUBECTL = DrainPolicy(unmanaged=PodRule.KEEP, local_data=PodRule.KEEP)
 FORCE = replace(KUBECTL, unmanaged=PodRule.EVICT)
 FORCE_AND_EMPTY_DIR = DrainPolicy()
 SKIP_AFTER_20_S = replace(KUBECTL, stuck_pod_timeout=timedelta(seconds=20))
@@ -80,7 +82,7 @@ class Row:
 
 
 KUBECTL_ROWS = {
-    # pkg/cmd/drain/drain_test.go, TestDrain: each by eviction and by deletion
+    # From pkg/cmd/drain/drain_test.go, TestDrain. Each case runs with eviction and with deletion.
     "a ReplicationController's": Row(pod(owner="rc"), KUBECTL, Fate.GOES),
     "a DaemonSet's, where kubectl stops": Row(daemon(), KUBECTL, Fate.LEFT, DAEMON),
     "a DaemonSet's that has finished": Row(daemon(finished=True), KUBECTL, Fate.REMOVED),
@@ -108,7 +110,7 @@ KUBECTL_ROWS = {
     "one with an emptyDir, --force and --delete-emptydir-data": Row(
         bare(local_data=True), FORCE_AND_EMPTY_DIR, Fate.GOES
     ),
-    # pkg/drain/filters.go, mirrorPodFilter, whatever else the pod is
+    # From pkg/drain/filters.go, mirrorPodFilter. It applies whatever else is true of the pod.
     "a static pod's mirror": Row(pod(is_static=True), KUBECTL, Fate.LEFT, MIRROR),
     "a static pod's mirror that has finished": Row(
         pod(is_static=True, finished=True), KUBECTL, Fate.LEFT, MIRROR
@@ -126,14 +128,14 @@ KUBECTL_ROWS = {
         Fate.RELEASED,
         "its grace period ended at 11:58:20Z, but it is still there",
     ),
-    # the edges of that rule
+    # These are the boundary cases of that rule.
     "one whose grace was over just 20 s ago, to be skipped 20 s after": Row(
         ending(-20), SKIP_AFTER_20_S, Fate.ENDS
     ),
     "one whose grace was over a day ago, never to be skipped": Row(
         ending(-86_400), KUBECTL, Fate.ENDS
     ),
-    # pkg/drain/drain_test.go, TestFilterPods: what further filters leave out is not in the drain
+    # From pkg/drain/drain_test.go, TestFilterPods. The drain skips pods that extra filters exclude.
     "one that the selector takes in": Row(pod(labels=SELECTED), SELECTOR, Fate.GOES),
     "one that the selector takes in by half": Row(
         pod(labels={"app": "web"}), SELECTOR, Fate.LEFT, NOT_SELECTED
@@ -147,7 +149,7 @@ KUBECTL_ROWS = {
     "a DaemonSet's that the selector takes in": Row(
         daemon(labels=SELECTED), SELECTOR, Fate.LEFT, DAEMON
     ),
-    # pkg/drain/drain.go: one that is being deleted is asked again, and waited for whatever it is
+    # From pkg/drain/drain.go. A terminating pod of any kind is evicted again and waited for.
     "one that is being deleted": Row(ending(30), KUBECTL, Fate.ENDS),
     "one without an owner that is being deleted": Row(
         bare(is_terminating=True, deletion_deadline=NOW), KUBECTL, Fate.ENDS
@@ -469,8 +471,9 @@ def test_every_running_pod_is_either_waited_for_or_reported(any_one: Situation) 
 
 @ANY
 def test_a_drain_ends_unless_pods_are_protected_from_eviction(any_one: Situation) -> None:
-    """Pods that are asked to go, or go already, are gone at the next look; what then is still
-    awaited is held.
+    """Evicted and terminating pods are gone by the next pass.
+
+    Any pod that the drain still waits for must therefore be protected.
     """
     left = any_one.pods
     for _ in range(len(left) + 1):

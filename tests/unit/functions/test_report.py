@@ -1,4 +1,4 @@
-"""What is shown to a person is plain data that JSON holds, whatever it was made of."""
+"""Output for the operator is plain data that fits into JSON, whatever types it came from."""
 
 from __future__ import annotations
 

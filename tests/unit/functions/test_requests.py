@@ -1,5 +1,6 @@
-"""A look survives its travel, later looks meet on a grid, and a message that is none says what is
-wrong with it.
+"""A reconcile request survives serialization, and delayed requests are due on common ticks.
+
+An invalid message raises an error that says what is wrong with it.
 """
 
 from __future__ import annotations

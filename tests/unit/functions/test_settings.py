@@ -1,5 +1,4 @@
-"""A wrong deployment says everything that is wrong with it, by name,
-before anything else happens."""
+"""A misconfigured deployment names all of its invalid settings before it does anything else."""
 
 from __future__ import annotations
 

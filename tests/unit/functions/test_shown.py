@@ -1,5 +1,6 @@
-"""What `report` and `explain` answer is read by programs: every field that is shown is there, and
-every step is.
+"""Programs read the answers of `report` and `explain`.
+
+Every field that is shown must therefore exist, and every step must be shown.
 """
 
 from __future__ import annotations

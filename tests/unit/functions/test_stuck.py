@@ -1,5 +1,6 @@
-"""What no pass can bring to an end is found by the sweep and told once; what one can is looked at
-each minute.
+"""The sweep finds problems that no pass can resolve, and reports each of them once.
+
+A problem that a pass can resolve gets a reconcile request every minute.
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ NEVER = NOW - timedelta(days=30)
 
 
 def sweep_for(world: World, minutes: int) -> None:
-    """Let that many sweeps look, and nobody act."""
+    """Run one sweep a minute for this many minutes, without running any pass."""
     for _ in range(minutes):
         run_sweep(outside_of(world), SETTINGS, now=world.now)
         world.now += MINUTE
@@ -202,7 +203,7 @@ def in_service_without_a_node(**changes: Any) -> World:
 
 
 def test_a_machine_in_service_that_never_had_a_node_is_reported_but_not_touched() -> None:
-    """No launch hook has held it, and nobody looked when it was new."""
+    """No launch hook held this machine, and no pass checked it when it was new."""
     world = in_service_without_a_node()
     sweep_for(world, 3)
     ((subject, text),) = world.alerts_in_words
@@ -287,8 +288,9 @@ def test_a_machine_in_a_lifecycle_hook_gets_reconcile_requests_without_a_case(
 
 
 def test_a_machine_without_a_role_in_a_lifecycle_hook_is_reported() -> None:
-    """What becomes of it nobody may say but who tags the group; its hook is kept alive for two
-    days.
+    """Only the operator can decide about this machine, by tagging its group.
+
+    Regrow keeps its lifecycle hook alive for two days.
     """
     world = a_cluster(3)
     world.groups[WORKERS] = replace(group(member(ONE, "Pending:Wait"), desired=1), role=None)
@@ -315,8 +317,9 @@ def test_a_machine_with_conflicting_data_in_a_lifecycle_hook_is_reported_only_by
 def test_the_leftover_join_token_of_a_forgotten_machine_is_found_and_revoked(
     role: Role,
 ) -> None:
-    """Its record comes before its token and its bundle and ends after them, so the record is all
-    that is looked for.
+    """The join record is created before the token and the bundle, and it ends after them.
+
+    The sweep therefore needs to search only for the record.
     """
     world, gone = a_cluster(3), machine(99)
     of = CONTROL_PLANES if role is Role.CONTROL_PLANE else WORKERS

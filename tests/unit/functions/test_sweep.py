@@ -65,7 +65,7 @@ from tests.unit.functions.fake_world import Call, World
 from tests.unit.functions.fakes import outside_of
 from tests.unit.functions.worlds import CONTROL_PLANE, a_cluster, kill, let_go, settle
 
-# the control plane is looked at each half hour, whatever there is
+# The control plane always gets a reconcile request every half hour. This time lies in between.
 BETWEEN = NOW + timedelta(minutes=1)
 
 
@@ -235,8 +235,9 @@ def test_a_sweep_that_cannot_report_why_it_stopped_raises_the_alarm_for_missing_
 
 
 def test_a_machine_without_tags_is_reconciled_only_after_its_end_and_if_its_node_exists() -> None:
-    """EC2 takes the tags off what has ended: the record that its pass reads says whether it was
-    ours.
+    """EC2 removes the tags of terminated instances.
+
+    The pass reads the instance's record to learn whether it belonged to the cluster.
     """
     for state, node_of, looked in (
         (InstanceState.TERMINATED, {ONE: node(ONE)}, [ONE]),
@@ -254,7 +255,7 @@ def test_a_machine_without_tags_is_reconciled_only_after_its_end_and_if_its_node
 
 
 def with_control_planes(**changes: Any) -> ClusterSnapshot:
-    """THREE and four others in a group of control planes, beside two workers."""
+    """Return a cluster with five control planes, including THREE, and two workers."""
     ours = [THREE, *(machine(number) for number in range(4, 8))]
     tags = instance().tags | {ROLE_TAG: "control-plane", GROUP_TAG: "drill-control-plane"}
     members, role = tuple(member(one) for one in ours), Role.CONTROL_PLANE
@@ -273,7 +274,7 @@ def with_control_planes(**changes: Any) -> ClusterSnapshot:
 
 
 def dead_ones(*ours: InstanceId) -> ClusterSnapshot:
-    """The same, with these ended."""
+    """Return the cluster of `with_control_planes` with these instances terminated."""
     seen = with_control_planes()
     ended = {
         one: replace(seen.instances[one], state=InstanceState.TERMINATED, address=None)
@@ -327,7 +328,7 @@ def test_healthy_control_planes_get_a_reconcile_request_every_half_hour(
 
 
 def of_etcd(seen: ClusterSnapshot) -> list[str]:
-    """Why the line is looked at in between."""
+    """Return the reasons of the extra reconcile requests for the control plane queue."""
     looks = swept(seen).requests
     return [request.reason for request in looks if request.instance == LINE]
 
@@ -341,7 +342,8 @@ READY = tuple(etcd_pod(number) for number in range(3, 8))
         (READY, None),
         ((*READY[:4], etcd_pod(7, ready=False)), f"etcd is not ready on {machine(7)}"),
         (READY[1:], f"etcd is not ready on {THREE}"),
-        ((), None),  # it is none of kubeadm's
+        # kubeadm does not manage this etcd.
+        ((), None),
         (Unknown("no answer"), None),
     ],
 )
@@ -411,7 +413,7 @@ def test_other_machines_are_not_recorded(changes: dict[str, Any]) -> None:
 def with_one_of_no_group(
     state: InstanceState = InstanceState.RUNNING, **changes: Any
 ) -> ClusterSnapshot:
-    """ONE is provisioned by a person."""
+    """Return a cluster in which the operator has provisioned ONE outside any group."""
     own = instance(ONE, state, tags={CLUSTER_TAG: CLUSTER, ROLE_TAG: "worker"})
     whole = {
         "groups": (group(member(TWO)),),
@@ -550,7 +552,7 @@ def unreachable(one: InstanceId, seconds: float = 60) -> Node:
 def of_workers(
     in_trouble: int, size: int = 5, seconds: float = 100, **changes: Any
 ) -> ClusterSnapshot:
-    """A pool of which some have been silent for so long."""
+    """Return a cluster in which `in_trouble` of `size` workers have been silent for `seconds`."""
     ours = [machine(number) for number in range(1, size + 1)]
     ill, heard_at = ours[:in_trouble], BETWEEN - timedelta(seconds=seconds)
     whole = {
@@ -790,7 +792,7 @@ def watched(
     kubelet_ago: timedelta = timedelta(minutes=1),
     **more: Any,
 ) -> Node:
-    """A Node whose agent and whose kubelet were heard of last so long ago."""
+    """Return a Node whose agent and kubelet last reported the given times ago."""
     of_agent = (Condition(kind, "False", heartbeat_at=BETWEEN - agent_ago) for kind in OF_FIGURES)
     return node(one, conditions=(*said(BETWEEN - kubelet_ago), *of_agent), **more)
 
@@ -813,12 +815,14 @@ def test_silent_agents_cause_one_alert_a_day_for_a_whole_group() -> None:
 @pytest.mark.parametrize(
     "seen",
     [
-        node(ONE, conditions=said(BETWEEN)),  # it never had an agent
+        # This machine never had an agent.
+        node(ONE, conditions=said(BETWEEN)),
         watched(ONE, timedelta(minutes=14)),
-        # nothing of it is heard, which is told by others
+        # The whole machine is silent, which other checks report.
         watched(ONE, timedelta(hours=3), timedelta(hours=3)),
         watched(ONE, timedelta(hours=3), ready=False),
-        watched(ONE, timedelta(minutes=46), timedelta(minutes=41)),  # its clock is slow
+        # The clock of this machine is slow.
+        watched(ONE, timedelta(minutes=46), timedelta(minutes=41)),
     ],
 )
 def test_a_machine_without_an_agent_or_with_a_silent_kubelet_has_no_silent_agent(
@@ -867,7 +871,10 @@ def test_a_node_that_claims_to_be_another_instance_is_never_treated_as_that_inst
 
 
 def many_dead(*of_cases: InstanceId) -> ClusterSnapshot:
-    """Thirty machines that EC2 calls terminated, with cases of these, and one that runs."""
+    """Return a cluster with thirty terminated instances and one running instance.
+
+    The instances in `of_cases` have an open case.
+    """
     dead = [machine(number) for number in range(100, 130)]
     return cluster(
         groups=(group(member(ONE)),),
@@ -879,9 +886,7 @@ def many_dead(*of_cases: InstanceId) -> ClusterSnapshot:
 
 
 def test_the_sweep_sends_no_more_dead_machines_a_minute_than_can_be_processed() -> None:
-    """And from minute to minute others: those that are paused, or refused, keep their turn from
-    nobody.
-    """
+    """The selection changes every minute, so that paused or refused machines block no others."""
     dead = {machine(number) for number in range(100, 130)}
     minutes = (BETWEEN + timedelta(minutes=minute) for minute in range(3))
     sent = [
@@ -914,7 +919,7 @@ def test_a_reconcile_request_contains_the_notice_from_ec2() -> None:
 
 
 def test_a_machine_drained_for_maintenance_gets_reconcile_requests_until_that_is_over() -> None:
-    """Whether pods are left on it is not known here."""
+    """The sweep does not know whether pods are left on the machine."""
     soon = (ScheduledEvent("system-reboot", BETWEEN + timedelta(minutes=30), "scheduled reboot"),)
     notice = Notice(Cause.MAINTENANCE, "system-reboot", BETWEEN, soon[0].not_before)
     marks = {DRAINING_ANNOTATION: NOW.isoformat(), NOTICE_ANNOTATION: notice.to_json()}
@@ -962,7 +967,7 @@ def test_an_instance_that_ec2_no_longer_lists_is_reconciled_because_of_its_recor
 def test_a_stopped_machine_in_standby_gets_a_reconcile_request_every_ten_minutes(
     minute: int, state: InstanceState
 ) -> None:
-    """Pods may have been on it, which its pass can see."""
+    """The machine may have had pods, and its pass can check that."""
     groups = (group(member(ONE, "Standby"), member(TWO), desired=1),)
     parked = cluster(groups=groups, instances={ONE: instance(ONE, state), TWO: instance(TWO)})
     looks = found(parked, NOW + timedelta(minutes=minute)).requests

@@ -1,6 +1,4 @@
-"""The times of a drain are planned backwards, so that the last word comes before AWS takes the
-machine.
-"""
+"""The times of a drain are planned backwards, so that it ends before AWS interrupts the machine."""
 
 from __future__ import annotations
 
@@ -43,7 +41,7 @@ def test_a_drain_ends_with_the_hooks_deadline_or_the_interruption_whichever_is_f
 ) -> None:
     ends_at = a_drain(notice, policy, age, held=held).ends_at
     limits = [NOW - age + policy.deadline] if held else []
-    # one that still runs then was not taken
+    # A machine that still runs after the announced time was not interrupted.
     if notice and notice.interrupted_at and notice.interrupted_at > NOW:
         limits.append(notice.interrupted_at - INTERRUPTION_MARGIN)
     assert (ends_at is None) == (not limits)
@@ -66,7 +64,8 @@ def test_each_phase_of_a_drain_gets_its_share_of_the_time(
     if times.ends_at is None:
         return
     assert times.order_until is not None
-    last = max(times.ends_at, since)  # news that came too late leave no time for anything
+    # A notice that arrives too late leaves no time for any phase.
+    last = max(times.ends_at, since)
     assert since <= times.requests_until <= times.order_until <= last
     assert times.requests_until - since <= (last - since) / 3 + timedelta(microseconds=1)
     if times.deletes_from is not None:

@@ -1,5 +1,7 @@
-"""What is planned for a machine in trouble: notes at once, one rung when it is due, and a person
-told at the end.
+"""Tests of the plan for an unhealthy machine.
+
+Regrow records the problem at once, runs one repair step when it is due, and finally alerts the
+operator.
 """
 
 from __future__ import annotations
@@ -101,7 +103,7 @@ def test_a_health_problem_is_recorded_once() -> None:
 
 
 OWN = instance(ONE, tags={CLUSTER_TAG: CLUSTER, ROLE_TAG: "worker"})
-"""Of no group, or not any more: Auto Scaling takes its tag off what is detached."""
+"""An instance without a group. It may be detached, because Auto Scaling then removes its tag."""
 
 
 def test_the_problem_of_a_machine_in_no_group_is_recorded_and_ends_with_an_alert() -> None:
@@ -128,7 +130,7 @@ def test_the_problem_of_a_machine_in_no_group_is_recorded_and_ends_with_an_alert
 
 
 def test_a_machine_that_was_detached_from_its_group_is_restarted_but_never_replaced() -> None:
-    """Its record still names the group, which would start no other one."""
+    """The machine's record still names the group, but the group would launch no replacement."""
     tried = doubt(900, (RepairAction.RESTART, 600))
     others = fleet(group(member(TWO)))
     detached = silent(
@@ -293,7 +295,7 @@ def test_a_returning_problem_continues_with_the_next_repair_step_after_a_full_wa
 
 
 def test_a_recovered_machine_that_loses_its_node_gets_the_full_time_to_return() -> None:
-    """An hour ago it was in trouble, and is well since."""
+    """The machine was unhealthy an hour ago and has recovered since."""
     known = doubt(3600, (RepairAction.RESTART, 3400), calm_s=400)
     seen = facts(node=Absent(), stored=memory(repair_record=known, record=record()))
     (noted,) = planned(seen)

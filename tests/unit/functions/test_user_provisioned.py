@@ -1,4 +1,4 @@
-"""A machine that no group has: a person's word lets it in, and nothing replaces it."""
+"""A machine without a group joins by the operator's invitation and is never replaced."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ TOKEN, ENDED = join(launched_at=LAUNCHED_AT), join(state=JoinState.ENDED, launch
 
 
 def own(state: InstanceState = InstanceState.RUNNING, **changes: Unpack[FactsChanges]) -> Facts:
-    """Launched by a person an hour ago, and no Node yet."""
+    """Return the facts of a machine that the operator launched an hour ago and that has no Node."""
     ours = instance(ONE, state, tags=OWN, launched_at=LAUNCHED_AT)
     return facts_but(changes, instance=ours, fleet=fleet(group(member(TWO))), node=Absent())
 

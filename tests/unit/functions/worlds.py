@@ -1,5 +1,6 @@
-"""Whole clusters in a fake world, and what goes on in them without Regrow: volumes, pods, and Auto
-Scaling.
+"""Whole clusters in a fake world, with the behaviour of volumes, pods and Auto Scaling.
+
+This behaviour happens without Regrow.
 """
 
 from __future__ import annotations
@@ -50,8 +51,10 @@ _FIRST_NEW_CONTROL_PLANE = 0xD0
 def a_cluster(
     workers: int = 2, *, pods_each: int = 2, volumes: bool = True, control_planes: int = 1
 ) -> World:
-    """Return a whole cluster: control planes with etcd, a snapshot of which is there, and `workers`
-    workers with pods and perhaps a volume each."""
+    """Return a whole cluster with control planes, etcd, an etcd snapshot and `workers` workers.
+
+    Each worker has pods and, if `volumes` is true, a volume.
+    """
     world = World()
     world.groups[CONTROL_PLANES] = group(
         name=CONTROL_PLANES,
@@ -77,8 +80,9 @@ def a_cluster(
 def kill(
     world: World, *machines: InstanceId, state: InstanceState = InstanceState.TERMINATED
 ) -> None:
-    """End machines with no shutdown, as the plug would; their Nodes go NotReady, Auto Scaling has
-    noticed.
+    """End machines without a shutdown, as a power failure would.
+
+    Their Nodes become NotReady, and Auto Scaling notices the loss.
     """
     for one in machines:
         world.instances[one] = replace(world.instances[one], state=state, address=None)
@@ -107,7 +111,7 @@ def name_after_address(world: World, one: InstanceId, *, provider_id: str = "") 
 
 
 def address_name(world: World, one: InstanceId) -> str:
-    """The host name that EC2 gives by default (EC2 user guide, "IP name")."""
+    """Return the host name that EC2 gives by default (EC2 user guide, "IP name")."""
     return f"ip-{str(world.instances[one].address).replace('.', '-')}"
 
 
@@ -125,11 +129,12 @@ def take_over(world: World, name: str, new: InstanceId) -> None:
 
 
 def settle(world: World) -> None:
-    """Let everything that is not Regrow do its part once.
+    """Run one round of everything that happens without Regrow.
 
-    A fenced Node without pods loses its volumes; a deleted or evicted pod comes back under its
-    name, with a new uid, on a Node that takes pods; a group that is short launches a machine, of
-    which an event tells, and which has a Ready Node as soon as its request was approved.
+    A fenced Node without pods loses its volumes. A deleted or evicted pod returns on a schedulable
+    Node, with the same name and a new UID. A group that lacks a machine launches one, and an event
+    reports the launch. The new machine has a Ready Node as soon as its certificate request is
+    approved.
     """
     for name, where in list(world.attachments.items()):
         there = world.nodes.get(where)
@@ -160,7 +165,10 @@ def settle(world: World) -> None:
 
 
 def _join_by_themselves(world: World) -> None:
-    """Without a cloud controller a kubelet writes no providerID (plain `kubeadm join`)."""
+    """Create the Nodes of machines that join by themselves with a plain `kubeadm join`.
+
+    Without a cloud controller, a kubelet writes no providerID.
+    """
     groups = [ours for ours in world.groups.values() if ours.joins_by_itself]
     for one in [there.id for ours in groups for there in ours.members]:
         there = world.instances.get(one)
@@ -178,12 +186,14 @@ def _join_by_themselves(world: World) -> None:
 
 
 def _settle_control_planes(world: World) -> None:
-    """A group that is short launches at once, beside a machine that its terminate hook still holds.
+    """Launch missing control planes and advance each join by one step.
 
-    One that has token and certificates does what kubeadm does, one step at a time: it waits until
-    all of etcd answers, becomes a learner that has not started, one that has, a voter; then its
-    kubelet asks for its certificate, has a Ready Node, and its API server is healthy for the load
-    balancer that it is in.
+    The group launches at once, even while its terminate hook still holds the old machine.
+
+    A machine with a token and certificates follows kubeadm's steps. It waits until all etcd members
+    answer. It becomes an unstarted learner, then a started learner, then a voter. Its kubelet then
+    requests a certificate and gets a Ready Node. Finally, its API server becomes a healthy target
+    of the load balancer in which it is registered.
     """
     ours = world.groups[CONTROL_PLANES]
     active = [there for there in ours.members if not there.terminating]
@@ -253,8 +263,9 @@ def _unused(world: World, first: int) -> InstanceId:
 
 
 def _let_hooks_run_out(world: World) -> None:
-    """What Auto Scaling does when nobody has completed a hook in its time: either way a machine
-    that runs ends.
+    """Time out the lifecycle hooks that were not completed in time, as Auto Scaling does.
+
+    With either hook, a running machine is terminated.
     """
     for one in [there for group_ in world.groups.values() for there in group_.members]:
         for transition in Transition:
@@ -271,13 +282,15 @@ def _let_hooks_run_out(world: World) -> None:
 
 
 def _take_interrupted(world: World) -> None:
-    """What EC2 does when the time of a Spot interruption has come; Auto Scaling notices, and no
-    event tells of it.
+    """Interrupt the Spot instances whose time has come, as EC2 does.
+
+    Auto Scaling notices the interruption, but no event reports it.
     """
     for one in [one for one, notice in world.interrupted.items() if world.now >= notice.until]:
         action = world.interrupted.pop(one).action
         if world.instances[one].state is InstanceState.TERMINATED:
-            continue  # somebody was quicker
+            # The instance was terminated before the interruption.
+            continue
         world.lost += [
             pod.name for pod, where in world.pods.items() if where == one and pod.blocks_drain
         ]
@@ -293,7 +306,7 @@ def _take_interrupted(world: World) -> None:
 
 
 def leave_group(world: World, one: InstanceId) -> None:
-    """The group no longer lists the machine, and wants as many as before."""
+    """Remove the machine from its group and keep the group's desired capacity."""
     if world.member(one):
         there = world.group_of(one)
         world.groups[there.name] = replace(
@@ -302,25 +315,21 @@ def leave_group(world: World, one: InstanceId) -> None:
 
 
 def interrupt(world: World, one: InstanceId, action: str = "terminate") -> Notice:
-    """EC2 will take a Spot machine in two minutes, and lists it as marked; return what the event
-    says.
-    """
+    """Mark a Spot instance for interruption in two minutes, and return the event's notice."""
     world.instances[one] = replace(world.instances[one], is_spot=True)
     world.interrupted[one] = Notice(Cause.SPOT, action, world.now, world.now + SPOT_NOTICE)
     return world.interrupted[one]
 
 
 def recommend(world: World, one: InstanceId) -> Notice:
-    """AWS recommends to leave a Spot machine; only an event says so."""
+    """Issue a rebalance recommendation for a Spot instance. Only an event reports it."""
     world.instances[one] = replace(world.instances[one], is_spot=True)
     world.advised[one] = world.now + REBALANCE_VALID_FOR
     return Notice(Cause.REBALANCE, "rebalance", world.now, world.now + REBALANCE_VALID_FOR)
 
 
 def schedule(world: World, one: InstanceId, not_before: datetime, said: str = "") -> Notice:
-    """EC2 lists maintenance of a machine, in place of what it listed before; return what AWS Health
-    says.
-    """
+    """Replace the machine's scheduled events with a reboot, and return the AWS Health notice."""
     world.scheduled[one] = (ScheduledEvent("system-reboot", not_before, f"{said}scheduled reboot"),)
     return Notice(
         Cause.MAINTENANCE, "AWS_EC2_SYSTEM_REBOOT_MAINTENANCE_SCHEDULED", world.now, world.now
@@ -328,7 +337,7 @@ def schedule(world: World, one: InstanceId, not_before: datetime, said: str = ""
 
 
 def listed_as(world: World, one: InstanceId, lifecycle_state: str) -> None:
-    """Auto Scaling says another lifecycle state of a machine."""
+    """Set the lifecycle state that Auto Scaling reports for a machine."""
     if world.member(one):
         ours = world.group_of(one)
         members = tuple(
@@ -339,8 +348,9 @@ def listed_as(world: World, one: InstanceId, lifecycle_state: str) -> None:
 
 
 def launch(world: World, new: InstanceId, *, group_name: str = WORKERS) -> None:
-    """Auto Scaling launches a machine where the group has fewest, holds it in its hook, and an
-    event says so.
+    """Launch a machine in the zone where the group has the fewest machines.
+
+    The launch hook holds the machine, and an event reports the launch.
     """
     ours = world.groups[group_name]
     there = Counter({one.zone: 0 for one in world.instances.values() if one.group == ours.name})
@@ -354,10 +364,10 @@ def launch(world: World, new: InstanceId, *, group_name: str = WORKERS) -> None:
 
 
 def let_go(world: World, one: InstanceId) -> None:
-    """Auto Scaling takes a machine out: one fewer is wanted, and the terminate hook holds it.
+    """Scale in a machine: lower the desired capacity and hold the machine in the terminate hook.
 
-    One that is reused goes to the warm pool, and its terminate hook holds it on the way
-    (Auto Scaling user guide, "Use lifecycle hooks with a warm pool").
+    A reused machine returns to the warm pool, and the terminate hook holds it on the way (Auto
+    Scaling user guide, "Use lifecycle hooks with a warm pool").
     """
     listed_as(world, one, "Warmed:Pending:Wait" if one in world.reused else "Terminating:Wait")
     ours = world.group_of(one)
@@ -378,14 +388,14 @@ def _reschedule(world: World) -> None:
 
 
 def add_group(world: World, name: str, desired: int) -> None:
-    """One more group of workers, which has none yet."""
+    """Add an empty group of workers."""
     world.groups[name] = group(name=name, desired=desired)
 
 
 def add_worker(
     world: World, new: InstanceId, *, group_name: str = WORKERS, zone: str = ZONE
 ) -> None:
-    """A worker that is in service and well."""
+    """Add a healthy worker that is in service."""
     workers = world.groups[group_name]
     world.instances[new] = instance(new, tags=_tags(workers), zone=zone)
     world.groups[group_name] = replace(workers, members=(*workers.members, member(new)))

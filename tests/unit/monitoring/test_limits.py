@@ -1,4 +1,4 @@
-"""A deployment may change limits, and is told of every field that cannot be so."""
+"""A deployment may change limits, and every invalid field is reported."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""The stack of alarms and its dashboard hold what CloudFormation and CloudWatch take, and what a
-person needs.
+"""The alarm stack and its dashboard are valid for CloudFormation and CloudWatch.
+
+They also contain the information that the operator needs.
 """
 
 from __future__ import annotations

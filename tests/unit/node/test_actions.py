@@ -1,6 +1,4 @@
-"""What may be asked of the machine's program, and that nothing else gets anywhere near a command
-line.
-"""
+"""The machine's program accepts only known actions. No other input reaches a command line."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""The agent of a machine in the course of time: what it starts again, what it has the Node say,
-what it measures.
-"""
+"""Tests of a machine's agent over time: its restarts, its Node conditions and its metrics."""
 
 from __future__ import annotations
 
@@ -24,7 +22,7 @@ DISK = Limit("DiskUsedPercent", "machine", 300.0, above=85)
 
 @dataclass(frozen=True)
 class Node(NodeStatus):
-    """As the API server keeps it; `away`: when it does not answer."""
+    """A fake Node as the API server stores it. The server is unreachable while `away` has items."""
 
     conditions: dict[str, dict[str, str]] = field(default_factory=dict)
     away: list[bool] = field(default_factory=list)
@@ -45,7 +43,7 @@ class Node(NodeStatus):
 
 @dataclass
 class Machine:
-    """One whose kubelet may hang, and does so again after as many restarts as it says."""
+    """A fake machine whose kubelet may hang. The kubelet recovers after `helps_after` restarts."""
 
     ledger: RestartLog
     now_s: float = 1000.0
@@ -168,7 +166,8 @@ def test_restarts_are_counted_once_even_if_the_figures_do_not_arrive(
     machine: Machine, watch: Agent
 ) -> None:
     watch.send()
-    assert machine.sent == []  # there is nothing to say yet
+    # The agent has no metrics to send yet.
+    assert machine.sent == []
     machine.kubelet = ServiceState.HANGS
     machine.pass_time(watch, 120)
 

@@ -1,4 +1,7 @@
-"""A Node says what its machine's agent cannot mend, and leaves to others what they say already."""
+"""The agent reports the problems that it cannot repair as Node conditions.
+
+It leaves alone the conditions that other programs already report.
+"""
 
 from __future__ import annotations
 
@@ -31,7 +34,8 @@ IN_VAIN = [Restart(KUBELET, NOW_S - ago) for ago in (900, 600, 100)]
     ("word", "wrong_for_s", "restarts", "reason"),
     [
         (ServiceState.WELL, None, [], None),
-        (ServiceState.HANGS, 30, [], None),  # it is about to be started again
+        # The agent is about to restart the service.
+        (ServiceState.HANGS, 30, [], None),
         (ServiceState.HANGS, 60, [], "Hangs"),
         (ServiceState.HANGS, 10, IN_VAIN, "RestartedInVain"),
         (ServiceState.WELL, None, IN_VAIN, None),

@@ -1,4 +1,4 @@
-"""What grows is measured between two readings, and a limit counts from when it was broken."""
+"""Counters are measured between two readings. A limit's timer starts when the limit is exceeded."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def grown(name: str, *counters: dict[str, float], every_s: float = 60.0) -> floa
         ("CpuUsedPercent", [{"cpu_busy": 10, "cpu": 100}, {"cpu_busy": 40, "cpu": 200}], 30),
         ("CpuUsedPercent", [{"cpu_busy": 10, "cpu": 100}], None),
         ("NetworkErrorsPerMinute", [{"network_errors": 5}, {"network_errors": 12}], 7),
-        # a link went away
+        # The counter fell because a network interface disappeared.
         ("NetworkErrorsPerMinute", [{"network_errors": 3001}, {"network_errors": 3000}], 0),
         (
             "ApiServerErrorsPercent",
@@ -82,7 +82,7 @@ def test_call_durations_count_only_calls_since_the_last_reading() -> None:
         for number, one in enumerate((BUCKETS, slow))
     ]
     assert metric_values(readings, 60.0)["ApiServerP99Ms"].value == pytest.approx(995)
-    # it began anew
+    # The counters were reset.
     assert metric_values(list(reversed(readings)), 60.0)["ApiServerP99Ms"].value == pytest.approx(
         950
     )
@@ -93,12 +93,13 @@ def test_a_limit_counts_as_exceeded_since_the_first_value_beyond_it() -> None:
     since = broken_since({}, {disk.name: Gauge(86)}, [disk], 10.0)
     assert since == {disk.name: 10.0}
     assert broken_since(since, {disk.name: Gauge(99)}, [disk], 70.0) == since
-    assert broken_since(since, {}, [disk], 70.0) == since  # unread is no change
+    # A metric that could not be read changes nothing.
+    assert broken_since(since, {}, [disk], 70.0) == since
     assert broken_since(since, {disk.name: Gauge(85)}, [disk], 70.0) == {}
 
 
 def test_every_limit_belongs_to_a_metric_that_is_measured() -> None:
-    """Read the real file: a name that nobody measures would never be heard of."""
+    """The test reads the real file, because a limit on an unmeasured metric would never fire."""
     buckets: Any = {"api_seconds": BUCKETS, "etcd_fsync_seconds": BUCKETS}
     grow = ("cpu_busy", "cpu", "network_errors", "api_errors", "api_calls", "etcd_leader_changes")
     gauges = (

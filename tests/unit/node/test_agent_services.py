@@ -1,5 +1,6 @@
-"""What hangs is started again, with a limit; what answers or has ended is left to those whose
-business it is.
+"""The agent restarts a hanging service a limited number of times.
+
+It leaves a service that answers or has exited to the programs that are responsible for it.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ PART = {part.name: part for part in PARTS}
 
 
 def course(name: str, *said: ServiceState, every_s: float = 5.0) -> ServiceHistory:
-    """After these looks, the last of them now."""
+    """Return a service's history after these probe results. The last probe happens now."""
     seen: ServiceHistory | None = None
     for number, word in enumerate(said, start=1):
         seen = followed(seen, PART[name], ProbeResult(word), NOW_S - every_s * (len(said) - number))
@@ -53,7 +54,8 @@ def restarted(name: str, *seconds_ago: float) -> list[Restart]:
         (KUBELET, [ServiceState.UNWELL] * 50, False),
         (KUBELET, [ServiceState.ABSENT] * 50, False),
         (RUNTIME, [ServiceState.HANGS] * 3, True),
-        ("etcd", [ServiceState.HANGS] * 100, False),  # the kubelet's probes are for that
+        # The kubelet's probes are responsible for restarting etcd.
+        ("etcd", [ServiceState.HANGS] * 100, False),
     ],
 )
 def test_only_a_service_that_hangs_for_several_checks_in_a_row_is_restarted(

@@ -1,6 +1,4 @@
-"""Packages on Debian and Ubuntu. These programs answer what the real apt and dpkg were seen to
-answer.
-"""
+"""Tests of packages on Debian and Ubuntu. The fakes repeat answers of the real apt and dpkg."""
 
 from __future__ import annotations
 
@@ -41,7 +39,7 @@ KUBELET = (Package("kubelet", "1.36.3"),)
 
 @pytest.fixture
 def system(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A system without packages. Files in its folder say what is wrong with it."""
+    """Set up a fake system without packages. Files in the returned folder switch on its faults."""
     (tmp_path / "bin").mkdir()
     for name, text in PROGRAMS.items():
         (tmp_path / "bin" / name).write_text(f"#!/bin/sh\ncd {tmp_path}\n{text}")
@@ -63,7 +61,7 @@ def test_an_installation_that_was_interrupted_is_completed(system: Path) -> None
 def test_packages_are_installed_once_another_program_releases_its_lock(
     program: str, system: Path
 ) -> None:
-    """A new machine looks for updates by itself, and these two programs do not wait."""
+    """A new machine checks for updates by itself, and apt-mark and dpkg do not wait for locks."""
     (system / "interrupted").touch()
     (system / f"locked-{program}").touch()
     wanted = Packages(KUBELET)

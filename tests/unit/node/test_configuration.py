@@ -1,4 +1,4 @@
-"""What kubeadm is told, and what the machine makes of kubeadm's answers."""
+"""Tests of the configuration that kubeadm receives, and of how the machine reads its output."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def arguments(configuration: dict[str, Any]) -> dict[str, str]:
 
 
 def test_a_node_registers_with_the_labels_and_taints_of_its_group() -> None:
-    """No pod that does not belong there may be on it before somebody adds them."""
+    """If labels and taints were added later, the wrong pods could start on the Node first."""
     plain = documents(join_configuration(MACHINE, BUNDLE, FILE))["JoinConfiguration"]
     assert "taints" not in plain["nodeRegistration"]
     machine = replace(
@@ -139,7 +139,8 @@ def test_the_settings_of_an_image_are_in_the_kubeadm_configuration() -> None:
     join = documents(join_configuration(machine, BUNDLE, FILE))["JoinConfiguration"]
     assert join["nodeRegistration"]["imagePullPolicy"] == "Never"
     assert join["nodeRegistration"]["ignorePreflightErrors"] == ["SystemVerification"]
-    assert "skipPhases" not in join  # they name phases of init, which join would refuse
+    # The skipped phases belong to `kubeadm init`, and `kubeadm join` would refuse them.
+    assert "skipPhases" not in join
 
 
 @pytest.mark.parametrize(

@@ -1,4 +1,4 @@
-"""Which member a machine agrees to remove, and how it reads etcdctl."""
+"""Tests of which etcd member a machine agrees to remove, and of how it reads etcdctl's output."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ import pytest
 from infra.node.etcd_members import Etcd, Member, Membership, Status, refusal
 from infra.node.failures import NodeError
 
-# How many other voters may be unhealthy while a dead one of so many is still removed: the column
-# "Use" of the quorum table in which etcd's rule for the present voters and the one for those that
-# remain are combined.
+# For each number of voters, this gives how many others may be unhealthy when a dead voter is
+# removed. It is the column "Use" of the quorum table. That column combines etcd's rule for the
+# present voters with the rule for the remaining voters.
 OTHERS_UNHEALTHY_AT_MOST = {1: -1, 2: -1, 3: 0, 4: 0, 5: 1, 6: 1, 7: 2}
-# One that answers is one more that can agree now. It is no help to those that remain.
+# A member that answers can also vote for its removal, but it does not help the remaining voters.
 ANSWERING_AT_MOST = {1: -1, 2: 0, 3: 0, 4: 1, 5: 1, 6: 2, 7: 2}
 VICTIM, ASKED = "f0", "a0"
 UP, DOWN = (
@@ -55,13 +55,15 @@ def cluster(*members: Member, alarms: tuple[tuple[str, str], ...] = ()) -> Membe
 def test_a_voter_is_removed_exactly_where_the_quorum_table_allows_it(
     voters: int, victim_answers: bool, others_unhealthy: int, learner: bool, alarm: bool
 ) -> None:
-    if others_unhealthy > max(0, voters - 2):  # whoever was asked answers
+    # The member that was asked always answers.
+    if others_unhealthy > max(0, voters - 2):
         return
     victim = member(VICTIM, UP if victim_answers else DOWN)
     others = [member(ASKED if place == 0 else f"b{place}") for place in range(voters - 1)]
     unhealthy = [one.id for one in others[1:][:others_unhealthy]]
     alarms: tuple[tuple[str, str], ...] = ()
-    if alarm:  # they answer, but have no room
+    # These members answer, but they are out of space.
+    if alarm:
         alarms = tuple((id_, "NOSPACE") for id_ in unhealthy)
     else:
         others = [replace(one, status=DOWN) if one.id in unhealthy else one for one in others]
@@ -110,7 +112,7 @@ def test_no_voter_is_removed_while_a_member_has_not_started() -> None:
 
 @pytest.fixture
 def etcdctl(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
-    """An etcdctl that answers each of its commands with a text."""
+    """Return a builder of a fake etcdctl that answers each command with a given text."""
 
     def answering(**answers: str) -> Etcd:
         program = tmp_path / "etcdctl"
@@ -188,7 +190,7 @@ def test_a_member_with_an_invalid_status_counts_as_silent(etcdctl: Any, text: st
 
 def test_an_outdated_etcdctl_is_reported_with_the_command_that_updates_it(tmp_path, monkeypatch):
     program = tmp_path / "etcdctl"
-    # etcd 3.5
+    # This is the answer of etcdctl 3.5.
     program.write_text("#!/bin/sh\necho 'Error: unknown flag: --consistency' >&2\nexit 128\n")
     program.chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")

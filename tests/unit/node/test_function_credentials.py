@@ -1,4 +1,4 @@
-"""When a function's identity is issued again, and that the sweep sees when one is not."""
+"""Tests of when a function's identity is renewed, and that the sweep notices a missed renewal."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ ISSUED = NOW - timedelta(days=1)
 
 @pytest.fixture
 def issuer(tmp_path: Path) -> Issuer:
-    """A control plane that has had its authority for 100 days."""
+    """Return the issuer of a control plane whose certificate authority is 100 days old."""
     (tmp_path / "ca.crt").write_text("the authority")
     since = (NOW - timedelta(days=100)).timestamp()
     os.utime(tmp_path / "ca.crt", (since, since))
@@ -39,18 +39,20 @@ def test_credentials_are_renewed_long_before_they_expire_but_not_every_hour(issu
     assert [hours for hours in range(25) if due(timedelta(hours=hours), token="a")] == list(
         range(8, 25)
     )
-    assert not due(-timedelta(days=1))  # by a control plane whose clock is ahead
+    # A control plane whose clock is ahead has issued this identity.
+    assert not due(-timedelta(days=1))
 
 
 @pytest.mark.parametrize(
     "published",
     [
         {},
-        # as it was published when it lasted a year
+        # This format was published when an identity lasted a year.
         {"ca_data": "", "client_certificate_data": "Q0VSVA=="},
         {"issued_at": ISSUED.isoformat()},
         {"ca_data": "", "issued_at": "yesterday"},
-        {"ca_data": "", "issued_at": "2026-11-28T12:00:00"},  # of no time zone
+        # This time has no time zone.
+        {"ca_data": "", "issued_at": "2026-11-28T12:00:00"},
         {"ca_data": "", "issued_at": None},
     ],
 )
@@ -60,9 +62,8 @@ def test_credentials_of_unknown_age_are_renewed(issuer: Issuer, published: dict[
 
 def test_of_two_certificate_authorities_the_newer_one_stays_published(issuer: Issuer) -> None:
     published = {"ca_data": "b3RoZXI=", "issued_at": ISSUED.isoformat()}
-    assert (
-        renewal_reason(published, issuer, NOW) is None
-    )  # this machine's is older than what is published
+    # This machine's certificate authority is older than the published one.
+    assert renewal_reason(published, issuer, NOW) is None
     assert renewal_reason(published, issuer, NOW + timedelta(days=20)) is None
     os.utime(issuer.authority, (NOW.timestamp(), NOW.timestamp()))
     assert renewal_reason(published, issuer, NOW) == "the cluster has a new certificate authority"
@@ -74,7 +75,7 @@ MACHINE = Machine(
 
 
 class Parameters(Api):
-    """Those of an account, without AWS."""
+    """A fake Parameter Store that works without AWS."""
 
     def __init__(self) -> None:
         self.values: dict[str, str] = {}
@@ -90,7 +91,10 @@ class Parameters(Api):
         return True
 
     def left_for_the_sweep(self, at: datetime) -> int:
-        """In percent, as the sweep sees it, which reads its own identity alone."""
+        """Return the remaining lifetime in percent, as the sweep sees it.
+
+        The sweep reads only its own identity.
+        """
         left = Credentials.from_json(
             self.values["/regrow/drill/kubeconfig/remediate"], source="a test"
         ).lifetime_left(at)
@@ -100,7 +104,7 @@ class Parameters(Api):
 
 @dataclass(frozen=True)
 class Signing(Issuer):
-    """Signs for all but one."""
+    """A fake issuer that signs for every identity except `refused`."""
 
     refused: str = ""
 

@@ -1,5 +1,6 @@
-"""What runs on machines runs with what their images bring: Python 3.9 (Amazon Linux 2023) to 3.13
-(Debian 13).
+"""Programs on machines must run with the Python version of the machine's image.
+
+That ranges from Python 3.9 (Amazon Linux 2023) to 3.13 (Debian 13).
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ IMPORTING = (
 
 
 def interpreter(version: str) -> str | None:
-    """One of that version: on the path, or one of pyenv's."""
+    """Return the path of a Python interpreter of this version from pyenv or /usr/bin, or None."""
     pyenv = Path(os.environ.get("PYENV_ROOT") or Path.home() / ".pyenv")
     there = [
         *map(str, pyenv.glob(f"versions/{version}.*/bin/python{version}")),
@@ -54,7 +55,7 @@ def test_every_program_of_a_machine_runs_with_the_oldest_supported_python(file: 
 def test_programs_in_usr_local_are_found_under_sudo_too(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Amazon Linux's sudo has a path without it, and etcd's tools are there."""
+    """On Amazon Linux, sudo's PATH lacks /usr/local/bin, where etcd's tools are installed."""
     monkeypatch.setenv("PATH", "/sbin:/bin:/usr/sbin:/usr/bin")
     assert "/usr/local/bin" in machine.run(["sh", "-c", "echo $PATH"], timeout_s=5).strip().split(
         ":"

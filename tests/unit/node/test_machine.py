@@ -1,4 +1,4 @@
-"""The machine's own files: what it reads, what it writes, and with which rights."""
+"""Tests of the files that a machine reads and writes, and of their permissions."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_a_secret_file_is_readable_only_for_root_even_if_it_existed(tmp_path: Pa
 
 @contextmanager
 def full_disk() -> Iterator[None]:
-    """The kernel lets this process write ten bytes into a file, and then refuses."""
+    """Simulate a full disk: the kernel lets this process write only ten bytes into a file."""
     before, most = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (10, most))
     try:

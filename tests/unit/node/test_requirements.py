@@ -1,4 +1,4 @@
-"""What a machine must be before it can become a Node, and what its image may decide about that."""
+"""Tests of the requirements for becoming a Node, and of the choices that an image may make."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_only_a_control_plane_needs_the_tools_of_etcd() -> None:
 def test_the_first_boot_with_an_incomplete_image_fails_at_once_and_names_the_remedy(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Before it asks the metadata service, which there is none of here."""
+    """The boot must fail before it calls the metadata service, which this test does not have."""
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(
         NodeError, match=r"kubeadm is not installed \(run prepare.py .*etcdutl is not installed"

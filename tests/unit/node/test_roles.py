@@ -1,4 +1,4 @@
-"""What a machine is told at its boot, and what it leaves for the next one."""
+"""Tests of a machine's boot arguments, and of the state that it keeps for the next boot."""
 
 from __future__ import annotations
 

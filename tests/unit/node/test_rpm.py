@@ -1,5 +1,6 @@
-"""Packages on Amazon Linux 2023. What real dnf and rpm do with these words was tried; this system
-has neither.
+"""Tests of packages on Amazon Linux 2023.
+
+The commands were tried with the real dnf and rpm. The test system has neither program.
 """
 
 from __future__ import annotations

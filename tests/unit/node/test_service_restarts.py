@@ -1,5 +1,6 @@
-"""A machine starts one of its parts again, ends what does not end, and nobody does what another has
-just done.
+"""A machine restarts a service, and kills the service if it does not stop.
+
+A process does not repeat a restart that another process has just made.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ PROGRAM = Path(service_restarts.__file__).with_name("services.py")
 
 
 class Systemctl:
-    """The machine's, on which each of these commands fails as often as it says."""
+    """A fake systemctl on which each command fails as often as `failures` says."""
 
     def __init__(self, **failures: int) -> None:
         self.failures = failures
@@ -78,12 +79,13 @@ def test_a_service_that_does_not_start_is_reported(
 ) -> None:
     assert main(["restart-kubelet"], Systemctl(restart=2), ledger) == 1
     assert "did not end" in said(capsys)["error"]
-    assert [one.part for one in ledger.read()] == ["kubelet"]  # it counts all the same
+    # A failed restart is recorded too.
+    assert [one.part for one in ledger.read()] == ["kubelet"]
 
 
 @dataclass(frozen=True)
 class Awaited(RestartLog):
-    """Says when somebody has come to wait for it."""
+    """A restart log that sets the event `asked` when a caller starts to wait for its lock."""
 
     asked: threading.Event = field(default_factory=threading.Event)
 

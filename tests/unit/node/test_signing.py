@@ -1,4 +1,4 @@
-"""Our signatures and addresses are those of AWS's own client."""
+"""Our request signatures and endpoints match those of botocore, AWS's own client."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What an alert tells its reader to do is true, and its commands can be copied."""
+"""The instructions in an alert are correct, and its commands can be copied."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""When too many are in trouble at once nothing is repaired on a doubt; one of few always is."""
+"""The circuit breaker stops repairs when too many machines are unhealthy at once.
+
+A single unhealthy machine is always repaired, even among few machines.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +35,7 @@ def bad(number: int, group: str = "w", zone: str = "a") -> InstanceHealth:
 
 
 def away(number: int, group: str = "w", zone: str = "a") -> InstanceHealth:
-    """Dead, leaving, or not in service yet."""
+    """Return the health of a machine that is dead, leaving, or not in service yet."""
     return InstanceHealth(machine(number), group, zone, is_unavailable=True)
 
 
@@ -56,7 +59,8 @@ def test_one_unhealthy_machine_of_a_small_group_is_repaired_but_not_two(size: in
 def test_the_breaker_of_a_group_opens_above_one_fifth_and_above_one_unhealthy_machine(
     size: int,
 ) -> None:
-    rest = pool(1000, 0, "others", "b", first=5000)  # so that it is only the group's own brake
+    # Add many healthy machines, so that only the group's own circuit breaker can open.
+    rest = pool(1000, 0, "others", "b", first=5000)
     most = max(1, size // 5)
     assert "group w" not in scopes(pool(size, most) + rest)
     assert size == most or "group w" in scopes(pool(size, most + 1) + rest)
@@ -75,7 +79,7 @@ def test_machines_that_have_ended_or_still_arrive_count_as_unavailable_in_their_
 def test_breakers_open_at_55_percent_of_a_zone_and_at_60_percent_of_the_cluster(
     size: int, in_trouble: int
 ) -> None:
-    """Each machine in a group of its own, so that no group holds any back."""
+    """Each machine has its own group, so that no group's circuit breaker opens."""
     zone = [(bad if n < in_trouble else well)(n, f"w{n}", "a") for n in range(size)]
     elsewhere = pool(10 * size, 0, "others", "b", first=5000)
     assert ("zone a" in scopes(zone + elsewhere)) == (

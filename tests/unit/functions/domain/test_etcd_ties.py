@@ -1,5 +1,6 @@
-"""Whose each etcd member is: by name, then by address, and nobody's guess where two roads
-contradict each other.
+"""Regrow matches each etcd member to a machine by name first and then by address.
+
+It does not guess when two sources contradict each other.
 """
 
 from __future__ import annotations
@@ -44,7 +45,7 @@ def tied(
     pods: Iterable[StaticPod] = (),
     **known: Any,
 ) -> dict[str, MemberLink]:
-    """Each member's tie by the member's id, which there has to be."""
+    """Return each member's link by member ID, and assert that the links are known."""
     found = link_members(etcd_of(*members), pods, nodes, instances, **known)
     assert not isinstance(found, Unknown), found.reason
     return {one.member.id: one for one in found}
@@ -88,7 +89,8 @@ def test_links_are_unknown_if_etcd_answers_but_ec2_lists_no_machine() -> None:
 
 
 DEAD_ONE = etcd_member(1, responds=False)
-REPLACEMENT = of(4, address=address(1))  # at the dead one's address
+# The replacement has the address of the dead machine.
+REPLACEMENT = of(4, address=address(1))
 
 
 @pytest.mark.parametrize("has_node_and_pod", [True, False])
@@ -123,8 +125,9 @@ def test_a_reused_address_is_a_contradiction_if_its_new_machine_has_its_own_etcd
 
 
 def test_the_leftover_pod_of_a_dead_machine_does_not_contradict_the_new_address_owner() -> None:
-    """The dead one's member is removed, the replacement has joined at its address, the mirror pod
-    is still there.
+    """The dead machine's mirror pod can outlive its etcd member.
+
+    Here the member is removed, and the replacement has already joined at the same address.
     """
     four = etcd_member(4, peer_urls=ONE.peer_urls, client_urls=ONE.client_urls)
     nodes = (on(1), on(2), on(4, addresses=(address(1),)))
@@ -360,7 +363,7 @@ NUMBERS = st.integers(1, 5)
 def worlds(
     draw: st.DrawFn,
 ) -> tuple[Etcd, list[StaticPod], list[Node], list[Instance], dict[str, Any]]:
-    """Mostly a cluster as it should be, with anything in it mixed up."""
+    """Draw a cluster that is mostly consistent, but in which any detail may be mixed up."""
 
     def mixed(number: int) -> int:
         return number if draw(st.integers(0, 9)) else draw(NUMBERS)

@@ -1,6 +1,4 @@
-"""What is wrong with a machine that runs is said only when it is known, and with the facts that say
-so.
-"""
+"""Regrow reports a problem of a running machine only when it is known, and gives the evidence."""
 
 from __future__ import annotations
 
@@ -66,7 +64,10 @@ def failing(seconds: float | None, *checks: str) -> tuple[FailedStatusCheck, ...
 
 
 def ready(status: str, since_s: float, renewed_s: float | None, **changes: Any) -> Facts:
-    """Its Ready condition has been so for that long, and its lease is so old; None for no lease."""
+    """Return facts of a Node whose Ready condition has had `status` for `since_s` seconds.
+
+    Its lease was renewed `renewed_s` seconds ago. None means that it has no lease.
+    """
     heard = Absent() if renewed_s is None else ago(renewed_s)
     return facts(node=not_ready(ONE, ago(since_s), status, **changes), lease_renewed_at=heard)
 
@@ -120,8 +121,9 @@ def test_the_time_since_when_a_kubelet_is_unhealthy(seen: Facts, since_s: float 
 def signed(
     since_s: float, said_s: float, *, status: str = "True", **changes: Unpack[FactsChanges]
 ) -> Facts:
-    """A Ready machine of a group that takes KernelDeadlock for a sign, which is so for that long
-    and was said then.
+    """Return facts of a Ready machine whose group treats KernelDeadlock as a symptom.
+
+    The condition has had `status` for `since_s` seconds and was last reported `said_s` seconds ago.
     """
     deadlock = Condition("KernelDeadlock", status, since=ago(since_s), heartbeat_at=ago(said_s))
     pressure = Condition("DiskPressure", "True", since=ago(since_s), heartbeat_at=ago(said_s))
@@ -369,7 +371,7 @@ def test_problem_conditions_depend_on_type_and_status(
     "type_", ["MemoryPressure", "DiskPressure", "ReadonlyFilesystem", "KernelDeadlock"]
 )
 def test_conditions_of_a_ready_node_never_make_it_unhealthy(type_: str) -> None:
-    """Sticky conditions of the node-problem-detector above all: they prove nothing about now."""
+    """Sticky conditions, above all those of node-problem-detector, do not prove a current fault."""
     sticky = node(
         conditions=(
             Condition("Ready", "True"),

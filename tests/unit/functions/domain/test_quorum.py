@@ -1,5 +1,6 @@
-"""No change of etcd's membership that risks its quorum: every case of the table, and what holds in
-all that can be.
+"""Regrow makes no change of etcd's membership that risks the quorum.
+
+The tests cover every case of the quorum table, and properties that hold for any cluster.
 """
 
 from __future__ import annotations
@@ -18,9 +19,10 @@ from functions.domain.resources import InstanceState
 from tests.unit.functions.builders import NOW, instance, machine
 from tests.unit.functions.etcds import etcd_member, etcd_of, unstarted
 
-# How many voters besides the victim may be unhealthy, for it to be removed all the same; None: it
-# never may. Of a dead victim: the table of the design's reference. One that answers makes one more
-# that can agree now, which helps even numbers of voters; what stays behind is the same.
+# The victim is the member to be removed. The table gives how many other voters may be unhealthy
+# during the removal. None means that the removal is never allowed. The values for a dead victim
+# come from the design's reference. A victim that answers can also vote for its removal, which helps
+# with an even number of voters. The remaining cluster is the same in both cases.
 MOST_OTHERS_UNHEALTHY = {
     "dead": {1: None, 2: None, 3: 0, 4: 0, 5: 1, 6: 1, 7: 2},
     "answering": {1: None, 2: 0, 3: 0, 4: 1, 5: 1, 6: 2, 7: 2},
@@ -29,11 +31,13 @@ NOSPACE = ("NOSPACE",)
 
 
 def cases() -> list[tuple[int, str, int, bool, str, bool]]:
-    """Voters, victim, other unhealthy ones, whether a learner is there, who has an alarm, and
-    whether it may go.
+    """Return every case of the quorum table.
 
-    Another one with an alarm is one more that is as good as none; a victim with one agrees to
-    nothing, as if dead.
+    A case has the number of voters, the victim's state and the number of other unhealthy voters. It
+    also says whether a learner exists, which member has an alarm, and whether removal is allowed.
+
+    Another member with an alarm counts as unhealthy. A victim with an alarm counts as dead, because
+    it agrees to nothing.
     """
     found = []
     for victim, table in MOST_OTHERS_UNHEALTHY.items():
@@ -46,7 +50,8 @@ def cases() -> list[tuple[int, str, int, bool, str, bool]]:
                     and others <= dead,
                 }
                 if others + 1 == voters:
-                    del may["another"]  # all are silent
+                    # All other voters are silent, so none is left to have the alarm.
+                    del may["another"]
                 for alarm, removed in may.items():
                     found += [
                         (voters, victim, others, False, alarm, removed),
@@ -56,8 +61,9 @@ def cases() -> list[tuple[int, str, int, bool, str, bool]]:
 
 
 def seen(voters: int, victim: str, others: int, learner: bool, alarm: str) -> Etcd:
-    """The victim is number 1, those that are silent follow it, and the last one has the alarm of
-    another.
+    """Return etcd with the victim as member 1, followed by the silent members.
+
+    If `alarm` is "another", the last member has the alarm.
     """
     members = [
         etcd_member(1, responds=victim == "answering", alarms=NOSPACE if alarm == "victim" else ()),
@@ -404,8 +410,9 @@ def test_the_next_leader_is_never_the_leaving_member_or_one_that_cannot_lead(
 def test_a_member_may_go_down_for_a_while_if_the_others_are_a_quorum_of_all(
     voters: int, most_others_unhealthy: int | None, *, leads: bool
 ) -> None:
-    """It comes back: unlike a removal that makes no quorum smaller. Whether it leads does not
-    matter.
+    """Unlike a removal, downtime does not shrink the quorum, because the member comes back.
+
+    It does not matter whether the member is the leader.
     """
     for unhealthy in range(voters):
         members = [

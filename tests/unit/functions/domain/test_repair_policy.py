@@ -1,5 +1,6 @@
-"""By which rungs a doubtful machine is repaired: in order, each in its time, and only as tags that
-can be read say.
+"""The repair steps for an unhealthy machine come in order, and each comes when it is due.
+
+Only valid tags change the repair sequence.
 """
 
 from __future__ import annotations
@@ -41,7 +42,10 @@ def s(seconds: float) -> timedelta:
 
 
 def doubt(*tried: tuple[RepairAction, float]) -> RepairRecord:
-    """Trouble that began at NOW; what was tried, each so many seconds later."""
+    """Return the record of a problem that began at NOW.
+
+    Each attempt is a repair step with its time in seconds after NOW.
+    """
     return RepairRecord(
         ONE, WORKERS, NOW, tuple(RepairAttempt(rung, NOW + s(seconds)) for rung, seconds in tried)
     )
@@ -163,7 +167,7 @@ REPAIRS = st.builds(RepairPolicy, WAITS, WAITS, LADDERS, LADDERS)
 def test_repair_steps_come_in_order_and_on_time_and_only_the_last_is_repeated(
     repair: RepairPolicy, signs: list[Symptom]
 ) -> None:
-    """Whatever the machine is doubted for from one rung to the next."""
+    """The order must hold even if the machine's symptom changes between two repair steps."""
     at, known = NOW, doubt()
     for sign in signs:
         due = next_repair(trouble(sign), known, repair)

@@ -1,5 +1,7 @@
-"""A small cluster as the approver sees it. Each call to it is numbered and goes through `before`
-and `after`, by which a test lets calls fail, or ends the function in the middle.
+"""A small fake cluster for the approver.
+
+Each call is numbered and goes through `before` and `after`. A test uses them to fail a call or to
+kill the function.
 """
 
 from __future__ import annotations
@@ -54,7 +56,7 @@ def a_machine(id_: InstanceId = ONE, **changes: Any) -> Instance:
 
 
 def a_record(id_: InstanceId = ONE, **changes: Any) -> JoinRecord:
-    """Of a machine whose token was minted a minute ago."""
+    """Return the join record of a machine whose token was minted a minute ago."""
     whole = JoinRecord(
         instance=id_,
         launched_at=LAUNCHED_AT,
@@ -77,7 +79,7 @@ def a_record(id_: InstanceId = ONE, **changes: Any) -> JoinRecord:
 
 
 def an_approval(id_: InstanceId = ONE, **changes: Any) -> Approval:
-    """Of a launch that was let in, with the certificate that its node shows."""
+    """Return the approval of an admitted launch, with the certificate that its Node presents."""
     let_in = Approval(
         id_,
         LAUNCHED_AT,
@@ -138,20 +140,21 @@ def _with_uid(request: CertificateRequest) -> CertificateRequest:
 
 @dataclass(frozen=True)
 class Call:
-    """One call to the outside; `number` counts from 1."""
+    """One call to an external service. `number` counts from 1."""
 
     number: int
     method: str
 
 
 def _nothing(call: Call) -> None:
-    """Let the call be."""
+    """Leave the call unchanged."""
 
 
 @dataclass
 class Cluster:
-    """What is there, and what was done: `decided` holds the word on each request, `told` what the
-    journal got.
+    """The state of the cluster and a record of the approver's actions.
+
+    `decided` holds the decision on each request. `told` holds the journal entries.
     """
 
     requests: dict[str, CertificateRequest] = field(default_factory=dict)
@@ -162,13 +165,14 @@ class Cluster:
     approvals: dict[str, Approval] = field(default_factory=dict)
     keys: dict[str, str] = field(default_factory=dict)
     invitations: dict[InstanceId, Invitation] = field(default_factory=dict)
-    kept_until: dict[str, datetime] = field(default_factory=dict)  # each key
+    # The expiry time of each stored key.
+    kept_until: dict[str, datetime] = field(default_factory=dict)
     approval_kept_until: datetime | None = None
     founder: InstanceId | None = None
     records: tuple[InstanceRecord, ...] = ()
     version: str = "v1.36.3"
     decided: dict[str, tuple[str, str]] = field(default_factory=dict)
-    # what else Kubernetes was told with it
+    # The reason and the time that Kubernetes received with each decision.
     conditions: dict[str, tuple[str, datetime]] = field(default_factory=dict)
     told: list[tuple[str, dict[str, object]]] = field(default_factory=list)
     measured: dict[str, float] = field(default_factory=dict)
@@ -196,7 +200,7 @@ class Cluster:
         )
 
     def word_on(self, request: CertificateRequest) -> str:
-        """Approved, Denied or Pending."""
+        """Return the state of the request: Approved, Denied or Pending."""
         return self.decided[request.name][0] if request.name in self.decided else "Pending"
 
     @property
@@ -209,13 +213,13 @@ def cluster(*requests: CertificateRequest, **changes: Any) -> Cluster:
 
 
 def lists(*members: GroupInstance, **changes: Any) -> tuple[Group, ...]:
-    """The one group of workers, with these in it."""
+    """Return the only group of workers, with these members."""
     return (group(*members, **changes),)
 
 
 @dataclass
 class _Edges:
-    """All edges of the approver in one."""
+    """One fake for all clients of the approver."""
 
     world: Cluster
 

@@ -1,4 +1,4 @@
-"""A call says what became of each request, and none of them stands in the way of another."""
+"""A call reports the result of each request, and no request blocks another."""
 
 from __future__ import annotations
 
@@ -142,8 +142,9 @@ def test_c26_five_hundred_requests_that_sort_first_do_not_delay_the_valid_reques
 
 
 def test_a_call_about_all_machines_reads_only_the_table_items_that_it_needs() -> None:
-    """A machine that renews its certificate names itself: neither all joins nor anybody else's
-    approval is read.
+    """A machine that renews its certificate identifies itself.
+
+    The approver therefore reads neither all join records nor the approvals of other machines.
     """
     serves = cluster(
         serving_request(),

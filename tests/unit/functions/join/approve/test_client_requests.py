@@ -1,5 +1,6 @@
-"""A machine gets its first client certificate for its own Node name, from a request with nothing
-else in it.
+"""A machine gets its first client certificate only for its own Node name.
+
+The request must contain nothing else.
 """
 
 from __future__ import annotations
@@ -59,7 +60,7 @@ NODES, OWN, OTHER = (
 )
 GOOD_DER, EVIL_DER = der(node_subject(ONE)), der(node_subject(EVIL))
 GOOD, BAD = block(GOOD_DER), block(EVIL_DER)
-# signatures vary in length
+# Signatures vary in length, so sign again until the request needs base64 padding.
 PADDED = next(one for one in iter(lambda: der(node_subject(ONE)), b"") if len(one) % 3)
 END = b"-----END CERTIFICATE REQUEST-----\n"
 
@@ -377,7 +378,10 @@ def keyed(number: int, **changes: Any) -> Any:
 
 
 def test_c25_at_most_ten_keys_of_one_launch_are_approved() -> None:
-    """A kubelet makes a new one whenever an answer is lost; each is for its own name alone."""
+    """A kubelet creates a new key whenever an answer is lost.
+
+    Each key is approved only for the machine's own name.
+    """
     world = cluster()
     for number in range(10):
         world.requests[f"csr-{number}"] = keyed(number)
@@ -475,7 +479,7 @@ def test_a_launch_that_was_denied_stays_denied() -> None:
     assert world.approvals == {denied.launch: denied}
 
 
-# --- control planes: the record's role says of which group its token is
+# --- Control planes: the role in the join record determines the group of the token
 
 OF_WORKERS, OF_CONTROL_PLANES = TOKEN_GROUPS[Role.WORKER], TOKEN_GROUPS[Role.CONTROL_PLANE]
 KUBEADMS = "system:bootstrappers:kubeadm:default-node-token"

@@ -1,5 +1,7 @@
-"""The approver lets in a machine of no group only while a person's own word for that
-launch stands."""
+"""A machine without a group is approved only while the operator's invitation is valid.
+
+The invitation must be for that launch.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +71,7 @@ def test_the_minters_record_without_a_valid_invitation_is_not_enough(
 
 
 def test_an_invitation_does_not_replace_membership_in_a_group() -> None:
-    """A machine that a group has launched and lists no more is not let in by a word for it."""
+    """An invitation must not admit a machine that a group has launched and no longer lists."""
     request = client_request()
     world = invited(request, joins=(a_record(),), instances={ONE: a_machine()})
     world.approve()

@@ -1,5 +1,6 @@
-"""What was issued is what was approved, and who asks to serve comes with a client certificate that
-was issued to it.
+"""An issued certificate must match the approved request.
+
+A machine must send its serving request with a client certificate that was issued to it.
 """
 
 from __future__ import annotations
@@ -49,14 +50,14 @@ def issued_to(request: CertificateRequest, certificate_: str) -> CertificateRequ
 
 
 def by(certificate_: str, **changes: Any) -> CertificateRequest:
-    """A serving request of a user that came with this certificate."""
+    """Return a serving request from a user that authenticated with this certificate."""
     return serving_request(
         extra={CREDENTIAL: (f"X509SHA256={fingerprint(certificate_)}",)}, **changes
     )
 
 
 def let_in_with(certificate_: str) -> Cluster:
-    """Its first request was approved, and this is what was made of it."""
+    """Return a cluster that approved the machine's first request and issued this certificate."""
     world = cluster(client_request())
     world.approve()
     assert world.decided["csr-client"][0] == "Approved"
@@ -71,7 +72,7 @@ def the_approval(world: Cluster) -> Approval:
 
 @pytest.mark.parametrize("years", [1, 10])
 def test_c32_the_issued_certificate_is_read_back_and_its_hash_is_stored(years: int) -> None:
-    """How long it lasts is the cluster's to say (`--cluster-signing-duration`)."""
+    """The cluster decides how long a certificate lasts (`--cluster-signing-duration`)."""
     good = certificate(ONE, lasting=years * YEAR)
     world = let_in_with(good)
     assert world.approve(ONE)["did"] == "nothing"
@@ -183,7 +184,7 @@ def the_approval_of(world: Cluster, machine: str) -> Approval:
     return next(one for one in world.approvals.values() if one.instance == machine)
 
 
-# --- by which certificate a node asks to serve
+# --- The client certificate that a Node uses for its serving request
 
 
 def test_s18_a_machine_with_its_own_issued_certificate_may_request_a_serving_certificate() -> None:
@@ -249,11 +250,11 @@ def test_s18_a_request_with_an_unknown_certificate_is_never_approved(said: tuple
     assert world.word_on(request) != "Approved"
 
 
-# --- a year later
+# --- Renewals a year later
 
 
 def renewal(old: str, new: str, key: int = 5) -> CertificateRequest:
-    """A node's own, as kube-controller-manager has approved it."""
+    """Return a Node's own renewal request, already approved by kube-controller-manager."""
     asked = client_request(
         client_csr(ONE, key=a_key(key)),
         name=f"csr-renewal-{key}",
@@ -316,8 +317,7 @@ def test_a_machine_that_was_stopped_and_started_serves_with_its_earlier_certific
 
 
 def test_a_certificate_on_a_serving_request_counts_only_for_the_machine_that_asked() -> None:
-    """A certificate on a serving request counts for the machine that the API server says
-    has asked."""
+    """The certificate counts for the machine that the API server names as the requester."""
     world = cluster(
         issued_to(
             serving_request(serving_csr(TWO, dns(TWO)), name="csr-x"),

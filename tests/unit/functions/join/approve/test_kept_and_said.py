@@ -1,6 +1,4 @@
-"""What is kept of a decision and said about it, and what a decision costs: beside the word that is
-given.
-"""
+"""Tests of what the approver stores and reports about a decision, and of the calls it needs."""
 
 from __future__ import annotations
 
@@ -37,7 +35,7 @@ DAY, SECOND = timedelta(days=1), timedelta(seconds=1)
 
 
 def let_in(*requests: Any, **changes: Any) -> Cluster:
-    """The cluster after the machine got its client certificate."""
+    """Return the cluster after the machine got its client certificate."""
     approval = changes.pop("approval", an_approval())
     return cluster(*requests, **({"approvals": {approval.launch: approval}} | changes))
 
@@ -58,7 +56,7 @@ def failing(method: str) -> Any:
     return fail
 
 
-# --- when a token was good
+# --- The time in which a token was valid
 
 
 @pytest.mark.parametrize(
@@ -88,7 +86,7 @@ def test_the_later_of_two_records_of_one_token_counts() -> None:
         assert world.approve()["did"] == "approved"
 
 
-# --- with which certificate
+# --- The client certificate that a request was sent with
 
 
 @pytest.mark.parametrize(("now", "word"), [(NOW - SECOND, "Denied"), (NOW, "Pending")])
@@ -118,7 +116,7 @@ def test_without_known_times_an_unknown_certificate_is_not_accepted_as_a_renewal
 def test_the_certificate_that_is_valid_longest_determines_when_a_renewal_is_possible(
     first_launch_is_the_latest_certified: bool,
 ) -> None:
-    """By one of them a renewal is due; by the other it would be a stranger's."""
+    """By the older certificate, a renewal is due. By the newer one, the requester is a stranger."""
     old: dict[str, Any] = {"certified_at": NOW - 300 * DAY, "certified_until": NOW + 65 * DAY}
     new: dict[str, Any] = {"certified_at": NOW - DAY, "certified_until": NOW + 364 * DAY}
     first, second = (new, old) if first_launch_is_the_latest_certified else (old, new)
@@ -150,7 +148,7 @@ def test_the_version_is_read_only_if_the_api_server_names_no_known_certificate()
     assert ["version" in methods(world) for world in (told, silent, unread)] == [False, True, False]
 
 
-# --- what is kept
+# --- Data that the approver stores
 
 
 def test_an_approval_with_its_key_is_stored_for_longer_than_a_certificate_lasts() -> None:
@@ -195,7 +193,7 @@ def test_certificates_of_other_machines_and_signers_cause_no_lookups() -> None:
             assert "approvals_of" not in methods(world)
 
 
-# --- what is said
+# --- Messages that the approver reports
 
 
 def test_an_invalid_call_is_refused_with_what_it_must_be() -> None:

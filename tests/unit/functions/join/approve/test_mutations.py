@@ -1,6 +1,4 @@
-"""However the bytes of a good request are changed: it asks for no more than before, or it is not
-approved.
-"""
+"""A valid request with changed bytes is approved only if it asks for nothing more than before."""
 
 from __future__ import annotations
 
@@ -47,7 +45,7 @@ STOCK: dict[str, tuple[Read, str]] = {
 
 @st.composite
 def changed(draw: st.DrawFn, whole: bytes) -> bytes:
-    """Bytes with a few of them replaced, put in, left out, or said twice."""
+    """Draw a copy of `whole` with a few bytes replaced, inserted, removed or repeated."""
     content = bytearray(whole)
     for _ in range(draw(st.integers(1, 3))):
         at = draw(st.integers(0, len(content) - 1))
@@ -112,7 +110,7 @@ def test_changed_der_is_equivalent_or_not_approved(kind: str, data: st.DataObjec
 def test_changed_der_that_is_signed_again_is_equivalent_or_not_approved(
     kind: str, data: st.DataObject
 ) -> None:
-    """An attacker has the key, so the signature stops nobody."""
+    """An attacker has the key, so the signature check gives no protection here."""
     key = rsa_key(2048) if "rsa" in kind else a_key()
     info = x509.load_der_x509_csr(der_of(kind)).tbs_certrequest_bytes
     assert_good_or_not_approved(kind, spec(block(signed(data.draw(changed(info)), key))))

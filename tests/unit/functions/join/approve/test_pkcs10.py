@@ -1,5 +1,6 @@
-"""A request is read byte by byte: of every length there is one form, and a name is told as a person
-can read it.
+"""The parser reads a request byte by byte and accepts only one encoding of each length.
+
+It reports names in a readable form.
 """
 
 from __future__ import annotations
@@ -40,10 +41,10 @@ def with_organization(encoded: bytes) -> str:
 @pytest.mark.parametrize(
     "request_",
     [
-        # a length that needs no second byte
+        # This length uses a second byte that it does not need.
         with_organization(bytes((0x31, 0x81, len(NODES))) + NODES),
         with_organization(bytes((0x31, 0x82, 0, len(NODES))) + NODES),
-        # a tag that goes on in the next byte
+        # This tag continues in the next byte.
         with_organization(bytes((0x3F,)) + tlv(0x31, NODES)[1:]),
         with_organization(rdn(NODES)[:-1]),
         spec(block(b"\x30")),

@@ -1,6 +1,4 @@
-"""A node gets a serving certificate for the names and addresses that EC2 says are its machine's,
-and for no others.
-"""
+"""A Node gets a serving certificate only for the names and addresses of its EC2 instance."""
 
 from __future__ import annotations
 
@@ -52,7 +50,7 @@ EVIL = dns("kubernetes")
 
 
 def let_in(*requests: Any, **changes: Any) -> Cluster:
-    """The cluster after the machine got its client certificate."""
+    """Return the cluster after the machine got its client certificate."""
     approval = an_approval()
     return cluster(*requests, **({"approvals": {approval.launch: approval}} | changes))
 
@@ -344,7 +342,7 @@ def test_an_ipv6_address_matches_however_ec2_writes_it() -> None:
     assert world.word_on(request) == "Approved"
 
 
-# --- machines that were there before Regrow
+# --- Machines that joined before Regrow was installed
 
 BEFORE = "ip-10-77-1-1.ec2.internal"
 
@@ -359,7 +357,7 @@ def a_node(name: str = ONE, **changes: Any) -> Node:
 
 
 def there_before(*requests: Any, name: str = BEFORE, **changes: Any) -> Cluster:
-    """A machine with a Node and no join record, as the sweep has written it down."""
+    """Return a cluster whose machine has a Node and a record from the sweep, but no join record."""
     whole: dict[str, Any] = {
         "joins": (),
         "groups": lists(member(ONE)),

@@ -1,5 +1,6 @@
-"""Small builders of what the minter sees: a machine that was just launched and may join, unless a
-test says more.
+"""Small builders of the facts that the minter reads.
+
+By default, they describe a machine that was just launched and may join.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ def launched(**changes: Any) -> Instance:
 
 
 def join(state: JoinState = JoinState.ISSUED, **changes: Any) -> JoinRecord:
-    """The record of a mint that began when the machine was launched."""
+    """Return the join record of a mint that began when the machine was launched."""
     issued = JoinRecord(
         instance=ONE,
         launched_at=NOW,
@@ -57,7 +58,7 @@ def denied(**changes: Any) -> Approval:
 
 
 def admission(**changes: Any) -> Admission:
-    """Of ONE, after its launch, and still good for a while at LATER."""
+    """Return an admission of ONE that was written after its launch and is still valid at LATER."""
     return replace(Admission(ONE, deadline=LATER + timedelta(minutes=5), updated_at=NOW), **changes)
 
 
@@ -74,8 +75,7 @@ def seen(**changes: Any) -> ClusterFacts:
 
 
 def launch(**changes: Any) -> JoinFacts:
-    """Facts about ONE; a change may be of what AWS and the table say,
-    or of what the cluster says."""
+    """Return the facts about ONE. A change may name a fact from AWS, the table or the cluster."""
     whole = JoinFacts(
         id=ONE,
         instance=launched(),

@@ -1,9 +1,8 @@
-"""One small world in memory that the minter works on, with the real services' preconditions and
-conflicts.
+"""A small in-memory world for the minter, with the real services' preconditions and conflicts.
 
-Every call goes through `before` and `after`, by which a test lets it fail, kills the function
-there, or lets something else happen at that very point. What must never be is noticed the moment it
-is, in `violations`.
+Every call goes through `before` and `after`. A test uses them to fail the call, to kill the
+function, or to inject another event. `violations` records each forbidden event at the moment when
+it happens.
 """
 
 from __future__ import annotations
@@ -34,14 +33,14 @@ ABOUT_ONE = {"machine": ONE}
 
 @dataclass(frozen=True)
 class Call:
-    """One call to the outside: the `nth` of its method, counted from 1."""
+    """One call to an external service. `nth` counts the calls of this method from 1."""
 
     method: str
     nth: int
 
 
 def _nothing(call: Call) -> None:
-    """Let the call be."""
+    """Leave the call unchanged."""
 
 
 def _choose(seed: int = 7) -> Callable[[str], str]:
@@ -50,8 +49,9 @@ def _choose(seed: int = 7) -> Callable[[str], str]:
 
 @dataclass
 class MintWorld:
-    """The state of every service. `secrets` are the bootstrap tokens in the cluster, by id, each
-    with its uid.
+    """The state of every fake service.
+
+    `secrets` holds the cluster's bootstrap tokens by ID, each with the UID of its Secret.
     """
 
     now: datetime = NOW
@@ -62,7 +62,8 @@ class MintWorld:
     version: str = "v1.36.3"
     signing: tuple[str, ...] = ()
     approved_unseen: frozenset[str] = frozenset()
-    no_answer_about: frozenset[str] = frozenset()  # groups
+    # The Kubernetes groups for which `auto_approves_certificates` fails.
+    no_answer_about: frozenset[str] = frozenset()
     joins: dict[str, JoinRecord] = field(default_factory=dict)
     kept_until: dict[str, datetime | None] = field(default_factory=dict)
     approvals: tuple[Approval, ...] = ()
@@ -70,7 +71,8 @@ class MintWorld:
     invitation: Invitation | Absent = field(default_factory=Absent)
     secrets: dict[str, tuple[str, BootstrapToken]] = field(default_factory=dict)
     bundles: dict[InstanceId, JoinBundle] = field(default_factory=dict)
-    deleted_at: datetime | None = None  # when the last bundle was
+    # The time at which a bundle was last deleted.
+    deleted_at: datetime | None = None
     calls: Counter[str] = field(default_factory=Counter)
     violations: list[str] = field(default_factory=list)
     before: Callable[[Call], None] = _nothing
@@ -85,7 +87,7 @@ class MintWorld:
 
     @property
     def record(self) -> JoinRecord | None:
-        """That of the machine's latest launch."""
+        """Return the join record of the machine's latest launch, or None."""
         own = [launch for launch, record in self.joins.items() if record.instance == ONE]
         return self.joins[max(own)] if own else None
 
@@ -96,9 +98,7 @@ class MintWorld:
         return str(self.mint()["did"])
 
     def settle(self, *, within: timedelta = timedelta(minutes=2)) -> str:
-        """Call as passes do, every 2 s while the answer is held; return the word of the first other
-        answer.
-        """
+        """Call the minter every 2 s, as passes do. Return the first result other than "held"."""
         end = self.now + within
         while (did := self.did()) == "held":
             assert self.now < end, self.mint()["reason"]
@@ -106,7 +106,7 @@ class MintWorld:
         return did
 
     def end_launch(self) -> None:
-        """The instance is terminated, and its group has let it go."""
+        """Terminate the instance and remove it from its group."""
         assert isinstance(self.instance, Instance)
         self.instance = replace(self.instance, state=InstanceState.TERMINATED, address=None)
         self.groups = (group(member(TWO)),)

@@ -1,4 +1,4 @@
-"""What holds of every decision, whatever a call comes to see."""
+"""Properties that hold for every token decision, whatever the facts are."""
 
 from __future__ import annotations
 
@@ -119,7 +119,7 @@ OF_CLUSTER = tuple(field.name for field in fields(ClusterFacts))
 
 
 def without(facts: JoinFacts, names: set[str]) -> JoinFacts:
-    """The same, with some of it unknown."""
+    """Return the same facts with the named fields set to unknown."""
     assert facts.cluster_facts
     own: dict[str, Any] = {name: UNKNOWN for name in OWN if name in names}
     of_cluster: dict[str, Any] = {name: UNKNOWN for name in OF_CLUSTER if name in names}
@@ -150,7 +150,8 @@ def test_a_token_is_created_only_for_a_launch_with_all_facts_proven(
         assert OTHERS[0] not in cluster.all_joins
     else:
         assert seen.role is Role.WORKER
-        # of a control plane the time in which others join does not count
+        # This applies only to workers. For a control plane, the time in which other control planes
+        # join does not count.
         assert now < instance.launched_at + DEADLINE
     assert facts.approvals == () or instance.launched_at != NOW
     assert (cluster.node, cluster.version) == (Absent(), "v1.36.3")

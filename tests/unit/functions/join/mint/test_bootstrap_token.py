@@ -1,4 +1,4 @@
-"""A token is drawn as Kubernetes wants it, and its secret is nowhere but in the bundle."""
+"""A generated token has the format that Kubernetes requires. Only the bundle reveals its secret."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""A machine that no group has gets a token by a person's word for that very launch, once, and by no
-tag.
+"""A machine without a group gets a token once, if the operator has invited that launch.
+
+A tag cannot replace the invitation.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ UNTIL = NOW + timedelta(hours=2)
 
 
 def invited(**changes: Any) -> MintWorld:
-    """Launched by a person an hour ago, and invited now."""
+    """Return a world with a machine that the operator launched an hour ago and has just invited."""
     launched_at = NOW - timedelta(hours=1)
     own: dict[str, Any] = {
         "instance": launched(tags=TAGS, launched_at=launched_at),

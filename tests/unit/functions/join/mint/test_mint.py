@@ -1,6 +1,4 @@
-"""One call of the mint function: what is there afterwards, what it answers, and what nobody ever
-gets to read.
-"""
+"""Tests of one call of the mint function: its effects, its answer, and the secrets it hides."""
 
 from __future__ import annotations
 
@@ -48,7 +46,7 @@ def assert_nothing_is_left(world: MintWorld) -> None:
 
 
 def assert_one_token_and_its_bundle(world: MintWorld) -> None:
-    """All three say the same: the record, the Secret and the bundle."""
+    """Assert that the join record, the Secret and the bundle all have the same token."""
     ((uid, token),) = world.secrets.values()
     record = world.record
     assert record is not None
@@ -470,7 +468,7 @@ def test_a_denial_in_an_earlier_launch_does_not_count_in_this_one() -> None:
     assert world.did() == "minted"
 
 
-# --- control planes
+# --- Control planes
 
 MASTERS = (group(member(ONE, "Pending:Wait"), role=Role.CONTROL_PLANE),)
 

@@ -1,4 +1,7 @@
-"""A machine has credentials from the proof of its launch to its end, and every answer says why."""
+"""A machine has credentials from the time its launch is proven until the launch ends.
+
+Every decision gives its reason.
+"""
 
 from __future__ import annotations
 
@@ -226,8 +229,9 @@ LISTINGS_WITHOUT_IT: dict[str, tuple[dict[str, Any], str]] = {
 def test_a_machine_that_is_only_missing_in_the_listing_keeps_its_token(
     case: str, state: JoinState
 ) -> None:
-    """The next listing may have it again, and an ended record is final: the machine could never
-    join.
+    """The machine may reappear in the next listing.
+
+    An ended join record is final, so the machine could then never join.
     """
     changes, reason = LISTINGS_WITHOUT_IT[case]
     assert decided(joins=(join(state),), **changes) == RetryLater(reason)
@@ -514,8 +518,8 @@ def test_the_cluster_is_asked_only_about_a_launch_that_aws_and_the_table_confirm
     assert (first.instance, first.group, first.record) == (launched(), WORKERS, None)
 
 
-# --- control planes: by the group's word as workers are, and one at a time, when the remediator has
-# admitted it
+# --- Control planes: like workers, they must be listed by their group. They join one at a time,
+# after the remediator has admitted them.
 
 OTHERS: dict[str, tuple[Any, str | None]] = {
     "no other machine": ((), None),
@@ -629,7 +633,7 @@ def test_e10_the_role_of_a_control_planes_group_counts_and_not_the_tag_of_the_ma
 
 @pytest.mark.parametrize("admitted", ADMISSIONS)
 def test_a_control_planes_token_is_not_revoked_during_its_join(admitted: str) -> None:
-    """It may be a voter already: without its certificate it would be one without a Node."""
+    """The machine may already be an etcd voter. Without its certificate, it would have no Node."""
     own = (join(role=Role.CONTROL_PLANE),)
     assert isinstance(
         decided(groups=MASTERS, joins=own, admission=ADMISSIONS[admitted][0], all_joins=own),
@@ -662,8 +666,9 @@ def test_a_problem_that_the_operator_must_solve_is_refused_for_a_control_plane_t
 
 
 def test_a_worker_may_join_until_the_deadline_at_which_passes_give_it_up() -> None:
-    """An hour after its launch it was let in, and nothing could be done about it since: see
-    `Admission`.
+    """The machine was admitted an hour after its launch, and no pass could work on it since.
+
+    See `Admission` for how the deadline is extended.
     """
     admitted_at = NOW + timedelta(hours=1)
     admitted = admission(deadline=admitted_at + DEADLINE, updated_at=admitted_at)
