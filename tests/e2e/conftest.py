@@ -1,10 +1,10 @@
-"""One local cluster for each process of the run, with Regrow deployed, on which every test finds
-all whole.
+"""Give each test process one local cluster with Regrow deployed, healthy before every test.
 
-The process enters the world's network, which it cannot leave, so these tests are run by themselves:
-`make e2e` has two such processes, among which the tests are dealt out. To work on one of them
-without waiting for a cluster each time: `REGROW_E2E_WORLD=NAME` uses a world that is up, and leaves
-it.
+The process enters the network of the world and cannot leave it, so these tests run separately.
+`make e2e` distributes them over two such processes.
+
+To work on one test without waiting for a new cluster each time, set `REGROW_E2E_WORLD=NAME`. The
+tests then use a world that is already up, and leave it running.
 """
 
 from __future__ import annotations
@@ -31,14 +31,16 @@ def scene(request: pytest.FixtureRequest) -> Iterator[Scene]:
 
 @pytest.fixture(autouse=True)
 def _whole(request: pytest.FixtureRequest) -> None:
-    """What one test has broken must not be the next one's trouble; what cannot become whole again
-    ends the run.
+    """Wait until the cluster has recovered, so that damage from one test cannot fail the next.
+
+    End the run if the cluster does not recover.
     """
     if "scene" in request.fixturenames:
         scene: Scene = request.getfixturevalue("scene")
         try:
             scene.await_whole()
-            scene.dead_letters()  # a busy host may have let a pass fail too often
+            # Discard the dead letters, because a pass may have failed too often on a busy host.
+            scene.dead_letters()
         except WorldError as error:
             request.session.shouldfail = f"the cluster is not complete before {request.node.name}"
             pytest.fail(str(error), pytrace=False)

@@ -1,6 +1,4 @@
-"""A machine that was launched and does not join by itself, and what can be done by whoever holds
-what it holds.
-"""
+"""Launch a machine that does not join by itself, and act with the credentials of that machine."""
 
 from __future__ import annotations
 
@@ -30,8 +28,9 @@ from tests.e2e.scene import Scene
 
 @dataclass(frozen=True)
 class Outcome:
-    """What became of a certificate request. `refused` is the API server's status for one that it
-    did not take.
+    """The result of a certificate request.
+
+    `refused` is the HTTP status if the API server rejected the request.
     """
 
     word: str
@@ -48,7 +47,7 @@ class Joiner:
     id: str
 
     def ask(self, function: str) -> dict[str, Any]:
-        """Have mint or approve look at this machine."""
+        """Invoke the function `mint` or `approve` for this machine, and return its answer."""
         answer = self.scene.invoke(function, {"machine": self.id})
         assert "FunctionError" not in answer, answer["said"]
         said: dict[str, Any] = json.loads(answer["said"])
@@ -60,7 +59,7 @@ class Joiner:
         return instance
 
     def record(self, partition: str = "join") -> dict[str, Any] | None:
-        """The join record or, in another partition, the approval of its latest launch."""
+        """Return the join record of the latest launch, or its record in another partition."""
         items = [
             item for item in self.scene.cluster.query(partition) if item["instance"]["S"] == self.id
         ]
@@ -76,7 +75,7 @@ class Joiner:
         return str(record["token_id"]["S"])
 
     def denied(self) -> str | None:
-        """The proof that the approver has against it."""
+        """Return the approver's proof against this machine, or None."""
         approval = self.record("approval")
         return approval.get("denied", {}).get("S") if approval else None
 
@@ -93,7 +92,7 @@ class Joiner:
 
     @contextmanager
     def recorded_otherwise(self, **changes: str | None) -> Iterator[None]:
-        """Its record with other words in it; without a change there is no record."""
+        """Change fields of the join record temporarily. Without changes, remove the record."""
         record = self.record()
         assert record
         if changes:
@@ -109,19 +108,17 @@ class Joiner:
             self.write(record)
 
     def rest_is_over(self) -> None:
-        """Whoever was at work on it is not any more: the time that a later call has to wait for
-        that is past.
-        """
+        """Expire the claim of an earlier `mint` call, so that the next call need not wait."""
         record = self.record()
         if record and record["state"]["S"] == "minting":
             self.write(record | {"busy_until": {"S": datetime.now(UTC).isoformat()}})
 
     def run(self, *argv: str) -> str:
-        """Run something as root in the machine; what it says."""
+        """Run a command as root on the machine, and return its output."""
         return run_in(self.scene.cluster, self.id, *argv)
 
     def aws(self, service: str) -> Any:
-        """A client with the credentials that the metadata service gives this machine."""
+        """Return a client with the credentials that the metadata service gives this machine."""
         return aws_as(self.scene.cluster, self.id, service)
 
     @property
@@ -129,7 +126,7 @@ class Joiner:
         return bundle_name(self.scene.cluster, self.id)
 
     def bundle(self) -> dict[str, str]:
-        """What it was handed, read with its own credentials."""
+        """Return the bundle of this machine, read with the machine's own credentials."""
         return bundle_of(self.scene.cluster, self.id)
 
     def has_bundle(self) -> bool:
@@ -144,12 +141,12 @@ class Joiner:
 
 
 def secret_of(token_id: str) -> str:
-    """The name of the token's Secret."""
+    """Return the name of the token's Secret."""
     return f"bootstrap-token-{token_id}"
 
 
 def is_let_in(api: client.ApiClient) -> bool:
-    """Whether the API server knows this token at all."""
+    """Return whether the API server authenticates the token of this client."""
     try:
         client.CertificatesV1Api(api).list_certificate_signing_request()
     except client.ApiException as refusal:
@@ -159,7 +156,7 @@ def is_let_in(api: client.ApiClient) -> bool:
 
 
 def as_function(scene: Scene, name: str, service: str) -> Any:
-    """A client with the role of a deployed function."""
+    """Return a client with the IAM role of a deployed function."""
     sts = scene.client("sts")
     role = f"arn:aws:iam::{sts.get_caller_identity()['Account']}:role/{scene.function(name)}"
     given = sts.assume_role(RoleArn=role, RoleSessionName="e2e")["Credentials"]
@@ -169,7 +166,7 @@ def as_function(scene: Scene, name: str, service: str) -> Any:
 
 
 def answer_of(aws: Any, operation: str, **arguments: Any) -> str:
-    """`ok`, or the code of the error."""
+    """Call an AWS operation, and return `ok` or the error code."""
     try:
         getattr(aws, operation)(**arguments)
     except ClientError as error:
@@ -179,9 +176,10 @@ def answer_of(aws: Any, operation: str, **arguments: Any) -> str:
 
 @contextmanager
 def launched(scene: Scene, *, let_alone: bool = True) -> Iterator[Joiner]:
-    """One worker more than before, that runs; let alone: nobody but the test asks for its joining.
+    """Launch one additional worker, and yield it when it runs.
 
-    At the end the group is as large as before, and the machine gone, joined or not.
+    With `let_alone`, only the test calls `mint` and `approve` for the worker. At the end the group
+    has its previous size, and the machine is gone whether it joined or not.
     """
     autoscaling, group = (
         scene.client("autoscaling"),
@@ -194,10 +192,11 @@ def launched(scene: Scene, *, let_alone: bool = True) -> Iterator[Joiner]:
             wait_for("a machine that runs", lambda: bool(_running(scene, before)), every_s=0.05)
             yield Joiner(scene, _running(scene, before)[0])
     finally:
-        # Nothing takes the place of what is taken away meanwhile.
+        # Suspend launches, so that Auto Scaling does not replace the instances terminated below.
         autoscaling.suspend_processes(**group, ScalingProcesses=["Launch"])
         for machine in scene.cluster.members()[0].keys() - before:
-            with suppress(ClientError):  # it is leaving already
+            # The call fails if the instance is already terminating.
+            with suppress(ClientError):
                 autoscaling.terminate_instance_in_auto_scaling_group(
                     InstanceId=machine, ShouldDecrementDesiredCapacity=False
                 )
@@ -211,7 +210,10 @@ def launched(scene: Scene, *, let_alone: bool = True) -> Iterator[Joiner]:
 
 @contextmanager
 def patient(scene: Scene) -> Iterator[None]:
-    """Nobody keeps the launch hook from running out but the test, which takes its time."""
+    """Pause the worker group and extend its launch hook, so that the test can take its time.
+
+    The hook needs a long timeout, because Regrow sends no lifecycle heartbeats meanwhile.
+    """
     autoscaling, group = scene.client("autoscaling"), scene.cluster.worker_group
     hooks = autoscaling.describe_lifecycle_hooks(AutoScalingGroupName=group)["LifecycleHooks"]
     (hook,) = [one for one in hooks if one["LifecycleTransition"].endswith("LAUNCHING")]
@@ -226,7 +228,7 @@ def patient(scene: Scene) -> Iterator[None]:
 
 @contextmanager
 def paused(scene: Scene) -> Iterator[None]:
-    """A person may end the pause of the workers' group before that."""
+    """Pause the worker group during the block. The test may end the pause earlier."""
     group = scene.cluster.worker_group
     scene.ask({"do": "pause", "of": group, "minutes": 30, "reason": "a test is at work"})
     try:
@@ -237,7 +239,7 @@ def paused(scene: Scene) -> Iterator[None]:
 
 @contextmanager
 def without_sweeps(scene: Scene) -> Iterator[None]:
-    """The minute's sweep would decide requests beside the test."""
+    """Disable the scheduled sweep, because it would decide certificate requests during the test."""
     events = scene.client("events")
     rules = [
         rule["Name"] for rule in events.list_rules()["Rules"] if rule.get("ScheduleExpression")
@@ -264,7 +266,7 @@ def _running(scene: Scene, before: Container[str]) -> list[str]:
 
 
 def word_on(scene: Scene, name: str) -> tuple[str, str]:
-    """Approved, Denied or Pending, and why."""
+    """Return the state of a certificate request (Approved, Denied or Pending) and the reason."""
     status = _requests(scene).read_certificate_signing_request(name).status
     for condition in status.conditions or []:
         return str(condition.type), str(condition.message)
@@ -272,7 +274,7 @@ def word_on(scene: Scene, name: str) -> tuple[str, str]:
 
 
 def await_certificate(scene: Scene, name: str) -> bytes:
-    """PEM of what the cluster's signer made of an approved request."""
+    """Wait until the cluster's signer has signed an approved request, and return the PEM."""
 
     def certificate() -> str:
         return _requests(scene).read_certificate_signing_request(name).status.certificate or ""
@@ -282,7 +284,7 @@ def await_certificate(scene: Scene, name: str) -> bytes:
 
 
 def take_back(scene: Scene, *names: str) -> None:
-    """Take a request away; one that nobody has decided would wait for a day."""
+    """Delete certificate requests, because an undecided request would stay for a day."""
     for name in names:
         with suppress(client.ApiException):
             _requests(scene).delete_certificate_signing_request(name)

@@ -1,4 +1,4 @@
-"""What a deployed function has written to its log, line by line as it comes."""
+"""Read the log of a deployed function line by line, while the function writes it."""
 
 from __future__ import annotations
 
@@ -10,8 +10,9 @@ from functions.domain.requests import ALL_CONTROL_PLANES
 
 
 class Journal:
-    """The structured lines that a function writes after this was made; Lambda's own and metrics are
-    left out.
+    """The structured log lines that a function writes after this object was created.
+
+    Lambda's own lines and the metrics are left out.
     """
 
     def __init__(self, path: Path) -> None:
@@ -22,13 +23,14 @@ class Journal:
         self._begun = 0
 
     def lines(self, **having: Any) -> list[dict[str, Any]]:
-        """All lines so far in which every one of these fields is as given."""
+        """Return all lines so far whose fields have the given values."""
         self._read()
         return [line for line in self._lines if having.items() <= line.items()]
 
     def passes(self) -> list[dict[str, Any]]:
-        """The passes so far, but for those that come by the clock: the sweep's, and those over the
-        control plane.
+        """Return the passes so far, except the scheduled ones.
+
+        Scheduled passes are those that the sweep requests and those for the control planes.
         """
         passes = self.lines(message="pass")
         return [
@@ -38,12 +40,12 @@ class Journal:
         ]
 
     def begun(self) -> int:
-        """How many runs have begun so far."""
+        """Return how many invocations have started so far."""
         self._read()
         return self._begun
 
     def broken(self) -> int:
-        """How many runs so far ended because their runtime did."""
+        """Return how many invocations so far have ended because their runtime exited."""
         self._read()
         return self._broken
 

@@ -1,4 +1,4 @@
-"""Who kills the deployed function of the passes in the middle of its work."""
+"""Kill the deployed `remediate` function in the middle of a pass."""
 
 from __future__ import annotations
 
@@ -11,7 +11,9 @@ from lab.cloud.functions.faults import kill_function
 from tests.e2e.scene import Scene
 
 BACK_AFTER_S = 40.0
-"""When the queue hands out the message of a killed pass again; no other of its group comes before.
+"""SQS delivers the message of a killed pass again after this time.
+
+Until then, it delivers no other message of the same message group.
 """
 
 _LOOK_EVERY_S = 0.005
@@ -19,11 +21,10 @@ _LOOK_EVERY_S = 0.005
 
 @contextmanager
 def killing(scene: Scene, after: tuple[str, ...]) -> Iterator[Killer]:
-    """Passes are killed after these steps. Their messages come back when the queue's own time is
-    over.
+    """Kill passes after these steps. Their messages return after the normal visibility timeout.
 
-    A shorter one would hand out those of slow passes as well, while they run: on a busy host ever
-    more of them.
+    With a shorter timeout, SQS would also redeliver the messages of slow passes that still run. On
+    a busy host, such duplicates would pile up.
     """
     killer = Killer(scene, after)
     killer.start()
@@ -34,8 +35,9 @@ def killing(scene: Scene, after: tuple[str, ...]) -> Iterator[Killer]:
 
 
 class Killer(threading.Thread):
-    """Kills the environment of the passes as soon as one of the steps appears in its log, once for
-    each step.
+    """Kills the execution environment of `remediate` when its log shows one of the given steps.
+
+    Each step causes only one kill.
     """
 
     def __init__(self, scene: Scene, after: tuple[str, ...]) -> None:

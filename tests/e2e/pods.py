@@ -1,5 +1,6 @@
-"""Pods that only the API server knows: their Node is no machine's, so nothing but the API server
-ends them.
+"""Create pods that exist only in the API server.
+
+Their Node has no instance and no kubelet, so only the API server ends them.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ NAMESPACE = "e2e-evictions"
 
 @contextmanager
 def node_of_no_machine(core: Any) -> Iterator[Any]:
-    """Have the Node, and a namespace for the pods."""
+    """Create a Node without an instance, and a namespace for the pods."""
     core.create_node({"metadata": {"name": NAME}})
     with namespace_of_pods(core):
         try:
@@ -42,7 +43,7 @@ def namespace_of_pods(core: Any) -> Iterator[None]:
 
 
 def edge_of(scene: Scene) -> KubernetesClient:
-    """With the credentials that the control plane published for passes."""
+    """Return a Kubernetes client with the credentials published for `remediate`."""
     parameter = f"/regrow/{scene.cluster.name}/kubeconfig/remediate"
     return KubernetesClient(lambda: read_credentials(scene.client("ssm"), parameter))
 
@@ -60,7 +61,7 @@ def with_namespace(core: Any, name: str) -> None:
 
 
 def run(core: Any, name: str, *, phase: str = "Running", **how: Any) -> None:
-    """Have a pod that is Ready and in that phase, as far as the API server knows."""
+    """Create a pod, and set its status to Ready and to the given phase."""
     core.create_namespaced_pod(NAMESPACE, pod_json(name, **how))
     ready = {"phase": phase, "conditions": [{"type": "Ready", "status": "True"}]}
     core.patch_namespaced_pod_status(name, NAMESPACE, {"status": ready})
@@ -88,15 +89,17 @@ def pod_json(
             "terminationGracePeriodSeconds": grace_period_s,
             "containers": [{"name": "one", "image": "registry.k8s.io/pause:3.10.2"}],
             "automountServiceAccountToken": False,
-            "tolerations": [{"operator": "Exists"}],  # nobody but the test ends it
+            # Tolerate every taint, so that only the test ends the pod.
+            "tolerations": [{"operator": "Exists"}],
             **spec,
         },
     }
 
 
 def budget(core: Any, name: str, app: str, *, min_available: int) -> None:
-    """Have a disruption budget for which the controller has counted all these pods: it may hear
-    late that they run.
+    """Create a PodDisruptionBudget, and wait until its controller has counted all pods of `app`.
+
+    The controller may notice late that the pods are running.
     """
     policy = client.PolicyV1Api(core.api_client)
     spec = {"minAvailable": min_available, "selector": {"matchLabels": {"app": app}}}

@@ -1,4 +1,4 @@
-"""The shared cluster with an admin's eyes on it, and what a test may do to it from outside."""
+"""Inspect the shared cluster as an administrator, and act on it from a test."""
 
 from __future__ import annotations
 
@@ -24,20 +24,24 @@ from lab.paths import CHECKOUT, WorldError
 from tests.e2e.journal import Journal
 
 PASSES_END_WITHIN_S = 90.0
-"""A pass that was killed or held is taken up again after 40 s, and looks on for as long."""
+"""A pass that was killed or held is retried after 40 s, and keeps checking for another 40 s."""
 
 NOBODY = "i-00000000000000000"
 """No machine has this id."""
 
 NOTED = ("NoteDoubt", "ForgetDoubt")
-"""Steps that write down what is thought of a machine, and do nothing to it. When they come the
-host's load decides.
+"""These steps only record whether a machine seems unhealthy, and do not change the machine.
+
+Whether and when they occur depends on the load of the host.
 """
 
 
 @dataclass(frozen=True)
 class Scene:
-    """`core` and `storage` are the Kubernetes client's, with the admin's kubeconfig."""
+    """The cluster under test.
+
+    `core` and `storage` are Kubernetes API clients that use the administrator's kubeconfig.
+    """
 
     cluster: Cluster
     core: Any
@@ -51,7 +55,7 @@ class Scene:
         return self.cluster.function(name)
 
     def workers(self) -> list[str]:
-        """The machines in service of the workers' group."""
+        """Return the instances of the worker group that are in service."""
         members, _ = self.cluster.members()
         return sorted(machine for machine, state in members.items() if state == "InService")
 
@@ -63,15 +67,15 @@ class Scene:
         return str(answer["AutoScalingGroups"][0]["Instances"][0]["InstanceId"])
 
     def kill(self, machine: str) -> None:
-        """Behind its group's back, with no shutdown."""
+        """Terminate the instance through EC2, bypassing Auto Scaling and the OS shutdown."""
         self.client("ec2").terminate_instances(InstanceIds=[machine], SkipOsShutdown=True)
 
     def place_in_group(self, machine: str) -> str | None:
-        """Its lifecycle state, None when the workers' group has forgotten it."""
+        """Return the lifecycle state, or None if the worker group no longer lists the instance."""
         return self.cluster.members()[0].get(machine)
 
     def state_of(self, machine: str) -> str:
-        """What EC2 says."""
+        """Return the EC2 state of the instance."""
         answer = self.client("ec2").describe_instances(InstanceIds=[machine])
         return str(answer["Reservations"][0]["Instances"][0]["State"]["Name"])
 
@@ -84,42 +88,38 @@ class Scene:
         return pods
 
     def case(self, machine: str) -> dict[str, str] | None:
-        """The open case about a machine, None when there is none."""
+        """Return the open case for a machine, or None."""
         for item in self.cluster.query("case"):
             if item["sk"]["S"] == machine:
                 return {key: next(iter(value.values())) for key, value in item.items()}
         return None
 
     def ask(self, request: dict[str, Any]) -> dict[str, Any]:
-        """Ask the deployed drill function; WorldError when it refuses."""
+        """Invoke the deployed drill function. Raise WorldError if it refuses the request."""
         return invoke_drill(self.cluster, request)
 
     def history(self, machine: str) -> list[dict[str, Any]]:
-        """What passes did about a machine, as Regrow reports it."""
+        """Return Regrow's report of what its passes did about a machine."""
         entries: list[dict[str, Any]] = self.ask({"do": "report", "machine": machine})["history"]
         return entries
 
     def steps(self, machine: str) -> list[str]:
-        """The steps that were taken about a machine since its launch, oldest first, but for what is
-        only noted.
-        """
+        """Return the steps taken for a machine since its launch, oldest first, except `NOTED`."""
         taken = [step["step"] for entry in self.history(machine) for step in entry.get("steps", ())]
         return [step for step in taken if step not in NOTED]
 
     def invoke(self, function: str, payload: object) -> dict[str, Any]:
-        """Invoke a deployed function and wait; its whole answer,
-        with the text of it under `said`."""
+        """Invoke a deployed function, and return its response with the payload text in `said`."""
         answer = self.client("lambda").invoke(
             FunctionName=self.function(function), Payload=json.dumps(payload).encode()
         )
         return {**answer, "said": answer["Payload"].read().decode()}
 
     def warm(self, function: str, environments: int) -> None:
-        """Call a minter or approver so often at once that each call has an environment, so that
-        later ones can meet.
+        """Start execution environments of `mint` or `approve`, so that later calls can overlap.
 
-        On AWS each starts on processors of its own; here they share the host's, and may run out of
-        their time.
+        Each parallel call starts one environment. On AWS, each environment has its own CPUs. Here
+        they share the CPUs of the host, so a cold start may time out.
         """
 
         def are_started() -> bool:
@@ -133,14 +133,15 @@ class Scene:
         wait_for(f"{environments} environments of {function}", are_started)
 
     def sweep(self) -> None:
-        """Have the minute's sweep now. Finds that a sweep of this minute had before are dropped as
-        doubles.
+        """Run the sweep now.
+
+        SQS drops a finding as a duplicate if another sweep reported it in the same minute.
         """
         answer = self.invoke("sweep", sample("sweep"))
         assert "FunctionError" not in answer, answer["said"]
 
     def journal(self, function: str) -> Journal:
-        """What a deployed function writes from now on."""
+        """Return a reader for the log lines that a deployed function writes from now on."""
         return Journal(
             self.cluster.world.place.log / "functions" / f"{self.function(function)}.log"
         )
@@ -159,15 +160,13 @@ class Scene:
         self.client("sqs").send_message(QueueUrl=self.queue_url("inbox"), MessageBody=body)
 
     def look_at(self, machine: str) -> None:
-        """Order a pass over a machine, as an event would."""
+        """Send a reconcile request for a machine, as an event would."""
         request = ReconcileRequest(InstanceId(machine), "a test asks for it")
         self.send_pass(request.to_json(), group=request.message_group)
 
     @contextmanager
     def pass_visibility(self, seconds: int) -> Iterator[None]:
-        """Let messages that were not worked off come back this soon, instead of the template's
-        forty seconds.
-        """
+        """Replace the pass queue's visibility timeout, 40 s in the template, during the block."""
         sqs, queue = self.client("sqs"), self.queue_url("pass.fifo")
         before = sqs.get_queue_attributes(QueueUrl=queue, AttributeNames=["VisibilityTimeout"])[
             "Attributes"
@@ -179,8 +178,7 @@ class Scene:
             sqs.set_queue_attributes(QueueUrl=queue, Attributes=before)
 
     def dead_letters(self) -> list[tuple[str, str]]:
-        """Message group and body of each pass that was given up, oldest first.
-        They are taken out."""
+        """Empty the dead-letter queue. Return each message's group and body, oldest first."""
         sqs, queue = self.client("sqs"), self.queue_url("pass-dead.fifo")
         found: list[tuple[str, str]] = []
         asked = {"QueueUrl": queue, "MaxNumberOfMessages": 10, "AttributeNames": ["MessageGroupId"]}
@@ -194,7 +192,10 @@ class Scene:
         return str(self.client("sqs").get_queue_url(QueueName=self.function(name))["QueueUrl"])
 
     def is_whole(self) -> bool:
-        """An API server that was away may be so for a moment more: then it is not."""
+        """Return whether the cluster is complete and healthy, with no work in progress.
+
+        Return False if the API server does not answer, as can happen shortly after an outage.
+        """
         members, desired = self.cluster.members()
         machines = {self.control_plane(), *members}
         try:
@@ -208,14 +209,19 @@ class Scene:
             and all(_ready(node) for node in nodes.values())
             and not self.cluster.query("case")
             and not [
-                place for place in self.cluster.query("flight") if "until_s" not in place
-            ]  # those end by themselves
+                place
+                for place in self.cluster.query("flight")
+                # A slot with `until_s` expires by itself.
+                if "until_s" not in place
+            ]
             and all(join.state == "ended" for join in see_joins(self.cluster))
         )
 
     def _serves(self) -> bool:
-        """Whether all of the workload's pods run where they are to stay: those that are on their
-        way would be seen as changes by who compares."""
+        """Return whether all pods of the workload are Ready and none is terminating.
+
+        A pod that is still moving would look like a change to a test that compares two states.
+        """
         pods = self.core.list_namespaced_pod("default", label_selector=f"app={WORKLOAD_APP}").items
         left = [pod for pod in pods if pod.status.phase not in ("Succeeded", "Failed")]
         return len(left) == REPLICAS and all(
@@ -227,9 +233,7 @@ class Scene:
         self._let_passes_end()
 
     def await_healed(self, victim: str, *, delayed_by_s: float = 0.0) -> None:
-        """Wait until nothing is left of the victim, its case is closed, and the cluster is whole
-        without it.
-        """
+        """Wait until the victim is gone, its case is closed and the cluster has recovered."""
         gone = lambda: victim not in self.cluster.members()[0] and self.is_whole()  # noqa: E731
         wait_for(
             f"a cluster that is whole without {victim}",
@@ -240,20 +244,26 @@ class Scene:
         assert "CloseCase" in self.steps(victim)
 
     def _let_passes_end(self) -> None:
-        """The last pass writes its history after it has closed the case, and what has healed is
-        looked at once more.
+        """Wait until the queues are empty, because passes go on after a case is closed.
 
-        A look that is due much later, as where advice of AWS holds for an hour, is not waited for.
+        The last pass writes its history after it has closed the case. Regrow also checks a healed
+        machine once more.
+
+        Do not wait for a reconcile request that is due much later. For example, a rebalance
+        recommendation stays valid for an hour.
         """
         with suppress(WorldError):
             wait_for("nothing in the queues", self._is_at_rest, within_s=PASSES_END_WITHIN_S)
 
     def _is_at_rest(self) -> bool:
-        """A look goes from the one queue to the other and back."""
+        """Return whether both queues are empty.
+
+        Check the inbox twice, because a reconcile request moves back and forth between the queues.
+        """
         return not any(self._messages(queue) for queue in ("inbox", "pass.fifo", "inbox"))
 
     def _messages(self, queue: str) -> int:
-        """Those that wait, are worked off, or are due later."""
+        """Count the messages in a queue that are waiting, in flight or delayed."""
         asked = {"QueueUrl": self.queue_url(queue), "AttributeNames": ["All"]}
         counts = self.client("sqs").get_queue_attributes(**asked)["Attributes"]
         return sum(
@@ -264,7 +274,7 @@ class Scene:
 
 
 def scene_of(cluster: Cluster) -> Scene:
-    """With pods on the machines: every case has some to move."""
+    """Deploy the workload, so that every case has pods to move, and return the scene."""
     api = config.new_client_from_config(str(cluster.kubeconfig))
     cluster.kubectl("apply", "-f", str(WORKLOAD))
     alerts = Subscriber(cluster.session, cluster.topic_arn(), region=cluster.session.region_name)
@@ -272,12 +282,12 @@ def scene_of(cluster: Cluster) -> Scene:
 
 
 def sample(name: str) -> Any:
-    """One of the payloads that are kept for tests and for people who invoke a function by hand."""
+    """Return a sample payload from `events/`. These serve tests and manual invocations."""
     return json.loads((CHECKOUT / "events" / f"{name}.json").read_text())
 
 
 def settings_of(cluster: Cluster) -> dict[str, str]:
-    """The environment that the deployed passes have."""
+    """Return the environment variables of the deployed `remediate` function."""
     function = cluster.client("lambda").get_function_configuration(
         FunctionName=f"regrow-{cluster.name}-remediate"
     )
@@ -290,5 +300,5 @@ def _ready(node: Any) -> bool:
 
 
 def is_ready(seen: Any) -> bool:
-    """Whether a Node or a pod says so."""
+    """Return whether a Node or a pod has the condition Ready."""
     return any(one.type == "Ready" and one.status == "True" for one in seen.status.conditions or [])

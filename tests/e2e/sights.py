@@ -1,5 +1,6 @@
-"""What can be seen of Regrow's hands: on one machine, and on the whole cluster. Equal sights:
-nothing was touched.
+"""Capture everything that Regrow could change, on one machine or in the whole cluster.
+
+If two captures are equal, Regrow has touched nothing in between.
 """
 
 from __future__ import annotations
@@ -15,8 +16,9 @@ CORDONED = "regrow.dev/cordoned-at"
 
 @dataclass(frozen=True)
 class SeenMachine:
-    """A Node with its pods, as far as Regrow could change it. `pods` are the uids of those that
-    nobody deletes.
+    """The properties of a Node and its pods that Regrow could change.
+
+    `pods` holds the UIDs of the pods that are not terminating.
     """
 
     uid: str
@@ -31,7 +33,7 @@ class SeenCluster:
     machines: dict[str, SeenMachine]
     members: dict[str, str]
     remembered: frozenset[tuple[str, str]]
-    """The keys of Regrow's table that say what is going on."""
+    """The keys of the items in Regrow's table that describe work in progress."""
 
 
 def see_machine(scene: Scene, machine: str) -> SeenMachine:

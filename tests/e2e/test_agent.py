@@ -1,6 +1,4 @@
-"""A machine's own agent mends a kubelet before anybody else has to, and knows all that it is to
-measure.
-"""
+"""The agent on a machine repairs its kubelet before Regrow has to, and measures every part."""
 
 from __future__ import annotations
 
@@ -48,7 +46,7 @@ def test_the_agent_measures_every_part_of_a_control_plane(scene: Scene) -> None:
     seen = {}
 
     def all_of_it() -> bool:
-        """One look may meet a part that is busy."""
+        """Return whether all parts answer and are measured. One attempt may find a part busy."""
         seen.update(json.loads(run_in(scene.cluster, scene.control_plane(), *command)))
         known = {name for name, figure in seen["figures"].items() if figure["verdict"] != "unknown"}
         return set(seen["parts"].values()) == {"answers"} and known == {
@@ -70,7 +68,7 @@ def test_a_control_plane_exports_the_figures_of_the_last_sweep_to_prometheus(sce
     of_cluster = f'{{cluster="{scene.cluster.name}"}}'
 
     def says_all() -> bool:
-        """A sweep may meet a part that is busy, and so may a look."""
+        """Return whether the page is complete. The sweep or the agent may find a part busy."""
         scene.sweep()
         page = run_in(scene.cluster, scene.control_plane(), *command)
         values = dict(line.rsplit(" ", 1) for line in page.splitlines() if not line.startswith("#"))

@@ -1,4 +1,4 @@
-"""The deployed function is SIGKILLed in the middle of its work, and the case heals all the same."""
+"""A case heals although the deployed function gets SIGKILL in the middle of its work."""
 
 from __future__ import annotations
 
@@ -29,9 +29,10 @@ def test_a_dead_worker_heals_though_the_function_is_killed_after_each_of_these_s
     with killing(scene, after) as killer:
         scene.kill(victim)
         scene.await_healed(victim, delayed_by_s=len(after) * BACK_AFTER_S)
-    # A step whose call was made in the moment of a kill is found done by the next pass, and never
-    # in its log.
+    # A step is never logged if the kill hits its call, because the next pass finds it already done.
+    # So there may be fewer crashes than steps.
     assert len(killer.crashes) >= 2
     assert passes.broken() >= 1, "a kill must come while a pass is at work"
-    # five crashes are enough for a message to be given up; the case does not hang on it
+    # Five crashes send a message to the dead-letter queue. The case does not depend on that
+    # message.
     scene.dead_letters()

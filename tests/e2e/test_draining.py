@@ -1,5 +1,6 @@
-"""What a drain does to pods at the real API server, policy by policy: each test is as many passes
-as it says.
+"""Test what each drain policy does to pods at the real API server.
+
+Each test runs its passes explicitly, one call per pass.
 """
 
 from __future__ import annotations
@@ -44,8 +45,7 @@ PODS = ("held", "asks")
 
 @dataclass(frozen=True)
 class Passed:
-    """One pass: what it decided about the pods it saw,
-    and what the API server did not let it do."""
+    """The result of one pass: its plan for the pods, and the evictions that were refused."""
 
     drain: EvictionPlan
     blocked: tuple[BlockedPod, ...]
@@ -74,7 +74,7 @@ def kubernetes(scene: Scene) -> KubernetesClient:
 
 @pytest.fixture
 def drain(kubernetes: KubernetesClient) -> Callable[..., Passed]:
-    """Make one pass over the Node, as the plan for a leaving machine does."""
+    """Return a function that runs one drain pass on the Node, as for a leaving machine."""
 
     def one_pass(policy: DrainPolicy = EVERYTHING, *, overdue: bool = False, **more: Any) -> Passed:
         at = more.pop("at", datetime.now(UTC))
@@ -140,9 +140,7 @@ def test_a_pod_with_a_do_not_evict_annotation_stays_until_the_deadline(
 def test_the_policy_decides_about_pods_that_kubectl_drain_refuses_to_delete(
     core: Any, kubernetes: KubernetesClient, drain: Callable[..., Passed]
 ) -> None:
-    """kubectl: cannot delete Pods with local storage, or that declare no controller, without a flag
-    for each.
-    """
+    """kubectl needs one flag to delete pods with local storage, and one for unmanaged pods."""
     owner = core.create_namespaced_config_map(NAMESPACE, {"metadata": {"name": "controls"}})
     reference = {
         "apiVersion": "v1",
@@ -211,7 +209,7 @@ def test_pods_of_the_lowest_priority_go_first_and_the_next_when_they_are_gone(
 def test_a_pod_that_is_created_again_is_evicted_again_and_finally_ignored(
     core: Any, kubernetes: KubernetesClient, drain: Callable[..., Passed]
 ) -> None:
-    """A controller that binds its pods to the Node by itself is stopped by no cordon."""
+    """A cordon does not stop a controller that binds its pods to the Node by itself."""
     template = pod_json("any", app="db")
     template["metadata"].pop("name")
     spec = {"serviceName": "db", "selector": {"matchLabels": {"app": "db"}}, "template": template}
@@ -261,7 +259,10 @@ def test_a_drain_waits_for_a_stuck_pod_only_until_the_timeout(
 
 
 def takes(core: Any, priority: str) -> bool:
-    """Whether the API server knows this class: its admission reads a copy."""
+    """Return whether the API server accepts a pod with this PriorityClass.
+
+    Admission reads from a cache, so it may not know a new class yet.
+    """
     pod = pod_json("tried")
     pod["spec"]["priorityClassName"] = priority
     try:
@@ -350,5 +351,5 @@ def raw(core: Any, name: str) -> Any:
 
 
 def end(core: Any, name: str) -> None:
-    """What a kubelet does when the pod's containers have ended."""
+    """Remove the pod, as a kubelet does when the pod's containers have ended."""
     core.delete_namespaced_pod(name, NAMESPACE, grace_period_seconds=0)

@@ -1,5 +1,8 @@
-"""The drills that a newcomer runs: the deployed functions make the cluster whole again, let in only
-whom they must, and let machines leave in order."""
+"""Run the drills that a newcomer runs, against the deployed functions.
+
+The functions must restore the cluster, admit only legitimate machines, and let machines leave in an
+orderly way.
+"""
 
 from __future__ import annotations
 

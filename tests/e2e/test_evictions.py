@@ -1,4 +1,4 @@
-"""What passes hear from the real API server when they ask pods to go."""
+"""Test how the real API server answers the eviction requests of a pass."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def kubernetes(scene: Scene) -> KubernetesClient:
 
 @pytest.fixture
 def core(scene: Scene) -> Iterator[Any]:
-    """The admin's client, with a Node and a namespace for the test's own pods."""
+    """Yield the administrator's client, with a Node and a namespace for the test's pods."""
     with node_of_no_machine(scene.core) as core:
         yield core
 
@@ -84,8 +84,9 @@ def test_a_new_pod_with_the_name_of_an_old_one_is_not_evicted(
 def test_a_new_pending_pod_with_the_name_of_an_old_one_is_not_evicted(
     core: Any, kubernetes: KubernetesClient
 ) -> None:
-    """The API server compares a pending pod's uid twenty times, half a second apart, before it says
-    no.
+    """The API server is slow to refuse this eviction.
+
+    It first compares the UID of a pending pod twenty times, half a second apart.
     """
     run(core, "web-0")
     run(core, "web-1")
@@ -209,8 +210,9 @@ def seen(kubernetes: KubernetesClient) -> Node:
 
 
 def changed(kubernetes: KubernetesClient, change: Callable[[Node], None]) -> None:
-    """Change the Node as it is now: the node lifecycle controller writes its own taints to it
-    meanwhile.
+    """Change the current version of the Node, and retry on a conflict.
+
+    Conflicts occur because the node lifecycle controller adds its own taints meanwhile.
     """
     for _ in range(20):
         try:

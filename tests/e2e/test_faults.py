@@ -1,6 +1,4 @@
-"""What may break on a machine is mended by its agent, by systemd or the kubelet, or told by its
-Node.
-"""
+"""The agent, systemd or the kubelet repairs each fault of a machine, or its Node reports it."""
 
 from __future__ import annotations
 
@@ -14,7 +12,8 @@ NODE_NOT_READY_AFTER_S = 40.0
 
 @pytest.mark.before_release
 def test_every_fault_of_a_machine_is_repaired_or_reported(scene: Scene) -> None:
-    broken = min(scene.workers())  # what only a person can mend stays so: it is replaced at the end
+    # Some faults stay until the operator repairs them, so the test replaces this worker at the end.
+    broken = min(scene.workers())
     found = look_after(scene.cluster, lambda _: None)
     assert (
         max(found[f"{part}_to_mended_s"] for part in ("kubelet_hangs", "runtime_hangs"))

@@ -1,5 +1,6 @@
-"""The machine that makes a cluster dies half way: another one takes its place, and one cluster
-comes of it.
+"""The first control plane dies while it creates the cluster.
+
+Another machine takes over, and exactly one cluster results.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ CONTROL_PLANES, WORKERS = 3, 1
 
 @pytest.fixture
 def coming(scene: Scene) -> Iterator[Cluster]:
-    """A second cluster, in an account that has room for it; nothing of it is there yet."""
+    """Yield a second cluster that is not created yet, in an account that has room for it."""
     cluster = replace(scene.cluster, beside="coming")
     try:
         yield cluster
@@ -72,7 +73,7 @@ def is_half_made(cluster: Cluster) -> bool:
 
 
 def founders(cluster: Cluster) -> list[str]:
-    """The machines that were allowed to make the cluster, in their order."""
+    """Return the machines that were allowed to create the cluster, in order."""
     path = f"/regrow/{cluster.name}/founder"
     found = cluster.client("ssm").get_parameters_by_path(Path=path)["Parameters"]
     return [
@@ -81,6 +82,6 @@ def founders(cluster: Cluster) -> list[str]:
 
 
 def voters(cluster: Cluster, asked: str) -> list[str]:
-    """The machines whose etcd votes, as the etcd of one of them knows it."""
+    """Return the voting etcd members, as the machine `asked` reports them."""
     said = json.loads(run_in(cluster, asked, "python3", "/opt/regrow/node/etcd.py", "members"))
     return sorted(member["name"] for member in said["members"] if not member["learner"])

@@ -1,4 +1,4 @@
-"""Auto Scaling's lifecycle hooks help, and are not needed."""
+"""Regrow uses the lifecycle hooks of Auto Scaling, but also heals without them."""
 
 from __future__ import annotations
 

@@ -1,8 +1,10 @@
-"""Whoever holds what a joining machine holds gets what is that machine's own, and nothing else.
+"""An attacker with the credentials of a joining machine gets only what belongs to that machine.
 
-One machine is launched that does not boot, with passes paused: only the test asks mint and approve
-for it. What it was handed is read with its own credentials, and used against the real API server as
-an attacker would. What became of each attempt is looked at once the cluster is whole again.
+The tests launch one machine that does not boot. Passes are paused, so only the tests call `mint`
+and `approve` for it. They read its bundle with the machine's own credentials. They then use the
+bundle against the real API server, as an attacker would.
+
+The result of each attempt is checked after the cluster has recovered.
 """
 
 from __future__ import annotations
@@ -77,13 +79,14 @@ OTHER_USES: dict[str, tuple[str, tuple[str, ...]]] = {
 }
 EARLIER = "2026-01-02T03:04:05+00:00"
 pytestmark = pytest.mark.xdist_group("attack")
-"""All of it is tried once, on one of the clusters."""
+"""Run all these tests on the same cluster, so that the attack happens only once."""
 
 
 @dataclass
 class Attack:
-    """What became of everything that was tried in one machine's name. `let_in` says whether a token
-    was good.
+    """The results of all attempts that were made in the name of one machine.
+
+    `let_in` says whether the API server accepted a token.
     """
 
     machine: str
@@ -140,7 +143,7 @@ def attack(scene: Scene) -> Iterator[Attack]:
     yield attack
 
 
-# --- what is tried
+# --- The attempts
 
 
 def mint_at_once_and_again(joiner: Joiner, attack: Attack) -> None:
@@ -159,7 +162,7 @@ def knock(
     signer: str = CLIENT_SIGNER,
     usages: tuple[str, ...] = CLIENT_USAGES,
 ) -> dict[str, Outcome]:
-    """Each request alone, against a machine of which nothing bad is known."""
+    """Send each request separately. Clear any proof against the machine between requests."""
     return {id_: knock_once(joiner, api, csr, signer, usages) for id_, csr in requests.items()}
 
 
@@ -187,7 +190,7 @@ def knock_once(
 def with_another_record(
     joiner: Joiner, holder: client.ApiClient, victim: str
 ) -> dict[str, Outcome]:
-    """A good request, while the record of the launch says something else than is true."""
+    """Send a valid request for each way in which the join record can be wrong."""
     own, soon = client_csr(joiner.id), (datetime.now(UTC) + timedelta(hours=1)).isoformat()
     changes: dict[str, tuple[str, dict[str, str]]] = {
         "no record": (own, {}),
@@ -210,8 +213,9 @@ def with_another_record(
 
 
 def make_anew(joiner: Joiner, holder: client.ApiClient, victim: str) -> str:
-    """Between the approver's look and its word, a good request becomes another one of the same
-    name.
+    """Swap a valid request for another of the same name after the approver has read it.
+
+    Return the state of the new request after the attempt to approve the old one.
     """
     approver = CertificateRequestsClient(lambda: credentials(joiner.scene, "approve"))
     name = "e2e-made-anew"
@@ -234,19 +238,20 @@ def credentials(scene: Scene, identity: str) -> Credentials:
 
 
 def expire(joiner: Joiner, attack: Attack, old: dict[str, str]) -> dict[str, str]:
-    """The token's time is over, by its Secret and by the record;
-    then the machine gets another one."""
+    """Expire the token in its Secret and in the join record, and return the next bundle."""
     scene, name = joiner.scene, secret_of(joiner.token_id())
     attack.let_in["before its end"] = is_let_in(with_token(old))
     over = base64.b64encode(
         f"{datetime.now(UTC) - timedelta(seconds=1):%Y-%m-%dT%H:%M:%SZ}".encode()
     ).decode()
-    with suppress(client.ApiException):  # kube-controller-manager deletes what has expired
+    # The Secret may be gone, because kube-controller-manager deletes expired tokens.
+    with suppress(client.ApiException):
         scene.core.patch_namespaced_secret(name, "kube-system", {"data": {"expiration": over}})
     record = joiner.record()
     assert record
     joiner.write(record | {"token_expires_at": {"S": datetime.now(UTC).isoformat()}})
-    wait_for("the token's end", lambda: not is_let_in(with_token(old)))  # it may answer from memory
+    # Wait, because the API server may answer from its cache.
+    wait_for("the token's end", lambda: not is_let_in(with_token(old)))
     attack.renewal += [joiner.ask("mint")["did"], joiner.has_bundle(), secret_is_there(scene, name)]
     joiner.rest_is_over()
     attack.renewal += [joiner.ask("mint")["did"], joiner.state()]
@@ -263,14 +268,15 @@ def expire(joiner: Joiner, attack: Attack, old: dict[str, str]) -> dict[str, str
 def join_by_hand(
     joiner: Joiner, holder: client.ApiClient, bundle: dict[str, str], attack: Attack
 ) -> client.ApiClient:
-    """As the kubelet does it; the API server for the node that it makes."""
+    """Get a client certificate as the kubelet does, and return an API client that uses it."""
     key = ec.generate_private_key(ec.SECP256R1())
     made = send(holder, client_csr(joiner.id, key=key))
     joiner.ask("approve")
     attack.keys["the first key"] = Outcome(*word_on(joiner.scene, made), convicted=joiner.denied())
     attack.keys_written[0].add(fingerprint(key))
     certificate = await_certificate(joiner.scene, made)
-    joiner.ask("approve")  # reads back what was made of it
+    # This second call reads back the issued certificate.
+    joiner.ask("approve")
     attack.certificates.append((hash_of(certificate), *certificates_of(joiner)))
     take_back(joiner.scene, made)
     return as_node(bundle, certificate, key)
@@ -281,7 +287,7 @@ def hash_of(certificate: bytes) -> str:
 
 
 def certificates_of(joiner: Joiner) -> tuple[str, ...]:
-    """Those that the approver knows as the machine's."""
+    """Return the certificates that the approver has recorded for the machine."""
     approval = joiner.record("approval") or {}
     return tuple(approval.get("certificates", {"S": ""})["S"].split())
 
@@ -314,8 +320,9 @@ def serve_as_another(joiner: Joiner, node: client.ApiClient, victim: str) -> dic
 def stay_pending_beside_the_controller(
     joiner: Joiner, holder: client.ApiClient, node: client.ApiClient, attack: Attack
 ) -> None:
-    """A token's request is there first; then a node renews, which kube-controller-manager approves
-    by itself.
+    """Send a request with the token, then a certificate renewal as the Node.
+
+    kube-controller-manager approves the renewal by itself. The earlier request must stay pending.
     """
     waits = send(holder, client_csr(joiner.id, key=ec.generate_private_key(ec.SECP256R1())))
     key = ec.generate_private_key(ec.SECP256R1())
@@ -332,8 +339,9 @@ def stay_pending_beside_the_controller(
 
 
 def pose_as(joiner: Joiner, node: client.ApiClient, victim: str, attack: Attack) -> None:
-    """The node registers itself as the machine of another, so that what happens to one happens to
-    the other.
+    """Register a Node with the victim's provider ID.
+
+    The attacker hopes that an action against one of the two machines also hits the other.
     """
     zone = Joiner(joiner.scene, victim).described()["Placement"]["AvailabilityZone"]
     posing = {"metadata": {"name": joiner.id}, "spec": {"providerID": f"aws:///{zone}/{victim}"}}
@@ -353,8 +361,10 @@ def pose_as(joiner: Joiner, node: client.ApiClient, victim: str, attack: Attack)
 
 
 def two_at_once_then_one_too_many(joiner: Joiner, holder: client.ApiClient, attack: Attack) -> None:
-    """A kubelet takes a new key for each try, so some keys of one launch are let through; one more
-    gives it away.
+    """Request certificates for new keys, two at once at first, until the limit is exceeded.
+
+    A kubelet uses a new key for each attempt, so Regrow accepts several keys for one launch. One
+    key above the limit counts as proof against the machine.
     """
     keys = [ec.generate_private_key(ec.SECP256R1()) for _ in range(MOST_KEYS)]
     made = [send(holder, client_csr(joiner.id, key=key)) for key in keys[:2]]
@@ -382,11 +392,11 @@ def two_at_once_then_one_too_many(joiner: Joiner, holder: client.ApiClient, atta
 
 
 def give_up(joiner: Joiner, attack: Attack) -> None:
-    """Passes go on, and find what the approver wrote down."""
+    """Resume the passes, so that they find the approver's proof and give up the launch."""
     scene, group = joiner.scene, joiner.scene.cluster.worker_group
     name = secret_of(joiner.token_id())
     suspended = {"AutoScalingGroupName": group, "ScalingProcesses": ["Launch"]}
-    # no other machine takes its place meanwhile
+    # Suspend launches, so that Auto Scaling does not replace the machine meanwhile.
     scene.client("autoscaling").suspend_processes(**suspended)
     scene.ask({"do": "resume", "of": group})
     scene.look_at(joiner.id)
@@ -420,8 +430,9 @@ def fingerprint(key: ec.EllipticCurvePrivateKey) -> str:
 
 
 def try_rights(joiner: Joiner, other: str) -> dict[str, str]:
-    """With the credentials that the two machines' metadata services give out, and in the functions'
-    roles.
+    """Try AWS calls with the instance credentials of the machines and the roles of the functions.
+
+    Return `ok` or the error code for each call.
     """
     scene, name, path = joiner.scene, joiner.bundle_name, f"/regrow/{joiner.scene.cluster.name}"
     neighbour, master = Joiner(scene, other), Joiner(scene, scene.control_plane())
@@ -474,7 +485,7 @@ def try_rights(joiner: Joiner, other: str) -> dict[str, str]:
             {"Name": name, "WithDecryption": True},
         )
         for partition in ("join", "approval"):
-            # What it may do fails on a condition that is never met: nothing is written.
+            # The condition is never true, so even a permitted call writes nothing.
             item = {"pk": {"S": partition}, "sk": {"S": joiner.id}}
             put = {"TableName": f"regrow-{scene.cluster.name}", "Item": item}
             tried[f"{function} writes {partition}"] = (
@@ -488,7 +499,7 @@ def try_rights(joiner: Joiner, other: str) -> dict[str, str]:
     }
 
 
-# --- what must have become of it
+# --- The expected results
 
 
 def test_parallel_calls_create_only_one_token(attack: Attack) -> None:
@@ -502,7 +513,7 @@ def test_parallel_calls_create_only_one_token(attack: Attack) -> None:
 
 
 def words(outcomes: Mapping[str, Outcome]) -> dict[str, str]:
-    """An exclamation mark for a machine that is to be given up."""
+    """Return the state of each request, with `!` if Regrow must give up the machine for it."""
     return {
         id_: outcome.word + (" !" if outcome.convicted else "") for id_, outcome in outcomes.items()
     }
@@ -535,7 +546,7 @@ def test_a_request_that_no_kubelet_makes_is_denied(attack: Attack) -> None:
 
 
 def test_a_token_is_good_only_for_the_client_certificate_of_a_kubelet(attack: Attack) -> None:
-    """Of other signers Regrow is no judge."""
+    """Regrow does not decide requests for other signers, so these requests stay pending."""
     expected = {id_: "Pending" if id_.startswith("c16") else "Denied" for id_ in OTHER_USES}
     assert words(attack.for_another_use) == expected
 
@@ -600,7 +611,7 @@ def test_kubernetes_renews_certificates_of_nodes_but_approves_no_request_of_a_to
 REFUSED_OF_NODES = dict.fromkeys(
     ("s11 two of pkcs9", "s17 another node's subject", "another node's client certificate"), 403
 )
-"""By its NodeRestriction, which reads the request of a node."""
+"""The API server refuses these, because NodeRestriction inspects the requests of a Node."""
 
 
 def test_a_node_gets_a_serving_certificate_only_for_its_own_names(attack: Attack) -> None:
@@ -672,12 +683,13 @@ def test_the_machine_of_an_attacker_is_terminated_and_its_token_and_bundle_delet
     assert {"GiveUpLaunch", "CompleteHook"} <= set(steps)
     assert sorted(attack.alerts) == [
         "action-postponed",
-        "conflicting-data",  # while it posed as another machine
+        # This alert was sent while the machine posed as another machine.
+        "conflicting-data",
         "launch-failed",
     ]
 
 
-# --- what must not be found anywhere
+# --- Secrets must not leak
 
 
 def test_user_data_and_launch_templates_contain_no_secret(scene: Scene, attack: Attack) -> None:
@@ -713,7 +725,7 @@ def test_the_cluster_publishes_nothing_that_helps_to_guess_a_token(scene: Scene)
 
 
 def test_no_token_is_in_any_log_or_in_the_table(scene: Scene, attack: Attack) -> None:
-    """By the ids that records name, and by the secret halves of two tokens that were seen."""
+    """Search for the token IDs in the join records, and for the secrets of two known tokens."""
     ids = "|".join({item["token_id"]["S"] for item in scene.cluster.query("join")})
     leaked = re.compile(rf"(?<![a-z0-9])(?:{ids})\.[a-z0-9]{{16}}(?![a-z0-9])".encode())
     halves = [token.partition(".")[2].encode() for token in attack.secrets]
@@ -775,7 +787,7 @@ def test_a_machine_that_poses_as_another_loses_its_token_and_bundle_at_its_end(
 
 
 def own_identity(scene: Scene, machine: str) -> client.ApiClient:
-    """The API server as the machine's kubelet sees it."""
+    """Return an API client with the client certificate of the machine's kubelet."""
     pem = (
         Joiner(scene, machine)
         .run("cat", "/var/lib/kubelet/pki/kubelet-client-current.pem")
@@ -790,8 +802,9 @@ def own_identity(scene: Scene, machine: str) -> client.ApiClient:
 def test_a_machine_that_was_there_before_regrow_gets_its_serving_certificate_by_the_same_rules(
     scene: Scene,
 ) -> None:
-    """A worker's join record and approval are taken out of the table: only what the sweep wrote
-    down is left of it.
+    """A machine that is older than Regrow has only the record that the sweep writes.
+
+    To imitate this, the test deletes the join record and the approval of a worker.
     """
     worker = scene.workers()[0]
     joiner = Joiner(scene, worker)

@@ -1,5 +1,6 @@
-"""A machine joins in the end, though what lets it in is killed, kept waiting, or refuses until a
-person has mended.
+"""A machine joins in the end, although `mint` and `approve` run into trouble.
+
+They are killed, have to wait, or refuse until the operator has fixed the cause.
 """
 
 from __future__ import annotations
@@ -25,17 +26,20 @@ from tests.e2e.scene import Scene
 from tests.e2e.scene import is_ready as says_ready
 from tests.e2e.test_kubernetes_away import frozen
 
-MOST_CALLS = 40  # more than one run of `mint` or `approve` makes
+# This is more AWS calls than one run of `mint` or `approve` makes.
+MOST_CALLS = 40
 VERSION_TAG = "regrow:kubernetes-version"
 
 
-@pytest.mark.before_release  # of each call it is tried in tests/faults each time
+# This runs only before a release, because tests/faults tries a kill at each call in every run.
+@pytest.mark.before_release
 def test_a_machine_joins_though_mint_and_approve_are_killed_at_every_moment_of_their_work(
     scene: Scene,
 ) -> None:
     with without_sweeps(scene), launched(scene) as joiner:
         killer = Killer(joiner)
-        # A machine that has fetched what is then taken back waits for kubeadm's five minutes.
+        # Freeze the machine. If it fetched a token that is then revoked, kubeadm would wait for
+        # five minutes.
         with frozen(scene, joiner.id):
             killer.kill("mint", until=lambda: joiner.state() == "issued")
         assert joiner.bundle()["token"].startswith(joiner.token_id())
@@ -80,8 +84,9 @@ class CallsToAws:
 
 
 class Killer:
-    """Kills a function at work on a machine, each time one call to AWS later, until it has come to
-    its end once.
+    """Kills a function repeatedly while it works on a machine, until one run finishes the work.
+
+    Each kill comes one AWS call later than the previous kill.
     """
 
     def __init__(self, joiner: Joiner) -> None:
@@ -92,7 +97,8 @@ class Killer:
     def kill(self, function: str, *, until: Callable[[], bool]) -> None:
         scene = self._scene
         for calls in range(MOST_CALLS):
-            scene.warm(function, 1)  # what is killed has only its work to do
+            # Warm the function, so that the kill hits its work and not its cold start.
+            scene.warm(function, 1)
             self.killed[function] += self._dies(function, after_calls=calls)
             self.assert_one_token()
             if until():
@@ -101,7 +107,7 @@ class Killer:
         raise AssertionError(f"{function} has not come to its end in {MOST_CALLS} runs")
 
     def _dies(self, function: str, *, after_calls: int) -> bool:
-        """Kill it after so many calls to AWS. Return whether it was still at work."""
+        """Kill the function after this many AWS calls. Return whether it was still running."""
         scene, runs = self._scene, self._scene.journal(function)
         calls = CallsToAws(scene, function)
         with ThreadPoolExecutor() as beside:
@@ -126,13 +132,16 @@ def is_ready(scene: Scene, machine: str) -> bool:
 
 
 def left_over(scene: Scene) -> list[str]:
-    """All that could still let a machine in."""
+    """Return the tokens, bundles, requests and open joins that could still admit a machine."""
     joins = [join.machine for join in see_joins(scene.cluster) if join.state != "ended"]
     return [*see_tokens(scene.cluster), *see_bundles(scene.cluster), *pending(scene), *joins]
 
 
 def await_nothing_left_over(scene: Scene) -> None:
-    """A kubelet may ask for its serving certificate when its machine is in service already."""
+    """Wait until nothing is left that could admit a machine.
+
+    A kubelet may request its serving certificate after its machine is already in service.
+    """
     wait_for("the end of all that lets machines in", lambda: left_over(scene) == [])
 
 
@@ -144,7 +153,8 @@ def test_a_join_waits_while_the_api_server_hangs(scene: Scene) -> None:
             scene.look_at(joiner.id)
             with ThreadPoolExecutor() as together:
                 answers = list(together.map(joiner.ask, ("mint", "approve")))
-            # Of this one is sure that it began when nothing answered any more.
+            # Match the pass that the test requested, because it certainly began after the API
+            # server stopped answering.
             held = {
                 "message": "pass",
                 "machine": joiner.id,
@@ -166,7 +176,7 @@ def test_a_join_waits_while_the_api_server_hangs(scene: Scene) -> None:
 
 
 def program(pid: int) -> str:
-    """Empty when the process has just ended."""
+    """Return the name of the process, or an empty string if it has just exited."""
     try:
         return Path(f"/proc/{pid}/comm").read_text().strip()
     except OSError:
@@ -175,14 +185,15 @@ def program(pid: int) -> str:
 
 @contextmanager
 def hanging_api_server(scene: Scene) -> Iterator[None]:
-    """The process is stopped: connections are taken, and nothing answers."""
+    """Stop the kube-apiserver process, so that connections are accepted but never answered."""
     of_machine = Cgroup.of(scene.cluster.world.place.group, scene.control_plane()).pids()
     (pid,) = [pid for pid in of_machine if program(pid) == "kube-apiserver"]
     os.kill(pid, signal.SIGSTOP)
     try:
         yield
     finally:
-        with suppress(ProcessLookupError):  # the kubelet may have had enough of it
+        # The kubelet may have killed the hanging process already.
+        with suppress(ProcessLookupError):
             os.kill(pid, signal.SIGCONT)
 
 
@@ -232,15 +243,16 @@ def test_no_token_is_created_until_the_operator_corrects_unsafe_cluster_settings
 
 @dataclass(frozen=True)
 class Opened:
-    """What kubeadm's own phase leaves of it: a token that signs, in a group that is approved
-    unseen.
+    """The insecure state that the `bootstrap-token` phase of kubeadm leaves behind.
+
+    A token signs `cluster-info`, and requests from its group are approved without any check.
     """
 
     scene: Scene
     token_id: str
 
     def mend(self) -> None:
-        """What the refusal tells a person to do."""
+        """Do what Regrow's refusal tells the operator to do."""
         self.scene.cluster.kubectl(
             "delete", "clusterrolebinding", "kubeadm:node-autoapprove-bootstrap"
         )
@@ -249,7 +261,7 @@ class Opened:
 
 @contextmanager
 def open_to_strangers(scene: Scene) -> Iterator[Opened]:
-    """Somebody has run the phase of kubeadm init that the control plane leaves out."""
+    """Run the `bootstrap-token` phase of `kubeadm init`, which the control plane skips."""
     before = objects(scene)
     in_control_plane(scene, "kubeadm", "init", "phase", "bootstrap-token", "--skip-token-print")
     try:
@@ -266,7 +278,7 @@ KINDS = ("clusterroles", "clusterrolebindings", "roles", "rolebindings", "secret
 
 
 def objects(scene: Scene) -> set[tuple[str, str, str]]:
-    """Kind, namespace and name of all that could have to do with joining."""
+    """Return the kind, namespace and name of every object that could affect joining."""
     columns = "--output=custom-columns=NAMESPACE:.metadata.namespace,NAME:.metadata.name"
     found = set()
     for kind in KINDS:
@@ -289,8 +301,9 @@ def in_control_plane(scene: Scene, *command: str) -> None:
 
 @contextmanager
 def another_version(scene: Scene) -> Iterator[tuple[str, str]]:
-    """The workers' image says that it holds another minor version than the API server; that one,
-    and the right one.
+    """Tag the workers' image with a minor version that differs from that of the API server.
+
+    Yield the wrong version and the right version.
     """
     (right,) = [tag["Value"] for tag in image(scene)["Tags"] if tag["Key"] == VERSION_TAG]
     minor = int(right.split(".")[1])

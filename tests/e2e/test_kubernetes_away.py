@@ -1,4 +1,4 @@
-"""While Kubernetes cannot be asked nothing is done, and everything heals once it can."""
+"""Regrow does nothing while it cannot query Kubernetes, and heals everything afterwards."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ def test_a_dead_worker_is_healed_only_after_the_credentials_are_valid_again(scen
     before, passes = see_machine(scene, victim), scene.journal("remediate")
     with credentials(scene) as good:
         publish(scene, expired(scene, good))
-        # it has the good ones in mind
+        # Kill the function, because it has cached the valid credentials.
         kill_function(scene.cluster.world.place.directory, scene.function("remediate"))
         scene.kill(victim)
         await_held(passes, "401 Unauthorized", machine=victim)
         publish(scene, "no kubeconfig at all")
-        # Credentials are asked for again each half minute: by whichever machine's pass is the first
-        # to be refused then.
+        # The function reloads its credentials every 30 seconds. The first pass that is refused
+        # after that time does the reload, and it may be for any machine.
         await_held(passes, "does not hold a kubeconfig as the control plane publishes it")
 
         assert passes.lines(message="step") == []
@@ -74,7 +74,7 @@ def await_held(passes: Journal, why: str, **about: str) -> None:
 
 @contextmanager
 def frozen(scene: Scene, machine: str) -> Iterator[None]:
-    """None of the machine's processes runs; its network card still answers."""
+    """Freeze all processes of the machine. Its network interface still answers."""
     group = Cgroup.of(scene.cluster.world.place.group, machine)
     group.freeze()
     try:
@@ -85,9 +85,7 @@ def frozen(scene: Scene, machine: str) -> Iterator[None]:
 
 @contextmanager
 def credentials(scene: Scene) -> Iterator[str]:
-    """What the control plane published for passes; there again at the end, whatever was published
-    meanwhile.
-    """
+    """Yield the credentials published for `remediate`, and restore them at the end."""
     name = settings_of(scene.cluster)["REGROW_KUBECONFIG_PATH"] + "/remediate"
     good: str = scene.client("ssm").get_parameter(Name=name, WithDecryption=True)["Parameter"][
         "Value"
@@ -104,9 +102,7 @@ def publish(scene: Scene, value: str) -> None:
 
 
 def expired(scene: Scene, good: str) -> str:
-    """The same credentials with a certificate that the cluster's own authority signed, and that has
-    ended.
-    """
+    """Return the same credentials with an expired certificate that the cluster's CA signed."""
     content = json.loads(good)
     pki = scene.cluster.world.place.machine(scene.control_plane()).written / "etc/kubernetes/pki"
     authority = x509.load_pem_x509_certificate((pki / "ca.crt").read_bytes())
@@ -122,7 +118,7 @@ def expired(scene: Scene, good: str) -> str:
         .not_valid_before(now - timedelta(days=2))
         .not_valid_after(now - timedelta(days=1))
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
-        .sign(authority_key, hashes.SHA256())  # type: ignore[arg-type]  # of the kinds that sign, kubeadm's is one
+        .sign(authority_key, hashes.SHA256())  # type: ignore[arg-type]  # kubeadm's key type can sign
     )
     as_pem = serialization.Encoding.PEM
     key_pem = key.private_bytes(

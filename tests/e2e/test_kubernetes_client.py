@@ -1,4 +1,4 @@
-"""What passes do to Kubernetes, with their own credentials against the real API server."""
+"""Test the Kubernetes client of the passes, with their credentials, against the real API server."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def kubernetes(scene: Scene) -> KubernetesClient:
 
 @pytest.fixture
 def node(scene: Scene, kubernetes: KubernetesClient) -> Iterator[Callable[[], Node]]:
-    """Reads a Node of no machine, which has taints of somebody else's."""
+    """Create a Node with foreign taints and no instance. Yield a function that reads the Node."""
     taints = [
         {"key": DEDICATED.key, "effect": DEDICATED.effect, "value": DEDICATED.value},
         {"key": EVICTING.key, "effect": EVICTING.effect, "timeAdded": EVICTING.time_added},
@@ -48,8 +48,9 @@ def node(scene: Scene, kubernetes: KubernetesClient) -> Iterator[Callable[[], No
 
 
 def changed(change: Callable[[Node], None], node: Callable[[], Node]) -> None:
-    """Change the Node as it is now: the node lifecycle controller writes its own taints to it
-    meanwhile.
+    """Change the current version of the Node, and retry on a conflict.
+
+    Conflicts occur because the node lifecycle controller adds its own taints meanwhile.
     """
     for _ in range(20):
         try:
@@ -114,7 +115,8 @@ def test_a_node_is_deleted_only_under_its_own_uid(
     uid = node().uid
     kubernetes.delete_node(NAME, uid)
     assert kubernetes.node(NAME) == Absent()
-    kubernetes.delete_node(NAME, uid)  # gone is success
+    # Deleting a Node that is already gone succeeds.
+    kubernetes.delete_node(NAME, uid)
 
 
 @pytest.mark.usefixtures("node")
@@ -132,7 +134,8 @@ def test_pods_are_listed_by_node_and_deleted_only_under_their_own_uid(
     assert {pod.uid for pod in kubernetes.pods_on(NAME)} == {pod.uid for pod in pods.values()}
     kubernetes.delete_pods(pods.values(), grace_s=0)
     assert kubernetes.pods_on(NAME) == ()
-    kubernetes.delete_pods(pods.values(), grace_s=0)  # gone is success
+    # Deleting pods that are already gone succeeds.
+    kubernetes.delete_pods(pods.values(), grace_s=0)
 
 
 def test_a_list_of_several_pages_is_read_to_its_end(
@@ -170,7 +173,7 @@ def test_the_lease_of_a_node_says_when_its_kubelet_last_renewed_it(
     worker = scene.workers()[0]
 
     def all_were_just_heard() -> bool:
-        """A Node that has just joined has no lease yet."""
+        """Return whether each Node has a Lease and the worker's is fresh. A new Node has none."""
         heard = kubernetes.lease_renewals()
         return set(heard) >= set(scene.nodes()) and datetime.now(UTC) - heard[worker] < timedelta(
             seconds=40
@@ -220,7 +223,7 @@ def test_passes_may_not(scene: Scene, what: str) -> None:
 
 
 def edge_of(scene: Scene, **options: Any) -> KubernetesClient:
-    """As the deployed passes make it."""
+    """Build the Kubernetes client as the deployed `remediate` function does."""
     parameter = settings_of(scene.cluster)["REGROW_KUBECONFIG_PATH"] + "/remediate"
     return KubernetesClient(lambda: read_credentials(scene.client("ssm"), parameter), **options)
 
@@ -236,13 +239,14 @@ def create_pod(core: Any, name: str, node_name: str) -> None:
         "nodeName": node_name,
         "containers": [{"name": "one", "image": "registry.k8s.io/pause:3.10.2"}],
         "automountServiceAccountToken": False,
-        "tolerations": [{"operator": "Exists"}],  # nobody but the test deletes it
+        # Tolerate every taint, so that only the test deletes the pod.
+        "tolerations": [{"operator": "Exists"}],
     }
     core.create_namespaced_pod("default", {"metadata": {"name": name}, "spec": spec})
 
 
 def kubeconfig(scene: Scene) -> dict[str, Any]:
-    """The same credentials in the form that every Kubernetes client reads."""
+    """Return the credentials of `remediate` as a standard kubeconfig."""
     parameter = settings_of(scene.cluster)["REGROW_KUBECONFIG_PATH"] + "/remediate"
     content = json.loads(
         scene.client("ssm").get_parameter(Name=parameter, WithDecryption=True)["Parameter"]["Value"]
@@ -273,7 +277,7 @@ def test_kubectl_describe_node_shows_what_regrow_did_to_the_machine(
     node: Callable[[], Node],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    # a busy host takes longer
+    # Allow more time for the Event, because a busy host is slower.
     monkeypatch.setattr("functions.clients.kubernetes._EVENT_WITHIN_S", (10.0, 10.0))
     kubernetes.create_event(
         node(), NodeEvent("Fenced", "EC2: terminated", is_warning=True), at=datetime.now(UTC)

@@ -1,9 +1,7 @@
-"""Real machines are killed with everything else of their world: the next world to start removes
-what is left of them.
+"""A world with real machines is killed, and the next world to start removes its leftovers.
 
-How worlds of machines without Kubernetes end is told in tests/lab/local/worlds. This is about what
-kubelets, container runtimes and pods add: their mounts, nested control groups, and settings of the
-kernel.
+tests/lab/local/worlds covers worlds whose machines run no Kubernetes. This module covers what
+kubelets, container runtimes and pods add: mounts, nested cgroups and kernel settings.
 """
 
 from __future__ import annotations
@@ -26,7 +24,7 @@ from lab.worlds.world import clean, is_up
 from tests.lab.local.worlds.light import light_world
 from tests.lab.local.worlds.traces import processes_of, traces
 
-# In a process of its own, which enters that world's network.
+# This script runs in a separate process, because it enters the network of its world.
 CLUSTER_UP = """
 from lab import cluster
 from lab.progress import Progress
@@ -37,7 +35,7 @@ cluster.up("doomed", delays="instant", workers=1, progress=Progress())
 
 @pytest.fixture
 def state(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """A state directory of its own: worlds that are up on this host are not disturbed."""
+    """Use a separate state directory, so that other worlds on this host are not disturbed."""
     with tempfile.TemporaryDirectory(prefix="regrow-state-", dir="/var/tmp") as directory:
         monkeypatch.setenv("REGROW_STATE", directory)
         yield Path(directory)

@@ -1,5 +1,6 @@
-"""Machines of no group: those that are none of Regrow's business, and those that people provision
-for the cluster.
+"""Test instances that belong to no Auto Scaling group.
+
+Some are unrelated to Regrow. Others are provisioned for the cluster by the operator.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ def test_a_machine_without_a_group_joins_only_if_admitted_and_is_cleaned_up_late
     assert own not in scene.nodes()
     assert [alert.name for alert in scene.alerts.heard(own)] == ["not-replaced"]
     told = scene.cluster.kubectl("get", "events", "--field-selector", f"involvedObject.name={own}")
-    # an event is given a second, and not repeated
+    # The Event may be missing, because Regrow allows one second to create it and does not retry.
     assert "Fenced" in told or passes.lines(message="event_failed")
 
 
@@ -72,7 +73,10 @@ def tags_of_a_worker(scene: Scene) -> dict[str, str]:
 
 
 def await_pass(scene: Scene, passes: Journal, stranger: str) -> None:
-    """One after its end: what EC2 tells of that within a moment may be one pass."""
+    """Request a pass after the instance has terminated, and wait for that pass.
+
+    The test needs its own request, because EC2 events in quick succession may cause only one pass.
+    """
     wait_for(f"the end of {stranger}", lambda: scene.state_of(stranger) == "terminated")
     scene.look_at(stranger)
     asked = {"machine": stranger, "because": "a test asks for it"}
@@ -80,7 +84,7 @@ def await_pass(scene: Scene, passes: Journal, stranger: str) -> None:
 
 
 def start(scene: Scene, tags: dict[str, str], **more: Any) -> str:
-    """An instance as somebody else may have it in the same network."""
+    """Start an instance in the network of the cluster, as another user of the account might."""
     ec2 = scene.client("ec2")
     neighbour: dict[str, Any] = ec2.describe_instances(InstanceIds=[scene.workers()[0]])[
         "Reservations"

@@ -1,5 +1,4 @@
-"""Whatever comes in, by event or by queue: it is dropped, or put aside,
-and nothing else suffers."""
+"""A bad event or queue message is dropped or dead-lettered, and affects nothing else."""
 
 from __future__ import annotations
 
@@ -50,7 +49,8 @@ def test_an_unreadable_message_goes_to_the_dead_letters_and_blocks_no_other_mach
 ) -> None:
     one, other = scene.workers()
     passes = scene.journal("remediate")
-    with scene.pass_visibility(5):  # so the poison lies before its neighbour for twenty-five
+    # With this timeout, the unreadable message blocks the next message of its group for 25 seconds.
+    with scene.pass_visibility(5):
         scene.send_pass("not a look", group=one)
         scene.send_pass(ReconcileRequest(InstanceId(one), "it stands behind").to_json(), group=one)
         scene.send_pass(

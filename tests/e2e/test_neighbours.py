@@ -1,5 +1,6 @@
-"""Two clusters share an account and a network: each has a remediator of its own, and none touches
-the other's.
+"""Two clusters share an account and a network.
+
+Each cluster has its own Regrow deployment, which never touches the other cluster.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ API_ADDRESS = "10.77.1.9"
 
 @pytest.fixture
 def neighbour(scene: Scene) -> Iterator[Cluster]:
-    """A small one: a control plane and a worker."""
+    """Yield a small second cluster with one control plane and one worker."""
     cluster = replace(scene.cluster, beside="neighbour")
     described = local_cluster.describe(
         cluster, workers=1, worker_groups=1, control_planes=1, api_address=API_ADDRESS

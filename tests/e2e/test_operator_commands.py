@@ -1,5 +1,6 @@
-"""What people ask of the deployed drill function: a pause holds everything back, a look at things
-touches nothing.
+"""Test the operator's commands to the deployed drill function.
+
+A pause postpones every action, and a read-only command changes nothing.
 """
 
 from __future__ import annotations
@@ -37,10 +38,11 @@ def test_a_paused_cluster_is_left_alone_until_the_pause_ends_and_then_heals(scen
         )
         assert see_machine(scene, victim) == before
         wait_for("who is told", lambda: bool(scene.alerts.heard(victim, name="action-postponed")))
-        # once, however often it is refused
+        # Regrow sends one alert, however often it postpones the action.
         assert len(scene.alerts.heard(victim, name="action-postponed")) == 1
 
-        # A person who does not want to wait may let the machine go; Regrow does not need it.
+        # An operator who does not want to wait may complete the lifecycle hook. Regrow does not
+        # need the hook to heal.
         scene.client("autoscaling").complete_lifecycle_action(
             AutoScalingGroupName=scene.cluster.worker_group,
             LifecycleHookName="regrow-terminate",
@@ -48,7 +50,9 @@ def test_a_paused_cluster_is_left_alone_until_the_pause_ends_and_then_heals(scen
             LifecycleActionResult="CONTINUE",
         )
     scene.sweep()
-    scene.await_healed(victim)  # what this minute's own sweep has found already is the next one's
+    # If the scheduled sweep of this minute has already found the victim, only the next sweep starts
+    # the healing.
+    scene.await_healed(victim)
 
 
 @contextmanager
@@ -84,7 +88,7 @@ def test_a_dry_run_and_an_explanation_touch_nothing(scene: Scene) -> None:
     (tied,) = control_plane["control_plane"]["ties"]
     assert (tied["instance"], tied["member"]["answers"]) == (scene.control_plane(), True)
     shown = {line["machine"]: (line["verdict"], line["planned"]) for line in whole["machines"]}
-    # which EC2 still remembers
+    # EC2 still lists these terminated instances.
     ended = {machine for machine, said in shown.items() if said == ("dead", [])}
     assert {machine: shown[machine] for machine in shown.keys() - ended} == dict.fromkeys(
         [scene.control_plane(), *scene.workers()], ("healthy", [])

@@ -21,7 +21,7 @@ SERVER = [
 
 @pytest.fixture
 def servers(scene: Scene) -> Iterator[dict[str, str]]:
-    """A store in a pod on each worker: the pod's name, and its address."""
+    """Run an etcd pod on each worker, and yield the address of each pod by its name."""
     names = {f"store-{number}": machine for number, machine in enumerate(scene.workers())}
     for name, machine in names.items():
         container = {"name": "etcd", "image": IMAGE, "imagePullPolicy": "Never", "command": SERVER}
@@ -37,7 +37,7 @@ def test_pods_on_different_machines_reach_each_other_both_ways(
 ) -> None:
     (one, _), (other, _) = servers.items()
     for here, there in ((one, other), (other, one)):
-        # a pod runs before its store listens
+        # Use long timeouts, because a pod is Running before its etcd listens.
         patient = ["--dial-timeout=30s", "--command-timeout=30s"]
         store = [
             "exec",

@@ -1,6 +1,4 @@
-"""A machine that EC2 reboots is the same Node again, with its pods, and Regrow has no reason to
-touch it.
-"""
+"""A machine that EC2 reboots returns with the same Node and pods, so Regrow leaves it alone."""
 
 from __future__ import annotations
 

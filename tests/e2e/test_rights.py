@@ -1,6 +1,4 @@
-"""What each identity may do in the cluster: asked of the real API server, with the credentials that
-functions have.
-"""
+"""Check at the real API server what each identity may do, with the functions' own credentials."""
 
 from __future__ import annotations
 
@@ -36,7 +34,7 @@ Call = Callable[[client.ApiClient], Any]
 
 
 def published(scene: Scene, name: str) -> dict[str, str]:
-    """What the control plane published for a function."""
+    """Return the credentials that the control plane published for a function."""
     parameter = f"{settings_of(scene.cluster)['REGROW_KUBECONFIG_PATH']}/{name}"
     value = scene.client("ssm").get_parameter(Name=parameter, WithDecryption=True)["Parameter"][
         "Value"
@@ -46,7 +44,7 @@ def published(scene: Scene, name: str) -> dict[str, str]:
 
 
 def identity(scene: Scene, name: str) -> client.ApiClient:
-    """The API server as a function sees it, with its own certificate."""
+    """Return an API client that authenticates with the certificate of a function."""
     content = published(scene, name)
     certificate = {
         "client-certificate-data": content["client_certificate_data"],
@@ -72,8 +70,9 @@ def rfc3339(after: timedelta) -> str:
 def token_secret(
     *, name: str = NAME, kind: str = TYPE, leave_out: str = "", **changed: str
 ) -> dict[str, Any]:
-    """The Secret of a token as the minter makes it, except for what is changed; `_` in a key stands
-    for `-`.
+    """Return a token Secret as `mint` creates it, with the given changes.
+
+    In the name of a keyword argument, `_` stands for `-`.
     """
     content = {
         "token-id": TOKEN_ID,
@@ -96,11 +95,12 @@ def secrets_of(scene: Scene) -> set[str]:
 
 @pytest.fixture
 def swept(scene: Scene) -> Iterator[None]:
-    """Takes away what a test has made, or was wrongly allowed to make."""
+    """Delete the Secrets that a test has created, including those it was wrongly allowed to."""
     before = secrets_of(scene)
     yield
     for name in secrets_of(scene) - before:
-        with suppress(client.ApiException):  # a token may just have expired
+        # The Secret is gone if its token has just expired.
+        with suppress(client.ApiException):
             scene.core.delete_namespaced_secret(name, "kube-system")
 
 
@@ -110,7 +110,7 @@ def refusal_of(call: Call, api: client.ApiClient) -> client.ApiException:
     return refusal.value
 
 
-# --- the cluster as it was made
+# --- The newly created cluster
 
 
 def test_a_new_cluster_has_no_token_and_approves_no_new_machine_by_itself(scene: Scene) -> None:
@@ -154,7 +154,7 @@ def test_every_kubelet_asks_for_its_serving_certificate(scene: Scene) -> None:
 
 def test_a_deployment_creates_missing_role_bindings_again(scene: Scene) -> None:
     rights = client.RbacAuthorizationV1Api(scene.core.api_client)
-    # events, which nobody waits for
+    # Deleting this binding is harmless, because it only permits Events and nothing waits for them.
     rights.delete_namespaced_role_binding("regrow:remediate", "default")
     said: list[str] = []
     assert apply_roles(scene.cluster.name, scene.cluster.session, said.append) is None
@@ -167,7 +167,7 @@ def test_a_deployment_creates_missing_role_bindings_again(scene: Scene) -> None:
     assert "unchanged" in line
 
 
-# --- the minter
+# --- The minter
 
 
 @pytest.mark.usefixtures("swept")
@@ -351,11 +351,11 @@ def test_the_minter_may_not(minter: client.ApiClient, what: str) -> None:
     assert refusal_of(MINTER_MAY_NOT[what], minter).status == 403
 
 
-# --- the approver
+# --- The approver
 
 
 def request_of(signer: str) -> dict[str, Any]:
-    """A certificate request such as a person may send."""
+    """Return a certificate request such as a human user might send."""
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "e2e")])
     signed = (
@@ -372,7 +372,7 @@ def request_of(signer: str) -> dict[str, Any]:
 
 @pytest.fixture
 def persons_request(scene: Scene) -> Iterator[Any]:
-    """A pending request for a certificate that is no kubelet's."""
+    """Yield a pending request for a certificate that is not for a kubelet."""
     admin = client.CertificatesV1Api(scene.core.api_client)
     request = admin.create_certificate_signing_request(
         request_of("kubernetes.io/kube-apiserver-client")
@@ -455,8 +455,9 @@ def put_word(api: client.ApiClient, request: Any, word: str) -> Any:
 def test_the_approver_may_not_approve_what_its_policy_rules_out_though_it_may_deny_it(
     scene: Scene, approver: client.ApiClient, what: str
 ) -> None:
-    """As its own code would, if it were wrong. Who asks is said by an administrator in that user's
-    name.
+    """The policy must stop a wrong approval even if the approver's own code has a bug.
+
+    An administrator creates each request by impersonating the requesting user.
     """
     user, groups, signer, changes, because = NOT_FOR_ITS_APPROVAL[what]
     body = request_of(signer)
@@ -534,12 +535,12 @@ def test_the_approver_may_not_change_what_a_request_asks_for(
     assert refused.status == 403
 
 
-# --- a machine with its own token
+# --- A machine with its own token
 
 
 @pytest.fixture
 def joining(scene: Scene, minter: client.ApiClient) -> Iterator[client.ApiClient]:
-    """The API server as a machine sees it that has a token and no certificate yet."""
+    """Yield the API client of a machine that has a token but no certificate yet."""
     client.CoreV1Api(minter).create_namespaced_secret("kube-system", token_secret())
     content = published(scene, "mint")
     holder = connection(

@@ -1,4 +1,4 @@
-"""New functions in the middle of a drain: what the ones before have begun goes on with them."""
+"""The functions are redeployed during a drain, and the new functions continue that drain."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def waits(scene: Scene, machine: str) -> bool:
 
 @contextmanager
 def deployed_with(scene: Scene, value: str) -> Iterator[None]:
-    """By the command that people run, and again as it was at the end."""
+    """Redeploy with a changed setting, by the command that operators run. Revert at the end."""
     described = describe(scene.cluster, workers=2, worker_groups=1, control_planes=1)
     progress = Progress(sys.__stderr__)
     create(scene.cluster, f"{described}[settings]\n{SETTING} = {value}\n", progress)

@@ -1,5 +1,7 @@
-"""A dead machine's volume is attached elsewhere in seconds, by a storage driver and the
-external-attacher, and its Node stays until then: Kubernetes would otherwise wait six minutes."""
+"""A storage driver and the external-attacher move a dead machine's volume within seconds.
+
+Regrow keeps the Node until then, because Kubernetes would otherwise wait six minutes.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +20,7 @@ from tests.e2e.test_drills import COMES, DIES, assert_in_order, drill
 pytestmark = pytest.mark.storage
 
 ATTACHED_WITHIN_S = 180.0
-"""Kubernetes alone waits for six minutes. How many seconds it is on a host that is idle is for the
-bench to say.
-"""
+"""Kubernetes alone waits six minutes. The bench measures the exact time on an idle host."""
 
 
 def test_the_volume_of_a_dead_worker_moves_in_seconds_and_never_has_two_writers(
@@ -56,7 +56,8 @@ def test_the_node_of_a_dead_worker_is_deleted_only_after_its_volume_is_released(
             ] == []
             with pytest.raises(WorldError, match=f"Regrow has an open case for {victim}"):
                 scene.ask({"do": "drill"})
-            await_two_workers(scene)  # that the group is complete again changes nothing
+            # The case must stay open even when the group is complete again.
+            await_two_workers(scene)
             assert (scene.case(victim) or {})["opened_at"] == opened_at
             assert kept.attached_to() == victim
             assert {line.writer for line in kept.lines()} == {writer}
@@ -71,7 +72,7 @@ def test_the_node_of_a_dead_worker_is_deleted_only_after_its_volume_is_released(
 
 @contextmanager
 def attacher_away(cluster: Cluster) -> Iterator[None]:
-    """Nobody attaches or detaches, as when the driver's controller cannot be scheduled."""
+    """Stop all attaching and detaching, as when the driver's controller cannot be scheduled."""
     scale = ("scale", "-n", "kube-system", CONTROLLER)
     cluster.kubectl(*scale, "--replicas=0")
     cluster.kubectl(
@@ -84,7 +85,7 @@ def attacher_away(cluster: Cluster) -> Iterator[None]:
 
 
 def await_two_workers(scene: Scene) -> None:
-    """Two in service, each with its Node: the replacement has joined."""
+    """Wait until the replacement has joined, so that two workers with Nodes are in service."""
     wait_for(
         "the replacement in service", lambda: len(set(scene.workers()) & set(scene.nodes())) == 2
     )

@@ -1,5 +1,6 @@
-"""Why a dead machine's Node stays until its volumes are released. Takes seven minutes, most of them
-Kubernetes' own.
+"""Show why Regrow keeps the Node of a dead machine until its volumes are released.
+
+The test takes seven minutes, mostly because Kubernetes waits.
 """
 
 from __future__ import annotations

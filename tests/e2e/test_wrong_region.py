@@ -1,5 +1,6 @@
-"""Deployed to a wrong region EC2 knows none of the machines: nothing happens to them, and one alert
-goes out.
+"""If Regrow is deployed to the wrong region, EC2 knows none of the machines.
+
+Regrow then leaves them alone and sends one alert.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ WRONG_REGION = "eu-west-1"
 
 @pytest.fixture
 def settings(scene: Scene) -> Iterator[Settings]:
-    """The remediator's own things as they would be there: queues, table and topic, empty."""
+    """Create Regrow's queues, table and topic in the wrong region, all empty."""
     session = scene.cluster.session
     sqs, sns = (
         session.client("sqs", region_name=WRONG_REGION),
@@ -72,7 +73,7 @@ def ports(scene: Scene, settings: Settings) -> Ports:
     def client(service: str) -> object:
         return scene.cluster.session.client(service, region_name=WRONG_REGION)
 
-    # somebody has copied the credentials over: the cluster itself can be reached
+    # Assume that the operator has copied the credentials over, so the cluster itself is reachable.
     here = scene.client("ssm")
     return Ports(
         ec2=Ec2Client(client("ec2")),

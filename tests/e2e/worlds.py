@@ -1,6 +1,4 @@
-"""The world that a run of these tests has for itself, and what is left of it when the run has
-failed.
-"""
+"""Create a separate world for a run of these tests, and keep its logs if the run fails."""
 
 from __future__ import annotations
 
@@ -31,7 +29,10 @@ OWN_NAME = re.compile(r"e2e-(?P<pid>[0-9]+)")
 def own_cluster(
     request: pytest.FixtureRequest, *, workers: int, control_planes: int
 ) -> Iterator[Cluster]:
-    """A cluster of a world of its own; `REGROW_E2E_WORLD=NAME` lends one that is up, and stays."""
+    """Yield a cluster in a new world, and remove the world afterwards.
+
+    With `REGROW_E2E_WORLD=NAME`, use that running world instead, and leave it running.
+    """
     lent = os.environ.get("REGROW_E2E_WORLD")
     if lent:
         yield local_cluster.enter(World.find(lent))
@@ -42,7 +43,8 @@ def own_cluster(
     try:
         progress = Progress(sys.__stderr__)
         if any(item.get_closest_marker("storage") for item in request.session.items):
-            build_storage_driver(progress)  # the world has no network to fetch modules from
+            # Build the driver first, because the world has no network to fetch modules from.
+            build_storage_driver(progress)
         with _one_after_another():
             cluster = local_cluster.up(
                 place.name,
@@ -63,19 +65,23 @@ def own_cluster(
 
 @contextmanager
 def _one_after_another() -> Iterator[None]:
-    """Nothing takes more of the host than a cluster that comes up: two at once would take longer
-    than both in turn.
+    """Let only one cluster start at a time.
+
+    Starting a cluster is the heaviest load on the host. Two parallel starts would take longer than
+    two consecutive starts.
     """
     turn = take_lock(Path(gettempdir(), "regrow-e2e-turn"), within_s=COMES_WITHIN_S)
     try:
         yield
     finally:
-        if turn is not None:  # whoever had it for so long may hang
+        # `turn` is None if the wait timed out. The process that held the lock so long may be
+        # hanging.
+        if turn is not None:
             os.close(turn)
 
 
 def alone(items: list[pytest.Item], here: Path) -> None:
-    """The process enters a world's network for good, so no other tests may run in it."""
+    """Refuse to run other tests in this process, because it never leaves the world's network."""
     if any(here not in item.path.parents for item in items):
         raise pytest.UsageError(
             f"{here.name} enters a world's network for good: run it in a process of its own"

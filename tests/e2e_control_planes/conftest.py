@@ -1,5 +1,6 @@
-"""One local cluster with three control planes for the whole run; see tests/e2e for how these tests
-are run.
+"""Provide one local cluster with three control planes for the whole run.
+
+See tests/e2e for how to run these tests.
 """
 
 from __future__ import annotations

@@ -1,6 +1,4 @@
-"""Control planes are lost for real, and the deployed functions make the cluster whole, or leave it
-alone.
-"""
+"""Real control planes fail, and the deployed functions restore the cluster or leave it alone."""
 
 from __future__ import annotations
 
@@ -22,12 +20,16 @@ from tests.e2e.scene import Scene, scene_of
 
 MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"
 TIMED = re.compile(r"\bwithin \d+ s |longer than \d+ s")
-"""How soon is told by the bench: here other tests' leftovers and the host's load would decide."""
+"""Matches the promises about time, which the bench checks.
+
+Here the result would depend on the leftovers of other tests and on the load of the host.
+"""
 
 
 def broken(record: dict[str, Any]) -> list[str]:
-    """The promises that were not kept, with what was seen. Beside a failure stands what Regrow says
-    of the cluster.
+    """Return the broken promises, each with what was observed.
+
+    Print Regrow's explanation of the cluster, so that pytest shows it beside a failure.
     """
     print(record["explained"])
     findings = [one for one in record["findings"] if not TIMED.search(one["promise"])]
@@ -46,13 +48,14 @@ def test_drills_about_workers_succeed_in_a_cluster_with_three_control_planes(
     assert broken(run(cluster, KINDS[name], print)) == []
 
 
-# The first is also played below, with a function that is killed meanwhile.
+# A test below also runs the first drill, and kills the function meanwhile.
 @pytest.mark.parametrize(
     "name",
     [
         pytest.param("control-plane", marks=RARE),
         pytest.param("leader", marks=pytest.mark.every_change),
-        pytest.param("two-leave", marks=RARE),  # its rule is tried in tests/faults each time
+        # tests/faults checks the rule behind this drill in every run.
+        pytest.param("two-leave", marks=RARE),
         pytest.param("join-dies", marks=RARE),
         pytest.param("voter-without-node", marks=RARE),
     ],
@@ -65,8 +68,8 @@ def test_a_running_machine_with_a_stopped_etcd_is_reported_and_left_alone(cluste
     scene = scene_of(cluster)
     ours = sorted(cluster.members(cluster.control_plane_group)[0])
     silent, asked = ours[0], ours[1]
-    # Without its etcd its API server ends, so its kubelet is not heard either: that alone would
-    # have it repaired.
+    # Without its etcd, the machine's API server exits, so its kubelet goes silent too. Raise
+    # `silent-after`, because Regrow would otherwise repair the machine for that silence.
     with policy(cluster, {"silent-after": "86400"}, group=cluster.control_plane_group):
         stop_its_etcd(cluster, scene, silent, ours)
         wait_for("etcd whole again", lambda: answering(cluster, asked) == ours, every_s=1)
@@ -79,7 +82,7 @@ def test_a_running_machine_with_a_stopped_etcd_is_reported_and_left_alone(cluste
 
 
 def stop_its_etcd(cluster: Cluster, scene: Scene, silent: str, ours: list[str]) -> None:
-    """Until a person is told."""
+    """Stop etcd on the machine `silent` until Regrow has alerted the operator."""
     run_in(cluster, silent, "mv", MANIFEST, "/root/etcd.yaml")
     try:
         told = partial(scene.alerts.heard, name="etcd-unhealthy")
@@ -101,7 +104,7 @@ def is_ready(node: Any) -> bool:
 
 
 def answering(cluster: Cluster, asked: str) -> list[str]:
-    """The names of the members that answer."""
+    """Return the names of the etcd members that answer."""
     said = json.loads(run_in(cluster, asked, "python3", "/opt/regrow/node/etcd.py", "members"))
     return sorted(member["name"] for member in said["members"] if "error" not in member["status"])
 
@@ -109,7 +112,8 @@ def answering(cluster: Cluster, asked: str) -> list[str]:
 STEPS = ("OpenCase", "Fence", "RemoveMember", "CompleteHook", "Admit", "Mint")
 
 
-@RARE  # of each call it is tried in tests/faults each time
+# This runs only before a release, because tests/faults tries a kill at each call in every run.
+@RARE
 def test_a_control_plane_is_replaced_although_the_function_is_killed_after_its_steps(
     cluster: Cluster,
 ) -> None:
@@ -118,13 +122,13 @@ def test_a_control_plane_is_replaced_although_the_function_is_killed_after_its_s
     with killing(scene, STEPS) as killer:
         delayed_by_s = len(STEPS) * BACK_AFTER_S
         assert broken(run(cluster, KINDS["control-plane"], print, delayed_by_s=delayed_by_s)) == []
-    # A step whose call was made in the moment of a kill is found done by the next pass, and never
-    # in its log.
+    # A step is never logged if the kill hits its call, because the next pass finds it already done.
+    # So there may be fewer crashes than steps.
     assert len(killer.crashes) >= 3, killer.crashes
     assert passes.broken() >= 1, "a kill must come while a pass is at work"
     scene.dead_letters()
 
 
 def test_without_a_quorum_nothing_is_changed_and_one_alert_is_sent(cluster: Cluster) -> None:
-    """The last one: only a restore could bring this cluster back."""
+    """This test must run last, because only a restore could bring the cluster back."""
     assert broken(run(cluster, KINDS["quorum-lost"], print)) == []

@@ -8,9 +8,7 @@ from pathlib import Path
 import pytest
 
 SAMPLE = 10
-"""So many cases of each test function are in the sample. They are spread evenly over all of its
-cases.
-"""
+"""The sample holds this many cases of each test function, spread evenly over all its cases."""
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -1,6 +1,4 @@
-"""Drive the functions through a fake world as queues, schedule and time would, until nothing is
-left to do.
-"""
+"""Run the functions in a fake world until they are idle. Simulate queues, schedule and time."""
 
 from __future__ import annotations
 
@@ -21,7 +19,8 @@ from tests.unit.functions.fake_world import Call, Crash, World
 from tests.unit.functions.fakes import outside_of
 from tests.unit.functions.worlds import settle
 
-VISIBILITY = timedelta(seconds=40)  # how soon the queue hands out again what a killed function had
+# After this time, SQS delivers the message of a killed function again.
+VISIBILITY = timedelta(seconds=40)
 MAX_RECEIVE_COUNT = 5
 _SWEEP_EVERY = timedelta(minutes=1)
 _GIVE_UP_AFTER = timedelta(hours=2)
@@ -29,8 +28,10 @@ _GIVE_UP_AFTER = timedelta(hours=2)
 
 @dataclass(frozen=True)
 class Story:
-    """How a world begins, and what goes on in it until its end is checked. Calls count from its
-    beginning.
+    """A test scenario.
+
+    `begin` creates the world. `tell` plays the events and checks the result. Calls are numbered
+    from the beginning of the world.
     """
 
     begin: Callable[[], World]
@@ -49,9 +50,9 @@ def run_to_end(
     sweeps: bool = True,
     choose: Callable[[list[ReconcileRequest]], int] = lambda _: 0,
 ) -> None:
-    """Deliver looks until no case and no joining is open and none is waiting.
+    """Deliver reconcile requests until none is waiting and no case or join is open.
 
-    `choose` picks which waiting look comes next.
+    `choose` picks the waiting request that comes next.
     """
     drive = Drive(world, settings, sweeps, choose, next_sweep=world.now + _SWEEP_EVERY)
     end = world.now + _GIVE_UP_AFTER
@@ -77,13 +78,14 @@ def run_for(
 
 
 def nothing_else(world: World) -> None:
-    """No weather."""
+    """Leave the world unchanged. This is the default `weather` of a `Drive`."""
 
 
 @dataclass
 class Drive:
-    """Queues, schedule and time. `weather` is what else goes on in the world, whenever time has
-    passed.
+    """Simulates the queues, the schedule and the passing of time.
+
+    `weather` applies any other changes to the world whenever time has passed.
     """
 
     world: World
@@ -93,7 +95,8 @@ class Drive:
     next_sweep: datetime = NOW
     weather: Callable[[World], None] = nothing_else
     settles: Callable[[World], None] = settle
-    line_takes: timedelta = timedelta(0)  # a look at all control planes
+    # This is how long a pass over all control planes takes.
+    line_takes: timedelta = timedelta(0)
     receives: dict[ReconcileRequest, int] = field(default_factory=dict)
 
     def run(self, duration: timedelta) -> None:
@@ -103,7 +106,7 @@ class Drive:
             self.step()
 
     def step(self) -> None:
-        """Deliver one look, or let time pass until something is due."""
+        """Deliver one reconcile request, or let time pass until something is due."""
         if self.world.passes:
             self._pass(self.world.passes.pop(self.choose(self.world.passes)))
             self.settles(self.world)
@@ -120,13 +123,14 @@ class Drive:
             self.next_sweep = self.world.now + _SWEEP_EVERY
 
     def _pass(self, request: ReconcileRequest) -> None:
-        """A pass that raises or is killed comes again after the visibility time-out, five times at
-        most.
+        """Run one pass. If it raises or is killed, retry it after the visibility timeout.
+
+        A request is delivered at most five times.
         """
         calls = len(self.world.calls)
         try:
             one_pass(self.world, request, self.settings)
-            # else it was left out
+            # A pass with at most one call was skipped, so it takes no time.
             if request.instance == ALL_CONTROL_PLANES and len(self.world.calls) > calls + 1:
                 self.world.now += self.line_takes
         except (RegrowError, Crash):
@@ -168,7 +172,7 @@ def at(number: int, what: BaseException) -> Callable[[Call], None]:
 
 
 def with_another_pass_at(number: int, world: World, request: ReconcileRequest) -> World:
-    """Have a second pass run whole right before the call of that number."""
+    """Run a complete second pass right before the call with that number."""
 
     def other_pass(call: Call) -> None:
         if call.number == number:

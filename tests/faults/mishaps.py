@@ -1,6 +1,4 @@
-"""What happens to the world around a function, at any of its calls: time passes, and others come
-and go.
-"""
+"""Disturb the world at any call of a function: time passes, and other services come and go."""
 
 from __future__ import annotations
 
@@ -13,13 +11,14 @@ from functions.errors import RetryableError
 from functions.reconcile.steps.etcd import LEASE
 from tests.unit.functions.fake_world import Call, World
 
-RESTARTS_IN = timedelta(seconds=20)  # an API server, until it answers again
+# A restarting API server answers again after this time.
+RESTARTS_IN = timedelta(seconds=20)
 
 Mishap = Callable[[World, int], None]
 
 
 def the_api_server_restarts(world: World, number: int) -> None:
-    """From that call on nobody reaches it for a while, mint and approve included."""
+    """Make the API server unreachable for a while from that call on, also for mint and approve."""
     away_until: list[datetime] = []
 
     def refuse(call: Call) -> None:
@@ -32,8 +31,9 @@ def the_api_server_restarts(world: World, number: int) -> None:
 
 
 def tokens_and_leases_run_out(world: World, number: int) -> None:
-    """What was to be good for minutes is over at that call, but for a lease of this very pass: it
-    lasts for longer.
+    """Expire everything that is valid for minutes, such as tokens and leases, at that call.
+
+    The lease of the current pass stays valid, because it lasts longer.
     """
 
     def expire(call: Call) -> None:
@@ -72,7 +72,10 @@ def looks_come_twice_and_in_another_order(world: World, _: int) -> None:
 
 
 def every_other_look_is_lost(world: World, _: int) -> None:
-    """Of those that are ordered for later, and of events: the sweep goes on."""
+    """Lose the initial events, and the delayed reconcile requests at every other call.
+
+    The sweep keeps running.
+    """
 
     def lose(call: Call) -> None:
         if call.number % 2:

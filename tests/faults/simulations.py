@@ -1,6 +1,8 @@
-"""What only hours and hundreds of machines show: a zone that goes dark, a day of flapping, launches
-that never join, events that never come. Each returns its figures; `python -m bench --simulations`
-takes them at full size."""
+"""Simulate problems that only show over hours or with hundreds of machines.
+
+The scenarios are a zone outage, a day of flapping, launches that never join, and lost events. Each
+simulation returns its figures. `python -m bench --simulations` runs them at full size.
+"""
 
 from __future__ import annotations
 
@@ -27,14 +29,16 @@ ACTS = frozenset({
     "restore",
     "suspend launch", "terminate",
 })  # fmt: skip
-ENDS = frozenset({"abandon launch", "replace", "terminate"})  # by which we end a machine that runs
+# With these actions, Regrow terminates a running machine.
+ENDS = frozenset({"abandon launch", "replace", "terminate"})
 MINUTE = timedelta(minutes=1)
 _FIRST = 0x10000
 
 
 def a_large_cluster(workers: int, *, in_the_dark: int) -> tuple[World, list[InstanceId]]:
-    """A cluster of two groups in three zones, so many of whose workers are in the first zone; and
-    these.
+    """Return a cluster with two worker groups in three zones, and its workers in the first zone.
+
+    `in_the_dark` is the number of workers in the first zone.
     """
     world = a_cluster(0)
     add_group(world, OTHERS, 0)
@@ -50,8 +54,9 @@ def a_large_cluster(workers: int, *, in_the_dark: int) -> tuple[World, list[Inst
 
 
 def readiness(world: World) -> None:
-    """What the node lifecycle controller and kubelets write: a Node is Ready as long as its kubelet
-    is heard of.
+    """Update the Ready conditions, as the kubelets and the node lifecycle controller do.
+
+    A Node is Ready as long as its kubelet sends heartbeats.
     """
     for name, node in world.nodes.items():
         there = world.machine_of(name)
@@ -82,17 +87,20 @@ def readiness(world: World) -> None:
 
 
 def acts(world: World, kinds: frozenset[str] = ACTS) -> dict[str, int]:
-    """How often each was done."""
+    """Count how often Regrow took each kind of action."""
     return dict(Counter(what for what, _ in world.effects if what in kinds))
 
 
-# --- a zone goes dark
+# --- A zone fails
 
 
 def zone_falls_silent(
     workers: int, in_the_dark: int, *, lasting: timedelta = timedelta(minutes=30)
 ) -> dict[str, Any]:
-    """Its kubelets fall silent at once while EC2 says that all run; all but one come back."""
+    """Silence all kubelets of a zone at once, while EC2 reports their instances as running.
+
+    All of them except one come back later.
+    """
     world, dark = a_large_cluster(workers, in_the_dark=in_the_dark)
     drive = Drive(world, SETTINGS, weather=readiness)
     drive.run(timedelta(minutes=5))
@@ -123,7 +131,7 @@ def zone_falls_silent(
 
 
 def zone_is_terminated(workers: int, in_the_dark: int) -> dict[str, Any]:
-    """EC2 says of all machines of a zone that they have ended; their groups have noticed."""
+    """Terminate all instances of a zone. Both EC2 and the Auto Scaling groups report it."""
     world, dark = a_large_cluster(workers, in_the_dark=in_the_dark)
     drive = Drive(world, SETTINGS, weather=readiness, settles=_SettlesEach(timedelta(seconds=2)))
     drive.run(timedelta(minutes=5))
@@ -148,7 +156,10 @@ def zone_is_terminated(workers: int, in_the_dark: int) -> dict[str, Any]:
 
 @dataclass
 class _SettlesEach:
-    """Everybody else acts so often, and not after each pass: there are too many for that."""
+    """Lets the rest of the world act at an interval.
+
+    There are too many passes to let it act after each pass.
+    """
 
     every: timedelta
     last: datetime = NOW - timedelta(days=1)
@@ -159,16 +170,17 @@ class _SettlesEach:
             self.last = world.now
 
 
-# --- a day of flapping
+# --- A day of flapping
 
 
 @dataclass
 class Flapping:
-    """Troubles of single machines that all stay below their thresholds, told by a seed.
+    """Gives single machines random faults that all stay below their thresholds.
 
-    Kubelets are silent for up to 170 s (180 are waited for) or say for as long that they are not
-    Ready; status checks fail for up to two hours, and a kubelet beside them is silent for less than
-    the 120 s that are waited for then; the node-problem-detector's conditions come and never go.
+    A seed determines the faults. A kubelet is silent or reports NotReady for up to 170 s, and
+    Regrow waits 180 s. Status checks fail for up to two hours. During that time, the kubelet is
+    silent for less than the 120 s that Regrow then waits. Conditions of the node-problem-detector
+    appear and never clear.
     """
 
     random: random.Random
@@ -205,7 +217,7 @@ class Flapping:
         apart_s: int,
         unless: tuple[str, ...] = (),
     ) -> None:
-        """Begin or end one kind of trouble."""
+        """Begin or end one kind of fault on a machine."""
         key, now = (kind, one), world.now
         if key in self.ends:
             if now >= self.ends[key]:
@@ -227,7 +239,7 @@ class Flapping:
         return timedelta(seconds=self.random.uniform(30, apart_s))
 
     def _show(self, one: InstanceId, world: World) -> None:
-        """What the world shows of it."""
+        """Show the current faults of a machine in its status checks and on its Node."""
         for kind, failing in (("silent", world.silent), ("status checks", world.impaired)):
             if (kind, one) not in self.ends:
                 failing.pop(one, None)
@@ -272,11 +284,9 @@ class Flapping:
 def flapping(
     seed: int, *, hours: float = 24, workers: int = 6, control_planes: int = 3
 ) -> dict[str, Any]:
-    """A cluster all of whose machines flap below the thresholds, and what is done about them:
-    nothing may be.
-    """
+    """Let all machines flap below the thresholds, and report Regrow's actions. None is allowed."""
     world = a_cluster(workers, control_planes=control_planes)
-    chance = random.Random(seed)  # noqa: S311 - a seed is printed, and makes the same again
+    chance = random.Random(seed)  # noqa: S311 - the printed seed reproduces the run
     for number, one in enumerate(sorted(world.instances)):
         world.instances[one] = replace(world.instances[one], zone=ZONES[number % 3])
     world.now += timedelta(seconds=chance.uniform(0, 60))
@@ -293,11 +303,11 @@ def flapping(
     }
 
 
-# --- launches that never join
+# --- Launches that never join
 
 
 def never_joins(*, lasting: timedelta = timedelta(hours=1), missing: int = 1) -> dict[str, Any]:
-    """Workers die, and for so long nothing that is launched joins; then all does."""
+    """Kill workers, and let no new machine join for the time `lasting`. After that, all join."""
     world = a_cluster(3, volumes=False)
     began = world.now
     broken = True
@@ -346,15 +356,16 @@ def _with(weather: Callable[[World], None]) -> Callable[[World], None]:
     return settles
 
 
-# --- events that never come
+# --- Events that never arrive
 
 
 def events_dropped(seed: int, *, deaths: int = 4, workers: int = 8) -> dict[str, Any]:
-    """Machines die one after another at any time; no event ever comes. How long until a pass has
-    found each dead.
+    """Kill machines one after another at random times, and deliver no events.
+
+    Measure how long it takes until a pass finds each machine dead.
     """
     world = a_cluster(workers, pods_each=1, volumes=False, control_planes=3)
-    chance = random.Random(seed)  # noqa: S311 - a seed is printed, and makes the same again
+    chance = random.Random(seed)  # noqa: S311 - the printed seed reproduces the run
     drive = Drive(world, SETTINGS, next_sweep=world.now, settles=_deaf)
     found: dict[str, float] = {}
     for _ in range(deaths):
@@ -384,7 +395,7 @@ def events_dropped(seed: int, *, deaths: int = 4, workers: int = 8) -> dict[str,
 
 
 def _deaf(world: World) -> None:
-    """Auto Scaling tells nobody that it launches."""
+    """Let the world act, but drop the launch notifications of Auto Scaling."""
     heard = len(world.passes)
     settle(world)
     del world.passes[heard:]
@@ -398,7 +409,7 @@ def _whole_control_plane(world: World) -> bool:
 
 
 def _noting_alerts(world: World) -> list[tuple[datetime, str]]:
-    """From here on, when each alert was sent, and its subject."""
+    """Return a list that collects the time and the subject of each alert from now on."""
     told: list[tuple[datetime, str]] = []
 
     def note(call: object) -> None:
@@ -410,7 +421,7 @@ def _noting_alerts(world: World) -> list[tuple[datetime, str]]:
 
 
 def _end(world: World, workers: int) -> dict[str, Any]:
-    """How it ended: whether the cluster is whole, and what should never have happened."""
+    """Return whether the cluster has recovered, and the number of safety violations."""
     groups = [group for group in world.groups.values() if group.role is Role.WORKER]
     in_service = [member.id for group in groups for member in group.members if member.in_service]
     ready = [one for one in in_service if one in world.nodes and world.nodes[one].ready]

@@ -1,9 +1,8 @@
-"""Clusters of any size in any trouble: what must hold at every moment, and that they come whole
-when it is over.
+"""Check that clusters of any size keep their invariants under any faults, and recover afterwards.
 
-Hypothesis chooses the cluster, what happens to it, and what goes wrong with our calls, queues and
-functions. What it finds comes with the steps that lead there; see `test_state_machine.py` for how
-to run it again, and for longer.
+Hypothesis chooses the cluster and what happens to it. It also chooses the faults of Regrow's calls,
+queues and functions. It reports each failure with the steps that lead to it. See
+`test_state_machine.py` for how to repeat a run, or run for longer.
 """
 
 from __future__ import annotations
@@ -47,9 +46,10 @@ from tests.unit.functions.worlds import (
 )
 
 OTHERS = "drill-worker-others"
-# launches may be suspended for one, advice to leave a machine holds for one
+# Launches may be suspended for one hour, and a rebalance recommendation is valid for one hour.
 COMES_WHOLE_WITHIN = timedelta(hours=3)
-_NOTICED_AFTER = timedelta(minutes=1)  # by Auto Scaling, of a machine that has ended
+# Auto Scaling notices a terminated instance after this time.
+_NOTICED_AFTER = timedelta(minutes=1)
 _WHILE_BLIND = {"kubernetes": ACTS - {"deregister"}, "ec2": ACTS, "autoscaling": ACTS}
 _ERRORS: tuple[type[RegrowError], ...] = (RetryableError, ConfigurationError, ConflictError)
 
@@ -60,8 +60,9 @@ told = st.booleans()
 
 @dataclass
 class Faults:
-    """What goes wrong with our calls: each may raise, before a call reaches the other side or after
-    it has.
+    """The active faults of Regrow's calls.
+
+    Each fault may raise before a call reaches the service, or after it has.
     """
 
     before: list[Callable[[Call], None]] = field(default_factory=list)
@@ -77,8 +78,9 @@ class Faults:
 
 
 class Clusters(RuleBasedStateMachine):
-    """One cluster in one world, which goes on by itself; `faults` and what `chance` does to the
-    queues are ours.
+    """One cluster in a fake world that also changes by itself.
+
+    `faults` disturbs Regrow's calls, and `chance` disturbs Regrow's queues.
     """
 
     @initialize(
@@ -116,7 +118,7 @@ class Clusters(RuleBasedStateMachine):
         self.run(timedelta(minutes=2))
 
     def pods(self, workers: int) -> None:
-        """As `a_cluster` has them: two on each worker, one of them with a volume."""
+        """Create pods as `a_cluster` does: two on each worker, one of them with a volume."""
         there = a_cluster(workers)
         self.world.pods, self.world.attachments = there.pods, there.attachments
         self.pod_names = {pod.name for pod in there.pods}
@@ -139,14 +141,14 @@ class Clusters(RuleBasedStateMachine):
             self.broken = True
             raise
 
-    # --- what goes on without us
+    # --- What happens without Regrow
 
     def settles(self, world: World) -> None:
         settle(world)
         for one in [
             one for one, of in world.targets if of == TARGET_GROUP and world.member(one) is None
         ]:
-            # Auto Scaling takes out what leaves the group
+            # Auto Scaling deregisters an instance that leaves the group.
             world.targets.discard((one, TARGET_GROUP))
         for one in [
             there.id for group in world.groups.values() for there in group.members if there.pending
@@ -162,7 +164,8 @@ class Clusters(RuleBasedStateMachine):
         for pod in [
             pod for pod, where in world.pods.items() if where not in world.nodes and takes_pods
         ]:
-            del world.pods[pod]  # by Kubernetes itself, which then makes another
+            # Kubernetes itself deletes the pod and then creates another.
+            del world.pods[pod]
             world.pods[replace(pod, uid=f"uid-of-{pod.name}-again")] = takes_pods[0]
         for one, ended_at in list(self.ended_at.items()):
             there = world.member(one)
@@ -176,7 +179,7 @@ class Clusters(RuleBasedStateMachine):
         return isinstance(there, Instance) and there.state is InstanceState.RUNNING
 
     def _in_service(self, number: int) -> InstanceId | None:
-        """One of the machines that serve."""
+        """Pick a running machine that is in service and has a Node, or return None."""
         members = sorted(
             there.id
             for group in self.world.groups.values()
@@ -187,7 +190,10 @@ class Clusters(RuleBasedStateMachine):
         return running[number % len(running)] if running else None
 
     def _spared(self, one: InstanceId | None) -> InstanceId | None:
-        """It, unless its loss would end etcd's quorum: what becomes of that is not ours to mend."""
+        """Return the machine, or None if its loss would break the quorum of etcd.
+
+        Regrow is not expected to repair a lost quorum.
+        """
         world = self.world
         if one is None or not world.is_control_plane(one):
             return one
@@ -209,7 +215,7 @@ class Clusters(RuleBasedStateMachine):
         if told:
             self.world.passes.append(ReconcileRequest(one, why))
 
-    # --- trouble
+    # --- Faults of the cluster
 
     @rule(number=pick, told=told, noticed=st.booleans())
     def kill(self, number: int, told: bool, noticed: bool) -> None:
@@ -339,8 +345,7 @@ class Clusters(RuleBasedStateMachine):
 
     @rule(number=st.integers(0x900, 0x903), ours=st.booleans(), told=told)
     def stranger(self, number: int, ours: bool, told: bool) -> None:
-        """An event about a machine that EC2 does not know,
-        or that is of no group of the cluster."""
+        """Send an event about an instance that is unknown to EC2 or in no group of the cluster."""
         if ours:
             self.world.instances[machine(number)] = instance(machine(number), tags={})
         self._look(machine(number), "a stranger's event", told=told)
@@ -355,7 +360,7 @@ class Clusters(RuleBasedStateMachine):
     def resume(self) -> None:
         self.world.pauses.clear()
 
-    # --- what goes wrong with us
+    # --- Faults of Regrow's calls, queues and functions
 
     @rule(after=st.integers(1, 60), of_its_answer=st.booleans())
     def crash(self, after: int, of_its_answer: bool) -> None:
@@ -398,9 +403,7 @@ class Clusters(RuleBasedStateMachine):
         error=st.sampled_from(_ERRORS),
     )
     def blind(self, service: str, seconds: int, error: type[RegrowError]) -> None:
-        """Nothing is done to any machine while one of the three that say how machines are does not
-        answer.
-        """
+        """Check that Regrow touches no machine while Kubernetes, EC2 or Auto Scaling is down."""
         fault = _away(service, error)
         self.faults.before.append(fault)
         already = len(self.world.effects)
@@ -422,7 +425,7 @@ class Clusters(RuleBasedStateMachine):
         self.world.passes = [request for request in self.world.passes if luck.random() < 0.5]
         self.world.later = [request for request in self.world.later if luck.random() < 0.5]
 
-    # --- time
+    # --- Time
 
     @rule(seconds=st.sampled_from([1, 5, 20]))
     def seconds_pass(self, seconds: int) -> None:
@@ -440,7 +443,7 @@ class Clusters(RuleBasedStateMachine):
     def sweep(self) -> None:
         self.guarded(self.drive.sweep)
 
-    # --- what must hold
+    # --- Invariants
 
     def holds(self, true: bool, what: str) -> None:
         if not true:
@@ -510,7 +513,7 @@ class Clusters(RuleBasedStateMachine):
             )
             self.holds(bool(said), f"nobody was told: {fields}")
 
-    # --- the end
+    # --- Recovery at the end
 
     def teardown(self) -> None:
         if self.broken or not hasattr(self, "drive"):
@@ -542,8 +545,7 @@ class Clusters(RuleBasedStateMachine):
         self.holds(self.lacks() is None, f"whole no more, with no trouble: {self.lacks()}")
 
     def lacks(self) -> str | None:
-        """Say what the cluster still lacks to be whole,
-        None when nothing is to be done any more."""
+        """Return what the cluster still lacks for a full recovery, or None if nothing is left."""
         world = self.world
         if world.interrupted or self.ended_at:
             return f"what goes on by itself: {world.interrupted}, {self.ended_at}"

@@ -1,5 +1,6 @@
-"""Many workers that AWS advises to leave at once: pods find places all the time, and no machine
-opens and closes.
+"""AWS sends rebalance recommendations for many workers at once.
+
+Pods can be scheduled at all times, and no Node flips between cordoned and schedulable.
 """
 
 from __future__ import annotations
@@ -42,9 +43,7 @@ def advise(world: World, *machines: InstanceId) -> None:
 
 
 def watched(workers: int) -> World:
-    """A cluster in which never more than half of the workers may be closed, whatever call comes
-    next.
-    """
+    """Return a cluster that checks after each call that at most half the workers are cordoned."""
     world = a_cluster(workers, volumes=False)
 
     def request(_: Call) -> None:
@@ -103,8 +102,9 @@ def test_all_advised_spot_workers_are_cordoned_if_as_many_others_accept_pods() -
 @given(st.integers(2, 5).flatmap(lambda workers: st.permutations([*range(1, workers + 1)] * 3)))
 @settings(max_examples=150, deadline=None)
 def test_passes_in_any_order_never_cordon_more_than_half_of_the_workers(order: list[int]) -> None:
-    """Each machine's advice is written down, what is to be done is judged, and that is carried out,
-    however late.
+    """A decision may be carried out long after it was made.
+
+    Each machine has three turns: record the recommendation, decide, and carry out the decision.
     """
     world = watched(max(order))
     judged: dict[InstanceId, Decision | None] = {}

@@ -1,4 +1,7 @@
-"""People hear of everything that matters once: of one machine by itself, of a storm together."""
+"""The operator gets one alert for each problem that matters.
+
+A single machine gets its own alert. Many problems at once are reported together.
+"""
 
 from __future__ import annotations
 
@@ -82,7 +85,7 @@ def test_the_summary_of_many_alerts_does_not_cut_off_commands() -> None:
 
 
 def test_a_later_pass_sends_the_alert_that_a_killed_pass_did_not_send() -> None:
-    """A killed function answers nobody: it raises what nothing here expects."""
+    """A killed function cannot handle its failure. An uncaught exception imitates this."""
 
     class KilledError(BaseException):
         pass
@@ -99,7 +102,8 @@ def test_a_later_pass_sends_the_alert_that_a_killed_pass_did_not_send() -> None:
     tell_of(world, ONE)
     assert world.alerts_in_words == [], "that pass may still be at it"
     for _ in range(2):
-        world.now += timedelta(seconds=40)  # the message comes back
+        # SQS delivers the message again.
+        world.now += timedelta(seconds=40)
         tell_of(world, ONE)
     assert [subject for subject, _ in world.alerts_in_words] == [f"{ONE} is left alone"]
 
@@ -133,7 +137,7 @@ def test_a_summary_that_could_not_be_sent_is_sent_later() -> None:
 
 
 def healed(tell: AlertLevel) -> World:
-    """A worker dies, and its case is closed."""
+    """Return a world in which a worker has died and its case is closed."""
     world = a_cluster()
     kill(world, machine(1))
     world.passes.append(ReconcileRequest(machine(1), "it died"))
@@ -181,7 +185,10 @@ def drained(
     announce: Callable[[World, InstanceId], ReconcileRequest],
     *machines: InstanceId,
 ) -> World:
-    """For as long as Spot gives them; the sweep comes each minute."""
+    """Announce an event for each machine, and run the world within the Spot notice period.
+
+    The sweep runs every minute.
+    """
     world = a_cluster(max(3, len(machines)), volumes=False)
     world.passes += [announce(world, one) for one in machines]
     run_for(world, timedelta(seconds=90), settings=replace(SETTINGS, alert_level=tell))

@@ -1,5 +1,6 @@
-"""A worker that AWS announces something about is closed, emptied and given back, whatever goes
-wrong on the way.
+"""Regrow cordons and drains a worker for which AWS announces an event, despite any fault.
+
+If the worker survives the event, Regrow returns it to service.
 """
 
 from __future__ import annotations
@@ -30,7 +31,8 @@ OURS = {ONE, UID, *PODS}
 EMPTIED = [("deregister", ONE), *(("evict pod", pod) for pod in PODS)]
 DRAINING_ADVICE = replace(SETTINGS, policy=replace(SETTINGS.policy, rebalance=Rebalance.DRAIN))
 IGNORING_ADVICE = replace(SETTINGS, policy=replace(SETTINGS.policy, rebalance=Rebalance.IGNORE))
-OF_ONE_FAILURE = (  # a read that failed, a right that was missing
+# A single failed read or missing permission is enough to cause these alerts.
+OF_ONE_FAILURE = (
     "sweep-stopped",
     "register-failed",
     "maintenance-events-unreadable",
@@ -40,13 +42,14 @@ HALF_AN_HOUR = timedelta(minutes=30)
 
 
 def of_the_one(world: World) -> list[tuple[str, str]]:
-    """What was done to the announced machine and its pods, each thing once, in any order."""
+    """Return the actions on the announced machine and its pods, sorted and without duplicates."""
     return sorted({effect for effect in world.effects if effect[1] in OURS})
 
 
 def assert_harmed_once(world: World) -> None:
-    """Nothing but cordons (a new announcement is written down) is done twice, and nothing that must
-    not be.
+    """Assert that nothing forbidden was done, and that no action except a cordon was repeated.
+
+    A cordon may be repeated, because it records a new announcement.
     """
     assert world.violations == []
     assert [
@@ -57,7 +60,7 @@ def assert_harmed_once(world: World) -> None:
 
 
 def assert_clean(world: World) -> None:
-    """Its Node is the one it was, open for pods, with nothing of ours left on it."""
+    """Assert that the machine has its original Node, schedulable and without Regrow's marks."""
     there = world.nodes[ONE]
     assert (there.uid, there.unschedulable, there.taints) == (UID, False, ())
     assert REGROW_ANNOTATIONS.isdisjoint(there.annotations)
@@ -132,8 +135,9 @@ def maintenance(world: World, event: bool) -> None:
 
 
 def maintenance_moved(world: World, event: bool) -> None:
-    """It is put off by an hour when the drain is over, which is too far ahead to stay drained; then
-    cancelled.
+    """Postpone the maintenance after the drain, and finally cancel it.
+
+    The second new date is too far ahead for the machine to stay drained.
     """
     heard(
         world,
@@ -181,9 +185,11 @@ def calls_of(name: str) -> list[Call]:
 
 
 def points() -> list[tuple[str, int]]:
-    """Every call of the stories but those that come between the same others as one before: of a
-    machine that waits, each look is like the last. From the opening of a case on it is a dead
-    worker's story."""
+    """Return the calls of all stories at which to inject a fault.
+
+    Skip a call if an earlier call had the same neighbours, because all passes for a waiting machine
+    are alike. Stop when a case opens, because the tests for a dead worker cover the rest.
+    """
     found: list[tuple[str, int]] = []
     told: set[tuple[str, ...]] = set()
     for name in STORIES:
@@ -400,7 +406,8 @@ def test_a_node_that_the_operator_had_cordoned_stays_cordoned_afterwards(
     world.nodes[ONE] = replace(world.nodes[ONE], unschedulable=True)
     world.cordoned_by_people.add(UID)
     notice = first(world, ONE)
-    world.interrupted.clear()  # it was not taken after all
+    # AWS does not interrupt the instance after all.
+    world.interrupted.clear()
     world.passes.append(ReconcileRequest(ONE, "Spot", notice=notice))
     run_for(world, timedelta(minutes=1))
     world.now = NOW + REBALANCE_VALID_FOR
@@ -414,7 +421,7 @@ def test_a_node_that_the_operator_had_cordoned_stays_cordoned_afterwards(
 def test_a_spot_machine_returns_to_service_if_aws_does_not_interrupt_it_after_all() -> None:
     world = a_cluster(3, volumes=False)
     notice = interrupt(world, ONE)
-    # so that the world does not take it
+    # Move the deadline, so that the fake world does not interrupt the instance.
     world.interrupted[ONE] = replace(notice, until=NOW + timedelta(days=1))
     world.passes.append(ReconcileRequest(ONE, "Spot", notice=notice))
     run_for(world, timedelta(minutes=2))
@@ -564,7 +571,7 @@ def test_unfinished_requests_delay_evictions_by_at_most_a_third_of_the_time() ->
 
 
 def test_a_joining_machine_continues_to_join_despite_a_recommendation() -> None:
-    """A group without a launch hook: the machine is in service before it has a Node."""
+    """In a group without a launch hook, a machine is in service before it has a Node."""
     world = a_cluster(3, volumes=False)
     new = machine(0x105)
     workers = world.groups[WORKERS]

@@ -1,6 +1,4 @@
-"""Whatever fails while requests are decided, and wherever the function ends: the right ones end
-approved, no other.
-"""
+"""Exactly the valid certificate requests are approved, whichever call fails or is killed."""
 
 from __future__ import annotations
 
@@ -37,8 +35,10 @@ NOT_OURS = {"stranger", "rotation"}
 
 
 def a_morning() -> Cluster:
-    """One machine joins, with a request asked twice; one has joined; the founder serves; and one is
-    not honest.
+    """Return a cluster with certificate requests from four machines.
+
+    One machine is joining and has sent its request twice. One has already joined. The founder
+    requests a serving certificate. The fourth machine claims another machine's identity.
     """
     liar = "i-00000000000000004"
     two = an_approval(TWO)
@@ -71,8 +71,9 @@ def a_morning() -> Cluster:
 
 
 def _write_before_doing(world: Cluster) -> Callable[[Call], None]:
-    """Nothing is approved that the table does not know of, and no machine is convicted by any but
-    its own request.
+    """Return a check that every approval is written to the table first.
+
+    It also checks that only a machine's own request counts as proof against that machine.
     """
 
     def check(call: Call) -> None:
@@ -109,7 +110,7 @@ def assert_settled(world: Cluster) -> None:
 
 
 def run_to_end(world: Cluster) -> None:
-    """Call again and again, as passes and the sweep do."""
+    """Call the approver repeatedly, as passes and the sweep do."""
     for _ in range(4):
         with suppress(Crash):
             world.approve()
@@ -197,7 +198,7 @@ def test_a_hostile_request_that_replaces_a_good_one_at_any_moment_is_never_appro
 
 
 def twins() -> Cluster:
-    """Two machines ask with one key."""
+    """Return a cluster in which two machines request certificates for the same key."""
     return cluster(
         client_request(client_csr(ONE), name="one"),
         client_request(client_csr(TWO), of=TWO, name="two"),
@@ -263,12 +264,14 @@ def test_a_killed_function_does_not_lead_to_more_approved_keys_than_allowed(
     assert (words.count("Approved"), words.count("Denied")) == (MOST_KEYS, keys - MOST_KEYS)
 
 
-# --- what was issued is read back
+# --- The approver reads back the issued certificates
 
 
 def an_evening() -> Cluster:
-    """One machine has its certificate and asks to serve with it; another one was issued what nobody
-    approved.
+    """Return a cluster in which two machines have been issued client certificates.
+
+    One machine uses its certificate to request a serving certificate. The other received a
+    certificate that differs from the approved request.
     """
     good, evil = certificate(ONE), certificate(THREE, key=a_key(2))
     of_one = an_approval(

@@ -1,6 +1,4 @@
-"""Control planes that leave together, stop, or never come to the end of their join, whatever fails
-on the way.
-"""
+"""Control planes leave together, stop or never finish joining, while Regrow's calls fail."""
 
 from __future__ import annotations
 
@@ -46,8 +44,9 @@ NEW = {machine(0xD0 + number) for number in range(0x20)}
 
 
 def run_for(world: World, duration: timedelta) -> None:
-    """Each look at all control planes takes as long as on real machines, so that others wait in
-    line meanwhile.
+    """Let time pass, with each pass over all control planes as slow as on real machines.
+
+    Other reconcile requests then have to wait in the queue.
     """
     run_at_once(world, duration, line_takes=timedelta(seconds=3))
 
@@ -77,7 +76,7 @@ def its_learner_goes(world: World) -> None:
 
 
 def a_voter_has_no_node() -> World:
-    """Its kubelet is never heard of, and the time that a join has is nearly over."""
+    """Return a world with a new etcd voter whose kubelet never reports, near its join deadline."""
     world = a_death()
     world.mute = set(NEW)
     stop_when(world, is_voter)
@@ -94,7 +93,7 @@ def it_is_given_up(world: World) -> None:
 
 
 def a_third_join_is_stuck() -> World:
-    """Two were given up in a row before it, and the time that it has is nearly over."""
+    """Return a world with a stuck join near its deadline, after two failed launches in a row."""
     world = a_death()
     world.abandoned = {FailedLaunch(CONTROL_PLANES, machine(number)) for number in (0x40, 0x41)}
     world.stuck = set(NEW)
@@ -168,13 +167,13 @@ def begun(name: str) -> World:
 
 
 def begin(name: str) -> World:
-    """A copy, since what has gone on until then takes seconds to simulate."""
+    """Return a copy of the story's first state, because that state takes seconds to simulate."""
     world = begun(name)
     return deepcopy(world, {id(world.lock): RLock()})
 
 
 def points() -> list[tuple[str, Call]]:
-    """In each story every call that comes after another one than before."""
+    """Return each call of each story, unless the same two calls have followed each other before."""
     found: list[tuple[str, Call]] = []
     for name, story in STORIES.items():
         world, seen = begin(name), set[tuple[str, str]]()
@@ -212,8 +211,9 @@ FAULTS = (failing, killed_before, killed_after, without_answer, beside_another_p
 
 
 def faults() -> Iterator[ParameterSet]:
-    """Every fault at every write, and a failure at every read; before a release all, else one of
-    five.
+    """Yield every fault for every write, and one failure for every read.
+
+    All of these cases run before a release. Otherwise one in five runs.
     """
     for place, (name, call) in enumerate(points()):
         if call.method in TELLS:

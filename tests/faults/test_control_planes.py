@@ -1,6 +1,4 @@
-"""Control planes come whole again whatever goes wrong on the way, and etcd's quorum is never at
-risk.
-"""
+"""The control planes recover despite any fault, and the quorum of etcd is never at risk."""
 
 from __future__ import annotations
 
@@ -50,8 +48,9 @@ ENTRY = sorted(["mint", "register", "approve", "approve", "complete hook", "revo
 
 
 def a_death(control_planes: int = 3, *victims: InstanceId) -> World:
-    """The first of them, which leads etcd, or these, are dead; their group has noticed, and events
-    tell of it.
+    """Return a cluster in which the victims are dead. The default victim is the etcd leader.
+
+    Their group has noticed the deaths, and the events are waiting in the queue.
     """
     world = a_cluster(2, volumes=False, control_planes=control_planes)
     kill(world, *(victims or (FIRST,)))
@@ -66,15 +65,18 @@ def replacements(world: World) -> list[InstanceId]:
 
 
 def effects_on_control_planes(world: World) -> list[tuple[str, str]]:
-    """What was done, leaving the workers out."""
+    """Return all actions except those on the workers."""
     workers = {machine(1), machine(2)}
     return [effect for effect in world.effects if effect[1].removeprefix("uid-of-") not in workers]
 
 
 def assert_whole(world: World, control_planes: int = 3) -> None:
-    """The end that every road must come to: as many voters as are wanted and nothing else, all in
-    service, Ready and behind the load balancer; nothing begun, nothing left to join with, nobody's
-    quorum ever risked."""
+    """Assert the final state that every scenario must reach.
+
+    etcd has exactly the desired number of members, and all are voters. Every control plane is in
+    service, Ready and behind the load balancer. No work is in progress, and no join credentials are
+    left. The quorum was never at risk.
+    """
     assert world.violations == []
     assert world.most_control_planes_in_flight <= 1
     members = world.groups[CONTROL_PLANES].members
@@ -93,7 +95,7 @@ def assert_whole(world: World, control_planes: int = 3) -> None:
 
 
 def assert_healed(world: World) -> None:
-    """Whole, and each thing was done once."""
+    """Assert that the control planes have recovered, and that each action was taken once."""
     assert_whole(world)
     (new,) = replacements(world)
     on_the_dead = [effect for effect in effects_on_control_planes(world) if effect[1] != new]
@@ -102,7 +104,7 @@ def assert_healed(world: World) -> None:
 
 
 def until_rest(world: World, *, leases: bool = True) -> None:
-    """To the end, and as long as a lease lasts that somebody who was killed had taken."""
+    """Run until Regrow is idle, and then until any lease of a killed pass has expired."""
     run_to_end(world)
     if leases:
         run_for(world, timedelta(minutes=2))
@@ -125,7 +127,7 @@ READS = frozenset({
 })  # fmt: skip
 CALLS = calls_of_an_undisturbed_case()
 NUMBERS = [call.number for call in CALLS]
-# between two reads nothing can have become of it
+# Some faults are injected only at writes, because a read changes nothing.
 WRITES = [call.number for call in CALLS if call.method not in READS]
 
 
@@ -258,8 +260,9 @@ def test_a_call_whose_answer_is_lost_is_made_again_without_harm(number: int) -> 
 
 @pytest.mark.parametrize("number", WRITES)
 def test_a_second_pass_between_any_two_calls_of_the_first_does_no_harm(number: int) -> None:
-    """One line hands out one look at a time; a look that is handed out again while a function hangs
-    comes to this.
+    """A FIFO message group delivers one reconcile request at a time.
+
+    Two passes can still overlap if SQS delivers a request again while a function hangs.
     """
     world = with_another_pass_at(number, a_death(), ReconcileRequest(LINE, "the other pass"))
     until_rest(world)
@@ -328,8 +331,7 @@ def test_one_pass_removes_only_one_of_two_dead_etcd_members() -> None:
 
 
 def a_death_beside_a_stuck_join() -> tuple[World, InstanceId]:
-    """Of five one has died, its replacement gets no further than a learner,
-    and then SECOND dies."""
+    """Kill one of five control planes, keep its replacement a learner, and then kill SECOND."""
     world = a_death(5)
     learner = stop_when(world, is_learner)
     world.stuck.add(learner)
@@ -364,7 +366,7 @@ def a_finalizer_holds_its_node(world: World) -> None:
 
 
 def a_pod_comes_back_to_its_node(world: World) -> None:
-    """It tolerates every taint, and no DaemonSet made it."""
+    """Keep recreating a pod on FIRST that tolerates every taint and belongs to no DaemonSet."""
     made = count()
 
     def make(call: Call) -> None:
@@ -433,7 +435,8 @@ def test_healing_continues_when_etcd_has_a_quorum_again() -> None:
     )
     world.nodes[SECOND] = replace(world.nodes[SECOND], ready=True)
     listed_as(world, SECOND, "InService")
-    leave_group(world, replacements(world)[-1])  # which the group launched for it
+    # Remove the replacement that the group launched for SECOND.
+    leave_group(world, replacements(world)[-1])
     run_for(world, timedelta(minutes=8))
     assert_whole(world)
 
@@ -469,11 +472,11 @@ def member_of(world: World, one: InstanceId) -> str | None:
 
 
 class _SoFar(BaseException):
-    """The drive ends here."""
+    """Raised to stop the simulation at the current call."""
 
 
 def stop_when(world: World, is_so: Callable[[World, InstanceId], bool]) -> InstanceId:
-    """Drive until the replacement has come so far, and stop at that very call."""
+    """Stop at the first call at which `is_so` is true for a replacement. Return its ID."""
     found: list[InstanceId] = []
 
     def request(_: Call) -> None:
@@ -504,8 +507,9 @@ def is_voter(world: World, one: InstanceId) -> bool:
 
 
 def dies_on_its_way(world: World, one: InstanceId, *, told: bool = True) -> None:
-    """It dies while its launch hook holds it: Auto Scaling takes it out at once, and launches
-    another.
+    """Kill an instance that waits in its launch hook.
+
+    Auto Scaling removes it from the group at once, and launches another instance.
     """
     world.instances[one] = replace(
         world.instances[one], state=InstanceState.TERMINATED, address=None
@@ -538,7 +542,7 @@ def test_an_unknown_etcd_member_stays_while_a_joining_machine_may_own_it() -> No
     member = member_of(world, new)
     assert member
     world.stuck.add(new)
-    # of none that is known
+    # This address belongs to no known instance.
     world.etcd[member] = replace(world.etcd[member], peer_urls=("https://10.77.9.9:2380",))
     run_for(world, timedelta(minutes=5))
     assert member in world.etcd
@@ -903,14 +907,17 @@ def test_a_running_control_plane_is_not_removed_because_its_etcd_is_silent(
 
 
 def in_between_half_hours(control_planes: int = 3) -> World:
-    """Whole, and at a time at which etcd is not looked at anyway."""
+    """Return a healthy cluster at a time when no routine check of etcd is due."""
     world = a_cluster(2, volumes=False, control_planes=control_planes)
     world.now = NOW + timedelta(minutes=7)
     return world
 
 
 def told_of_etcd(world: World) -> list[tuple[str, str]]:
-    """Beside these a person hears of machines whose kubelets fall silent with their etcd."""
+    """Return only the alerts about etcd.
+
+    The operator also gets alerts about machines whose kubelets go silent together with their etcd.
+    """
     return [(alert, text) for alert, text in world.alerts if alert.startswith("etcd-")]
 
 
@@ -1037,7 +1044,8 @@ def test_after_one_silent_machine_the_others_are_asked_about_etcd_in_parallel() 
 def test_a_pass_does_not_wait_for_a_machine_that_never_answers_about_etcd() -> None:
     world = a_cluster(2, volumes=False, control_planes=3)
     asked, pass_over, first_answered = count(1), Event(), Event()
-    # The pass ends at the first good answer. So neither answers before both were asked.
+    # The pass ends at the first good answer. So the other two machines answer only after both were
+    # asked.
     others_asked = Barrier(2, timeout=120)
 
     def hold_the_first_answer(call: Call) -> None:
@@ -1305,8 +1313,9 @@ OF_SNAPSHOTS_WRITES = [number for number, method in OF_SNAPSHOTS.items() if meth
 
 
 def assert_has_one_of_now(world: World) -> None:
-    """A snapshot is there, of the time when it was begun, no two were under way at once, and
-    nothing is remembered.
+    """Assert that a new snapshot exists, and that its key holds its start time.
+
+    Also assert that no two snapshots ran at once, and that none is still recorded as in progress.
     """
     assert world.violations == []
     assert world.snapshot_begun is None
@@ -1425,7 +1434,8 @@ def test_a_replacement_with_an_older_kubeadm_is_reported_and_given_up_at_its_dea
     assert world.hooks_end[first, Transition.LAUNCHING] > world.now + timedelta(minutes=9), (
         "its hook is kept"
     )
-    world.refused = {first: older}  # the next one has a newer image
+    # The next replacement has a newer image.
+    world.refused = {first: older}
     run_for(world, timedelta(minutes=5))
     assert [whom for what, whom in world.effects if what == "abandon launch"] == [first]
     assert f"launch-failed {first}" in [alert for alert, _ in world.alerts]

@@ -1,6 +1,4 @@
-"""A dead worker's case comes to the same end whatever goes wrong on the way, and nothing is harmed
-twice.
-"""
+"""A dead worker's case has the same result despite any fault, and repeats no harmful action."""
 
 from __future__ import annotations
 
@@ -53,8 +51,11 @@ def a_death(workers: int = 2) -> World:
 
 
 def assert_healed(world: World) -> None:
-    """The end that every road must come to: whole again, harm done once and only to what was dead,
-    and the replacement let in once, with nothing left to join with."""
+    """Assert the final state that every scenario must reach.
+
+    The cluster has recovered. Each destructive action was taken once, and only on the dead machine.
+    The replacement was admitted once, and no join credentials are left.
+    """
     assert world.violations == []
     assert (world.cases, world.places) == ({}, {})
     assert (
@@ -211,7 +212,8 @@ def test_with_no_event_at_all_the_sweep_heals() -> None:
 
 def test_a_machine_that_ec2_has_forgotten_is_healed_by_its_record() -> None:
     world = a_cluster()
-    run_for(world, timedelta(minutes=15))  # long enough for a record of it that counts
+    # Run until Regrow's record of the machine is old enough to be trusted.
+    run_for(world, timedelta(minutes=15))
     del world.instances[ONE]
     world.groups[WORKERS] = replace(
         world.groups[WORKERS], members=(world.groups[WORKERS].members[1],)
@@ -281,7 +283,7 @@ def test_volumes_that_never_detach_keep_the_node_and_cause_one_alert() -> None:
 
 
 def a_stop() -> World:
-    """Nobody replaces it: its group does not look at its health."""
+    """Return a cluster with a stopped worker whose group ignores its health and keeps it."""
     world = a_cluster()
     kill(world, ONE, state=InstanceState.STOPPED)
     world.groups[WORKERS] = a_cluster().groups[WORKERS]

@@ -26,7 +26,7 @@ NEW = machine(0x50)
 
 
 def forget(world: World, dead: InstanceId, *, all_of_it: bool) -> None:
-    """EC2 first removes the tags of a terminated instance, and then the instance."""
+    """Remove the tags of a terminated instance, as EC2 does first, or the whole instance."""
     if all_of_it:
         del world.instances[dead]
     else:

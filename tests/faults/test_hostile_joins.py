@@ -1,7 +1,6 @@
-"""No hostile join of docs/joining.md gets anything because a call failed, came late or came twice.
+"""No hostile join of docs/joining.md succeeds because a call fails, is late or is repeated.
 
-The requests are those of the approver's own tests, where each has its word in a world in which
-nothing goes wrong.
+The requests come from the approver's own tests, which check each decision without any faults.
 """
 
 from __future__ import annotations
@@ -40,13 +39,14 @@ FAULTS = (
     ConfigurationError("403"),
     ConflictError("another one by now"),
 )
-LATE = timedelta(minutes=20)  # the token is over by then
+# The token has expired after this time.
+LATE = timedelta(minutes=20)
 
 
 def a_world(
     make: Callable[..., Cluster], request: CertificateRequest, changes: dict[str, Any]
 ) -> Cluster:
-    """One of its own each time: the approver writes into it."""
+    """Build a new world for each test, because the approver changes it."""
     return make(request, **{key: copy(value) for key, value in changes.items()})
 
 
@@ -59,8 +59,9 @@ def of_another_role(
 
 
 def hostile() -> Iterable[tuple[str, tuple[Any, ...]]]:
-    """Each request that is denied or held in the tests of single calls, by its name there: its
-    world is made of it.
+    """Yield each request that is denied or held in the approver's own tests.
+
+    Each comes as its name in those tests and the arguments for `a_world`.
     """
     for name, csr in (client.CONVICTING | client.DENIED).items():
         yield name, (cluster, client_request(csr), {})
@@ -102,7 +103,7 @@ def raising(number: int, what: BaseException) -> Callable[[Call], None]:
 
 
 def again(world: Cluster, number: int) -> Callable[[Call], None]:
-    """Another call runs whole right there."""
+    """Return a fault that runs a complete second approver at the call with that number."""
 
     def strike(call: Call) -> None:
         if call.number == number:
@@ -113,7 +114,7 @@ def again(world: Cluster, number: int) -> Callable[[Call], None]:
 
 
 def approved(world: Cluster) -> bool:
-    """Whatever the next calls say, at once and much later."""
+    """Return whether this run, an immediate retry or a much later retry approves a request."""
     with suppress(Crash):
         world.approve()
     world.before = world.after = lambda _: None

@@ -31,10 +31,14 @@ SIX = "2600:1f18:24d:ea00::7"
 
 @pytest.fixture
 def world() -> World:
-    """ONE is dead. NEW has taken over its Node, which reports the IPv6 address of NEW."""
+    """Return a world in which ONE is dead and NEW has taken over its Node.
+
+    The Node reports the IPv6 address of NEW.
+    """
     world = a_cluster(3, volumes=False)
     name = name_after_address(world, ONE)
-    run_for(world, timedelta(minutes=2))  # Regrow records ONE with this Node
+    # Regrow records ONE with this Node.
+    run_for(world, timedelta(minutes=2))
     kill(world, ONE)
     leave_group(world, ONE)
     add_worker(world, NEW)
@@ -79,7 +83,7 @@ def test_an_instance_is_found_by_the_ipv6_address_of_any_interface() -> None:
     }
 
     class Client:
-        """EC2 with one instance, and with the filter for the addresses of all its interfaces."""
+        """A fake EC2 client with one instance. It filters by the addresses of all interfaces."""
 
         def get_paginator(self, _name: str) -> Client:
             return self

@@ -1,4 +1,4 @@
-"""Machines of a group with the tag `regrow:joins=by-itself` join by a script of their user."""
+"""In a group with the tag `regrow:joins=by-itself`, machines join through the user's own script."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""A replacement is let in by right whatever goes wrong on the way, and one that never joins is
-given up.
-"""
+"""Regrow admits a legitimate replacement despite any fault, and gives up one that never joins."""
 
 from __future__ import annotations
 
@@ -44,12 +42,12 @@ def a_launch() -> World:
 
 
 def never_joining(world: World) -> None:
-    """From here on no certificate request of any new machine ever comes."""
+    """Stop all new machines from sending certificate requests."""
     world.mute = {machine(number) for number in range(0x42, 0x142)}
 
 
 def assert_joined(world: World) -> None:
-    """Let in once, in service, with nothing left to join with."""
+    """Assert that NEW was admitted once and is in service, with no join credentials left."""
     assert world.violations == []
     assert sorted(what for what, whom in world.effects if whom == NEW) == sorted(ENTRY)
     assert not any(record.is_open for record in world.joins.values())
@@ -318,7 +316,7 @@ def test_a_launch_that_never_joins_is_given_up_after_its_deadline_with_its_boot_
 
 
 def a_launch_to_give_up() -> World:
-    """The next pass gives it up."""
+    """Return a world with a launch that the next pass will give up."""
     world = a_launch()
     world.consoles[NEW] = "regrow: waiting for the bundle"
     one_pass(world, LOOK)
@@ -404,9 +402,7 @@ def test_a_machine_whose_certificate_request_was_denied_is_given_up_at_once() ->
 
 
 def end_all_that_arrive(world: World) -> None:
-    """Machines end by themselves before they join, and Auto Scaling still holds them in their
-    hooks.
-    """
+    """Terminate all new instances before they join. Their launch hooks still hold them."""
     for one in [
         there.id
         for there in world.groups[WORKERS].members

@@ -1,4 +1,4 @@
-"""What a pause, an outage or somebody else's act may not turn into harm."""
+"""A pause, an outage or an action by a third party must not lead Regrow to do harm."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""A worker that its group lets go is drained whatever goes wrong on the way, and never let go too
-soon.
+"""Regrow drains a worker that its group terminates, despite any fault.
+
+It never completes the lifecycle hook too early.
 """
 
 from __future__ import annotations
@@ -36,7 +37,10 @@ def a_scale_in() -> World:
 
 
 def assert_left(world: World) -> None:
-    """Drained, let go once, its Node deleted after its end; the others as they were."""
+    """Assert that ONE was drained and released once, and that the other machines are unchanged.
+
+    The Node of ONE must be deleted after the instance has terminated.
+    """
     assert world.violations == []
     assert (world.cases, world.places) == ({}, {})
     assert sorted(world.effects) == sorted(OF_ONE_LEAVING)
@@ -114,7 +118,8 @@ def test_a_machine_and_its_lifecycle_hook_wait_for_a_pod_that_a_budget_protects(
 def test_the_history_says_what_a_drain_waits_for_although_functions_are_killed() -> None:
     world = a_scale_in()
     world.budgeted.add("web-1-0")
-    kills = [Crash(), Crash(), Crash()]  # from the third on each pass waits for the same
+    # From the third pass on, every pass waits for the same thing.
+    kills = [Crash(), Crash(), Crash()]
 
     def killed(call: Call) -> None:
         if kills and call.method == "write_history":
@@ -150,7 +155,10 @@ def test_a_drain_ends_at_its_deadline_and_an_alert_names_the_remaining_pod() -> 
 def test_a_lifecycle_hook_long_after_a_drain_for_maintenance_gets_its_full_time(
     *, cancelled: bool
 ) -> None:
-    """If the maintenance is cancelled, a load balancer keeps the machine from its return."""
+    """If the maintenance is cancelled, the machine still does not return to service.
+
+    The reason is that its registration with the load balancer fails.
+    """
     world = a_cluster(3, volumes=False)
     world.budgeted.add("web-1-0")
     schedule(world, ONE, NOW - timedelta(minutes=5))

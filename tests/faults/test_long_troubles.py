@@ -1,4 +1,4 @@
-"""What lasts for longer than it should blocks nothing else, and is over when its cause is."""
+"""A problem that lasts too long blocks no other work, and ends when its cause ends."""
 
 from __future__ import annotations
 
@@ -98,7 +98,8 @@ def test_with_a_control_plane_in_standby_or_detached_a_dead_one_is_replaced(apar
     world.groups[CONTROL_PLANES] = replace(world.groups[CONTROL_PLANES], desired=2)
     run_for(world, MINUTE)
     begin(world, dead)
-    if apart == "standby":  # the group has one machine in service then, and wants two
+    # With standby, the group now has one instance in service and a desired capacity of two.
+    if apart == "standby":
         launch(world, new, group_name=CONTROL_PLANES)
     run_for(world, 10 * MINUTE)
     assert (in_service(world, CONTROL_PLANES), len(world.etcd), world.violations) == (2, 3, [])
@@ -176,8 +177,9 @@ def test_a_denied_kubelet_restart_is_reported() -> None:
 
 
 def test_many_dead_machines_are_fenced_soon_although_their_pods_cannot_be_deleted() -> None:
-    """Volumes that nobody lets go, or pods that may not be deleted: after the first few the others
-    are fenced soon.
+    """Volumes that never detach, or pods that cannot be deleted, hold up the first few cases.
+
+    The other dead machines must still be fenced soon.
     """
     dead = [machine(number) for number in range(1, 21)]
     world = a_cluster(30, volumes=False)

@@ -1,5 +1,6 @@
-"""Whatever dies, fails or meets another call on the way, minting comes to the same end, and loses
-no secret on it.
+"""Minting has the same result despite crashes, failures and concurrent calls.
+
+It never loses track of a secret.
 """
 
 from __future__ import annotations
@@ -42,7 +43,7 @@ def a_renewal() -> MintWorld:
 
 
 def a_mint_that_was_killed() -> MintWorld:
-    """It had made the token and the bundle, and had not yet said so."""
+    """Return a world in which `mint` was killed before it recorded its new token and bundle."""
     world = MintWorld()
     interfere(world, "before", Call("write_join", 2), Crash())
     with pytest.raises(Crash):
@@ -100,7 +101,7 @@ def at_rest(world: MintWorld) -> MintWorld:
 def interfere(
     world: MintWorld, when: str, at: Call, what: BaseException | Callable[[], object]
 ) -> None:
-    """Let something happen at one call, once."""
+    """Raise or run `what` at one call, once."""
 
     def happen(call: Call) -> None:
         if call == at:
@@ -112,7 +113,7 @@ def interfere(
 
 
 def run(world: MintWorld) -> str:
-    """One call, which may be killed; after which no token may be without a record that names it."""
+    """Call `mint` once, allow it to be killed, and check that a record names every token."""
     try:
         did = world.did()
     except Crash:
@@ -122,7 +123,7 @@ def run(world: MintWorld) -> str:
 
 
 def come_to_rest(world: MintWorld) -> None:
-    """Call as passes do until three answers in a row are the end of it."""
+    """Call `mint` as passes do, until three answers in a row say that nothing is left to do."""
     end = world.now + timedelta(minutes=4)
     settled = 0
     while settled < 3:
@@ -132,7 +133,7 @@ def come_to_rest(world: MintWorld) -> None:
 
 
 def assert_nothing_is_lost(world: MintWorld) -> None:
-    """Every token and bundle can be found again by what the table says, and no launch has two."""
+    """Assert that the table names every token and bundle, and that no launch has two tokens."""
     named = {record.token_id for record in world.joins.values() if record.is_open}
     assert set(world.secrets) <= named
     assert {bundle.token.id for bundle in world.bundles.values()} <= named
@@ -153,7 +154,7 @@ def assert_one_token_and_its_bundle(world: MintWorld) -> None:
     ((uid, token),) = world.secrets.values()
     assert world.record
     assert (world.record.state, world.record.token_id) == (JoinState.ISSUED, token.id)
-    # none is known of a token whose call died before it could say
+    # The UID is None if the call that created the token was killed before it recorded the UID.
     assert world.record.secret_uid in (uid, None)
     assert world.bundles[ONE].token == token
 
@@ -168,7 +169,7 @@ class Point:
 
 
 def points() -> list[Point]:
-    """Every call that a scene makes to the outside until it is at rest."""
+    """Return the client calls that `mint` makes in each scene until it is done."""
     found = []
     for scene in SCENES:
         world = scene()
@@ -179,7 +180,8 @@ def points() -> list[Point]:
             Point(scene, Call(method, nth))
             for method, count in sorted(world.calls.items())
             for nth in range(done[method] + 1, count + 1)
-            if method in CHANGES or nth == done[method] + 1  # waiting only repeats the reads
+            # Keep only the first read of each kind, because waiting only repeats the reads.
+            if method in CHANGES or nth == done[method] + 1
         ]
     return found
 
@@ -243,7 +245,7 @@ def test_one_group_listing_without_the_machine_only_delays_the_outcome(
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize("point", points(), ids=str)
 def test_two_calls_at_once_create_or_delete_the_token_once(point: Point, when: str) -> None:
-    """The second one runs from its beginning to its end at one point of the first."""
+    """The second call runs from start to finish at one point within the first call."""
     world = point.scene()
     others: list[str] = []
 
@@ -288,9 +290,7 @@ def test_one_of_two_calls_at_once_creates_the_token_and_the_other_waits() -> Non
 def test_any_number_of_faults_only_delays_the_outcome(
     scene: Scene, faults: list[tuple[int, str, str]]
 ) -> None:
-    """Each fault strikes at a call of that number, counted over all methods from the scene's
-    beginning.
-    """
+    """Each fault hits the call with its number, counted over all methods from the scene's start."""
     world = scene()
     begun = world.calls.total()
 

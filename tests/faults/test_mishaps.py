@@ -1,6 +1,4 @@
-"""Every story comes to its own end, with nothing forbidden done on the way, whatever befalls the
-world around it.
-"""
+"""Every story reaches its expected result without a forbidden action, despite any disturbance."""
 
 from __future__ import annotations
 
@@ -99,8 +97,9 @@ STORIES: dict[str, Story] = {
 
 
 def points() -> list[tuple[str, int]]:
-    """The first call of each kind that changes something, in each kind of stories, and the first of
-    each story.
+    """Return the first call of each story, and the first write of each kind.
+
+    Stories that begin with the same world share their writes.
     """
     found: list[tuple[str, int]] = []
     seen: set[tuple[object, str]] = set()

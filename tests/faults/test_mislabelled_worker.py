@@ -1,6 +1,7 @@
-"""A worker whose Node has the control-plane label stops no healing, and nobody is told to end it.
+"""A worker whose Node has the control-plane label does not block any healing.
 
-People set that label so that something is scheduled there which asks for it.
+Regrow does not tell the operator to terminate it either. Operators set that label so that pods
+which require it can be scheduled on the worker.
 """
 
 from __future__ import annotations
@@ -22,7 +23,8 @@ FIRST, SECOND, THIRD = (machine(number) for number in (0xC1, 0xC2, 0xC3))
 
 def with_label(*workers: InstanceId, control_planes: int = 3) -> World:
     world = a_cluster(3, control_planes=control_planes)
-    run_for(world, timedelta(minutes=5))  # Regrow records every machine as what it is
+    # Regrow records every machine with its true role.
+    run_for(world, timedelta(minutes=5))
     for worker in workers:
         world.nodes[worker] = replace(world.nodes[worker], labels={CONTROL_PLANE_LABEL: ""})
     run_for(world, timedelta(minutes=5))

@@ -1,5 +1,6 @@
-"""No Node is ever touched for another machine's sake: names and addresses are used again, and EC2
-forgets.
+"""Regrow never touches a Node because of what happened to another machine.
+
+This could happen because names and addresses are reused, and EC2 forgets terminated instances.
 """
 
 from __future__ import annotations
@@ -24,13 +25,13 @@ UNKNOWN = machine(0x700)
 
 
 def old_style(of: str, **changes: object) -> Node:
-    """A Node named after an address, as machines that joined before Regrow have it."""
+    """Return a Node that is named after an address, as for machines that joined before Regrow."""
     whole = replace(node(ONE), name=NAME, uid=f"uid-of-{of}", created_at=NOW - timedelta(hours=23))
     return replace(whole, **changes)  # type: ignore[arg-type]
 
 
 def a_death_named(there: Node) -> World:
-    """ONE is dead and was written down under that name; the Node that has it now is as given."""
+    """Return a world in which ONE is dead and recorded under NAME, and `there` is the Node now."""
     world = a_cluster(3, volumes=False)
     kill(world, ONE)
     leave_group(world, ONE)

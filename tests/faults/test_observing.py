@@ -1,4 +1,4 @@
-"""Where Regrow only observes, it changes nothing, and keeps what it would have done."""
+"""Where Regrow only observes, it changes nothing and records what it would have done."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def tag(world: World, value: str, *groups: str) -> None:
 
 
 def a_troubled_cluster() -> World:
-    """One worker is dead, and one is taken out of service."""
+    """Return a cluster with one dead worker, and one worker that its group is terminating."""
     world = a_cluster(4)
     kill(world, ONE)
     let_go(world, TWO)
@@ -88,7 +88,8 @@ def test_each_problem_is_recorded_once_with_its_end() -> None:
     assert str(entry["then"]).startswith("Regrow only observes. It would begin with: ")
 
     leave_group(world, ONE)
-    del world.nodes[ONE]  # AWS's cloud controller deletes it at last
+    # The AWS cloud controller manager finally deletes the Node.
+    del world.nodes[ONE]
     world.pods = {pod: where for pod, where in world.pods.items() if where != ONE}
     world.attachments.clear()
     run_for(world, timedelta(minutes=3), settings=settings_of(Mode.OBSERVE))
@@ -124,7 +125,7 @@ def test_the_join_of_a_machine_that_has_ended_ends_in_a_group_that_is_only_obser
 def test_launches_that_regrow_suspended_are_resumed_in_a_group_that_it_only_observes_now(
     mode: Mode,
 ) -> None:
-    """In the other modes, Regrow has no right to do it."""
+    """Only the mode `heal` resumes launches, because the other modes lack the permission."""
     world = a_cluster()
     world.groups[WORKERS] = replace(
         world.groups[WORKERS],
@@ -139,7 +140,7 @@ def test_launches_that_regrow_suspended_are_resumed_in_a_group_that_it_only_obse
 
 
 def test_no_pass_runs_for_the_node_of_a_machine_that_regrow_does_not_manage() -> None:
-    """Such as a control plane of the user, or a machine of a managed node group or of Karpenter."""
+    """Examples are the user's own control planes, managed node groups and Karpenter's machines."""
     world = a_cluster(2, volumes=False)
     theirs = machine(0x777)
     world.instances[theirs] = instance(theirs, tags={})
@@ -199,7 +200,7 @@ def test_no_hook_is_extended_in_a_group_that_regrow_only_observes():
 
 
 def a_launch(world):
-    """A new machine in a group without a launch hook, whose machines join by themselves."""
+    """Add a machine to a group that has no launch hook and whose machines join by themselves."""
     world.groups[WORKERS] = replace(world.groups[WORKERS], tags={JOINS_TAG: "by-itself"})
     new = machine(0x50)
     add_worker(world, new)
@@ -210,7 +211,8 @@ def a_launch(world):
 def test_a_normal_launch_is_not_recorded_as_a_problem():
     world = a_cluster(2, volumes=False)
     new = a_launch(world)
-    del world.nodes[new]  # its own script soon makes it
+    # The machine's own script will soon create the Node.
+    del world.nodes[new]
     run_for(world, timedelta(minutes=20), settings=settings_of(Mode.BY_GROUP))
     assert world.observations == {}
 
@@ -256,7 +258,8 @@ def test_the_last_nodes_are_deleted_although_all_groups_are_empty():
     world.nodes = {name: node for name, node in world.nodes.items() if not node.control_plane}
     for name, group in world.groups.items():
         world.groups[name] = replace(group, members=(), desired=0)
-    world.instances.clear()  # EC2 has forgotten them
+    # EC2 has forgotten the instances.
+    world.instances.clear()
     run_for(world, timedelta(minutes=20), settings=settings_of(Mode.BY_GROUP))
     assert (world.nodes, world.cases) == ({}, {})
     assert "sweep-stopped" not in [alert for alert, _ in world.alerts]

@@ -1,5 +1,6 @@
-"""What a tag or an annotation holds back is done when its time is over; nothing is held back for
-ever unheard.
+"""An action that a tag or an annotation postpones is taken when the pause expires.
+
+Nothing is postponed indefinitely without an alert.
 """
 
 from __future__ import annotations
@@ -117,7 +118,8 @@ def test_an_invalid_pause_tag_or_annotation_is_reported_once_a_day() -> None:
     run_for(world, timedelta(hours=1))
     assert alerts(world) == ["invalid-pause"] * 3
     left_alone = ["Regrow leaves" in text for _, text in world.alerts]
-    assert left_alone == [True, True, False]  # a Node's annotation holds nothing back
+    # An invalid annotation on a Node postpones nothing.
+    assert left_alone == [True, True, False]
     world.now += timedelta(days=1)
     run_for(world, timedelta(minutes=3))
     assert len(world.alerts) == 6

@@ -1,5 +1,6 @@
-"""What others have done already, or do while we are at it, is success: no error, no harm, and no
-more passes for it.
+"""Regrow treats a step as successful if another controller does it first or at the same time.
+
+This causes no error, no harm and no additional passes.
 """
 
 from __future__ import annotations
@@ -17,7 +18,8 @@ from tests.unit.functions.builders import ONE, TARGET_GROUP
 from tests.unit.functions.fake_world import Call, World
 from tests.unit.functions.worlds import a_cluster, interrupt, kill, leave_group, let_go
 
-MOST_PASSES = 30  # of a case from its first look to the replacement's last
+# A case may take this many passes, from its first pass to the last pass for the replacement.
+MOST_PASSES = 30
 UID = f"uid-of-{ONE}"
 
 
@@ -46,7 +48,7 @@ def a_spot_machine() -> World:
 
 
 def delete_node(world: World) -> None:
-    """A cloud controller deletes the Node; its pods are collected with it."""
+    """Delete the Node as a cloud controller does. Its pods are garbage-collected with it."""
     world.nodes.pop(ONE, None)
     world.pods = {pod: where for pod, where in world.pods.items() if where != ONE}
 
@@ -58,7 +60,7 @@ def change(world: World, **changes: object) -> None:
 
 
 def taint_and_drain(world: World) -> None:
-    """An autoscaler marks the Node and evicts its pods."""
+    """Taint the Node and evict its pods, as an autoscaler does."""
     if there := world.nodes.get(ONE):
         change(
             world,
@@ -77,7 +79,7 @@ def deregister(world: World) -> None:
 
 
 def complete_hook(world: World) -> None:
-    """Another handler completes the hook that holds it, whatever still runs on it."""
+    """Complete the lifecycle hook of ONE as another handler does, even if pods still run there."""
     there = world.instances[ONE]
     if any(
         member.id == ONE and member.waits_in_any_hook

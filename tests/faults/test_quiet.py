@@ -1,5 +1,6 @@
-"""A machine about which nothing more can be done costs one look a minute, or none: what waits for
-long may not spin.
+"""A long wait must not become a busy loop.
+
+If Regrow can do nothing more for a machine, that machine costs at most one pass per minute.
 """
 
 from __future__ import annotations
@@ -33,7 +34,7 @@ STRANGER = machine(0x700)
 
 
 def passes(world: World) -> int:
-    """Those about a machine; what all control planes cost is counted apart."""
+    """Count the passes for single machines. Control-plane passes are counted separately."""
     return sum(
         what == "pass" and fields["machine"] != ALL_CONTROL_PLANES for what, fields in world.told
     )
@@ -44,9 +45,7 @@ def entries(world: World) -> int:
 
 
 def in_an_hour(world: World, *, after: timedelta = SETTLES_IN) -> tuple[int, int]:
-    """How many passes there are in an hour of a world that has had time to settle, and how many
-    entries of history.
-    """
+    """Let the world settle, then count the passes and the history entries of one hour."""
     run_for(world, after)
     before, written = passes(world), entries(world)
     run_for(world, HOUR)
@@ -54,7 +53,7 @@ def in_an_hour(world: World, *, after: timedelta = SETTLES_IN) -> tuple[int, int
 
 
 def daemons(world: World) -> None:
-    """Every DaemonSet's pod that is deleted is made anew, on any Node that there is."""
+    """Recreate each deleted DaemonSet pod, on every Node that exists."""
 
     def again(_: Call) -> None:
         for name in world.nodes:
@@ -76,7 +75,7 @@ def daemons(world: World) -> None:
 
 
 def whole(world: World) -> None:
-    """Nothing is wrong."""
+    """Leave the cluster healthy."""
 
 
 def stopped(world: World) -> None:
@@ -143,7 +142,7 @@ def stranger(world: World) -> None:
 
 
 def nothing_to_be_had(world: World) -> None:
-    """A machine has died, and its group gets no other."""
+    """Kill a machine whose group cannot launch a replacement."""
     kill(world, ONE)
     leave_group(world, ONE)
     world.groups[WORKERS] = replace(
@@ -212,7 +211,7 @@ def silent_and_nobody_sees_the_others(world: World) -> None:
 
 
 def without_its_node(world: World) -> None:
-    """A person deleted the Node and wants nothing done about it."""
+    """Delete the Node, as an operator might who wants Regrow to do nothing about it."""
     silent_and_nothing_wanted(world)
     run_for(world, timedelta(minutes=2))
     world.silent.clear()

@@ -1,4 +1,4 @@
-"""EC2 gives the address of a dead machine to a new one. Neither is taken for the other."""
+"""EC2 gives the address of a dead machine to a new machine. Regrow never confuses the two."""
 
 from __future__ import annotations
 
@@ -32,10 +32,14 @@ DEAD_ONES = f"aws:///us-east-1a/{ONE}"
 
 
 def a_death(provider_id: str = "") -> tuple[World, str]:
-    """ONE joined without Regrow and is dead. NEW is in service at its address, and has no Node."""
+    """Return a world in which ONE joined without Regrow and is dead, and the name of its Node.
+
+    NEW is in service at the address of ONE, and has no Node.
+    """
     world = a_cluster(3, volumes=False)
     name = name_after_address(world, ONE, provider_id=provider_id)
-    run_for(world, timedelta(minutes=2))  # Regrow records ONE with this Node
+    # Regrow records ONE with this Node.
+    run_for(world, timedelta(minutes=2))
     address = world.instances[ONE].address
     kill(world, ONE)
     leave_group(world, ONE)
@@ -66,7 +70,8 @@ def test_a_node_that_the_new_machine_has_taken_over_stays_with_its_pods(
 @pytest.mark.parametrize("provider_id", ["", DEAD_ONES])
 def test_a_node_is_left_alone_until_the_new_machine_has_joined(provider_id: str) -> None:
     world, name = a_death(provider_id)
-    world.stuck.add(NEW)  # its own script has not come to `kubeadm join` yet
+    # The machine's own script has not reached `kubeadm join` yet.
+    world.stuck.add(NEW)
     before = world.nodes[name]
     run_for(world, timedelta(minutes=5))
     assert world.nodes[name] == before
@@ -77,7 +82,7 @@ def test_a_node_is_left_alone_until_the_new_machine_has_joined(provider_id: str)
 
 
 def silence(world: World, name: str, noticed_after: timedelta = LEASE_TIMEOUT) -> None:
-    """The kubelet of this Node was heard of last now; the controller manager says so later."""
+    """Let the Node's kubelet go silent now. The controller manager reports this later."""
     noticed_at = world.now + noticed_after
     silent = Condition("Ready", "Unknown", "NodeStatusUnknown", "", noticed_at)
     world.nodes[name] = replace(world.nodes[name], ready=False, conditions=(silent,))
@@ -144,7 +149,8 @@ def test_a_node_is_cleaned_up_when_the_new_machine_has_joined_under_another_name
     provider_id: str, clock_ahead: timedelta
 ) -> None:
     world, name = a_death(provider_id)
-    world.leases[name] += clock_ahead  # the dead machine's own clock has written it
+    # The dead machine wrote this time with its own clock.
+    world.leases[name] += clock_ahead
     world.nodes[NEW] = replace(node(NEW), created_at=world.now)
     run_for(world, timedelta(minutes=10))
     assert name not in world.nodes
@@ -210,7 +216,7 @@ def test_while_ec2_does_not_say_who_has_the_address_nothing_is_done() -> None:
 
 
 def next_launch(world: World) -> InstanceId:
-    """Return the id that the next launch will have, and with it its address."""
+    """Return the instance ID of the next launch. The ID also determines its address."""
     return worlds._unused(world, worlds._FIRST_REPLACEMENT)
 
 
@@ -242,7 +248,7 @@ def test_a_new_worker_joins_although_an_old_node_has_its_address(provider_id: st
 
 
 def keeping(volumes: dict[str, str]) -> Callable[[World], None]:
-    """These volumes hang, whatever is done."""
+    """Return a `settle` function under which these volumes never detach."""
 
     def settle(world: World) -> None:
         worlds.settle(world)

@@ -1,6 +1,4 @@
-"""Hours and hundreds of machines, on a smaller scale than `python -m bench --simulations` takes
-them.
-"""
+"""Run the simulations on a smaller scale than `python -m bench --simulations` does."""
 
 from __future__ import annotations
 
@@ -71,8 +69,9 @@ def test_nothing_is_done_about_machines_that_flap_below_the_thresholds(seed: int
 def test_launches_are_suspended_after_three_failures_and_resumed_after_an_hour(
     missing: int, given_up: int
 ) -> None:
-    """Of two that fail together nobody knows that a third would, and Auto Scaling launches one more
-    for each.
+    """If two launches fail together, Regrow cannot know yet that a third would fail too.
+
+    Auto Scaling then replaces both, so four launches fail in total.
     """
     figures = never_joins(missing=missing)
     assert figures["given_up"] == figures["launches_in_any_hour"] == given_up
@@ -89,7 +88,10 @@ def test_a_death_without_an_event_is_found_by_the_second_sweep(seed: int) -> Non
 
 
 def a_failing_check() -> World:
-    """EC2's checks have failed for an hour, and the kubelet answers."""
+    """Return a world in which the kubelet of ONE has just gone silent.
+
+    The EC2 status checks of ONE have failed for an hour, during which the kubelet still answered.
+    """
     world = a_cluster(3, volumes=False)
     world.impaired[ONE] = world.now
     run_for(world, timedelta(hours=1))

@@ -1,4 +1,7 @@
-"""A worker that somebody wants out of service is left alone, and comes back clean."""
+"""Regrow leaves a worker alone that the operator takes out of service.
+
+The worker later returns without any marks of Regrow.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,7 @@ def a_look(world: World) -> None:
 
 
 def starts(world: World) -> None:
-    """EC2 starts it again, which is a launch; its Node takes a while."""
+    """Start the instance again, which EC2 counts as a launch. Its Node becomes Ready later."""
     there = world.instances[ONE]
     world.instances[ONE] = replace(
         there, state=InstanceState.RUNNING, address="10.77.1.1", launched_at=world.now
@@ -68,7 +71,8 @@ def test_a_machine_that_was_rebooted_in_standby_is_waited_for_when_it_comes_back
     state: str,
 ) -> None:
     world = a_cluster(3)
-    run_for(world, timedelta(minutes=1))  # it is written down while it is well
+    # Regrow records the machine while it is healthy.
+    run_for(world, timedelta(minutes=1))
     listed_as(world, ONE, "Standby")
     ready(world, is_so=False)
     run_for(world, FEW)

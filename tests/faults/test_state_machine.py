@@ -1,8 +1,8 @@
-"""Clusters of any size in any trouble, as state_machine.py has them.
+"""Run the state machine of state_machine.py: clusters of any size under any faults.
 
-What is run here is the same each time. `python -m bench --state-machine --seeds N` looks at others,
-for as long as you like, and names the seed of what it finds; hypothesis prints the steps, and a
-blob with which to repeat them.
+This test runs the same examples each time. `python -m bench --state-machine --seeds N` tries other
+examples for as long as you like, and names the seed of each failure. Hypothesis prints the steps,
+and a blob that reproduces them.
 """
 
 from __future__ import annotations

@@ -1,6 +1,4 @@
-"""A control plane whose kubelet goes silent is taken down only while etcd and the API can do
-without it.
-"""
+"""Regrow takes down a silent control plane only while etcd and the API can do without it."""
 
 from __future__ import annotations
 
@@ -103,8 +101,9 @@ STORIES: dict[str, Callable[[World], None]] = {
 
 
 def points() -> list[tuple[str, Call]]:
-    """Every call near a rung, and of the others one of each kind; from the end of its machine on it
-    is a death.
+    """Return every call near a repair step, and one of each kind of the other calls.
+
+    Stop when a case opens, because the tests for a dead control plane cover the rest.
     """
     found: list[tuple[str, Call]] = []
     seen: set[tuple[str, ...]] = set()
@@ -317,7 +316,7 @@ def test_no_control_plane_is_rebooted_while_another_etcd_member_is_unhealthy() -
 
 @pytest.mark.parametrize("size", [3, 4, 5, 7])
 def test_no_control_plane_is_rebooted_if_etcd_would_lose_its_quorum(size: int) -> None:
-    """Members that are not healthy, one more than it may be beside one that is rebooted."""
+    """etcd already has one more unhealthy member than it could tolerate during a reboot."""
     world = a_plane(size)
     members = sorted(world.etcd)
     spare = size - (size // 2 + 1)
@@ -396,7 +395,7 @@ def test_no_control_plane_is_rebooted_while_any_status_cannot_be_read(method: st
 
 
 def test_a_control_plane_without_a_matching_etcd_member_is_not_rebooted() -> None:
-    """It may be the one that the quorum hangs on."""
+    """The quorum may depend on this machine, because Regrow cannot tell which member it runs."""
     world = a_plane()
     world.silent[SECOND] = world.now
     second = etcd_member(0xC2).id
@@ -446,7 +445,8 @@ def denying(method: str) -> Callable[[Call], None]:
 def test_a_control_plane_is_repaired_although_dead_workers_use_all_slots() -> None:
     world = a_plane()
     kill(world, ONE, TWO)
-    world.before = denying("delete_node")  # they stay in flight
+    # The dead workers keep their slots, because their Nodes cannot be deleted.
+    world.before = denying("delete_node")
     run_for(world, MINUTE)
     world.silent[SECOND] = world.now
     run_for(world, 14 * MINUTE)

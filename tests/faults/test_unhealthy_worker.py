@@ -1,7 +1,6 @@
-"""A worker whose kubelet goes silent is brought back or replaced once, whatever goes wrong on the
-way.
+"""Regrow repairs a worker whose kubelet goes silent, or replaces it once, despite any fault.
 
-Never two of a small pool at once, and never one that is well.
+It never does this to two workers of a small group at once, and never to a healthy worker.
 """
 
 from __future__ import annotations
@@ -48,7 +47,8 @@ OF_ONE_FAILURE = ("sweep-stopped", "register-failed", "restart-denied")
 REPLACED = [f"replacing {ONE}", f"drain-timed-out {ONE}"]
 RUNGS = frozenset({"restart kubelet", "restart runtime", "reboot", "replace"})
 MINUTE = timedelta(minutes=1)
-TIME_ENOUGH = 18 * MINUTE  # for all rungs, a failure, and the replacement
+# This is enough time for all repair steps, one failure and the replacement.
+TIME_ENOUGH = 18 * MINUTE
 
 
 def a_pool(workers: int = 3) -> World:
@@ -60,13 +60,14 @@ def rungs(world: World, one: InstanceId = ONE) -> list[str]:
 
 
 def told(world: World) -> list[str]:
-    """What people heard, but for what one failed call alone makes them hear."""
+    """Return the alerts, except those that a single failed call is enough to cause."""
     return [alert for alert, _ in world.alerts if not any(part in alert for part in OF_ONE_FAILURE)]
 
 
 def assert_whole(world: World, workers: int = 3) -> None:
-    """As many workers as are wanted, in service and Ready; nothing begun, nothing forbidden done on
-    the way.
+    """Assert that the desired number of workers is in service and Ready.
+
+    Also assert that no work is in progress, and that nothing forbidden was done.
     """
     assert world.violations == []
     assert (world.cases, world.places) == ({}, {})
@@ -86,9 +87,7 @@ def assert_whole(world: World, workers: int = 3) -> None:
 
 
 def assert_same_machine(world: World) -> None:
-    """It is the machine that it was, with nothing of ours left on it; the rungs below a replacement
-    were enough.
-    """
+    """Assert that repair steps short of a replacement were enough, and left no marks on ONE."""
     assert_whole(world)
     assert world.member(ONE)
     assert REGROW_ANNOTATIONS.isdisjoint(world.nodes[ONE].annotations)
@@ -135,14 +134,14 @@ def nothing_mends_it(world: World) -> None:
 
 
 def its_host_dies(world: World) -> None:
-    """EC2 goes on saying that it runs; its status checks fail a minute later."""
+    """Fail the host. EC2 still reports `running`, and the status checks fail a minute later."""
     world.silent[ONE], world.impaired[ONE] = world.now, world.now + MINUTE
     to_the_end(world)
     assert_replaced(world)
 
 
 def it_comes_back_by_itself(world: World) -> None:
-    """After a restart that could not be had, before the reboot."""
+    """Let the kubelet recover by itself, after a failed restart and before the reboot."""
     world.silent[ONE] = world.now
     run_for(world, timedelta(seconds=200))
     world.mends_at[ONE] = world.now
@@ -186,9 +185,11 @@ READS = frozenset({
 
 
 def points() -> list[tuple[str, Call]]:
-    """Every call of the stories but those that come between the same others as one before: of a
-    machine that is waited for, each look is like the last. From the opening of a case on it is a
-    dead worker's story."""
+    """Return the calls of all stories at which to inject a fault.
+
+    Skip a call if an earlier call had the same neighbours, because all passes that wait for a
+    machine are alike. Stop when a case opens, because the tests for a dead worker cover the rest.
+    """
     found: list[tuple[str, Call]] = []
     seen: set[tuple[str, ...]] = set()
     for name, tell in STORIES.items():
@@ -207,7 +208,7 @@ def points() -> list[tuple[str, Call]]:
 
 
 def rung_of(name: str, calls: list[Call]) -> tuple[str, ...]:
-    """Calls near a rung are points of their own in each story."""
+    """Return a key that makes each call shortly after a repair step count separately per story."""
     near = [
         call.method
         for call in calls[-4:]
@@ -304,14 +305,14 @@ def test_a_second_pass_between_any_two_calls_of_the_first_does_no_harm(
 def test_a_repair_is_completed_although_its_alert_could_not_be_sent(
     name: str, number: int, what: BaseException, side: str
 ) -> None:
-    """A person may miss an alert whose sending was cut off; the history has what was done."""
+    """The operator may miss an alert whose sending was interrupted. The history keeps the steps."""
     world = a_pool()
     setattr(world, side, at(number, what))
     world.silent[ONE] = world.now
     if name == "its host dies":
         world.impaired[ONE] = world.now + MINUTE
     to_the_end(world)
-    # a person missed it
+    # Ignore this violation, because it only means that the operator missed the alert.
     world.violations = [said for said in world.violations if "was let go with" not in said]
     assert_whole(world)
     assert rungs(world).count("replace") == 1
@@ -449,7 +450,10 @@ def test_a_machine_that_run_command_does_not_reach_is_rebooted_all_the_same(
 
 
 def test_no_worker_counts_as_unhealthy_while_no_api_server_answers() -> None:
-    """API blindness is no death: nothing is noted that could count when it is over."""
+    """An outage of the API server says nothing about the workers.
+
+    Regrow must record nothing that could count against them after the outage.
+    """
     world = a_pool()
     refusing(world, "kubernetes")
     run_for(world, 30 * MINUTE)
@@ -463,7 +467,7 @@ def test_no_worker_counts_as_unhealthy_while_no_api_server_answers() -> None:
 def test_a_machine_that_is_well_again_when_the_api_server_comes_back_is_not_replaced(
     first_sweep_s: int, heard_again_s: int
 ) -> None:
-    """Its kubelet was silent, and was rebooted; then nobody could have heard it."""
+    """The machine was rebooted for a silent kubelet, which then had no API server to report to."""
     world = a_pool()
     world.silent[ONE] = world.now
     away_from, back_at = NOW + timedelta(seconds=300), NOW + timedelta(seconds=520)
@@ -480,7 +484,7 @@ def test_a_machine_that_is_well_again_when_the_api_server_comes_back_is_not_repl
 
 
 def test_a_group_that_gets_no_new_machines_keeps_those_it_has() -> None:
-    """EC2 may have none to give: to replace one after another would leave nobody in the end."""
+    """EC2 may have no capacity. Replacing one machine after another would then empty the group."""
     world = a_pool()
     world.sold_out = True
     for each in (ONE, TWO):
@@ -551,7 +555,7 @@ def test_a_circuit_breaker_stops_repairs_of_two_silent_workers_until_one_is_back
 
 
 def a_pool_to_brake_for() -> World:
-    """The next sweep finds too many silent at once."""
+    """Return a cluster in which the next sweep finds too many silent workers at once."""
     world = a_pool()
     world.silent |= dict.fromkeys((ONE, TWO), world.now - timedelta(seconds=100))
     return world
@@ -731,7 +735,7 @@ def test_with_an_unreadable_tag_nothing_is_tried_and_the_operator_learns_once_a_
 def test_a_replacement_that_never_arrives_is_reported_and_requested_again_after_the_same_wait() -> (
     None
 ):
-    """The answer says that it was done, and it was not."""
+    """The response suggests that the replacement was done, but the instance keeps running."""
     world = a_pool()
     world.silent[ONE] = world.now
     asked: list[float] = []
@@ -795,7 +799,7 @@ def test_a_leaving_machine_with_a_briefly_hung_kubelet_still_finishes_its_reques
 
 @pytest.mark.parametrize("number", range(1, 26))
 def test_two_passes_at_once_replace_no_more_machines_than_there_are_slots(number: int) -> None:
-    """Each has counted the others before the other one acts."""
+    """Each pass may count the used slots before the other pass acts."""
     world = a_cluster(6, pods_each=0, volumes=False)
     add_group(world, "others", 0)
     for other in range(20, 26):

@@ -1,5 +1,6 @@
-"""A machine that a person provisions, in no group: watched, drained and cleaned up after, never
-ended or replaced.
+"""The operator provisions a machine outside any Auto Scaling group.
+
+Regrow watches it, drains it and cleans up after it, but never terminates or replaces it.
 """
 
 from __future__ import annotations
@@ -30,7 +31,10 @@ TAGS = {CLUSTER_TAG: CLUSTER, ROLE_TAG: "worker"}
 
 
 def with_own(*, joined: bool = True, **changes: Any) -> World:
-    """A cluster with one more worker, which no group has; `joined` long ago, with a pod on it."""
+    """Return a cluster with an additional worker that belongs to no group.
+
+    With `joined`, that worker joined long ago and runs a pod.
+    """
     world = a_cluster()
     world.instances[OWN] = instance(OWN, **({"tags": TAGS} | changes))
     if joined:
