@@ -42,7 +42,7 @@ $(VENV)/complete: requirements.txt requirements-dev.txt | python
 	@touch $@
 
 # Programs are compiled while Python packages are installed. An unsuitable host stops both.
-drill: python ## lose a machine of a real cluster and watch it heal (DRILL=worker|missed|scale-in|spot|health|volume|…; docs/local.md has them all)
+drill: python ## lose a machine of a real cluster and watch it heal (DRILL=worker|missed|scale-in|spot|health|volume|…; docs/drills.md has them all)
 	@trap 'kill $$! 2>/dev/null; true' EXIT; trap 'exit 130' INT TERM; \
 		$(PYTHON) -m lab.building.modules & \
 		$(MAKE) --no-print-directory $(VENV)/complete && $(RUN) -m lab.host.probe >/dev/null && wait $$!
