@@ -60,7 +60,8 @@ def _follow(installation: Installation, machine: str, after: str) -> dict[str, A
         try:
             report = installation.read({"do": "report", "machine": machine})
             quiet_s = time.monotonic() - quiet_since
-            is_quiet = quiet_s > _QUIET_S
+            new_entries = [entry for entry in report["history"] if entry["at"] > after]
+            is_quiet = quiet_s > _QUIET_S and not new_entries
             if is_quiet and _is_finished(installation, machine, report):
                 return report
         except UserMustActError:
@@ -69,7 +70,6 @@ def _follow(installation: Installation, machine: str, after: str) -> dict[str, A
             click.echo(error.then("Trying again."), err=True)
             time.sleep(_READ_EVERY_S)
             continue
-        new_entries = [entry for entry in report["history"] if entry["at"] > after]
         for entry in new_entries:
             quiet_since = time.monotonic()
             after = entry["at"]

@@ -195,3 +195,12 @@ def test_the_page_of_an_open_case_that_waits_for_nothing_says_that_it_is_open(fu
     file = tmp_path / "case.html"
     assert run("history", ONE, "--html", str(file)).exit_code == 0
     assert "The case is not closed." in file.read_text()
+
+
+@pytest.mark.usefixtures("at_once")
+def test_the_end_of_a_case_is_shown_after_a_long_wait(functions, monkeypatch):
+    monkeypatch.setattr(following, "_QUIET_S", -1.0)
+    functions.answers[:] = [report(CLOSED), explained("dead")]
+    result = run("history", ONE, "--wait")
+    assert result.exit_code == 0, result.output
+    assert result.stderr.splitlines() == ["12:00:50  done: so it is"]
