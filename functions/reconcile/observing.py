@@ -13,6 +13,7 @@ from functions.domain.assess import Verdict, VerdictKind
 from functions.domain.facts import Absent, Facts, Unknown, read_or_unknown
 from functions.domain.observation import Observation
 from functions.domain.resources import InstanceId
+from functions.domain.step_words import STEPS
 from functions.reconcile.plan import AlertLaunchFailed, Plan, Requeue, name_of
 from functions.reconcile.ports import Table
 
@@ -55,13 +56,13 @@ def record_observation(
     group = verdict.group.name if verdict.group else ""
     new_observation = Observation(machine, group, kind, verdict.reason, steps, now)
     store.save_observation(new_observation)
-    listed = ", ".join(steps)
+    listed = ", ".join(STEPS[step] for step in steps if step in STEPS)
     entry: dict[str, object] = {
         "because": "Regrow only observes",
         "verdict": kind,
         "reason": verdict.reason,
         "steps": [],
-        "then": f"Regrow only observes. It would begin with: {listed}",
+        "then": f"Regrow only observes. It would {listed}",
     }
     store.write_history(machine, now, entry)
 

@@ -10,6 +10,7 @@ import pytest
 from functions.domain.join_records import JoinState
 from functions.domain.policy import Mode
 from functions.domain.resources import JOINS_TAG, MODE_TAG
+from functions.domain.step_words import STEPS
 from functions.settings import Settings
 from tests.faults.driving import Drive, run_for
 from tests.faults.test_reused_address import keeping
@@ -85,7 +86,8 @@ def test_each_problem_is_recorded_once_with_its_end() -> None:
     assert dead.since - began < timedelta(minutes=2)
     assert "Fence" in dead.steps
     (entry,) = [entry for machine, entry in world.history if machine == ONE]
-    assert str(entry["then"]).startswith("Regrow only observes. It would begin with: ")
+    actions = str(entry["then"]).removeprefix("Regrow only observes. It would ")
+    assert any(actions.startswith(words) for words in STEPS.values()), actions
 
     leave_group(world, ONE)
     # The AWS cloud controller manager finally deletes the Node.
