@@ -189,7 +189,10 @@ def deploy(
         variables = project.configured()["environment_variables"]
         reject_long_deadlines(variables, session)
         keep_control_planes_in_place(cluster, session.client("autoscaling"), progress.say)
-        missing_roles = apply_roles(cluster, session, progress.say)
+        # On an existing cluster, the command applies the rights with the operator's kubeconfig.
+        missing_roles = None
+        if API_SERVER not in settings:
+            missing_roles = apply_roles(cluster, session, progress.say)
         package = build_package(project, cache(), progress.say)
         short_digest = package.sha256[:12]
         progress.say(f"package: {package.size_mb:.1f} MB, sha256 {short_digest}")
