@@ -252,10 +252,10 @@ def _install(
     first_group = cluster.groups[0].name
     click.echo(
         f"\nRegrow {does} {cluster.name}.\n"
-        "  regrow status        what it sees now\n"
-        "  regrow history       what it would have done\n"
-        f"  regrow heal {first_group}    let it act on one group\n"
-        "  regrow uninstall     remove everything"
+        "  To see what it sees now:         regrow status\n"
+        "  To see what it would have done:  regrow history\n"
+        f"  To let it act on one group:      regrow heal {first_group}\n"
+        "  To remove everything:            regrow uninstall"
     )
 
 

@@ -145,7 +145,7 @@ def way_back(group: str, template: LaunchTemplate, cluster: str, ec2: Any) -> st
             without_regrow.append(version.version)
     if without_regrow:
         newest = max(without_regrow)
-        return f"Let {group} use version {newest} of its launch template {template.id} again."
+        return f"Switch {group} back to version {newest} of its launch template {template.id}."
     return (
         f"Give {group} a launch template with your own user data, and without the instance profile "
         f"{profile_of(cluster)}."

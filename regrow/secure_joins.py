@@ -41,7 +41,8 @@ _BY_ITSELF, _BY_REGROW = "by-itself", "by-regrow"
 _AFTER_FINISH = """\
 If you have run --finish, also run this on a control plane, with the token of your own script:
   kubeadm init phase bootstrap-token
-  kubeadm token create TOKEN --ttl 0"""
+  kubeadm token create TOKEN --ttl 0
+The first command also makes a token for 24 hours. `kubeadm token delete` removes it earlier."""
 
 
 @click.command("secure-joins")
@@ -223,7 +224,10 @@ def _undo(group: Group, cluster: str, account: Account) -> None:
     ec2 = account.client("ec2")
     autoscaling = account.client("autoscaling")
     set_tags(group, {JOINS_TAG: _BY_ITSELF}, ec2, autoscaling)
-    click.echo(f"{group.name} lets its machines join by themselves again.")
+    click.echo(
+        f"Regrow no longer decides who joins {group.name}. "
+        "New machines can join by themselves only after you have done this:\n"
+    )
     for template in templates_of(group.name, autoscaling, ec2):
         if template.needs_regrow(cluster):
             advice = way_back(group.name, template, cluster, ec2)
@@ -266,7 +270,7 @@ def _finish(
     binding_names = [binding.metadata.name for binding in bindings]
     listed_tokens = ", ".join(tokens) or "there are none"
     confirmation.ask(
-        f"This deletes the ClusterRoleBinding {_OLD_APPROVAL} and {len(tokens)} join tokens: "
+        f"This deletes the ClusterRoleBinding {_OLD_APPROVAL} and these join tokens: "
         f"{listed_tokens}.\n"
         "From then on, only machines that Regrow lets in can join."
     )

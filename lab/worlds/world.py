@@ -166,7 +166,8 @@ class World:
         paths = WorldPaths.of(name)
         if not is_up(paths):
             raise WorldError(
-                f"World {name!r} is not up. `regrow local up --world {name}` starts it."
+                f"World {name!r} is not up. `regrow local up --world {name}` starts it. "
+                "Add --plain for a cluster without Regrow."
             )
         if not paths.pid.exists():
             raise WorldError(f"World {name!r} is just starting; try again in a moment.")

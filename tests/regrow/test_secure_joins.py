@@ -120,4 +120,4 @@ def test_undo_names_the_last_template_version_with_which_machines_join_without_r
     old = own_script("ami-1")
     start_group(ec2, old, old, {**old, **WANTED}, {**old, **WANTED})
     undo(GROUP, "prod", ACCOUNT)
-    assert "Let web use version 2 of its launch template lt-" in capsys.readouterr().out
+    assert "Switch web back to version 2 of its launch template lt-" in capsys.readouterr().out

@@ -26,7 +26,7 @@ PROFILE = "arn:aws:iam::123456789012:instance-profile/regrow-prod-worker"
 
 def test_uninstall_is_refused_while_new_machines_would_wait_for_regrow(ec2):
     start_group(ec2, own_script("ami-1"), {**own_script("ami-1"), **WANTED})
-    with pytest.raises(UserMustActError, match="Let web use version 1"):
+    with pytest.raises(UserMustActError, match="Switch web back to version 1"):
         refuse_if_machines_need_regrow(GROUP, ACCOUNT)
 
 
@@ -34,7 +34,7 @@ def test_the_role_of_machines_stays_while_a_launch_template_names_it(ec2):
     with_profile = {**own_script("ami-1"), "IamInstanceProfile": {"Arn": PROFILE}}
     start_group(ec2, own_script("ami-1"), with_profile)
     refuse_if_machines_need_regrow(GROUP, ACCOUNT)
-    with pytest.raises(UserMustActError, match="Let web use version 1"):
+    with pytest.raises(UserMustActError, match="Switch web back to version 1"):
         refuse_if_role_is_in_use(GROUP, cluster(), ACCOUNT)
 
 
