@@ -6,6 +6,7 @@ The context managers undo their change at the end.
 from __future__ import annotations
 
 import json
+import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -24,6 +25,13 @@ REPLICAS = 20
 
 AT_LEAST_READY = 15
 """The minimum of Ready pods in the workload's disruption budget."""
+
+ATTEMPTS = 5
+"""How often `invoke_drill` sends a request. Each failed attempt has waited for a timeout."""
+
+
+class RetryableFunctionError(WorldError):
+    """A function has failed because a service did not answer. Another attempt may succeed."""
 
 
 def prepare_workload(cluster: Cluster, witness: Witness) -> None:
@@ -70,7 +78,9 @@ def invoke(cluster: Cluster, function: str, request: dict[str, Any]) -> dict[str
     answer: dict[str, Any] = json.loads(body)
     if "FunctionError" in response:
         message = answer.get("errorMessage", answer)
-        raise WorldError(f"The {function} function says: {message}")
+        is_retryable = answer.get("errorType") == "RetryableError"
+        error_type = RetryableFunctionError if is_retryable else WorldError
+        raise error_type(f"The {function} function says: {message}")
     return answer
 
 
@@ -78,7 +88,14 @@ def invoke_drill(cluster: Cluster, request: dict[str, Any]) -> dict[str, Any]:
     """Invoke the deployed function `drill`, and return its answer.
 
     The key `do` selects the action. Example: `{"do": "drill", "machine": "i-0abc"}` kills a worker.
+    Before a kill, the function reads the whole cluster, which can time out on a busy host. So a
+    request is sent up to `ATTEMPTS` times if a service does not answer.
     """
+    for _ in range(ATTEMPTS - 1):
+        try:
+            return invoke(cluster, "drill", request)
+        except RetryableFunctionError as error:
+            print(f"{error} Trying again.", file=sys.stderr)
     return invoke(cluster, "drill", request)
 
 
