@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import signal
-import socket
 import subprocess
 import time
 from collections.abc import Iterator
@@ -24,6 +23,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from infra.node.etcd_members import Etcd
 from infra.node.failures import NodeError
+from tests.lab.local.etcd_processes import free_ports
 
 HOST = "127.0.0.1"
 UP_WITHIN_S = 300.0
@@ -90,10 +90,19 @@ class Members:
     programs: Path
     processes: dict[str, Process] = field(default_factory=dict)
 
+    def _choose_ports(self, name: str) -> None:
+        """Give the member two free ports that no other member has, running or not."""
+        taken = {
+            url for other in self.processes.values() for url in (other.client_url, other.peer_url)
+        }
+        urls = [f"https://{HOST}:{port}" for port in free_ports(len(taken) + 2)]
+        first, second, *_ = (url for url in urls if url not in taken)
+        self.processes[name] = Process(name, first, second)
+
     def found(self, *names: str, **settings: str) -> None:
         """Start a new cluster with these members."""
         for name in names:
-            self.processes[name] = Process(name, _free_url(), _free_url())
+            self._choose_ports(name)
         everybody = ",".join(f"{name}={self.processes[name].peer_url}" for name in names)
         for name in names:
             self._start(name, "new", everybody, settings)
@@ -101,7 +110,7 @@ class Members:
 
     def restore(self, name: str, snapshot: Path) -> None:
         """Restore a snapshot to a single-member cluster, as docs/runbooks/etcd.md describes."""
-        self.processes[name] = Process(name, _free_url(), _free_url())
+        self._choose_ports(name)
         peer = self.processes[name].peer_url
         command = [str(self.programs / "etcdutl"), "snapshot", "restore", str(snapshot)]
         command += [
@@ -132,7 +141,7 @@ class Members:
 
         etcd accepts a learner only after it has seen all voters for five seconds.
         """
-        self.processes[name] = Process(name, _free_url(), _free_url())
+        self._choose_ports(name)
         peer = self.processes[name].peer_url
         deadline = time.monotonic() + UP_WITHIN_S
         while True:
@@ -249,8 +258,3 @@ def etcd_members(folder: Path, pki: Path, programs: Path) -> Iterator[Members]:
         yield members
     finally:
         members.stop()
-
-
-def _free_url() -> str:
-    with socket.create_server((HOST, 0)) as listening:
-        return f"https://{HOST}:{listening.getsockname()[1]}"

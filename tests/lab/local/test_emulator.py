@@ -4,7 +4,6 @@ import http.client
 import io
 import json
 import os
-import socket
 import subprocess
 import time
 from collections.abc import Iterator
@@ -14,6 +13,7 @@ import pytest
 
 from lab.building.emulator import ensure
 from lab.progress import Progress
+from tests.lab.local.etcd_processes import free_ports
 
 HANDLER = (
     "import boto3\ndef handler(event, context):\n    return {'got': event, 'boto3': "
@@ -21,21 +21,16 @@ HANDLER = (
 )
 
 
-def free_port() -> int:
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return int(listener.getsockname()[1])
-
-
 @pytest.fixture
 def port(tmp_path: Path) -> Iterator[int]:
     (tmp_path / "app.py").write_text(HANDLER)
-    emulator, port = ensure(Progress(io.StringIO())), free_port()
+    emulator = ensure(Progress(io.StringIO()))
+    port, runtime_port = free_ports(2)
     process = subprocess.Popen(
         [
             emulator.rie,
             *("--runtime-interface-emulator-address", f"127.0.0.1:{port}"),
-            *("--runtime-api-address", f"127.0.0.1:{free_port()}"),
+            *("--runtime-api-address", f"127.0.0.1:{runtime_port}"),
             *(emulator.python, "-m", "awslambdaric", "app.handler"),
         ],
         env={"PATH": os.defpath, "LAMBDA_TASK_ROOT": str(tmp_path), "AWS_REGION": "us-east-1"},
