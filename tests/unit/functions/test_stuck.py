@@ -402,10 +402,12 @@ def test_lost_tags_are_reported_with_the_command_that_works_in_this_cluster(
 
 def test_suspended_launches_are_not_the_reason_if_the_group_is_complete() -> None:
     world = a_dead_machine(Phase.REPLACING)
+    world.nodes.pop(ONE, None)
     complete = group(member(TWO), desired=1)
     world.groups[WORKERS] = replace(complete, suspended_processes=frozenset({"Launch"}))
     world.now += 60 * MINUTE
     sweep_for(world, 1)
     ((_, text),) = world.alerts_in_words
+    assert "are dead and not replaced" in text
     assert "None" not in text
     assert "suspended" not in text
