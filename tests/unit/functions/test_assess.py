@@ -668,3 +668,10 @@ def test_a_silent_machine_is_unhealthy_only_while_it_runs_and_is_in_service() ->
     assert assess(silent(600)).kind is VerdictKind.UNHEALTHY
     assert assess(starting).kind is VerdictKind.HEALTHY
     assert assess(unlisted).kind is VerdictKind.HEALTHY
+
+
+def test_a_new_machine_in_service_joins_only_if_it_has_neither_a_node_nor_a_record():
+    new = facts(instance=instance(launched_at=NOW - timedelta(minutes=1)))
+    unseen = replace(new, node=Absent(), stored=memory())
+    assert assess(unseen).kind is VerdictKind.JOINING
+    assert assess(replace(new, stored=memory())).kind is VerdictKind.HEALTHY

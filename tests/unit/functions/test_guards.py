@@ -17,7 +17,14 @@ from functions.domain.circuit_breaker import (
     Limits,
     leases_unreadable,
 )
-from functions.domain.facts import Absent, Facts, ManagedGroups, StoredState, Unknown
+from functions.domain.facts import (
+    UNTIL_CORRECTED,
+    Absent,
+    Facts,
+    ManagedGroups,
+    StoredState,
+    Unknown,
+)
 from functions.domain.interruptions import workers_that_can_take_pods
 from functions.domain.notice import Cause, Notice, ScheduledEvent
 from functions.domain.policy import Policy
@@ -677,3 +684,10 @@ def test_if_all_workers_have_maintenance_the_same_one_always_stays_schedulable()
     assert workers_that_can_take_pods(THREE, of_all, all_open | {ONE: False}, over) == frozenset()
     in_days = events | {ONE: (ScheduledEvent("instance-reboot", NOW + timedelta(days=10)),)}
     assert workers_that_can_take_pods(THREE, of_all, all_open, in_days) == {ONE}
+
+
+def test_a_pause_by_an_invalid_tag_says_that_only_a_correction_ends_it():
+    invalid = replace(pause(), until=UNTIL_CORRECTED, source="tag regrow:pause-until")
+    refused = refusal(facts(instance=DEAD, stored=memory(pauses=(invalid,))))
+    assert refused is not None
+    assert refused.continues_when == "you correct or remove the tag"

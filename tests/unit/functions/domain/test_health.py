@@ -473,3 +473,11 @@ def test_a_condition_that_lacks_a_time_is_skipped_and_the_next_condition_counts(
     problem = find_problem(signed(600, 0, node=node(conditions=(incomplete, complete))))
     assert problem is not None
     assert problem.since == ago(600)
+
+
+def test_a_condition_that_the_group_ignores_does_not_hide_the_next_condition():
+    ignored = Condition("MemoryPressure", "True", since=ago(900), heartbeat_at=NOW)
+    counted = Condition("ReadonlyFilesystem", "True", since=ago(600), heartbeat_at=NOW)
+    problem = find_problem(signed(600, 0, node=node(conditions=(ignored, counted))))
+    assert problem is not None
+    assert problem.since == ago(600)

@@ -528,3 +528,23 @@ def test_c01_a_workers_token_does_not_get_the_name_of_a_control_plane() -> None:
     world.approve()
     assert world.word_on(request) == "Denied"
     assert world.convicted == {ONE}
+
+
+def test_a_request_that_is_approved_again_keeps_the_time_of_its_first_approval():
+    request = client_request()
+    world = cluster(request)
+    world.approve()
+    # The approval was recorded, but it has not reached Kubernetes.
+    world.decided.clear()
+    assert world.approve(now=NOW + timedelta(seconds=10))["did"] == "approved"
+    (approval,) = world.approvals.values()
+    assert approval.client_approved_at == NOW
+
+
+@pytest.mark.parametrize("change", [{"groups": ("strange",)}, {"extra": {"strange": ("a",)}}])
+def test_a_denial_names_the_strange_group_or_field_of_the_user(change):
+    request = client_request(**change)
+    world = cluster(request)
+    world.approve()
+    decision, reason = world.decided[request.name]
+    assert (decision, "strange" in reason) == ("Denied", True)

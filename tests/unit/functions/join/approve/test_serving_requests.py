@@ -609,3 +609,29 @@ def test_a_request_for_the_private_name_waits_while_ec2_reports_neither_name_nor
     unnamed = a_machine(private_dns_name=None, zone="")
     (pending,) = let_in(asks_for(*GOOD), instances={ONE: unnamed}).approve()["held"]
     assert pending["reason"] == "EC2 does not say the private DNS name of the machine yet"
+
+
+def test_a_request_that_is_approved_again_keeps_the_time_of_its_first_approval():
+    request = asks_for(*GOOD)
+    world = let_in(request)
+    world.approve()
+    # The approval was recorded, but it has not reached Kubernetes.
+    world.decided.clear()
+    assert world.approve(now=NOW + timedelta(seconds=10))["did"] == "approved"
+    (approval,) = world.approvals.values()
+    assert approval.serving_approved_at == NOW
+
+
+@pytest.mark.parametrize(
+    "strange",
+    [
+        serving_request(groups=("strange",)),
+        serving_request(extra={"strange": ("a",)}),
+        asks_for(*GOOD, dns("strange")),
+    ],
+)
+def test_a_denial_names_the_strange_group_field_or_name(strange):
+    world = let_in(strange)
+    world.approve()
+    decision, reason = world.decided[strange.name]
+    assert (decision, "strange" in reason) == ("Denied", True)
