@@ -74,7 +74,7 @@ def test_a_cluster_with_automatic_approval_is_never_published(kubectl: Answers) 
 
 def test_an_api_server_that_does_not_answer_yet_is_asked_again(kubectl: Answers) -> None:
     kubectl((1, "", "connection refused"), review(allowed=True))
-    with pytest.raises(NodeError, match="unseen"):
+    with pytest.raises(NodeError, match="without a check"):
         refuse_unseen_approval()
 
 
