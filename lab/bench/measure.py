@@ -63,8 +63,15 @@ def drills(cluster: Cluster, count: int, say: Say) -> Figures:
         say(f"drill {number} of {count}: {healed} {milestones}")
         intervals = {name: record[f"{name}_s"] for name in BETWEEN}
         runs.append(milestones | intervals)
-    names = runs[0].keys()
-    return {"median_s": medians(runs, names), "runs_s": runs}
+    return {"median_s": medians(runs, common_names(runs)), "runs_s": runs}
+
+
+def common_names(runs: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Return the figures that every run has.
+
+    A drill has no milestone `evicted` if the instance has ended before Regrow first reads it.
+    """
+    return [name for name in runs[0] if all(name in figures for figures in runs)]
 
 
 def medians(runs: Sequence[Mapping[str, Any]], names: Iterable[str]) -> dict[str, float]:
