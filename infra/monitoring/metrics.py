@@ -89,7 +89,7 @@ def _of_machines(value: str, cluster: str) -> str:
     keywords").
     """
     machines = f'SCHEMA("{OF_MACHINES}", "cluster", "group")'
-    return f"""SELECT {value} FROM {machines} WHERE "cluster" = '{cluster}'"""  # noqa: S608 - no database
+    return f"""SELECT {value} FROM {machines} WHERE "cluster" = '{cluster}'"""  # noqa: S608
 
 
 def source_of(limit: Limit) -> str:

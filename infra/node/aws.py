@@ -326,7 +326,7 @@ class Api:
             path=path,
         )
         full_url = url + path
-        request = urllib.request.Request(full_url, data=body, headers=signed, method=method)  # noqa: S310
+        request = urllib.request.Request(full_url, body, signed, method=method)  # noqa: S310
         try:
             status, content = _send(request)
         except (OSError, http.client.HTTPException) as problem:

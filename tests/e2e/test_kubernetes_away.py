@@ -118,7 +118,7 @@ def expired(scene: Scene, good: str) -> str:
         .not_valid_before(now - timedelta(days=2))
         .not_valid_after(now - timedelta(days=1))
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
-        .sign(authority_key, hashes.SHA256())  # type: ignore[arg-type]  # kubeadm's key type can sign
+        .sign(authority_key, hashes.SHA256())  # type: ignore[arg-type]  # this key can sign
     )
     as_pem = serialization.Encoding.PEM
     key_pem = key.private_bytes(

@@ -157,7 +157,11 @@ class ProbedTargetGroup(FakeTargetGroup):
         draining = list(self.draining_until.items())
         return {target_id: target for target_id, (target, until) in draining if now < until}
 
-    def health_for(self, target: _Target, ec2_backend: EC2Backend) -> FakeHealthStatus:  # noqa: ARG002
+    def health_for(
+        self,
+        target: _Target,
+        ec2_backend: EC2Backend,  # noqa: ARG002
+    ) -> FakeHealthStatus:
         """Return the target's entry in DescribeTargetHealth.
 
         A registered target has its measured health. A deregistered target is `draining` until its
