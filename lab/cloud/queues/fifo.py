@@ -75,6 +75,25 @@ class OrderedQueue(Queue):
         self._sequence = now_us * 256
         super().__init__(name, region, account_id, **kwargs)
 
+    # moto counts the messages three times whenever it reads any attribute, which it does several
+    # times for each new message. Its own counts read the clock for every message of the queue.
+
+    @property
+    def approximate_number_of_messages(self) -> int:
+        now_ms = unix_time_millis()
+        visible = (message for message in self._messages if message.visible_at < now_ms)
+        return sum(message.delayed_until <= now_ms for message in visible)
+
+    @property
+    def approximate_number_of_messages_delayed(self) -> int:
+        now_ms = unix_time_millis()
+        return sum(now_ms < message.delayed_until for message in self._messages)
+
+    @property
+    def approximate_number_of_messages_not_visible(self) -> int:
+        now_ms = unix_time_millis()
+        return sum(now_ms <= message.visible_at for message in self._messages)
+
     def add_message(self, message: Message) -> None:
         """Add a message.
 
