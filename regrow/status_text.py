@@ -7,6 +7,7 @@ names of some fields need a translation:
 - `planned` has the names of the steps that are due for a machine.
 - `then` says what Regrow waits for after these steps.
 - `refused` says why the steps must not run now.
+- `only_observed` is true if the reason is that Regrow only observes. Older functions leave it out.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ def exit_code(overview: Answer) -> int:
     """Return 0 for a healthy cluster, IN_TROUBLE, or NOT_READ if its state is not known.
 
     Trouble with etcd, a group or the sweeps comes first. Single machines count only if the cluster
-    could be read. Machines that join or leave are no trouble, because that happens at each change
+    could be read. Machines that join or leave do not count, because that happens at each change
     of a group.
     """
     if _other_trouble(overview):
@@ -273,16 +274,20 @@ def _details(machine: Answer, *, installed: bool) -> Iterator[str]:
     open.
     """
     yield machine["reason"]
+    only_observed = machine.get("only_observed")
+    acts = installed and not only_observed
     plan = plan_text(machine["planned"], installed=installed)
-    regrow_waits = waits(installed=installed)
+    regrow_waits = waits(installed=acts)
     if plan:
-        verb = "will" if installed else "would"
+        verb = "will" if acts else "would"
         yield f"Regrow {verb} {plan}."
     elif machine["then"]:
         yield f"{regrow_waits}: {machine['then']}"
     elif machine["verdict"] == "dead":
         yield f"It is cleaned up. {regrow_waits} until its group is complete."
-    if machine["refused"]:
+    if only_observed:
+        yield f"{machine['refused']}, so it changes nothing."
+    elif machine["refused"]:
         yield f"But not now: {machine['refused']}"
 
 
@@ -322,6 +327,8 @@ def machines(reports: Iterable[Answer], open_cases: Iterable[Answer], *, install
 
 def _next_step(machine: Answer, *, installed: bool) -> str:
     """Return the refusal, or else the plan, or else what Regrow waits for. It may be empty."""
+    if machine.get("only_observed"):
+        return "only observe"
     if machine["refused"]:
         return f"wait: {machine['refused']}"
     plan = plan_text(machine["planned"], installed=installed)
@@ -347,7 +354,7 @@ def _is_in_trouble(machine: Answer) -> bool:
     is_moving = machine["verdict"] in ("arriving", "leaving")
     if not is_moving:
         return True
-    is_blocked = bool(machine["refused"])
+    is_blocked = bool(machine["refused"]) and not machine.get("only_observed")
     return is_blocked or "GiveUpLaunch" in machine["planned"]
 
 

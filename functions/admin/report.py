@@ -159,6 +159,7 @@ def _summary(decision: Decision) -> dict[str, Any]:
     verdict = decision.verdict
     group = verdict.group
     node = decision.facts.node
+    refusal = decision.refusal
     steps = decision.plan.steps
     waits = [step.reason for step in steps if isinstance(step, Requeue)]
     planned = [name_of(step) for step in steps if not isinstance(step, Requeue)]
@@ -171,7 +172,8 @@ def _summary(decision: Decision) -> dict[str, Any]:
         "reason": verdict.reason,
         "planned": planned,
         "then": waits[0] if waits else None,
-        "refused": decision.refusal.reason if decision.refusal else None,
+        "refused": refusal.reason if refusal else None,
+        "only_observed": bool(refusal and refusal.observed),
     }
 
 

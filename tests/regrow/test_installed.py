@@ -15,6 +15,7 @@ import pytest
 from functions.admin.commands import handle
 from functions.admin.shown import STEPS
 from functions.domain.observation import Observation
+from functions.domain.policy import Mode
 from functions.errors import RetryableError
 from functions.reconcile.plan import name_of
 from regrow import machine_text, words
@@ -49,6 +50,33 @@ def test_status_shows_each_machine_in_trouble_and_exits_with_1(functions: Server
     assert f"But not now: {ONE} is paused until 2026-11-21 13:00:00Z" in result.output
     assert functions.requests[-1].path == f"{FUNCTIONS}/regrow-prod-read/invocations"
     assert functions.requests[-1].body in ('{"do": "explain"}', {"do": "explain"})
+
+
+def answered_while_observing(functions: Server, world: World) -> None:
+    observing = replace(SETTINGS, policy=replace(SETTINGS.policy, mode=Mode.OBSERVE))
+    overview = handle({"do": "explain"}, desk_of(world), observing, now=NOW)
+    functions.answers[:] = [answer_json(overview)]
+
+
+def test_status_promises_no_action_while_regrow_only_observes(functions: Server) -> None:
+    world = a_cluster(3, volumes=False)
+    kill(world, ONE)
+    answered_while_observing(functions, world)
+    result = run("status")
+    assert result.exit_code == 1, result.output
+    assert "Regrow would " in result.output
+    assert f"Regrow only observes {WORKERS}, so it changes nothing." in result.output
+    assert "Regrow will" not in result.output
+    assert "But not now" not in result.output
+
+
+def test_a_leaving_machine_is_not_trouble_while_regrow_only_observes(functions: Server) -> None:
+    world = a_cluster(3, volumes=False)
+    let_go(world, ONE)
+    answered_while_observing(functions, world)
+    result = run("status")
+    assert result.exit_code == 0, result.output
+    assert f"Regrow only observes {WORKERS}" in result.output
 
 
 def test_status_of_a_healthy_cluster_exits_with_0(functions: Server) -> None:

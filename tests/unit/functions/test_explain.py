@@ -152,6 +152,7 @@ def test_a_healthy_cluster_is_explained_with_one_entry_for_each_machine(three: W
         "planned": [],
         "then": None,
         "refused": None,
+        "only_observed": False,
     }
     assert (
         said["held"],
