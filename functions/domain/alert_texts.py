@@ -236,7 +236,9 @@ def stuck(group: str, state: str, machines: Sequence[str], reason: str) -> Alert
     plain_reason = _STEP_NAME.sub("", reason)
     text = (
         f"These machines {state}:\n{named(machines)}\nReason: {sentence(plain_reason)}Regrow "
-        "checks them every minute.\nWhat you can do: regrow runbook stuck-case"
+        "checks them every minute.\nAct now if these are control planes, or if pods cannot run. "
+        "Otherwise this can wait for working hours.\n"
+        "What you can do: regrow runbook stuck-case"
     )
     key = f"stuck#{group}#{state}"
     subject = f"Machines of {group} {state}"
@@ -344,8 +346,9 @@ def repair_paused(cluster: str, scopes: Sequence[str], reason: str) -> AlertMess
     """
     text = (
         f"Regrow has stopped repairs.\n{reason}. Until then, Regrow restarts, reboots and "
-        "replaces no machine there. Find out what the unavailable machines have in common, such as "
-        "the zone, the network or the API server."
+        "replaces no machine there.\nAct now, because this may be an outage that Regrow cannot "
+        "end. Find out what the unavailable machines have in common, such as the zone, the network "
+        "or the API server."
     )
     about = AlertAttributes(AlertKind.REFUSED)
     subject = f"{cluster}: repair paused in {scopes[0]}, too many unavailable machines"
