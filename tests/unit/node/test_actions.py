@@ -125,6 +125,16 @@ def test_a_refusal_is_one_json_object_and_an_exit_code(capsys: pytest.CaptureFix
     assert set(json.loads(line)) == {"error"}
 
 
+def test_an_error_of_the_system_is_one_json_object_too(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    missing = tmp_path / "missing.json"
+    reading = actions.Action("read a file", lambda: json.loads(missing.read_text()))
+    monkeypatch.setitem(ACTIONS, "read", reading)
+    assert main(["read"]) == 1
+    assert str(missing) in json.loads(capsys.readouterr().out)["error"]
+
+
 @pytest.mark.parametrize("words", [["--help"], ["-h"]])
 def test_help_lists_every_action(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     assert main(words) == 0

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from infra.node.agent.agent import Agent
-from infra.node.agent.main import table
+from infra.node.agent.main import parse, table
 from infra.node.agent.metrics import Gauge, Limit, Reading
 from infra.node.agent.node import NodeStatus
 from infra.node.agent.services import ProbeResult, ServiceState
@@ -206,3 +206,10 @@ def test_the_operator_sees_each_metric_with_its_limit_and_verdict() -> None:
     assert lines[2].split() == ["DiskUsedPercent", "91.25", "(/var)", ">", "85", "beyond"]
     assert lines[3].split() == ["ClockOffsetMs", "?", ">", "500", "unknown"]
     assert lines[4:] == ["clock could not be read: no answer", "kubelet was restarted 12 s ago"]
+
+
+@pytest.mark.parametrize("address", ["10.0.0.1", ":metrics", ":9²"])
+def test_an_address_without_a_port_is_refused_with_the_right_form(address, capsys):
+    with pytest.raises(SystemExit):
+        parse(["--listen", address])
+    assert "does not have the form [ADDRESS]:PORT" in capsys.readouterr().err

@@ -164,3 +164,15 @@ def test_a_download_that_always_breaks_off_is_reported_with_its_address(
         finding = prepare_image.check(key, fix=True)
     assert finding.state == prepare_image.AMISS
     assert f"{server.url}/Release.key cannot be downloaded" in finding.found
+
+
+def test_a_release_of_etcd_that_lacks_a_program_is_refused_by_name(tmp_path):
+    release = tmp_path / "v3.6.4"
+    release.mkdir()
+    archive = release / "etcd-v3.6.4-linux-amd64.tar.gz"
+    tarfile.open(archive, "w:gz").close()
+    digest = hashlib.sha256(archive.read_bytes()).hexdigest()
+    (release / "SHA256SUMS").write_text(f"{digest}  {archive.name}\n")
+    tools = EtcdTools("3.6.4", tmp_path.as_uri(), "amd64", folder=tmp_path)
+    with pytest.raises(NodeError, match="has no etcd"):
+        tools.fix_it()
