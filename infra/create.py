@@ -229,9 +229,9 @@ def remove(
 ) -> None:
     """Delete everything that `create` made, except the bucket with the snapshots.
 
-    It is no error if something is already gone. The functions go first, because they would repair
-    what is being deleted. The published parameters go after the machines, because a machine could
-    publish them again.
+    It is not an error if something is already gone. The functions go first, because they would
+    repair what is being deleted. The published parameters go after the machines, because a machine
+    could publish them again.
     """
     progress = progress or Progress()
     say = progress.say

@@ -227,7 +227,7 @@ def remove(
     build: Path | None = None,
     progress: Progress | None = None,
 ) -> None:
-    """Delete the functions and their stacks. It is no error if something is already gone.
+    """Delete the functions and their stacks. It is not an error if something is already gone.
 
     The alarms go first, then the functions. The remediator's stack goes last, because Lambda needs
     its roles to release the functions' network interfaces. That may take twenty minutes.

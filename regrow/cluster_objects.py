@@ -66,7 +66,7 @@ def apply(api: Any, objects: Objects) -> None:
 
 
 def delete(api: Any, objects: Iterable[dict[str, Any]]) -> None:
-    """Delete the objects. It is no error if an object is already gone."""
+    """Delete the objects. It is not an error if an object is already gone."""
     from kubernetes.dynamic import DynamicClient
     from kubernetes.dynamic.exceptions import NotFoundError
 

@@ -39,8 +39,8 @@ def status(target: Target, *, wait: bool, watch: bool) -> None:
     Without an installation of Regrow, the cluster is read with your own kubeconfig and AWS login.
     Nothing is changed.
 
-    Exit code: 0 healthy, 1 in trouble, 3 not read. It is no trouble if machines join or leave as
-    they should, for example when a group scales.
+    Exit code: 0 healthy, 1 in trouble, 3 not read. Machines that join or leave as they should do
+    not count as trouble, for example when a group scales.
     """
     from regrow import status_text
     from regrow.output import show

@@ -117,11 +117,11 @@ class BootstrapTokensClient:
         created = self._api.ask(what, "CoreV1Api", "create_namespaced_secret", _NAMESPACE, secret)
         uid = created["metadata"].get("uid")
         if not isinstance(uid, str):
-            raise RetryableError(f"Kubernetes {what}: the answer is no Secret")
+            raise RetryableError(f"Kubernetes {what}: the answer is not a Secret")
         return uid
 
     def delete_token(self, token_id: str, uid: str | None) -> None:
-        """Delete the token's Secret. It is no error if the Secret is gone.
+        """Delete the token's Secret. It is not an error if the Secret is gone.
 
         With a `uid`, a newer Secret of the same name stays. With None, the name alone decides.
         """

@@ -168,7 +168,7 @@ def _list(answer: Answer, name: str) -> list[Any]:
     """Return the field `name`, which must be a list of at most _LONGEST_LIST elements."""
     value = answer.get(name)
     if not isinstance(value, list) or len(value) > _LONGEST_LIST:
-        raise ValueError(f"its {name} are no list of at most {_LONGEST_LIST}")
+        raise ValueError(f"its {name} are not a list of at most {_LONGEST_LIST}")
     return value
 
 

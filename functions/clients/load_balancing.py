@@ -47,8 +47,8 @@ class LoadBalancingClient:
     def register(self, instance: InstanceId, load_balancer: str) -> None:
         """Register the instance.
 
-        Without permission, Regrow could not deregister it either. So this is no error if the load
-        balancer still sends it requests.
+        Without permission, Regrow could not deregister it either. So this is not an error if the
+        load balancer still sends it requests.
         """
         try:
             self._register(instance, load_balancer)

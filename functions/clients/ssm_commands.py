@@ -254,7 +254,7 @@ def _parse_answer(
     try:
         answer = json.loads(output)
         if not isinstance(answer, dict):
-            raise ValueError("it is no JSON object")
+            raise ValueError("it is not a JSON object")
         return read(answer)
     except (ValueError, RecursionError) as problem:
         raise RetryableError(

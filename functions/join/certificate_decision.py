@@ -504,7 +504,7 @@ def _invitation_problem(
 ) -> DenyRequest | KeepPending | None:
     """Return why a machine without a group may not join, or None.
 
-    This checks the operator's permission again, because the record of `mint` alone is no proof.
+    This checks the operator's permission again, because the record of `mint` alone proves nothing.
     """
     invitation = current.invitation
     if isinstance(invitation, Unknown):

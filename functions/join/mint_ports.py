@@ -56,7 +56,7 @@ class Kubernetes(Protocol):
     def delete_token(self, token_id: str, uid: str | None) -> None:
         """Delete the token, by the uid of its Secret if that is known.
 
-        It is no error if the token is gone or was replaced.
+        It is not an error if the token is gone or was replaced.
         """
 
 

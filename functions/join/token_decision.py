@@ -321,7 +321,7 @@ def _invitation_problem(
 def _has_left(record: JoinRecord, facts: JoinFacts) -> bool:
     """Whether EC2 confirms that the machine has left its group.
 
-    One answer of Auto Scaling without the machine, or without its whole group, is no proof. EC2
+    One answer of Auto Scaling without the machine, or without its whole group, proves nothing. EC2
     must report that the instance is gone or does not run. It is also proof if the instance's group
     tag names neither this nor another managed group, because only Auto Scaling sets that tag.
     """

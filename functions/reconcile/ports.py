@@ -121,7 +121,7 @@ class AutoScaling(Protocol):
         """Return whether a lifecycle hook of Regrow may hold the instance now."""
 
     def heartbeat(self, instance: InstanceId, group: str, transition: Transition) -> None:
-        """Extend Regrow's lifecycle hooks that hold the instance now. Having none is no error."""
+        """Extend Regrow's lifecycle hooks that hold the instance now. There may be none."""
 
     def terminate_for_replacement(self, instance: InstanceId, group: str) -> bool:
         """Terminate the instance, so that its group starts a new one.
@@ -246,7 +246,7 @@ class Kubernetes(Protocol):
         """
 
     def create_event(self, node: Node, event: NodeEvent, *, at: datetime) -> None:
-        """Create an event about the Node. It is no error if the Node is gone."""
+        """Create an event about the Node. It is not an error if the Node is gone."""
 
     def delete_node(self, name: str, uid: str) -> None:
         """Delete the Node if it still has this uid. A Node that is gone is success."""

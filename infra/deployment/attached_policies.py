@@ -18,7 +18,7 @@ def detach_policies(stack: str, cloudformation: Any, iam: Any) -> None:
     """Detach all managed policies from the stack's roles.
 
     Also detach the stack's own policies from all roles, users and groups. `stack` is a name or an
-    id. It is no error if a role or a policy is already gone.
+    id. It is not an error if a role or a policy is already gone.
     """
     resources = cloudformation.describe_stack_resources(StackName=stack)["StackResources"]
     for resource in resources:

@@ -248,7 +248,7 @@ def delete_function(function: str, functions: Any) -> None:
 
 
 def _delete_rule(name: str, events: Any) -> None:
-    """Delete the rule and its targets. It is no error if it does not exist."""
+    """Delete the rule and its targets. It is not an error if it does not exist."""
     try:
         targets = events.list_targets_by_rule(Rule=name)["Targets"]
     except ClientError as refusal:

@@ -42,7 +42,7 @@ def call_daily(project: Project, arns: dict[str, str], session: Any) -> None:
     rule = rule_name(project)
     rule_arn = events.put_rule(Name=rule, ScheduleExpression="rate(1 day)")["RuleArn"]
     for name in called:
-        # It is no error if the permission already exists.
+        # It is not an error if the permission already exists.
         with suppress(functions.exceptions.ResourceConflictException):
             functions.add_permission(
                 FunctionName=arns[name],

@@ -104,7 +104,7 @@ def _stacks(
 def _changed_parameters(current: Mapping[str, str], wanted: Mapping[str, str]) -> Iterator[str]:
     """Yield a line such as `Maximum: 5 -> 10` for each parameter whose value changes.
 
-    Parameters without a wanted value are no change, because AWS derives them from the network.
+    Parameters without a wanted value count as unchanged, because AWS derives them from the network.
     """
     for name, value in sorted(wanted.items()):
         current_value = current.get(name)

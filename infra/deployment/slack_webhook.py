@@ -28,7 +28,7 @@ def set_slack_webhook(
     arn = functions.get_function_configuration(FunctionName=function)["FunctionArn"]
     if url:
         ssm.put_parameter(Name=parameter, Value=url, Type="SecureString", Overwrite=True)
-        # It is no error if the permission already exists.
+        # It is not an error if the permission already exists.
         with suppress(functions.exceptions.ResourceConflictException):
             functions.add_permission(
                 FunctionName=function,

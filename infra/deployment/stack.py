@@ -140,7 +140,7 @@ def _stack_to_update(cloudformation: Any, name: str, say: Say) -> Stack | None:
 
 
 def remove_stack(cloudformation: Any, name: str, say: Say, *, iam: Any = None) -> None:
-    """Delete the stack and wait until it is gone. It is no error if it does not exist.
+    """Delete the stack and wait until it is gone. It is not an error if it does not exist.
 
     `iam` detaches policies that would prevent this. A stack without roles does not need it. Raises
     DeploymentError with the first failure if the stack stays.

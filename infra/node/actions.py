@@ -91,8 +91,8 @@ def upload_certificates(instance_arn: str) -> _Result:
 def forget_certificates(instance_arn: str) -> _Result:
     """Delete what `upload_certificates` has left for this instance.
 
-    That is the key, the Secret with the certificates, and the token that owns the Secret. It is no
-    error if they are gone. In the result, `forgotten` says whether the Secret still existed.
+    That is the key, the Secret with the certificates, and the token that owns the Secret. They may
+    be gone already. In the result, `forgotten` says whether the Secret still existed.
     """
     machine, api = on_this_machine()
     return Certificates().forget(machine, api, instance_arn)

@@ -137,7 +137,7 @@ class Api:
             self._ssm("PutParameter", secret)
 
     def delete_parameter(self, name: str) -> None:
-        """Delete a parameter. It is no error if it does not exist."""
+        """Delete a parameter. It is not an error if it does not exist."""
         try:
             self._ssm("DeleteParameter", {"Name": name})
         except AwsError as refusal:
@@ -173,7 +173,7 @@ class Api:
     def complete_launch(self, group: str, hook: str, instance_id: str) -> None:
         """Let this machine go into service.
 
-        It is no error if the hook does not hold the machine, or no longer does.
+        It is not an error if the hook does not hold the machine, or no longer does.
         """
         try:
             self._query(

@@ -54,7 +54,7 @@ class Certificates:
     def forget(self, machine: Machine, api: Api, instance_arn: str) -> dict[str, Any]:
         """Delete the key, the Secret with the certificates, and the token that owns the Secret.
 
-        It is no error if they are gone. A machine that has joined has deleted the key itself. A
+        It is not an error if they are gone. A machine that has joined has deleted the key itself. A
         machine that died has not. In the result, `forgotten` says whether the Secret still existed.
         """
         api.delete_parameter(_parameter(machine, instance_arn))

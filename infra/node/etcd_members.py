@@ -189,7 +189,7 @@ def refusal(membership: Membership, victim: Member, peer_url: str) -> str | None
 
 
 def _missing_quorum(healthy: int, voters: int, when: str) -> str | None:
-    """Return why the healthy voters are no quorum, or None. `when` is a word for the message."""
+    """Return why the healthy voters are not a quorum, or None. `when` is a word for the message."""
     needed = quorum(voters)
     if healthy >= needed:
         return None

@@ -275,7 +275,7 @@ def way_of(published: dict[str, Any]) -> str:
 
 
 def _read(value: str | None) -> dict[str, Any]:
-    """Parse the value of a parameter. The result is empty if it is missing or no JSON object."""
+    """Parse the value of a parameter. The result is empty unless the value is a JSON object."""
     try:
         document = json.loads(value or "{}")
     except ValueError:

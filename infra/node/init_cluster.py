@@ -365,7 +365,7 @@ def retry_until(step: Callable[[], Any], within_s: float = SETTLED_WITHIN_S) -> 
 def publish_that_it_exists(machine: Machine, api: Api) -> None:
     """Publish the cluster, so that the functions let other machines in.
 
-    The name of the machine that created it is no secret.
+    The name of the machine that created it is not secret.
     """
     parameter = machine.initialised_parameter
     is_published = retry_until(lambda: api.publish(parameter, machine.node_name, secret=False))

@@ -137,7 +137,7 @@ def read_image(path: Path = IMAGE_FILE) -> Image:
     try:
         settings = json.loads(path.read_text())
     except ValueError as problem:
-        raise NodeError(f"{path} is no JSON: {problem}") from problem
+        raise NodeError(f"{path} is not valid JSON: {problem}") from problem
     known = {field.name for field in fields(Image)}
     unknown = sorted(set(settings) - known)
     if unknown:

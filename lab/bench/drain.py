@@ -114,7 +114,7 @@ def _drain_node(core: Any, kubernetes: KubernetesClient, drain: Callable[[], Non
         duration_s = time.monotonic() - started
         if remaining := kubernetes.pods_on(ONE):
             pods_left = len(remaining)
-            raise RuntimeError(f"{pods_left} of {PODS} pods are left: this was no drain")
+            raise RuntimeError(f"{pods_left} of {PODS} pods are left: the drain failed")
     return round(duration_s, 3)
 
 

@@ -177,7 +177,7 @@ def _finding_lines(record: dict[str, Any]) -> list[str]:
 def _time_lines(record: dict[str, Any]) -> list[str]:
     """Return the milestones in order of time, followed by the measured times.
 
-    An empty line comes before each of the two lists. Figures that are no times, or that could not
+    An empty line comes before each of the two lists. Figures that are not times, or that could not
     be measured, are left out.
     """
     milestones = sorted(record["milestones"].items(), key=lambda item: item[1])

@@ -51,7 +51,7 @@ class ExistingDrill:
         duration.
 
         Raise WorldError if the command fails, unless `may_fail` is set. The exit code 1 of
-        `regrow status` is no failure, because it only reports a problem in the cluster.
+        `regrow status` is not a failure, because it only reports a problem in the cluster.
         """
         command = " ".join(["regrow", *arguments])
         started = time.monotonic()

@@ -316,7 +316,7 @@ def _try_remove(directory: Path) -> bool:
 
 
 def _write_if_exists(path: Path, text: str) -> None:
-    """Write to a file of a group. It is no error if the group is gone."""
+    """Write to a file of a group. It is not an error if the group is gone."""
     try:
         path.write_text(text)
     except OSError as error:
@@ -325,7 +325,7 @@ def _write_if_exists(path: Path, text: str) -> None:
 
 
 def _kill(pid: int) -> None:
-    """Send SIGKILL. It is no error if the process has already ended."""
+    """Send SIGKILL. It is not an error if the process has already ended."""
     try:
         os.kill(pid, signal.SIGKILL)
     except ProcessLookupError:

@@ -44,7 +44,7 @@ class Hardware(Protocol):
     def kill(self, instance_id: str) -> None:
         """Kill all processes of the machine, and wait for their end.
 
-        It is no error if the machine does not run.
+        It is not an error if the machine does not run.
         """
 
     def shutdown(self, instance_id: str, grace_s: float) -> None:

@@ -149,8 +149,8 @@ class Machines:
     def shutdown(self, instance_id: str, grace_s: float) -> None:
         """Shut the machine down in order. Kill it if that takes longer than `grace_s` seconds.
 
-        The init process gets SIGTERM, and ends the services itself. It is no error if the machine
-        does not run.
+        The init process gets SIGTERM, and ends the services itself. It is not an error if the
+        machine does not run.
         """
         machine = self._find(instance_id)
         if machine is None:
@@ -420,7 +420,7 @@ def _own_programs(spec: MachineSpec) -> dict[str, str]:
 
 
 def _signal(pid: int | None, number: signal.Signals) -> None:
-    """Send a signal. It is no error if `pid` is None, or if the process has ended."""
+    """Send a signal. It is not an error if `pid` is None, or if the process has ended."""
     if pid is None:
         return
     try:

@@ -321,7 +321,7 @@ def _wait_until_dead(paths: WorldPaths) -> bool:
 
 
 def _send(pid: int, number: signal.Signals) -> None:
-    """Send a signal. It is no error if the process has already ended."""
+    """Send a signal. It is not an error if the process has already ended."""
     try:
         os.kill(pid, number)
     except ProcessLookupError:

@@ -150,8 +150,8 @@ class Agent:
     def report(self) -> None:
         """Write the Node's conditions if they have changed, and repeat them from time to time.
 
-        A new message alone is no change. If the API call fails, NodeError is raised, and the next
-        report tries again.
+        A new message alone is not a change. If the API call fails, NodeError is raised, and the
+        next report tries again.
 
         A condition that another program reports on the Node is left as it is.
         """

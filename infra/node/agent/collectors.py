@@ -4,7 +4,7 @@ Each source is a function that returns a `Sample`, or raises an error. `machine_
 `control_plane_sources` list them, and `read` runs them. A gauge has the name of its limit in
 limits.json. Counters and histograms have internal names, from which `metrics` computes rates.
 
-`cluster` is no source. It reads the values of the whole cluster, which go only to the page for
+`cluster` is not a source. It reads the values of the whole cluster, which go only to the page for
 Prometheus.
 """
 

@@ -2,7 +2,7 @@
 
 This module does no I/O. The conditions have the same names as those of the node-problem-detector,
 if it has one. They are True if there is a problem. If another program reports the same condition,
-the agent leaves it alone. High load is no condition, because it has alarms.
+the agent leaves it alone. High load is not a condition, because it has alarms.
 """
 
 from __future__ import annotations

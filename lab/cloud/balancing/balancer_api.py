@@ -117,8 +117,8 @@ class ProbedTargetGroup(FakeTargetGroup):
     def deregister(self, targets: list[_Target]) -> None:
         """Deregister targets. Each drains until the group's deregistration delay has ended.
 
-        As AWS documents, it is no error if a target is not registered. Auto Scaling and a function
-        may deregister the same target at the same moment.
+        As AWS documents, it is not an error if a target is not registered. Auto Scaling and a
+        function may deregister the same target at the same moment.
         """
         timeout_s = float(self.attributes["deregistration_delay.timeout_seconds"])
         delay_s = timeout_s * self.second_s

@@ -26,7 +26,7 @@ class ClassicELB(ELBBackend):
         instance_ids: Iterable[str],
         from_autoscaling: bool = False,  # noqa: ARG002 - moto's
     ) -> LoadBalancer:
-        """Register instances. It is no error if an instance is already registered."""
+        """Register instances. It is not an error if an instance is already registered."""
         balancer = self._existing(load_balancer_name)
         registered = balancer.instance_sparse_ids
         new = [instance_id for instance_id in instance_ids if instance_id not in registered]
@@ -39,7 +39,7 @@ class ClassicELB(ELBBackend):
         instance_ids: Iterable[str],
         from_autoscaling: bool = False,  # noqa: ARG002 - moto's
     ) -> LoadBalancer:
-        """Deregister instances. It is no error if an instance is not registered."""
+        """Deregister instances. It is not an error if an instance is not registered."""
         balancer = self._existing(load_balancer_name)
         removed = set(instance_ids)
         balancer.instance_sparse_ids = [

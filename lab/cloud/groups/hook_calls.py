@@ -76,7 +76,7 @@ class HookCalls(AutoScalingBackend):
             group.topics[topic_arn] = frozenset(types)
 
     def delete_notification_configuration(self, group_name: str, topic_arn: str) -> None:
-        """Stop the group's notifications to this topic. It is no error if there are none."""
+        """Stop the group's notifications to this topic. It is not an error if there are none."""
         with self.lock:
             self.group(group_name).topics.pop(topic_arn, None)
 

@@ -53,8 +53,8 @@ class Registration:
     def deregister(self, member: Member, arns: list[str] | None = None) -> None:
         """Deregister the machine from these target groups.
 
-        Without `arns`, deregister it from all target groups and classic load balancers. It is no
-        error if the machine is not registered.
+        Without `arns`, deregister it from all target groups and classic load balancers. It is not
+        an error if the machine is not registered.
         """
         group = member.auto_scaling_group
         target_group_arns = group.target_group_arns if arns is None else arns

@@ -252,7 +252,7 @@ def test_an_invalid_body_with_a_successful_status_is_an_error(
 def test_a_created_secret_without_a_uid_is_an_error() -> None:
     with (
         answering(answer_json({"metadata": {}}, 201)) as server,
-        pytest.raises(RetryableError, match="no Secret"),
+        pytest.raises(RetryableError, match="not a Secret"),
     ):
         create(edge(server))
 
