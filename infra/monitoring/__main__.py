@@ -20,36 +20,37 @@ _TITLES = {
 
 
 def with_limits(page: str) -> str:
-    """Return the page with new tables below HEADING, which must be its last heading.
+    """Return the page with new lists below HEADING.
 
     All text after that heading is replaced. Raises ValueError if the page does not have it.
     """
     heading_position = page.index(HEADING)
     introduction = page[:heading_position]
-    tables = "\n".join(_tables())
-    return introduction + HEADING + tables
+    lists = "\n".join(_lists())
+    return introduction + HEADING + lists
 
 
-def _tables() -> Iterator[str]:
-    """Yield the lines of one Markdown table for each scope, with the default limits."""
+def _lists() -> Iterator[str]:
+    """Yield the lines of one Markdown list for each scope, with the default limits."""
     limits = read_limits()
     for scope, title in _TITLES.items():
-        yield f"\n**{title}** (`{scope}`)\n"
-        yield "| limit | alarm when | measured by | what it means | what to do |"
-        yield "|---|---|---|---|---|"
+        yield f"\n### {title} (`{scope}`)\n"
         for limit in limits:
             if limit.of is scope:
-                yield _row(limit)
+                yield _entry(limit)
     yield ""
 
 
-def _row(limit: Limit) -> str:
-    """Return a limit's row. A path such as docs/NAME.md in its advice becomes a link."""
+def _entry(limit: Limit) -> str:
+    """Return when a limit's alarm fires, what that means, and what to do.
+
+    A path such as docs/NAME.md in the advice becomes a link.
+    """
     # Links on the page are relative, and the run-books are in a folder beside it.
     advice = re.sub(r"docs/(\S+)\.md", r"[\1](\1.md)", limit.do)
-    cells = [f"`{limit.name}`", limit.text, source_of(limit), limit.because, advice]
-    joined_cells = " | ".join(cells)
-    return f"| {joined_cells} |"
+    source = source_of(limit)
+    heading = f"- **`{limit.name}`** is {limit.text} ({source})."
+    return f"{heading}\n  {limit.because}\n  - {advice}"
 
 
 if __name__ == "__main__":
