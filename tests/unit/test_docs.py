@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import importlib.util
 import re
 import shlex
 from pathlib import Path
 
+import botocore.session
 import click
 import pytest
+from botocore import xform_name
 
+from lab.bench.__main__ import _parser as bench_parser
+from lab.drills import existing_kinds, kinds
 from regrow.cli import main
 
 CHECKOUT = Path(__file__).parents[2]
@@ -26,6 +31,9 @@ SOURCES = sorted(
 """The messages in these source files also name commands."""
 PATH = re.compile(r"(?:app\.py|(?:docs|events|functions|infra|lab|regrow|tests)/[\w./*-]+)")
 COMMANDS_IN_TEXTS = ("functions/domain/alert_texts.py", "infra/node/limits.json")
+DRILLS = {*kinds.KINDS, *existing_kinds.KINDS}
+AWS_CLI_OPTIONS = {"query", "output", "max-items", "cli-binary-format"}
+"""Options of the AWS CLI itself, which the APIs do not have."""
 
 
 def relative(page):
@@ -60,24 +68,93 @@ def test_every_path_exists(page):
             assert any(CHECKOUT.glob(quoted.rstrip("/"))), quoted
 
 
-def commands(page):
-    """Return each command line that begins with `regrow`, from code blocks and from sentences."""
-    blocks = re.findall(r"```.*?\n(.*?)```", page.read_text(), re.DOTALL)
+def commands(page, program="regrow"):
+    """Return each command line of this program, from code blocks and from sentences."""
+    joined = page.read_text().replace("\\\n", " ")
+    blocks = re.findall(r"```.*?\n(.*?)```", joined, re.DOTALL)
     lines = [line for block in blocks for line in block.splitlines()]
     lines += re.findall(r"`([^`\n]+)`", prose(page))
-    return [line.strip() for line in lines if re.match(r"\s*regrow [a-z]", line)]
+    lines = [line.strip().removeprefix(".venv/bin/") for line in lines]
+    return [line for line in lines if re.match(rf"{program} [a-z-]", line)]
+
+
+def arguments_in_manual(program):
+    """Return the arguments of each different command line of this program, from all pages."""
+    lines = {line for page in PAGES for line in commands(page, program)}
+    assert lines, program
+    return [shlex.split(line.removeprefix(program), comments=True) for line in sorted(lines)]
 
 
 @pytest.mark.parametrize("page", [*PAGES, *SOURCES], ids=relative)
 def test_every_command_has_its_options(page):
     for line in commands(page):
         name, *arguments = shlex.split(line.replace("…", ""), comments=True)[1:]
+        if name == "--help":
+            continue
         command = main.get_command(click.Context(main), name)
         assert command is not None, line
         known = {option for parameter in command.params for option in parameter.opts}
         given = {argument for argument in arguments if argument.startswith("-")}
         passed_on = command.context_settings.get("ignore_unknown_options", False)
         assert passed_on or given <= known | {"--help"}, line
+
+
+@pytest.mark.parametrize("arguments", arguments_in_manual("make"), ids=" ".join)
+def test_every_make_command_has_its_target_and_its_drill(arguments):
+    target, *assignments = arguments
+    makefile = (CHECKOUT / "Makefile").read_text()
+    assert f"\n{target}:" in makefile
+    for assignment in assignments:
+        variable, value = assignment.split("=")
+        assert f"$({variable})" in makefile or f"export {variable}" in makefile
+        assert variable != "DRILL" or value in DRILLS
+
+
+def test_the_page_of_drills_lists_every_drill_and_no_other():
+    page = (CHECKOUT / "docs" / "drills.md").read_text()
+    assert set(re.findall(r"^\| `([a-z-]+)` \|", page, re.MULTILINE)) == DRILLS
+
+
+@pytest.mark.parametrize("arguments", arguments_in_manual("python"), ids=" ".join)
+def test_every_python_module_exists_and_the_benchmark_has_its_options(arguments):
+    _, module, *options = arguments
+    assert importlib.util.find_spec(module)
+    if module == "bench":
+        _, unknown = bench_parser().parse_known_args(options)
+        assert not unknown
+
+
+@pytest.mark.parametrize("arguments", arguments_in_manual("pytest"), ids=" ".join)
+def test_every_pytest_command_selects_tests(arguments):
+    paths = [CHECKOUT / argument for argument in arguments if argument.startswith("tests/")]
+    assert paths
+    assert all(path.exists() for path in paths)
+    if "-k" in arguments:
+        keyword = arguments[arguments.index("-k") + 1]
+        assert re.search(rf"def test_\w*{keyword}", paths[0].read_text())
+
+
+API_CALLS = [arguments for arguments in arguments_in_manual("aws") if arguments[0] != "s3"]
+"""`aws s3` is left out, because its commands are not operations of an API."""
+
+
+@pytest.mark.parametrize("arguments", API_CALLS, ids=lambda arguments: " ".join(arguments[:2]))
+def test_every_aws_command_agrees_with_the_api(arguments):
+    service, command, *rest = arguments
+    session = botocore.session.get_session()
+    model = session.get_service_model(service)
+    operations = {xform_name(name, "-"): name for name in model.operation_names}
+    if command == "wait":
+        waiters = session.get_waiter_model(service)
+        operations = {
+            xform_name(name, "-"): waiters.get_waiter(name).operation
+            for name in waiters.waiter_names
+        }
+        command, *rest = rest
+    parameters = model.operation_model(operations[command]).input_shape.members
+    known = {xform_name(name, "-") for name in parameters} | AWS_CLI_OPTIONS
+    options = [argument for argument in rest if argument.startswith("--")]
+    assert {re.sub("^--(no-)?", "", option) for option in options} <= known
 
 
 @pytest.mark.parametrize("file", COMMANDS_IN_TEXTS)
