@@ -201,14 +201,16 @@ def keeps_failing(
     """Return the alert for a call that keeps failing. `action` is the name of the step."""
     if reads:
         subject = f"Cannot read the state of {instance}"
+        failure = f"tell the state of {instance}"
     else:
         step_in_words = STEPS.get(action, "update its records")
         subject = f"{instance}: Regrow cannot {step_in_words}"
+        failure = f"finish a step for {instance}"
     plain_error = _STEP_NAME.sub("", error)
     text = (
-        f"This has failed for 5 minutes: {sentence(plain_error)}{_RETRIES} Other "
-        "machines may wait for the same. If the error names a service or a permission, check "
-        "that first.\nWhat you can do: regrow runbook stuck-case"
+        f"For 5 minutes, Regrow has been unable to {failure}.\nReason: {sentence(plain_error)}"
+        f"{_RETRIES} Other machines may have this problem too, and get no alert of their own.\n"
+        "What you can do: regrow runbook stuck-case"
     )
     about = AlertAttributes(AlertKind.FAILED, instance, group)
     key = f"keeps-failing#{action}"
@@ -291,8 +293,8 @@ def drain_timed_out(instance: InstanceId, reason: str, *, in_lifecycle_hook: boo
         )
     else:
         consequence = (
-            "AWS interrupts the instance at the time that it has announced, and these pods with "
-            "it. To delete such pods earlier, deploy Regrow with REGROW_DRAIN_OVERDUE=delete."
+            "These pods end when AWS interrupts the instance. Check that they start elsewhere. "
+            "To delete such pods earlier, deploy Regrow with REGROW_DRAIN_OVERDUE=delete."
         )
     text = f"Regrow could not empty {instance}: {sentence(reason)}{consequence}"
     about = AlertAttributes(AlertKind.FAILED, instance)
@@ -306,7 +308,7 @@ def heartbeat_failed(group: str, error: str) -> AlertMessage:
     text = (
         f"Regrow cannot send lifecycle heartbeats: {sentence(error)}If a hook times out, its "
         f"machine is terminated without a drain, or its launch fails. {_RETRIES} Give the "
-        "function remediate the permission autoscaling:RecordLifecycleActionHeartbeat."
+        "Lambda function `remediate` the permission autoscaling:RecordLifecycleActionHeartbeat."
     )
     about = AlertAttributes(AlertKind.FAILED, group=group)
     subject = f"Cannot extend the lifecycle hooks of {group}"
@@ -325,10 +327,11 @@ def load_balancer_failed(
         )
     else:
         subject = f"Cannot add {instance} to a load balancer"
-        consequence = f"The instance gets no requests from it. {_RETRIES}"
+        consequence = f"The load balancer sends the instance no requests. {_RETRIES}"
     text = (
-        f"{load_balancer}: {sentence(error)}{consequence} Check that this target group or classic "
-        "load balancer has the tag regrow:cluster with the name of the cluster. Or "
+        f"Regrow could not {action} {instance} at {load_balancer}.\nReason: {sentence(error)}"
+        f"{consequence} If AWS denied access, check that this target group or classic load "
+        "balancer has the tag regrow:cluster with the name of the cluster. You can also "
         f"{action} the instance by hand."
     )
     key = f"{action}-failed#{instance}#{load_balancer}"
@@ -455,7 +458,8 @@ def join_refused(instance: InstanceId, reason: str) -> AlertMessage:
     """Return the alert for a machine that gets no join token until the operator acts."""
     text = (
         f"Regrow gave {instance} no join token: {sentence(reason)}Regrow tries again until the "
-        "join deadline. Then it abandons the launch. Correct what the reason names."
+        "join deadline. Then it abandons the launch. Correct the cause, because it may stop the "
+        "next machine too."
     )
     about = AlertAttributes(AlertKind.REFUSED, instance)
     subject = f"{instance} is not allowed to join"
@@ -466,8 +470,9 @@ def join_refused(instance: InstanceId, reason: str) -> AlertMessage:
 def approve_failed(error: str) -> AlertMessage:
     """Return the alert that the function `approve` fails, so that no machine can join."""
     text = (
-        f"The function approve fails: {sentence(error)}No machine can join. {_RETRIES} It extends "
-        "the join deadlines by the lost time. Read the log of the function approve."
+        f"Regrow's Lambda function `approve` fails: {sentence(error)}No machine can join. "
+        f"{_RETRIES} It extends the join deadlines by the lost time. Read that function's log in "
+        "CloudWatch Logs."
     )
     about = AlertAttributes(AlertKind.FAILED)
     return AlertMessage("approve-failed", "Cannot approve certificate requests", text, DAY, about)
@@ -622,9 +627,9 @@ def etcd_change_blocked(change: str, reason: str) -> AlertMessage:
 def snapshot_failed(error: str, reason: str, bucket: str) -> AlertMessage:
     """Return the alert for a failed snapshot. `reason` says why it is needed."""
     text = (
-        f"A snapshot of etcd has failed: {sentence(error)}It was due because {reason}. Regrow "
-        "tries again by itself, but removes etcd members also without a snapshot. Check the free "
-        "disk space and the SSM agent of the control planes, and their access to the "
+        f"Regrow needs a snapshot of etcd, because {reason}. The snapshot has failed: "
+        f"{sentence(error)}{_RETRIES} It removes etcd members even without a snapshot. Check the "
+        "free disk space and the SSM agent of the control planes, and their access to the "
         f"bucket {bucket}.\nWhat you can do: regrow runbook etcd"
     )
     about = AlertAttributes(AlertKind.FAILED)
@@ -716,7 +721,7 @@ def node_leases_unreadable(cluster: str, error: str) -> AlertMessage:
     text = (
         f"Regrow cannot read the Leases of the Nodes: {sentence(error)}Until this works again, it "
         "finds no Node whose kubelet is silent, and repairs none.\n"
-        "Check the functions' identity and rights: regrow runbook credentials"
+        "Check Regrow's credentials and rights in Kubernetes: regrow runbook credentials"
     )
     subject = f"Cannot read Node leases of {cluster}"
     return AlertMessage("node-leases-unreadable", subject, text, HOUR)

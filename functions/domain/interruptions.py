@@ -183,10 +183,9 @@ def _too_few_schedulable(facts: Facts, condition: str, *, needs_half: bool = Tru
     are_enough = not needs_half or _are_half(others, workers)
     if others and are_enough:
         return None
-    needed = "half" if needs_half else "one"
-    return (
-        f"{len(others)} of {len(workers)} workers {condition}, but a drain needs at least {needed}"
-    )
+    needed = "half of the workers" if needs_half else "one worker"
+    available = f"{len(others)} of {len(workers)} workers {condition}"
+    return f"{available}, but a drain needs at least {needed}"
 
 
 def is_last_schedulable(facts: Facts) -> bool:

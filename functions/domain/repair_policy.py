@@ -28,8 +28,7 @@ CONDITIONS_TAG = "regrow:signs"
 FORGET_ATTEMPTS_AFTER = timedelta(minutes=10)
 _SECONDS = re.compile(r"[0-9]{1,5}")
 REPAIR_STEPS_FORMAT = (
-    "steps such as 'restart=90 reboot=420 replace', each once, in this "
-    "order, each with 5 to 86400 s, or 'none'"
+    "steps in the order 'restart=90 reboot=420 replace', with waits of 5 to 86400 s, or 'none'"
 )
 _MIN_DELAY = timedelta(seconds=5)
 _MAX_DELAY = timedelta(days=1)

@@ -292,8 +292,8 @@ def _own_node(facts: Facts, ports: Ports) -> Node | Absent | Unknown:
         ):
             return Unknown(
                 f"Node {node.name} belonged to {facts.instance_id}, but {other.id} has its address "
-                "now. Regrow leaves the Node alone until it knows which of them uses it. If "
-                f"{other.id} has joined, check its clock, because a wrong clock hides its updates"
+                "now. Regrow leaves the Node alone until it knows which of them uses it. This "
+                f"normally ends when {other.id} joins. If it has already joined, check its clock"
             )
     return node
 

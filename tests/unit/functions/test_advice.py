@@ -91,7 +91,7 @@ def test_a_user_provisioned_worker_without_other_workers_stays_schedulable() -> 
             1,
             (
                 "1 of 4 workers accept pods and have no such recommendation, but "
-                "a drain needs at least half"
+                "a drain needs at least half of the workers"
             ),
         ),
         (

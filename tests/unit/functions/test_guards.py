@@ -648,7 +648,7 @@ def planned(elsewhere: frozenset[InstanceId] | Unknown) -> Facts:
 def test_no_machine_is_drained_for_maintenance_if_too_few_others_can_take_its_pods() -> None:
     assert refusal(planned(frozenset({TWO}))) is None
     assert refusal(planned(frozenset())) == Refusal(
-        "0 of 2 workers could take its pods, but a drain needs at least half",
+        "0 of 2 workers could take its pods, but a drain needs at least half of the workers",
         None,
         "another worker accepts pods, or you drain this one",
         shared_cause="maintenance",

@@ -183,5 +183,5 @@ def test_one_other_worker_is_enough_for_the_drain_before_a_stop() -> None:
     )
     assert early_drain_blocker(replace(seen, other_workers=frozenset({TWO}))) is None
     assert early_drain_blocker(replace(seen, other_workers=frozenset())) == (
-        "0 of 3 workers could take its pods, but a drain needs at least one"
+        "0 of 3 workers could take its pods, but a drain needs at least one worker"
     )
