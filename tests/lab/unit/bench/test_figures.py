@@ -1,0 +1,101 @@
+"""The manual shows the figures that the benchmarks have recorded."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+
+CHECKOUT = Path(__file__).parents[4]
+FIGURES = json.loads((CHECKOUT / "lab/bench/figures.json").read_text())
+MILESTONES = {
+    "the event arrives": "event",
+    "the Node is cordoned": "cordoned",
+    "the Node has the out-of-service taint": "tainted",
+    "the Node is deleted": "node_gone",
+    "all pods are Ready elsewhere": "pods_ready",
+    "the replacement waits in its launch hook": "hook",
+    "its token is made": "minted",
+    "its client certificate is approved": "approved_client",
+    "the replacement is Ready": "ready",
+    "its serving certificate is approved": "approved_serving",
+    "the case is closed": "closed",
+}
+CONTROL_PLANE_MILESTONES = {
+    "its etcd member is removed": "median/event_to_member_removed_s",
+    "the replacement votes": "median/killed_to_voting_s",
+    "the new control plane is Ready": "median/killed_to_ready_s",
+    "longest time without a write to etcd": "longest_write_gap_s",
+}
+ON_PAGE_OF_FIGURES = [
+    *(
+        f"| {row} | <instant/drills/median_s/{key}> | <aws/drills/median_s/{key}> |"
+        for row, key in MILESTONES.items()
+    ),
+    *(
+        f"| {row} | <control_plane/follower/{key}> | <control_plane/leader/{key}> |"
+        for row, key in CONTROL_PLANE_MILESTONES.items()
+    ),
+    *(
+        f"| `{function}` | <instant/cold_start_s/{function}>"
+        for function in FIGURES["instant"]["cold_start_s"]
+    ),
+    "Auto Scaling needs <aws/drills/median_s/launched> s",
+    "Kubernetes alone needs <instant/kubernetes_alone_s> s",
+    "| with Regrow | <volume/with_regrow/dead_to_attached_elsewhere_s> |",
+    "deletes the Node | <volume/alone/left_to_kubernetes/dead_to_attached_elsewhere_s> |",
+    "<volume/alone/left_to_kubernetes/node_deleted_s> s after its death",
+    "elsewhere after <volume/beside_cloud_controller/dead_to_attached_elsewhere_s> s",
+    "--force` | <drain/median_s/kubectl> |",
+    "| two passes of Regrow | <drain/median_s/regrow> |",
+    "| median | <storm/runs/0/warned_to_cordoned_p50_s> |",
+    "| 99 of 100 | <storm/runs/0/warned_to_cordoned_p99_s> |",
+    "hanging kubelet after <agent/kubelet_hangs_to_mended_s> s",
+    "container runtime after <agent/runtime_hangs_to_mended_s> s",
+    "wrong clock after <agent/clock_wrong_to_reported_s> s",
+    "| `regrow --help` | <commands/regrow_help_s> |",
+    "| `regrow status` | <commands/regrow_status_s> |",
+    "| `regrow machines` | <commands/regrow_machines_s> |",
+    "| `kubectl get nodes` | <commands/kubectl_get_nodes_s> |",
+    "| sweep, in <memory/sweep, again/s> s | <memory/sweep, again/mib> |",
+    "with 110 pods | <memory/pass, dead, 110 pods/mib> |",
+    "for a replacement | <memory/pass, awaiting the replacement/mib> |",
+    "<calls/month/usd/2 pollers, x86/in all> USD on x86",
+    "<calls/month/usd/2 pollers, arm/in all> USD on arm64",
+]
+TEXTS = [
+    *(("lab/bench/README.md", text) for text in ON_PAGE_OF_FIGURES),
+    ("README.md", "elsewhere after <instant/drills/median_s/pods_ready> seconds"),
+    (
+        "docs/promises.md",
+        "1 alert after <simulations/zone falls silent/alert_after_threshold_s> s",
+    ),
+    (
+        "docs/promises.md",
+        "<simulations/flapping/acts> actions in <simulations/flapping/hours> hours",
+    ),
+    ("docs/promises.md", "last after <simulations/events dropped/found_after_s_at_most> s"),
+    ("docs/promises.md", "at most <simulations/zone is terminated/most_in_flight> cleaned up"),
+]
+"""Pages with a text that they must have. `<a/b>` stands for the figure with these keys."""
+
+
+def recorded(path):
+    figure = FIGURES
+    for key in path.split("/"):
+        figure = figure[int(key)] if isinstance(figure, list) else figure[key]
+    return figure
+
+
+@pytest.mark.parametrize(("page", "text"), TEXTS)
+def test_a_figure_in_the_manual_is_the_recorded_one_rounded(page, text):
+    words = (CHECKOUT / page).read_text().replace("**", "").split()
+    literals = map(re.escape, re.split("<.*?>", text))
+    found = re.search(r"(\d+(?:\.\d+)?)".join(literals), " ".join(words))
+    assert found
+    for shown, path in zip(found.groups(), re.findall("<(.*?)>", text), strict=True):
+        _, _, decimals = shown.partition(".")
+        rounding = 0.5001 / 10 ** len(decimals)
+        assert float(shown) == pytest.approx(recorded(path), abs=rounding), path
