@@ -49,7 +49,7 @@ def _entry(limit: Limit) -> str:
     # Links on the page are relative, and the run-books are in a folder beside it.
     advice = re.sub(r"docs/(\S+)\.md", r"[\1](\1.md)", limit.do)
     source = source_of(limit)
-    heading = f"- **`{limit.name}`** is {limit.text} ({source})."
+    heading = f"- **`{limit.name}`**: the alarm fires if it is {limit.text}. Source: {source}."
     return f"{heading}\n  {limit.because}\n  - {advice}"
 
 

@@ -7,6 +7,7 @@ from typing import IO, Any
 from click.testing import CliRunner, Result
 
 from functions.admin.commands import handle
+from functions.settings import Settings
 from regrow.cli import main
 from tests.integration.functions.answering import Server, answer_json
 from tests.unit.functions.builders import NOW, SETTINGS
@@ -20,8 +21,8 @@ def run(*arguments: str, input: str | IO[bytes] | None = None) -> Result:  # noq
     return CliRunner().invoke(main, [*arguments, "--region", "us-east-1"], input=input)
 
 
-def answered(server: Server, world: World, **request: Any) -> None:
-    server.answers[:] = [answer_json(handle(request, desk_of(world), SETTINGS, now=NOW))]
+def answered(server: Server, world: World, settings: Settings = SETTINGS, **request: Any) -> None:
+    server.answers[:] = [answer_json(handle(request, desk_of(world), settings, now=NOW))]
 
 
 def invoked(server: Server) -> list[str]:

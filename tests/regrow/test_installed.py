@@ -27,6 +27,7 @@ from tests.unit.functions.fake_world import Call, World
 from tests.unit.functions.fakes import desk_of
 from tests.unit.functions.worlds import a_cluster, kill, launch, leave_group, let_go
 
+OBSERVING = replace(SETTINGS, policy=replace(SETTINGS.policy, mode=Mode.OBSERVE))
 OWN_RECORDS = (
     "OpenCase CloseCase AwaitReplacement Heartbeat LookAgain KeepAdmitted CountAbandoned "
     "ForgetAbandoned NoteAdvice NoteDoubt ForgetDoubt"
@@ -52,28 +53,24 @@ def test_status_shows_each_machine_in_trouble_and_exits_with_1(functions: Server
     assert functions.requests[-1].body in ('{"do": "explain"}', {"do": "explain"})
 
 
-def answered_while_observing(functions: Server, world: World) -> None:
-    observing = replace(SETTINGS, policy=replace(SETTINGS.policy, mode=Mode.OBSERVE))
-    overview = handle({"do": "explain"}, desk_of(world), observing, now=NOW)
-    functions.answers[:] = [answer_json(overview)]
-
-
 def test_status_promises_no_action_while_regrow_only_observes(functions: Server) -> None:
     world = a_cluster(3, volumes=False)
     kill(world, ONE)
-    answered_while_observing(functions, world)
+    answered(functions, world, OBSERVING, do="explain")
     result = run("status")
     assert result.exit_code == 1, result.output
     assert "Regrow would " in result.output
     assert f"Regrow only observes {WORKERS}, so it changes nothing." in result.output
     assert "Regrow will" not in result.output
     assert "But not now" not in result.output
+    answered(functions, world, OBSERVING, do="explain")
+    assert "only observe" in run("machines").output
 
 
 def test_a_leaving_machine_is_not_trouble_while_regrow_only_observes(functions: Server) -> None:
     world = a_cluster(3, volumes=False)
     let_go(world, ONE)
-    answered_while_observing(functions, world)
+    answered(functions, world, OBSERVING, do="explain")
     result = run("status")
     assert result.exit_code == 0, result.output
     assert f"Regrow only observes {WORKERS}" in result.output
