@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections import Counter
 
 import pytest
 
+from infra.node.agent.agent import SEND_EVERY_S
 from lab.bench.cost import MINUTES, Month, fixed_usd, of_month, of_tally, prices
 from lab.bench.counting import Called, Tally, read_units, write_units
 from lab.drills.invocations import Invocations
+from lab.paths import CHECKOUT
 
 USD = {
     "lambda_request": 1.0,
@@ -84,3 +88,22 @@ def test_a_write_costs_a_unit_for_every_kilobyte_and_twice_as_much_in_a_transact
     operation: str, size: int, units: int
 ) -> None:
     assert write_units(operation, size) == units
+
+
+def test_the_costs_of_monitoring_in_the_manual_follow_from_the_limits_and_the_prices():
+    usd = {name: price["usd"] for name, price in prices()["fixed"].items()}
+    limits = json.loads((CHECKOUT / "infra/node/limits.json").read_text())
+    alarms = {part: len(of_part) for part, of_part in limits.items()}
+    watched_usd = usd["metric"] + usd["alarm"]
+    # The sweep also sends `Sweeps` and `IdentityLeftPercent`.
+    cluster_metrics = alarms["cluster"] + 2
+    expected = [
+        (alarms["cluster"] + alarms["remediator"]) * usd["alarm"] + cluster_metrics * usd["metric"],
+        alarms["machine"] * watched_usd + usd["metric"],
+        alarms["control-plane"] * watched_usd,
+        MINUTES * 60 / SEND_EVERY_S * usd["metric_request"],
+        usd["dashboard"],
+    ]
+    page = (CHECKOUT / "docs/monitoring.md").read_text()
+    shown = re.findall(r"\| (\d+\.\d\d) \|$", page, re.MULTILINE)
+    assert shown == [f"{cost:.2f}" for cost in expected]
