@@ -56,7 +56,7 @@ class AuditLog:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
-        self._machine = cluster.initialised_by() or ""
+        (self._machine,) = cluster.world.control_planes()
         self._lines_read = 0
         manifest_text = self._in_machine(["cat", _MANIFEST])
         manifest = yaml.safe_load(manifest_text)

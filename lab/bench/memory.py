@@ -364,7 +364,7 @@ def without_controllers(cluster: Cluster) -> Iterator[None]:
     Its manifest is moved out of the folder of static pods, and moved back afterwards. This function
     does not wait until the controllers run again.
     """
-    machine = cluster.initialised_by() or ""
+    (machine,) = cluster.world.control_planes()
 
     def move(source: str, to: str) -> None:
         """Move the manifest from one folder of the control plane to another."""
