@@ -12,7 +12,7 @@ import base64
 import json
 import subprocess
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
@@ -23,7 +23,7 @@ from kubernetes import client
 
 from lab.bench import Figures, Say, reading
 from lab.bench.audit import AuditLog
-from lab.bench.calls import at_rest, chill, schedules
+from lab.bench.calls import OVER_WITHIN_S, at_rest, chill, schedules
 from lab.bench.counting import Count
 from lab.bench.replay import ReplayedMachines, Sample, serve
 from lab.cluster import Cluster, wait_for
@@ -55,6 +55,8 @@ def measure(cluster: Cluster, nodes: int, say: Say) -> Figures:
 
     Under `reading_nodes`, the result also says what each way to read the Nodes costs.
     """
+    # A cluster without workers is up before its control plane has finished booting.
+    wait_for("the end of the first boot", lambda: bool(cluster.initialised_by()))
     rules = [*event_rules(cluster), *schedules(cluster)]
     audit = AuditLog(cluster)
     with rules_disabled(cluster, rules), on_paper.crowd(cluster, "memory", 1) as crowd:
@@ -116,7 +118,8 @@ def _measure_functions(
     figures: Figures = {}
     sweep = json.loads(reading.SWEEP_EVENT.read_text())
     chill(cluster)
-    wait_for("the end of the passes that were ordered", lambda: at_rest(cluster), within_s=120)
+    # In a new cluster, the passes go on for about five minutes.
+    wait_for("the end of all passes", lambda: at_rest(cluster), within_s=OVER_WITHIN_S)
     # This discards the calls until now, so that the next count has only those of one sweep.
     _read_calls(count, replayed)
     first_sweep = _invoke(cluster, "sweep", sweep)
@@ -127,7 +130,7 @@ def _measure_functions(
     chill(cluster)
     request = _queue_event(machine=machine, reason="bench")
     figures["pass, healthy"] = _invoke(cluster, "remediate", request)
-    _renew(leases, [machine], _LONG_AGO)
+    _silence(leases, [machine])
     unhealthy_pass = _invoke(cluster, "remediate", request)
     figures["pass, doubtful, looks at all"] = unhealthy_pass
     say(f"pass, doubtful: {unhealthy_pass}")
@@ -139,7 +142,7 @@ def _measure_functions(
     foreign_machine = "i-0" + "f" * 16
     foreign_request = _queue_event(machine=foreign_machine)
     figures["pass, foreign"] = _invoke(cluster, "remediate", foreign_request)
-    _renew(leases, replayed.machines, _LONG_AGO)
+    _silence(leases, replayed.machines.keys() - {machine})
     chill(cluster)
     silent_sweep = _invoke(cluster, "sweep", sweep)
     figures["sweep, all silent"] = silent_sweep
@@ -177,6 +180,27 @@ def _renew(leases: Any, machines: Iterable[str], ahead: timedelta) -> None:
 
     with ThreadPoolExecutor(max_workers=8) as pool:
         list(pool.map(renew, machines))
+
+
+def _silence(leases: Any, machines: Collection[str]) -> None:
+    """Give these machines both signs of a silent kubelet: an old Lease and an unknown `Ready`."""
+    _renew(leases, machines, _LONG_AGO)
+    core = client.CoreV1Api(leases.api_client)
+    since = datetime.now(UTC) + _LONG_AGO
+    unknown = {
+        "type": "Ready",
+        "status": "Unknown",
+        "reason": "NodeStatusUnknown",
+        "lastTransitionTime": f"{since:%Y-%m-%dT%H:%M:%SZ}",
+    }
+    body = {"status": {"conditions": [unknown]}}
+
+    def set_unknown(machine: str) -> None:
+        """Patch the Node as the controller manager would, which is off here."""
+        core.patch_node_status(machine, body, _preload_content=False).drain_conn()
+
+    with ThreadPoolExecutor(max_workers=8) as pool:
+        list(pool.map(set_unknown, machines))
 
 
 def _read_calls(count: Count, replayed: ReplayedMachines) -> dict[str, int]:
