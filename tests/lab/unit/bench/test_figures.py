@@ -52,6 +52,17 @@ ON_PAGE_OF_FIGURES = [
     "| two passes of Regrow | <drain/median_s/regrow> |",
     "| median | <storm/runs/0/warned_to_cordoned_p50_s> |",
     "| 99 of 100 | <storm/runs/0/warned_to_cordoned_p99_s> |",
+    "hangs | <unhealthy/frozen/milestones_s/noticed> | <unhealthy/frozen/milestones_s/restarted>,",
+    *(
+        f"| {row} | <unhealthy/{drill}/milestones_s/noticed> | "
+        + repair.format(f"<unhealthy/{drill}/milestones_s/replaced>")
+        + f" | <unhealthy/{drill}/milestones_s/pods_ready>"
+        + f" | <unhealthy/{drill}/milestones_s/closed> |"
+        for row, drill, repair in [
+            ("the host dies", "host-dies", "{}, replacement"),
+            ("the network is cut", "cut-off", "restart, reboot, then replacement at {}"),
+        ]
+    ),
     "hanging kubelet after <agent/kubelet_hangs_to_mended_s> s",
     "container runtime after <agent/runtime_hangs_to_mended_s> s",
     "wrong clock after <agent/clock_wrong_to_reported_s> s",
@@ -78,6 +89,11 @@ TEXTS = [
     ),
     ("docs/promises.md", "last after <simulations/events dropped/found_after_s_at_most> s"),
     ("docs/promises.md", "at most <simulations/zone is terminated/most_in_flight> cleaned up"),
+    ("docs/promises.md", "done after <simulations/zone is terminated/cleaned_after_s> s"),
+    (
+        "docs/promises.md",
+        "replaced after <simulations/zone falls silent/left_over_is_gone_after_s> s",
+    ),
 ]
 """Pages with a text that they must have. `<a/b>` stands for the figure with these keys."""
 
