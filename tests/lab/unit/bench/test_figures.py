@@ -45,6 +45,7 @@ ON_PAGE_OF_FIGURES = [
     "Auto Scaling needs <aws/drills/median_s/launched> s",
     "Kubernetes alone needs <instant/kubernetes_alone_s> s",
     "| with Regrow | <volume/with_regrow/dead_to_attached_elsewhere_s> |",
+    "by hand | <volume/alone/node_deleted_first/dead_to_attached_elsewhere_s> |",
     "deletes the Node | <volume/alone/left_to_kubernetes/dead_to_attached_elsewhere_s> |",
     "<volume/alone/left_to_kubernetes/node_deleted_s> s after its death",
     "elsewhere after <volume/beside_cloud_controller/dead_to_attached_elsewhere_s> s",
