@@ -54,16 +54,14 @@ ON_PAGE_OF_FIGURES = [
     "| median | <storm/runs/0/warned_to_cordoned_p50_s> |",
     "| 99 of 100 | <storm/runs/0/warned_to_cordoned_p99_s> |",
     "hangs | <unhealthy/frozen/milestones_s/noticed> | <unhealthy/frozen/milestones_s/restarted>,",
-    *(
-        f"| {row} | <unhealthy/{drill}/milestones_s/noticed> | "
-        + repair.format(f"<unhealthy/{drill}/milestones_s/replaced>")
-        + f" | <unhealthy/{drill}/milestones_s/pods_ready>"
-        + f" | <unhealthy/{drill}/milestones_s/closed> |"
-        for row, drill, repair in [
-            ("the host dies", "host-dies", "{}, replacement"),
-            ("the network is cut", "cut-off", "restart, reboot, then replacement at {}"),
-        ]
-    ),
+    "| the host dies | <unhealthy/host-dies/milestones_s/noticed>"
+    " | <unhealthy/host-dies/milestones_s/replaced>, replacement"
+    " | <unhealthy/host-dies/milestones_s/pods_ready>"
+    " | <unhealthy/host-dies/milestones_s/closed> |",
+    "| the network is cut | <unhealthy/cut-off/milestones_s/noticed>"
+    " | restart, reboot, then replacement at <unhealthy/cut-off/milestones_s/replaced>"
+    " | <unhealthy/cut-off/milestones_s/pods_ready>"
+    " | <unhealthy/cut-off/milestones_s/closed> |",
     "hanging kubelet after <agent/kubelet_hangs_to_mended_s> s",
     "container runtime after <agent/runtime_hangs_to_mended_s> s",
     "wrong clock after <agent/clock_wrong_to_reported_s> s",
@@ -71,7 +69,7 @@ ON_PAGE_OF_FIGURES = [
     "| `regrow status` | <commands/regrow_status_s> |",
     "| `regrow machines` | <commands/regrow_machines_s> |",
     "| `kubectl get nodes` | <commands/kubectl_get_nodes_s> |",
-    "| sweep, in <memory/sweep, again/s> s | <memory/sweep, again/mib> |",
+    "| sweep on a busy host, in <memory/sweep, again/s> s | <memory/sweep, again/mib> |",
     "with 110 pods | <memory/pass, dead, 110 pods/mib> |",
     "for a replacement | <memory/pass, awaiting the replacement/mib> |",
     "<calls/month/usd/2 pollers, x86/in all> USD on x86",
