@@ -18,7 +18,7 @@ from pathlib import Path
 import click
 
 from regrow.page import Event, Page, Phase, render
-from regrow.words import STEPS, VERDICTS, Answer
+from regrow.words import STEP_WORDS, VERDICTS, Answer
 
 
 def _with_its_folder(_: click.Context, __: click.Parameter, file: Path | None) -> Path | None:
@@ -154,8 +154,8 @@ def _events(history: Sequence[Answer], began_at: datetime) -> Iterator[Event]:
     """Yield each step that changed something, and each reason to wait."""
     for entry in history:
         for step in entry["steps"]:
-            if step["step"] in STEPS:
-                action = STEPS[step["step"]]
+            if step["step"] in STEP_WORDS:
+                action = STEP_WORDS[step["step"]]
                 text = f"{action}: {step['reason']}"
                 at_s = _seconds_since(began_at, step["at"])
                 yield Event(at_s, "Regrow", text)

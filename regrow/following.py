@@ -13,12 +13,12 @@ import click
 
 from regrow.errors import NotReadError, UserMustActError
 from regrow.installation import Installation
-from regrow.words import STEPS, Answer, is_over
+from regrow.words import STEP_WORDS, Answer, is_over
 
 _READ_EVERY_S = 2.0
 _QUIET_S = 20.0
 """After this time without news, ask whether anything is left to do."""
-_TO_DO = STEPS.keys() | {"LookAgain"}
+_TO_DO = STEP_WORDS.keys() | {"LookAgain"}
 """Steps which show that Regrow is not done with a machine: a change, or a wait."""
 
 
@@ -75,8 +75,8 @@ def _follow(installation: Installation, machine: str, after: str) -> dict[str, A
             after = entry["at"]
             for step in entry["steps"]:
                 name = step["step"]
-                if name in STEPS:
-                    _show(step["at"], STEPS[name])
+                if name in STEP_WORDS:
+                    _show(step["at"], STEP_WORDS[name])
                 # An earlier case may have been closed before the present one began.
                 if name == "CloseCase" and not report.get("open_cases"):
                     _show(step["at"], f"done: {step['reason']}")

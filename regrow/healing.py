@@ -48,7 +48,7 @@ def heal(
 ) -> None:
     """Let Regrow act on one group. It shows what it would have done there until now."""
     from infra.deploy import Progress
-    from regrow import machine_text
+    from regrow import history_text
     from regrow.cluster_objects import apply, objects_to_heal
     from regrow.eks import let_functions_in
     from regrow.group_tags import LAUNCH_HOOK, put_hook, set_tags, tag_load_balancers, tags_to_heal
@@ -67,7 +67,7 @@ def heal(
     report = installation.read({"do": "report"})
     observations = report.get("observed", ())
     of_group = [observation for observation in observations if observation["group"] == group]
-    click.echo(machine_text.observed(of_group, group), err=True)
+    click.echo(history_text.observed(of_group, group), err=True)
     plan = _heal_plan(group, repair=repair, hold_launches=hold_launches)
     confirmation.ask(plan)
     progress = Progress()

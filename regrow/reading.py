@@ -1,7 +1,7 @@
 """Commands that only read.
 
 `status`, `machines` and `explain` also work without an installation. They then read the cluster
-with the user's own rights; see `regrow.inspection`. `history` and `etcd` need the functions.
+with the user's own rights; see `regrow.inspection`. `etcd` needs the functions.
 
 Libraries that take long to import are imported where they are used.
 """
@@ -10,17 +10,14 @@ from __future__ import annotations
 
 import sys
 import time
-from datetime import UTC, datetime, timedelta
-from pathlib import Path
+from datetime import UTC, datetime
 from typing import Any
 
 import click
 
 from regrow import PROJECT
-from regrow.case_page import with_html, write_page
 from regrow.errors import IN_TROUBLE, NotReadError, UserMustActError, aws_errors
-from regrow.following import follow
-from regrow.options import Target, minutes_of, of_a_cluster, with_context
+from regrow.options import Target, of_a_cluster, with_context
 
 _READ_EVERY_S = 10
 """The pause between two reads of `status --wait` and `status --watch`."""
@@ -112,83 +109,6 @@ def explain(target: Target, machine: str) -> None:
         report = _inspect(target, machine)
     text = machine_text.explanation(report, installed=installation is not None)
     show(report, text, target.output)
-
-
-@click.command()
-@click.argument("machine", required=False)
-@click.option("--wait", is_flag=True, help="Show each step until nothing is left to do.")
-@click.option("--since", metavar="TIME", help="Leave out what ended earlier, such as 2h or 7d.")
-@with_html
-@of_a_cluster
-def history(
-    target: Target, machine: str | None, since: str | None, *, wait: bool, html: Path | None
-) -> None:
-    """Show what Regrow did about a machine and why.
-
-    Without a machine, list the open cases and the machines that ended lately.
-    """
-    from regrow import machine_text
-    from regrow.output import show
-
-    if since and (wait or html):
-        raise click.UsageError("--wait and --html show the whole case. Leave out --since.")
-    start = _start_of_period(since)
-    installation = target.installation()
-    if machine is None:
-        if wait or html:
-            raise click.UsageError("--wait and --html need a machine.")
-        whole_report = installation.read({"do": "report"})
-        report = _since(start, whole_report)
-        overview_text = machine_text.open_cases(report)
-        show(report, overview_text, target.output)
-        return
-    if wait:
-        report = follow(installation, machine)
-    else:
-        whole_report = installation.read({"do": "report", "machine": machine})
-        report = _since(start, whole_report)
-    subject = machine
-    if since:
-        subject = f"{machine} in the last {since}"
-    # `follow` has already shown each step as text.
-    if not wait or target.output == "json":
-        text = machine_text.history(subject, report["history"])
-        show(report, text, target.output)
-    write_page(report, html)
-
-
-def _start_of_period(since: str | None) -> datetime | None:
-    """Return the time that the option --since means, such as two hours ago for "2h".
-
-    Return None if the option is not given.
-    """
-    if not since:
-        return None
-    period = timedelta(minutes=minutes_of(since))
-    return datetime.now(UTC) - period
-
-
-def _since(start: datetime | None, report: dict[str, Any]) -> dict[str, Any]:
-    """Return the report without what ended before `start`. Problems that still last stay in it.
-
-    If `start` is None, the report stays whole. Open cases and joins always stay.
-    """
-    if start is None:
-        return report
-
-    def is_recent(end: str | None) -> bool:
-        """Return whether an entry ended at `start` or later. None means that it still lasts."""
-        if end is None:
-            return True
-        return datetime.fromisoformat(end) >= start
-
-    recent = dict(report)
-    # Each list of the report has its own field for the time at which an entry ended.
-    end_fields = {"history": "at", "ended": "ended_at", "observed": "until"}
-    for part, end_field in end_fields.items():
-        if part in report:
-            recent[part] = [entry for entry in report[part] if is_recent(entry[end_field])]
-    return recent
 
 
 @click.command()

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from functions.domain.step_words import STEPS as STEPS
+from functions.reconcile.plan import STEP_WORDS as STEP_WORDS
 
 Answer = Mapping[str, Any]
 """An answer of Regrow's functions, or a part of one."""
@@ -53,8 +53,8 @@ def plan_text(steps: Iterable[str], *, installed: bool = True) -> str:
     change Regrow's own records are left out. Without an installation, the steps of a join are left
     out too, because machines join by themselves.
     """
-    shown = STEPS.keys() if installed else STEPS.keys() - _JOINING
-    texts = [STEPS[step] for step in steps if step in shown]
+    shown = STEP_WORDS.keys() if installed else STEP_WORDS.keys() - _JOINING
+    texts = [STEP_WORDS[step] for step in steps if step in shown]
     if len(texts) < 2:
         return "".join(texts)
     *first_texts, last_text = texts

@@ -24,9 +24,9 @@ from typing import Any
 
 from functions.admin.dead_letters import list_letters, redrive
 from functions.admin.explain import explain_cluster, explain_machine
+from functions.admin.history import case_report
 from functions.admin.ports import AdminPorts
 from functions.admin.report import (
-    case_report,
     dead_letter_report,
     explained_report,
     overview_report,

@@ -1,4 +1,4 @@
-"""Turn cases, histories and decisions into plain data for JSON."""
+"""Turn decisions and dead letters into plain data for JSON."""
 
 from __future__ import annotations
 
@@ -10,62 +10,12 @@ from functions.admin.dead_letters import InspectedLetter
 from functions.admin.explain import Explanation, Overview
 from functions.admin.shown import to_json_data
 from functions.domain.assess import missing_capacity
-from functions.domain.facts import UNTIL_CORRECTED, Case, InstanceRecord, Pause, Unknown
-from functions.domain.join_records import JoinRecord
-from functions.domain.observation import Observation
-from functions.domain.resources import Group, InstanceId, Node
+from functions.domain.facts import UNTIL_CORRECTED, Pause, Unknown
+from functions.domain.resources import Group, Node
 from functions.reconcile.instance_pass import Decision
-from functions.reconcile.plan import Requeue, name_of
+from functions.reconcile.plan import Requeue
 
 _BODY_SHOWN = 1000
-# A report has only the latest entries of a history, because Lambda returns at most 6 MB.
-_LATEST = 1000
-
-
-def case_report(
-    cases: Iterable[Case],
-    joins: Iterable[JoinRecord],
-    machine: InstanceId | None,
-    history: Iterable[Mapping[str, Any]],
-    *,
-    cluster: str,
-    observed: Iterable[Observation] = (),
-    ended: Iterable[tuple[InstanceRecord, datetime]] = (),
-) -> dict[str, Any]:
-    """Return the open cases and the joining machines of the cluster, or those of one machine.
-
-    `observed` says what Regrow would have done in groups that it only observes. The report about
-    one machine also has its history and its joins that have ended. The report about the cluster has
-    the machines that ended lately.
-    """
-    if machine is None:
-        joins = [join for join in joins if join.is_open]
-    else:
-        cases = [case for case in cases if case.instance == machine]
-        joins = [join for join in joins if join.instance == machine]
-        observed = [observation for observation in observed if observation.instance == machine]
-    report: dict[str, Any] = {
-        "cluster": cluster,
-        "open_cases": [to_json_data(case) for case in cases],
-        "joining": [to_json_data(join) for join in joins],
-        "observed": [to_json_data(observation) for observation in observed],
-    }
-    if machine:
-        report["machine"] = machine
-        report["history"] = list(history)[-_LATEST:]
-    else:
-        latest_ended = list(ended)[-_LATEST:]
-        report["ended"] = [_ended(record, at) for record, at in latest_ended]
-    return report
-
-
-def _ended(record: InstanceRecord, at: datetime) -> dict[str, Any]:
-    return {
-        "instance": record.instance,
-        "group": record.group,
-        "node_name": record.node_name,
-        "ended_at": at.isoformat(),
-    }
 
 
 def decision_report(decision: Decision) -> dict[str, Any]:
@@ -77,7 +27,7 @@ def decision_report(decision: Decision) -> dict[str, Any]:
     `lifted_by` when it continues. Both are None without a refusal.
     """
     refusal = decision.refusal
-    steps = [{"step": name_of(step), **to_json_data(step)} for step in decision.plan.steps]
+    steps = [{"step": step.NAME, **to_json_data(step)} for step in decision.plan.steps]
     return {
         "machine": decision.facts.instance_id,
         "verdict": decision.verdict.kind.value,
@@ -162,7 +112,7 @@ def _summary(decision: Decision) -> dict[str, Any]:
     refusal = decision.refusal
     steps = decision.plan.steps
     waits = [step.reason for step in steps if isinstance(step, Requeue)]
-    planned = [name_of(step) for step in steps if not isinstance(step, Requeue)]
+    planned = [step.NAME for step in steps if not isinstance(step, Requeue)]
     return {
         "machine": decision.facts.instance_id,
         "group": group.name if group else None,

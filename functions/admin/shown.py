@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import is_dataclass
 from datetime import datetime, timedelta
 from enum import Enum
-from typing import Any
+from typing import Any, get_args
 
 from functions.domain.circuit_breaker import CircuitBreaker, ClusterHealth
 from functions.domain.control_plane import ControlPlaneState
@@ -40,48 +40,7 @@ from functions.domain.resources import (
     Taint,
     Target,
 )
-from functions.reconcile.plan import (
-    AdmitToEtcd,
-    AlertDrainTimedOut,
-    AlertLaunchFailed,
-    AlertNotReplaced,
-    AlertUnrepairable,
-    ApproveCertificates,
-    BlockedByEtcd,
-    CloseCase,
-    CompleteLifecycleAction,
-    Cordon,
-    DeleteJoinCertificates,
-    DeleteNode,
-    DeletePods,
-    DeleteRemainingPods,
-    DeleteRepairRecord,
-    DeregisterTargets,
-    EvictPods,
-    ExtendJoinDeadline,
-    FreeCleanupSlot,
-    IssueJoinToken,
-    MoveEtcdLeader,
-    OpenCase,
-    RebootInstance,
-    RecordFailedLaunch,
-    RecordRebalanceNotice,
-    RecordUnhealthy,
-    RegisterTargets,
-    RemoveEtcdMember,
-    RemoveMarks,
-    ReplaceInstance,
-    Requeue,
-    ResetFailedLaunches,
-    RestartService,
-    RevokeJoinToken,
-    SendHeartbeat,
-    SuspendLaunches,
-    TaintOutOfService,
-    TakeSnapshot,
-    UploadJoinCertificates,
-    WaitForDetach,
-)
+from functions.reconcile.plan import Step
 
 FACTS: Mapping[type, str] = {
     Case: "instance opened_at phase group node_name role",
@@ -157,50 +116,7 @@ FACTS: Mapping[type, str] = {
     MemberLink: "member instance node_name reason orphan=is_orphan",
     StaticPod: "component node_name uid ready client_url",
 }
-STEPS: Mapping[type, str] = {
-    OpenCase: "instance group node_name reason role",
-    Cordon: "node_name node_uid reason notice drains=starts_drain",
-    TaintOutOfService: "node_name node_uid reason",
-    RemoveMarks: "node_name node_uid reason",
-    DeletePods: "node_name pods reason",
-    EvictPods: "node_name pods reason after=retry_after",
-    DeleteRemainingPods: "node_name pods reason",
-    DeregisterTargets: "instance load_balancers reason serves=may_still_serve",
-    RegisterTargets: "instance load_balancers reason",
-    WaitForDetach: "node_name reason",
-    DeleteNode: "node_name node_uid reason",
-    CompleteLifecycleAction: "instance group transition reason abandon",
-    SendHeartbeat: "instance group transition reason",
-    AlertDrainTimedOut: "instance reason held=in_lifecycle_hook",
-    IssueJoinToken: "instance reason kept=deadline_extensions",
-    ExtendJoinDeadline: "admission role reason",
-    RevokeJoinToken: "instance reason",
-    ApproveCertificates: "instance reason kept=deadline_extensions",
-    AlertLaunchFailed: "instance group reason",
-    AdmitToEtcd: (
-        "instance asked=executor wanted=voters_after_join reason admitted=already_admitted"
-    ),
-    UploadJoinCertificates: "instance asked reason",
-    DeleteJoinCertificates: "instance asked reason",
-    TakeSnapshot: "asked=executor reason overdue awaited=wait_for_result",
-    MoveEtcdLeader: "asked=executor to=new_leader reason",
-    RemoveEtcdMember: "member asked=executor dead reason",
-    BlockedByEtcd: "of=subject reason tells=sends_alert",
-    RecordFailedLaunch: "instance group reason",
-    SuspendLaunches: "group reason",
-    ResetFailedLaunches: "group reason",
-    FreeCleanupSlot: "instance reason",
-    AlertNotReplaced: "instance reason",
-    CloseCase: "instance reason forget=archives_instance",
-    RecordRebalanceNotice: "node_name node_uid reason notice",
-    RecordUnhealthy: "doubt=record reason",
-    DeleteRepairRecord: "instance reason",
-    RestartService: "doubt=record service reason",
-    RebootInstance: "doubt=record reason",
-    ReplaceInstance: "doubt=record reason",
-    AlertUnrepairable: "instance reason",
-    Requeue: "after reason",
-}
+STEPS: Mapping[type, str] = {kind: kind.JSON_FIELDS for kind in get_args(Step)}
 
 
 def _fields(text: str) -> tuple[tuple[str, str], ...]:

@@ -30,7 +30,6 @@ from functions.domain.resources import (
     Role,
     instance_id,
 )
-from functions.domain.step_words import STEPS
 
 DAY = timedelta(days=1)
 HOUR = timedelta(hours=1)
@@ -100,11 +99,10 @@ def cleanup_finished(
 ) -> AlertMessage:
     """Return the alert for a closed case, with its duration and its steps.
 
-    `steps` are the names of the steps, such as `DeleteNode`. The alert leaves out a step that is
-    not in `STEPS`.
+    `steps` are in words, such as "delete the Node".
     """
     seconds = (closed_at - opened_at).total_seconds()
-    lines = [f"- {STEPS[step]}" for step in steps if step in STEPS]
+    lines = [f"- {step}" for step in steps]
     steps_taken = "\n".join(["\nSteps taken:", *lines]) if lines else ""
     text = (
         f"The case of {instance} was closed after {seconds:.0f} s: {reason}. {_NOTHING_TO_DO}"
@@ -196,15 +194,17 @@ def action_postponed(
 
 
 def keeps_failing(
-    instance: InstanceId, group: str, action: str, error: str, *, reads: bool
+    instance: InstanceId, group: str, action: str, error: str, *, in_words: str | None
 ) -> AlertMessage:
-    """Return the alert for a call that keeps failing. `action` is the name of the step."""
-    if reads:
+    """Return the alert for a call that keeps failing.
+
+    `action` is the name of the step. `in_words` describes it, and is None for a read.
+    """
+    if in_words is None:
         subject = f"Cannot read the state of {instance}"
         failure = f"tell the state of {instance}"
     else:
-        step_in_words = STEPS.get(action, "update its records")
-        subject = f"{instance}: Regrow cannot {step_in_words}"
+        subject = f"{instance}: Regrow cannot {in_words}"
         failure = f"finish a step for {instance}"
     plain_error = _STEP_NAME.sub("", error)
     text = (

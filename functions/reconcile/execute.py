@@ -54,7 +54,6 @@ from functions.reconcile.plan import (
     TakeSnapshot,
     UploadJoinCertificates,
     WaitForDetach,
-    name_of,
 )
 from functions.reconcile.ports import Ports
 from functions.reconcile.steps import (
@@ -115,16 +114,16 @@ def execute(
             # If the repair of an unhealthy machine is refused, wait for the sweep. Each pass for a
             # repair reads the whole cluster, which is expensive.
             after = None if plan.repair_action else LATER
-            reason = f"{name_of(step)} is refused: {error}"
+            reason = f"{step.NAME} is refused: {error}"
             return PassResult(tuple(done), after, reason, refused=True)
         except (RetryableError, ConfigurationError) as error:
-            reason = f"{name_of(step)} failed: {error}"
+            reason = f"{step.NAME} failed: {error}"
             return PassResult(tuple(done), LATER, reason, failed=True)
         if isinstance(outcome, MustWait):
             return PassResult(tuple(done), outcome.after, outcome.reason, is_waiting=True)
         if outcome is None:
             done.append(CompletedStep(step, clock()))
-            ports.log.info("step", step=name_of(step), reason=step.reason)
+            ports.log.info("step", step=step.NAME, reason=step.reason)
     return PassResult(tuple(done))
 
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
+from functions.domain.alert_texts import sentence
+from functions.domain.alerts import NodeEvent
 from functions.domain.assess import Verdict, VerdictKind
 from functions.domain.circuit_breaker import LEASES_SCOPE, ClusterHealth
 from functions.domain.facts import UNTIL_CORRECTED, Facts, ManagedGroups, StoredState, Unknown
@@ -47,6 +49,10 @@ class Refusal:
     shared_cause: str | None = None
     is_transient: bool = False
     observed: bool = False
+
+    def node_event(self) -> NodeEvent:
+        continues = sentence(f"It continues when {self.continues_when or 'you act'}").rstrip()
+        return NodeEvent("Refused", f"{self.reason}. {continues}", is_warning=True)
 
 
 def guard(

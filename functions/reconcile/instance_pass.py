@@ -24,7 +24,6 @@ from functions.domain.pause_settings import (
 from functions.domain.requests import ALL_CONTROL_PLANES, TICK, QueuedRequest, ReconcileRequest
 from functions.domain.resources import Node, Role
 from functions.errors import ConfigurationError, RetryableError
-from functions.reconcile import node_events
 from functions.reconcile.cluster_snapshot import read_cluster_health
 from functions.reconcile.execute import PassResult, execute
 from functions.reconcile.guards import NO_FREE_SLOT, Refusal, guard
@@ -36,7 +35,7 @@ from functions.reconcile.notify import (
 )
 from functions.reconcile.observe import read_facts
 from functions.reconcile.observing import is_trouble, record_observation
-from functions.reconcile.plan import IMMEDIATELY, CloseCase, Plan, name_of
+from functions.reconcile.plan import IMMEDIATELY, STEP_WORDS, CloseCase, Plan
 from functions.reconcile.planner import make_plan, plan_heartbeats
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
@@ -230,10 +229,9 @@ def _create_node_events(
     node = decision.facts.node
     if not isinstance(node, Node):
         return
-    steps = [completed.step for completed in outcome.completed]
-    events = list(node_events.events_of(steps, decision.verdict.kind))
+    events = [event for done in outcome.completed if (event := done.step.node_event())]
     if refused and decision.refusal:
-        events.append(node_events.refused(decision.refusal))
+        events.append(decision.refusal.node_event())
     try:
         for event in events:
             ports.kubernetes.create_event(node, event, at=now)
@@ -306,7 +304,7 @@ def _log_pass(
         because=request.reason,
         verdict=verdict.kind.value,
         reason=verdict.reason,
-        steps=[name_of(done.step) for done in outcome.completed],
+        steps=[done.step.NAME for done in outcome.completed],
         then=outcome.reason,
         look_again_s=outcome.requeue_after.total_seconds() if outcome.requeue_after else None,
     )
@@ -409,7 +407,7 @@ def _write_history(
     - `lifted_by`: what ends the refusal. It is there only if the refusal names that.
     """
     steps = [
-        {"step": name_of(done.step), "at": done.at.isoformat(), "reason": done.step.reason}
+        {"step": done.step.NAME, "at": done.at.isoformat(), "reason": done.step.reason}
         for done in outcome.completed
     ]
     entry: dict[str, object] = {
@@ -452,9 +450,8 @@ def _alert_repeated_failure(
     group = verdict.group.name if verdict.group else ""
     call = outcome.reason.partition(" ")[0] if outcome.failed else "reading"
     reason = verdict.reason if unread else outcome.reason
-    message = alert_texts.keeps_failing(
-        request.instance, group, call, reason, reads=call == "reading"
-    )
+    in_words = STEP_WORDS.get(call, "update its records") if outcome.failed else None
+    message = alert_texts.keeps_failing(request.instance, group, call, reason, in_words=in_words)
     # If very many machines are dead, the passes for a single one are too rare. So the failures of
     # all dead machines count together.
     machine = "" if verdict.kind is VerdictKind.DEAD else request.instance

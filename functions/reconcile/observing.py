@@ -13,12 +13,14 @@ from functions.domain.assess import Verdict, VerdictKind
 from functions.domain.facts import Absent, Facts, Unknown, read_or_unknown
 from functions.domain.observation import Observation
 from functions.domain.resources import InstanceId
-from functions.domain.step_words import STEPS
-from functions.reconcile.plan import AlertLaunchFailed, Plan, Requeue, name_of
+from functions.reconcile.plan import STEP_WORDS, AlertLaunchFailed, Plan, Requeue, RestartService
 from functions.reconcile.ports import Table
 
 # The first step if the plan does not show it yet, because a record for it is missing.
-_FIRST_STEPS = {VerdictKind.JOINING: "GiveUpLaunch", VerdictKind.UNHEALTHY: "RestartService"}
+_FIRST_STEPS = {
+    VerdictKind.JOINING: AlertLaunchFailed.NAME,
+    VerdictKind.UNHEALTHY: RestartService.NAME,
+}
 
 
 def is_trouble(verdict: Verdict, plan: Plan, facts: Facts) -> bool:
@@ -50,13 +52,13 @@ def record_observation(
         if is_same and observation.until is None:
             return
     actions = [step for step in plan.steps if not isinstance(step, Requeue)]
-    steps = tuple(name_of(step) for step in actions)
+    steps = tuple(step.NAME for step in actions)
     if verdict.kind is VerdictKind.JOINING or plan.only_writes_records:
         steps = (_FIRST_STEPS.get(verdict.kind, ""),)
     group = verdict.group.name if verdict.group else ""
     new_observation = Observation(machine, group, kind, verdict.reason, steps, now)
     store.save_observation(new_observation)
-    listed = ", ".join(STEPS[step] for step in steps if step in STEPS)
+    listed = ", ".join(STEP_WORDS[step] for step in steps if step in STEP_WORDS)
     entry: dict[str, object] = {
         "because": "Regrow only observes",
         "verdict": kind,

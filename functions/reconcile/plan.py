@@ -15,7 +15,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import timedelta
+from typing import ClassVar, get_args
 
+from functions.domain.alerts import NodeEvent
 from functions.domain.etcd import EtcdMember
 from functions.domain.join_records import Admission
 from functions.domain.notice import Cause, Notice
@@ -28,13 +30,34 @@ SOON = timedelta(seconds=1)
 LATER = timedelta(seconds=10)
 
 
+class _Step:
+    """What each step says about itself.
+
+    - `NAME`: its name in histories, answers and logs. Programs read it, so it never changes.
+    - `WORDS`: completes "Regrow will …". A step that only keeps Regrow's records has none.
+    - `JSON_FIELDS`: its fields in the answer to `explain`. Programs read these too. `old=new`
+      means that the answer has the field `old`, and the class has `new`.
+    """
+
+    NAME: ClassVar[str]
+    WORDS: ClassVar[str] = ""
+    JSON_FIELDS: ClassVar[str]
+
+    def node_event(self) -> NodeEvent | None:
+        """Return what `kubectl describe node` shows after this step."""
+        return None
+
+
 @dataclass(frozen=True)
-class OpenCase:
+class OpenCase(_Step):
     """Open a case for the dead machine, and take one of the cluster's slots for clean-ups.
 
     `group` and `node_name` are None if the machine has no group or no Node. The `role` decides
     about the slot, because all control planes share one slot of their own.
     """
+
+    NAME = "OpenCase"
+    JSON_FIELDS = "instance group node_name reason role"
 
     instance: InstanceId
     group: str | None
@@ -44,12 +67,16 @@ class OpenCase:
 
 
 @dataclass(frozen=True)
-class Cordon:
+class Cordon(_Step):
     """Cordon a Node whose machine may still run, and record on it what AWS has announced.
 
     If it `starts_drain`, the Node also gets the start time. Load balancers that Kubernetes
     controllers manage no longer use it then.
     """
+
+    NAME = "Cordon"
+    WORDS = "cordon the Node"
+    JSON_FIELDS = "node_name node_uid reason notice drains=starts_drain"
 
     node_name: str
     node_uid: str
@@ -57,13 +84,19 @@ class Cordon:
     notice: Notice | None = None
     starts_drain: bool = True
 
+    def node_event(self) -> NodeEvent:
+        return NodeEvent("Draining" if self.starts_drain else "Cordoned", self.reason)
+
 
 @dataclass(frozen=True)
-class RecordRebalanceNotice:
+class RecordRebalanceNotice(_Step):
     """Record on a Node that AWS recommends to leave its machine.
 
     Passes for other machines read it, so that at least half of the workers stay schedulable.
     """
+
+    NAME = "NoteAdvice"
+    JSON_FIELDS = "node_name node_uid reason notice"
 
     node_name: str
     node_uid: str
@@ -72,32 +105,50 @@ class RecordRebalanceNotice:
 
 
 @dataclass(frozen=True)
-class TaintOutOfService:
+class TaintOutOfService(_Step):
     """Cordon a dead machine's Node and taint it out of service."""
+
+    NAME = "Fence"
+    WORDS = "taint the Node out of service"
+    JSON_FIELDS = "node_name node_uid reason"
 
     node_name: str
     node_uid: str
     reason: str
 
+    def node_event(self) -> NodeEvent:
+        return NodeEvent("Fenced", self.reason, is_warning=True)
+
 
 @dataclass(frozen=True)
-class RemoveMarks:
+class RemoveMarks(_Step):
     """Undo Regrow's changes to the Node of a machine that runs again.
 
     These are its cordon, taint, label and annotations.
     """
 
+    NAME = "Restore"
+    WORDS = "uncordon the Node"
+    JSON_FIELDS = "node_name node_uid reason"
+
     node_name: str
     node_uid: str
     reason: str
 
+    def node_event(self) -> NodeEvent:
+        return NodeEvent("Restored", self.reason)
+
 
 @dataclass(frozen=True)
-class DeletePods:
+class DeletePods(_Step):
     """Delete a dead machine's pods by uid, without a grace period.
 
     No kubelet is left that could end them.
     """
+
+    NAME = "DeletePods"
+    WORDS = "delete its pods, so that they start elsewhere"
+    JSON_FIELDS = "node_name pods reason"
 
     node_name: str
     pods: tuple[Pod, ...]
@@ -105,12 +156,16 @@ class DeletePods:
 
 
 @dataclass(frozen=True)
-class EvictPods:
+class EvictPods(_Step):
     """Evict running pods by their uids, within their disruption budgets.
 
     Pods that have to stay are tried again after `retry_after`. None means that the drain does not
     wait for them.
     """
+
+    NAME = "Evict"
+    WORDS = "evict its pods"
+    JSON_FIELDS = "node_name pods reason after=retry_after"
 
     node_name: str
     pods: tuple[Pod, ...]
@@ -119,11 +174,15 @@ class EvictPods:
 
 
 @dataclass(frozen=True)
-class DeleteRemainingPods:
+class DeleteRemainingPods(_Step):
     """Delete the pods that are left when the time of a drain is nearly over.
 
     Each pod keeps its own grace period, unless the settings replace it.
     """
+
+    NAME = "DeleteOverdue"
+    WORDS = "delete the pods that are left"
+    JSON_FIELDS = "node_name pods reason"
 
     node_name: str
     pods: tuple[Pod, ...]
@@ -131,12 +190,16 @@ class DeleteRemainingPods:
 
 
 @dataclass(frozen=True)
-class DeregisterTargets:
+class DeregisterTargets(_Step):
     """Deregister the instance from these load balancers of its group.
 
     A target group is named by its ARN, a classic load balancer by its name. If a load balancer does
     not answer, the plan waits only for a machine that `may_still_serve`.
     """
+
+    NAME = "LeaveLoadBalancers"
+    WORDS = "deregister it from its load balancers"
+    JSON_FIELDS = "instance load_balancers reason serves=may_still_serve"
 
     instance: InstanceId
     load_balancers: tuple[str, ...]
@@ -145,8 +208,12 @@ class DeregisterTargets:
 
 
 @dataclass(frozen=True)
-class RegisterTargets:
+class RegisterTargets(_Step):
     """Register the instance with these load balancers of its group."""
+
+    NAME = "JoinLoadBalancers"
+    WORDS = "register it with its load balancers"
+    JSON_FIELDS = "instance load_balancers reason"
 
     instance: InstanceId
     load_balancers: tuple[str, ...]
@@ -154,16 +221,24 @@ class RegisterTargets:
 
 
 @dataclass(frozen=True)
-class WaitForDetach:
+class WaitForDetach(_Step):
     """Wait until no VolumeAttachment names the Node."""
+
+    NAME = "AwaitDetach"
+    WORDS = "wait until its volumes are detached"
+    JSON_FIELDS = "node_name reason"
 
     node_name: str
     reason: str
 
 
 @dataclass(frozen=True)
-class DeleteNode:
+class DeleteNode(_Step):
     """Delete the Node if it still has this uid."""
+
+    NAME = "DeleteNode"
+    WORDS = "delete the Node"
+    JSON_FIELDS = "node_name node_uid reason"
 
     node_name: str
     node_uid: str
@@ -171,22 +246,33 @@ class DeleteNode:
 
 
 @dataclass(frozen=True)
-class CompleteLifecycleAction:
+class CompleteLifecycleAction(_Step):
     """Complete the lifecycle hook that holds the instance, so that Auto Scaling goes on.
 
-    `abandon` gives up a launch.
+    `abandon` gives up a launch. `is_drained` means that a drain has emptied the machine in time.
     """
+
+    NAME = "CompleteHook"
+    WORDS = "let Auto Scaling continue"
+    JSON_FIELDS = "instance group transition reason abandon"
 
     instance: InstanceId
     group: str
     transition: Transition
     reason: str
     abandon: bool = False
+    is_drained: bool = False
+
+    def node_event(self) -> NodeEvent | None:
+        return NodeEvent("Drained", self.reason) if self.is_drained else None
 
 
 @dataclass(frozen=True)
-class SendHeartbeat:
+class SendHeartbeat(_Step):
     """Extend the lifecycle hook that holds the instance."""
+
+    NAME = "Heartbeat"
+    JSON_FIELDS = "instance group transition reason"
 
     instance: InstanceId
     group: str
@@ -195,24 +281,34 @@ class SendHeartbeat:
 
 
 @dataclass(frozen=True)
-class AlertDrainTimedOut:
+class AlertDrainTimedOut(_Step):
     """Send an alert that the time of a drain is over, with what is left on the machine.
 
     `in_lifecycle_hook` means that a lifecycle hook held the machine.
     """
 
+    NAME = "Release"
+    WORDS = "report that the time for the drain is over"
+    JSON_FIELDS = "instance reason held=in_lifecycle_hook"
+
     instance: InstanceId
     reason: str
     in_lifecycle_hook: bool
 
+    def node_event(self) -> NodeEvent:
+        return NodeEvent("NotDrained", self.reason, is_warning=True)
+
 
 @dataclass(frozen=True)
-class ExtendJoinDeadline:
+class ExtendJoinDeadline(_Step):
     """Store until when the machine may join, and when a pass last saw it joining.
 
     The `role` says where it is stored. A worker has its own admission, and control planes share
     one.
     """
+
+    NAME = "KeepAdmitted"
+    JSON_FIELDS = "admission role reason"
 
     admission: Admission
     role: Role
@@ -220,49 +316,67 @@ class ExtendJoinDeadline:
 
 
 @dataclass(frozen=True)
-class IssueJoinToken:
+class IssueJoinToken(_Step):
     """Ask the function `mint` for the machine's token and bundle. It decides whether to issue them.
 
     `deadline_extensions` run only after `mint` has answered. So the machine does not lose the time
     in which `mint` fails.
     """
 
+    NAME = "Mint"
+    WORDS = "issue a join token"
+    JSON_FIELDS = "instance reason kept=deadline_extensions"
+
     instance: InstanceId
     reason: str
     deadline_extensions: tuple[ExtendJoinDeadline, ...] = ()
 
 
 @dataclass(frozen=True)
-class RevokeJoinToken:
+class RevokeJoinToken(_Step):
     """Ask the function `mint` to delete the machine's token and bundle.
 
     If this fails, a later pass repeats it. The other steps do not wait for it.
     """
+
+    NAME = "Revoke"
+    WORDS = "revoke its join token"
+    JSON_FIELDS = "instance reason"
 
     instance: InstanceId
     reason: str
 
 
 @dataclass(frozen=True)
-class ApproveCertificates:
+class ApproveCertificates(_Step):
     """Ask the function `approve` to decide the machine's pending certificate requests.
 
     If this fails, a later pass repeats it. The other steps do not wait for it.
     `deadline_extensions` are as in `IssueJoinToken`.
     """
 
+    NAME = "Approve"
+    WORDS = "approve its certificates"
+    JSON_FIELDS = "instance reason kept=deadline_extensions"
+
     instance: InstanceId
     reason: str
     deadline_extensions: tuple[ExtendJoinDeadline, ...] = ()
 
 
 @dataclass(frozen=True)
-class AdmitToEtcd:
+class AdmitToEtcd(_Step):
     """Record that only this machine may join etcd now. `executor` is asked about etcd first.
 
     With the machine, etcd has `voters_after_join` voters. If the machine is `already_admitted`, it
     keeps its deadline, and only the state of etcd is checked again.
     """
+
+    NAME = "Admit"
+    WORDS = "admit it to etcd"
+    JSON_FIELDS = (
+        "instance asked=executor wanted=voters_after_join reason admitted=already_admitted"
+    )
 
     instance: InstanceId
     executor: InstanceId
@@ -272,11 +386,15 @@ class AdmitToEtcd:
 
 
 @dataclass(frozen=True)
-class UploadJoinCertificates:
+class UploadJoinCertificates(_Step):
     """Let a healthy control plane upload the cluster's certificates for one admitted machine.
 
     `instance` is the machine that joins, and `asked` is the control plane that uploads them.
     """
+
+    NAME = "UploadCertificates"
+    WORDS = "upload the certificates for its join"
+    JSON_FIELDS = "instance asked reason"
 
     instance: InstanceId
     asked: InstanceId
@@ -284,7 +402,7 @@ class UploadJoinCertificates:
 
 
 @dataclass(frozen=True)
-class DeleteJoinCertificates:
+class DeleteJoinCertificates(_Step):
     """Delete the uploaded certificates, and let the next machine be admitted.
 
     If this fails, a later pass repeats it. The other steps do not wait for it.
@@ -293,18 +411,26 @@ class DeleteJoinCertificates:
     certificates. If `asked` is None, the certificates and the admission stay for now.
     """
 
+    NAME = "ForgetCertificates"
+    WORDS = "delete the certificates of its join"
+    JSON_FIELDS = "instance asked reason"
+
     instance: InstanceId
     asked: InstanceId | None
     reason: str
 
 
 @dataclass(frozen=True)
-class TakeSnapshot:
+class TakeSnapshot(_Step):
     """Take a snapshot of etcd, or check the one that is running.
 
     A failure delays no other step. It causes an alert if the snapshot is `overdue`. With
     `wait_for_result`, a later pass checks a snapshot that takes long.
     """
+
+    NAME = "TakeSnapshot"
+    WORDS = "take a snapshot of etcd"
+    JSON_FIELDS = "asked=executor reason overdue awaited=wait_for_result"
 
     executor: InstanceId
     reason: str
@@ -313,11 +439,15 @@ class TakeSnapshot:
 
 
 @dataclass(frozen=True)
-class MoveEtcdLeader:
+class MoveEtcdLeader(_Step):
     """Move the leadership of etcd to another member before this one leaves.
 
     If that fails, the members elect a new leader.
     """
+
+    NAME = "MoveLeader"
+    WORDS = "move the leadership of etcd"
+    JSON_FIELDS = "asked=executor to=new_leader reason"
 
     executor: InstanceId
     new_leader: EtcdMember
@@ -325,13 +455,17 @@ class MoveEtcdLeader:
 
 
 @dataclass(frozen=True)
-class RemoveEtcdMember:
+class RemoveEtcdMember(_Step):
     """Let another control plane, the `executor`, remove this member from etcd.
 
     It refuses if the quorum does not hold at that moment.
 
     `dead` means that the member's machine is dead or missing, or that the member does not answer.
     """
+
+    NAME = "RemoveMember"
+    WORDS = "remove its etcd member"
+    JSON_FIELDS = "member asked=executor dead reason"
 
     member: EtcdMember
     executor: InstanceId
@@ -340,7 +474,7 @@ class RemoveEtcdMember:
 
 
 @dataclass(frozen=True)
-class BlockedByEtcd:
+class BlockedByEtcd(_Step):
     """Wait, because the members of etcd must not change now.
 
     `sends_alert` is false if the wait will probably be over in a moment.
@@ -348,71 +482,99 @@ class BlockedByEtcd:
     `subject` is the machine or the etcd member that has to wait.
     """
 
+    NAME = "AwaitQuorum"
+    WORDS = "wait until etcd can spare it"
+    JSON_FIELDS = "of=subject reason tells=sends_alert"
+
     subject: str
     reason: str
     sends_alert: bool = True
 
 
 @dataclass(frozen=True)
-class AlertLaunchFailed:
+class AlertLaunchFailed(_Step):
     """Store the boot log, and send an alert about the failed launch."""
 
+    NAME = "GiveUpLaunch"
+    WORDS = "report the failed launch"
+    JSON_FIELDS = "instance group reason"
+
     instance: InstanceId
     group: str
     reason: str
 
 
 @dataclass(frozen=True)
-class RecordFailedLaunch:
+class RecordFailedLaunch(_Step):
     """Add the launch to the failed launches in a row of its group."""
 
+    NAME = "CountAbandoned"
+    JSON_FIELDS = "instance group reason"
+
     instance: InstanceId
     group: str
     reason: str
 
 
 @dataclass(frozen=True)
-class SuspendLaunches:
+class SuspendLaunches(_Step):
     """Suspend the launches of the group for a while, and send an alert.
 
     `instance` is the last launch that has failed.
     """
 
+    NAME = "SuspendLaunch"
+    WORDS = "suspend launches of its group"
+    JSON_FIELDS = "group reason"
+
     instance: InstanceId
     group: str
     reason: str
 
 
 @dataclass(frozen=True)
-class ResetFailedLaunches:
+class ResetFailedLaunches(_Step):
     """Forget the failed launches of the group, because a later one has joined."""
 
+    NAME = "ForgetAbandoned"
+    JSON_FIELDS = "group reason"
+
     group: str
     reason: str
 
 
 @dataclass(frozen=True)
-class FreeCleanupSlot:
+class FreeCleanupSlot(_Step):
     """Free the machine's slot, because nothing else has to be removed from the cluster."""
 
+    NAME = "AwaitReplacement"
+    JSON_FIELDS = "instance reason"
+
     instance: InstanceId
     reason: str
 
 
 @dataclass(frozen=True)
-class AlertNotReplaced:
+class AlertNotReplaced(_Step):
     """Send an alert that a machine without a group is gone, and that nothing replaces it."""
 
+    NAME = "TellUnreplaced"
+    WORDS = "report that no replacement came"
+    JSON_FIELDS = "instance reason"
+
     instance: InstanceId
     reason: str
 
 
 @dataclass(frozen=True)
-class CloseCase:
+class CloseCase(_Step):
     """Close the case, because nothing is left to do for the machine.
 
     `archives_instance` also archives its record, because the instance will never run again.
     """
+
+    NAME = "CloseCase"
+    JSON_FIELDS = "instance reason forget=archives_instance"
 
     instance: InstanceId
     reason: str
@@ -420,23 +582,29 @@ class CloseCase:
 
 
 @dataclass(frozen=True)
-class RecordUnhealthy:
+class RecordUnhealthy(_Step):
     """Record that the machine is unhealthy, or since when it is healthy again."""
+
+    NAME = "NoteDoubt"
+    JSON_FIELDS = "doubt=record reason"
 
     record: RepairRecord
     reason: str
 
 
 @dataclass(frozen=True)
-class DeleteRepairRecord:
+class DeleteRepairRecord(_Step):
     """Delete the repair record, because the machine has been healthy for long enough."""
+
+    NAME = "ForgetDoubt"
+    JSON_FIELDS = "instance reason"
 
     instance: InstanceId
     reason: str
 
 
 @dataclass(frozen=True)
-class RestartService:
+class RestartService(_Step):
     """Let the machine restart its kubelet or its container runtime.
 
     The attempt counts even if the machine cannot be reached.
@@ -444,48 +612,79 @@ class RestartService:
     `service` is `kubelet` or `runtime`. `record` is the repair record without this attempt.
     """
 
+    NAME = "RestartService"
+    WORDS = "restart its kubelet or containerd"
+    JSON_FIELDS = "doubt=record service reason"
+
     record: RepairRecord
     service: str
     reason: str
 
+    def node_event(self) -> NodeEvent:
+        return NodeEvent("RestartTried", f"{self.service}: {self.reason}", is_warning=True)
+
 
 @dataclass(frozen=True)
-class RebootInstance:
+class RebootInstance(_Step):
     """Let EC2 reboot the instance."""
+
+    NAME = "Reboot"
+    WORDS = "reboot it"
+    JSON_FIELDS = "doubt=record reason"
 
     record: RepairRecord
     reason: str
 
+    def node_event(self) -> NodeEvent:
+        return NodeEvent("Rebooted", self.reason, is_warning=True)
+
 
 @dataclass(frozen=True)
-class ReplaceInstance:
+class ReplaceInstance(_Step):
     """Let Auto Scaling terminate the instance and start a new one.
 
     This happens only if the instance is in service at that moment.
     """
 
+    NAME = "Replace"
+    WORDS = "replace it"
+    JSON_FIELDS = "doubt=record reason"
+
     record: RepairRecord
     reason: str
 
+    def node_event(self) -> NodeEvent:
+        return NodeEvent("Replaced", self.reason, is_warning=True)
+
 
 @dataclass(frozen=True)
-class AlertUnrepairable:
+class AlertUnrepairable(_Step):
     """Send an alert once a day that the machine is unhealthy and no repair step is left.
 
     The reason also says what the operator can do.
     """
 
+    NAME = "TellDoubt"
+    WORDS = "report that it cannot be repaired"
+    JSON_FIELDS = "instance reason"
+
     instance: InstanceId
     reason: str
 
+    def node_event(self) -> NodeEvent:
+        return NodeEvent("NotRepaired", self.reason, is_warning=True)
+
 
 @dataclass(frozen=True)
-class Requeue:
+class Requeue(_Step):
     """End the pass here, and order the next one. Nothing else can be done now.
 
     `after` is the time until the next pass, such as IMMEDIATELY, SOON or LATER. Steps after a
     Requeue never run.
     """
+
+    NAME = "LookAgain"
+    JSON_FIELDS = "after reason"
 
     after: timedelta
     reason: str
@@ -534,51 +733,8 @@ Step = (
     | Requeue
 )
 
-_NAMES: Mapping[type, str] = {
-    RecordRebalanceNotice: "NoteAdvice",
-    TaintOutOfService: "Fence",
-    RemoveMarks: "Restore",
-    DeleteRemainingPods: "DeleteOverdue",
-    DeregisterTargets: "LeaveLoadBalancers",
-    RegisterTargets: "JoinLoadBalancers",
-    WaitForDetach: "AwaitDetach",
-    CompleteLifecycleAction: "CompleteHook",
-    SendHeartbeat: "Heartbeat",
-    AlertDrainTimedOut: "Release",
-    ExtendJoinDeadline: "KeepAdmitted",
-    IssueJoinToken: "Mint",
-    RevokeJoinToken: "Revoke",
-    ApproveCertificates: "Approve",
-    AdmitToEtcd: "Admit",
-    UploadJoinCertificates: "UploadCertificates",
-    DeleteJoinCertificates: "ForgetCertificates",
-    RemoveEtcdMember: "RemoveMember",
-    MoveEtcdLeader: "MoveLeader",
-    BlockedByEtcd: "AwaitQuorum",
-    AlertLaunchFailed: "GiveUpLaunch",
-    RecordFailedLaunch: "CountAbandoned",
-    SuspendLaunches: "SuspendLaunch",
-    ResetFailedLaunches: "ForgetAbandoned",
-    FreeCleanupSlot: "AwaitReplacement",
-    AlertNotReplaced: "TellUnreplaced",
-    RecordUnhealthy: "NoteDoubt",
-    DeleteRepairRecord: "ForgetDoubt",
-    AlertUnrepairable: "TellDoubt",
-    Requeue: "LookAgain",
-    EvictPods: "Evict",
-    RebootInstance: "Reboot",
-    ReplaceInstance: "Replace",
-}
-
-
-def name_of(step: Step) -> str:
-    """Return the name of the step in histories, answers and logs.
-
-    Programs read these names, so they never change.
-
-    Many of them differ from the name of the class. For example, TaintOutOfService is `Fence`.
-    """
-    return _NAMES.get(type(step), type(step).__name__)
+STEP_WORDS: Mapping[str, str] = {kind.NAME: kind.WORDS for kind in get_args(Step) if kind.WORDS}
+"""The words for each name in a history. Steps that only keep Regrow's records are left out."""
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ import pytest
 from functions.domain.join_records import JoinState
 from functions.domain.policy import Mode
 from functions.domain.resources import JOINS_TAG, MODE_TAG
-from functions.domain.step_words import STEPS
+from functions.reconcile.plan import STEP_WORDS
 from functions.settings import Settings
 from tests.faults.driving import Drive, run_for
 from tests.faults.test_reused_address import keeping
@@ -87,7 +87,7 @@ def test_each_problem_is_recorded_once_with_its_end() -> None:
     assert "Fence" in dead.steps
     (entry,) = [entry for machine, entry in world.history if machine == ONE]
     actions = str(entry["then"]).removeprefix("Regrow only observes. It would ")
-    assert any(actions.startswith(words) for words in STEPS.values()), actions
+    assert any(actions.startswith(words) for words in STEP_WORDS.values()), actions
 
     leave_group(world, ONE)
     # The AWS cloud controller manager finally deletes the Node.

@@ -8,16 +8,15 @@ import subprocess
 import sys
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
-from typing import Any
+from typing import Any, get_args
 
 import pytest
 
 from functions.admin.commands import handle
-from functions.admin.shown import STEPS
 from functions.domain.observation import Observation
 from functions.domain.policy import Mode
 from functions.errors import RetryableError
-from functions.reconcile.plan import name_of
+from functions.reconcile.plan import Step
 from regrow import machine_text, words
 from tests.faults.driving import run_for
 from tests.integration.functions.answering import Answer, Server, answer_json, answering
@@ -222,8 +221,8 @@ def test_dead_letters_that_cannot_be_returned_say_why(functions: Server) -> None
 
 
 def test_every_step_that_changes_something_has_a_description() -> None:
-    names = {name_of(object.__new__(step)) for step in STEPS}
-    assert names - set(OWN_RECORDS.split()) == set(words.STEPS)
+    names = {step.NAME for step in get_args(Step)}
+    assert names - set(OWN_RECORDS.split()) == set(words.STEP_WORDS)
 
 
 def test_commands_that_only_read_use_the_read_only_function(functions: Server) -> None:

@@ -131,7 +131,9 @@ def plan_departure(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[Step
     if hook_group:
         because = timeout.reason if timeout else "no pod is left on it"
         steps.append(
-            CompleteLifecycleAction(machine, hook_group.name, Transition.TERMINATING, because)
+            CompleteLifecycleAction(
+                machine, hook_group.name, Transition.TERMINATING, because, is_drained=not timeout
+            )
         )
     if node is None:
         steps += targets

@@ -7,7 +7,7 @@ from datetime import datetime
 from functions.domain import alert_texts
 from functions.domain.facts import Case, Phase, Unknown, read_or_unknown
 from functions.reconcile.notify import notify, notify_or_raise
-from functions.reconcile.plan import AlertNotReplaced, CloseCase, OpenCase
+from functions.reconcile.plan import STEP_WORDS, AlertNotReplaced, CloseCase, OpenCase
 from functions.reconcile.ports import Ports
 from functions.reconcile.steps.results import Unchanged
 from functions.settings import AlertLevel, Settings
@@ -66,7 +66,7 @@ def alert_not_replaced(step: AlertNotReplaced, ports: Ports, *, at: datetime) ->
 
 
 def _completed_steps(case: Case, ports: Ports) -> tuple[str, ...]:
-    """Return the names of the steps since the case was opened, each name once.
+    """Return the steps since the case was opened in words, each one once.
 
     The list is empty if the history cannot be read. The steps of the current pass are not in the
     history yet.
@@ -77,4 +77,4 @@ def _completed_steps(case: Case, ports: Ports) -> tuple[str, ...]:
     opened_at = case.opened_at.isoformat()
     steps = (step for entry in history for step in entry.get("steps", ()))
     names = (str(step["step"]) for step in steps if step["at"] >= opened_at)
-    return tuple(dict.fromkeys(names))
+    return tuple(STEP_WORDS[name] for name in dict.fromkeys(names) if name in STEP_WORDS)

@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 from hypothesis import given
 
-from functions.admin.report import case_report, decision_report
+from functions.admin.history import case_report
+from functions.admin.report import decision_report
 from functions.admin.shown import to_json_data
 from functions.domain.assess import VerdictKind, assess
 from functions.domain.facts import Absent, Facts, Unknown

@@ -21,7 +21,9 @@ ENDS_WITH_COMMAND = f"you run: {COMMAND}"
         alert_texts.action_postponed(ONE, WORKERS, "dead", "", "", ENDS_WITH_COMMAND, None),
         alert_texts.action_postponed(ONE, WORKERS, "dead", "", ENDS_WITH_COMMAND, "", None),
         alert_texts.join_refused(ONE, ENDS_WITH_COMMAND),
-        alert_texts.keeps_failing(ONE, WORKERS, "Fence", ENDS_WITH_COMMAND, reads=False),
+        alert_texts.keeps_failing(
+            ONE, WORKERS, "Fence", ENDS_WITH_COMMAND, in_words="taint the Node out of service"
+        ),
         alert_texts.launch_failed(ONE, WORKERS, ENDS_WITH_COMMAND, "", abandoned=True),
         alert_texts.stuck(WORKERS, "are dead", [ONE], ENDS_WITH_COMMAND),
     ],
@@ -50,7 +52,9 @@ def test_a_command_of_the_text_itself_ends_its_line() -> None:
 
 def test_a_step_that_keeps_failing_is_named_in_words() -> None:
     error = "Fence failed: Kubernetes taint Node: 403 Forbidden"
-    message = alert_texts.keeps_failing(ONE, WORKERS, "Fence", error, reads=False)
+    message = alert_texts.keeps_failing(
+        ONE, WORKERS, "Fence", error, in_words="taint the Node out of service"
+    )
     assert message.key == "keeps-failing#Fence", "programs read it"
     assert message.subject == f"{ONE}: Regrow cannot taint the Node out of service"
     assert "Fence" not in message.text

@@ -1,0 +1,90 @@
+"""The command `regrow history`. Libraries that take long to import are imported in it."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import click
+
+from regrow.case_page import with_html, write_page
+from regrow.following import follow
+from regrow.options import Target, minutes_of, of_a_cluster
+
+
+@click.command()
+@click.argument("machine", required=False)
+@click.option("--wait", is_flag=True, help="Show each step until nothing is left to do.")
+@click.option("--since", metavar="TIME", help="Leave out what ended earlier, such as 2h or 7d.")
+@with_html
+@of_a_cluster
+def history(
+    target: Target, machine: str | None, since: str | None, *, wait: bool, html: Path | None
+) -> None:
+    """Show what Regrow did about a machine and why.
+
+    Without a machine, list the open cases and the machines that ended lately.
+    """
+    from regrow import history_text
+    from regrow.output import show
+
+    if since and (wait or html):
+        raise click.UsageError("--wait and --html show the whole case. Leave out --since.")
+    start = _start_of_period(since)
+    installation = target.installation()
+    if machine is None:
+        if wait or html:
+            raise click.UsageError("--wait and --html need a machine.")
+        whole_report = installation.read({"do": "report"})
+        report = _since(start, whole_report)
+        overview_text = history_text.open_cases(report)
+        show(report, overview_text, target.output)
+        return
+    if wait:
+        report = follow(installation, machine)
+    else:
+        whole_report = installation.read({"do": "report", "machine": machine})
+        report = _since(start, whole_report)
+    subject = machine
+    if since:
+        subject = f"{machine} in the last {since}"
+    # `follow` has already shown each step as text.
+    if not wait or target.output == "json":
+        text = history_text.history(subject, report["history"])
+        show(report, text, target.output)
+    write_page(report, html)
+
+
+def _start_of_period(since: str | None) -> datetime | None:
+    """Return the time that the option --since means, such as two hours ago for "2h".
+
+    Return None if the option is not given.
+    """
+    if not since:
+        return None
+    period = timedelta(minutes=minutes_of(since))
+    return datetime.now(UTC) - period
+
+
+def _since(start: datetime | None, report: dict[str, Any]) -> dict[str, Any]:
+    """Return the report without what ended before `start`. Problems that still last stay in it.
+
+    If `start` is None, the report stays whole. Open cases and joins always stay.
+    """
+    if start is None:
+        return report
+
+    def is_recent(end: str | None) -> bool:
+        """Return whether an entry ended at `start` or later. None means that it still lasts."""
+        if end is None:
+            return True
+        return datetime.fromisoformat(end) >= start
+
+    recent = dict(report)
+    # Each list of the report has its own field for the time at which an entry ended.
+    end_fields = {"history": "at", "ended": "ended_at", "observed": "until"}
+    for part, end_field in end_fields.items():
+        if part in report:
+            recent[part] = [entry for entry in report[part] if is_recent(entry[end_field])]
+    return recent
