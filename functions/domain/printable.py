@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import reprlib
 import shlex
+
+EXCERPT_LENGTH = 80
 
 
 def printable(text: str) -> str:
@@ -14,6 +17,19 @@ def printable(text: str) -> str:
         return text
     characters = (char if char.isprintable() else ascii(char)[1:-1] for char in text)
     return "".join(characters)
+
+
+def excerpt(text: str, length: int = EXCERPT_LENGTH) -> str:
+    """Return the beginning of a text, escaped, for a message that repeats its input."""
+    beginning = printable(text[: length + 1])
+    return beginning if len(beginning) <= length else beginning[:length] + "..."
+
+
+def quoted(value: object) -> str:
+    """Return `repr(value)`, or its beginning if the value is long or deeply nested."""
+    if isinstance(value, str):
+        return excerpt(repr(value[:EXCERPT_LENGTH]))
+    return excerpt(reprlib.repr(value))
 
 
 def command_line(*words: str) -> str:
