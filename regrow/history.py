@@ -11,6 +11,7 @@ import click
 from regrow.case_page import with_html, write_page
 from regrow.following import follow
 from regrow.options import Target, minutes_of, of_a_cluster
+from regrow.words import Answer
 
 
 @click.command()
@@ -54,6 +55,18 @@ def history(
         text = history_text.history(subject, report["history"])
         show(report, text, target.output)
     write_page(report, html)
+
+
+def refuse_unknown_machine(explained: Answer) -> None:
+    """Raise an error if the answer to `explain` is about an id that nothing knows.
+
+    The function answers such a request, because programs rely on that.
+    """
+    if explained["verdict"] == "foreign" and explained["facts"]["instance"] == "absent":
+        raise click.ClickException(
+            f"Neither EC2 nor Regrow knows a machine {explained['machine']}. "
+            "`regrow machines` lists them."
+        )
 
 
 def _start_of_period(since: str | None) -> datetime | None:

@@ -14,17 +14,20 @@ The functions `drill` and `read` get these requests. They are the same in AWS an
 {"do": "pause", "minutes": 60, "reason": "…"}      leave the cluster, or "of" a group, alone
 {"do": "resume"}                                   end the pause
 {"do": "admit", "machine": "i-0…"}                 let an instance outside all groups join once
+
+A machine is named by its instance id, the name of its Node or an address. Answers have its id.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, Literal, assert_never
 
 from functions.admin.dead_letters import list_letters, redrive
 from functions.admin.explain import explain_cluster, explain_machine
 from functions.admin.history import case_report
+from functions.admin.machine_names import ENDED_LATELY, find_machine, named_id
 from functions.admin.ports import AdminPorts
 from functions.admin.report import (
     dead_letter_report,
@@ -35,6 +38,7 @@ from functions.admin.terminating import replace_machine, start_drill
 from functions.domain.facts import Absent, Pause, Unknown, read_or_unknown
 from functions.domain.join_records import Invitation, launch_key
 from functions.domain.pause_settings import LONGEST_PAUSE, pauses_from_tags
+from functions.domain.printable import excerpt, printable, quoted
 from functions.domain.requests import QueuedRequest, ReconcileRequest
 from functions.domain.resources import (
     CLUSTER_TAG,
@@ -50,7 +54,10 @@ from functions.domain.resources import (
 from functions.errors import PermanentError, RefusedError
 from functions.settings import Settings
 
-_FIELDS = {
+_Verb = Literal[
+    "drill", "replace", "report", "explain", "dead-letters", "put-back", "pause", "resume", "admit"
+]
+_FIELDS: Mapping[_Verb, set[str]] = {
     "drill": {"dry_run", "machine"},
     "replace": {"dry_run", "machine"},
     "report": {"machine"},
@@ -61,9 +68,9 @@ _FIELDS = {
     "resume": {"of"},
     "admit": {"machine"},
 }
-# A report without a machine lists the machines that have ended within this time.
-_ENDED_LATELY = timedelta(days=7)
 _READ_ONLY = frozenset({"explain", "report"})
+LONGEST_REASON = 500
+"""The reason of a pause is repeated in alerts, in histories and in `regrow status`."""
 
 
 def handle_reading(
@@ -92,20 +99,22 @@ def handle(
     """
     if not isinstance(request, Mapping):
         raise PermanentError(
-            f"the request must be an object such as {{'do': 'report'}}, not {request!r}"
+            f"the request must be an object such as {{'do': 'report'}}, not {quoted(request)}"
         )
     verb = _verb(request)
+    dry_run = _dry_run(request)
+    machine = None
+    if "machine" in request:
+        machine = _machine(request["machine"], admin, settings, now, only_reads=verb in _READ_ONLY)
     match verb:
         case "drill":
-            machine = _optional_machine(request)
-            return start_drill(machine, admin, settings, dry_run=_dry_run(request), now=now)
+            return start_drill(machine, admin, settings, dry_run=dry_run, now=now)
         case "replace":
-            machine = _machine(request)
-            return replace_machine(machine, admin, settings, dry_run=_dry_run(request), now=now)
+            return replace_machine(_required(machine), admin, settings, dry_run=dry_run, now=now)
         case "report":
-            return _report(_optional_machine(request), admin, settings, now)
+            return _report(machine, admin, settings, now)
         case "explain":
-            return _explain(_optional_machine(request), admin, settings, now)
+            return _explain(machine, admin, settings, now)
         case "dead-letters":
             letters = list_letters(admin.letters)
             return {"dead_letters": dead_letter_report(letters)}
@@ -118,26 +127,28 @@ def handle(
             }
         case "pause":
             return _pause(request, admin, settings, now)
+        case "resume":
+            return _resume(_subject(request, admin, settings, now), admin, settings, now)
         case "admit":
-            return _admit(_machine(request), admin, settings, now)
+            return _admit(_required(machine), admin, settings, now)
         case _:
-            subject = _subject(request, admin, settings)
-            return _resume(subject, admin, settings, now)
+            assert_never(verb)
 
 
-def _verb(request: Mapping[str, Any]) -> str:
+def _verb(request: Mapping[str, Any]) -> _Verb:
     """Return the command of a request.
 
     An unknown field is an error, because a misspelt `dry_run` must not start a real drill.
     """
-    verb = request.get("do")
-    if not isinstance(verb, str) or verb not in _FIELDS:
+    asked = request.get("do")
+    verb = next((known for known in _FIELDS if known == asked), None)
+    if verb is None:
         verbs = ", ".join(_FIELDS)
-        raise PermanentError(f"'do' is {verb!r}; it must be one of {verbs}")
+        raise PermanentError(f"'do' is {quoted(asked)}; it must be one of {verbs}")
     unknown = set(request) - _FIELDS[verb] - {"do"}
     if unknown:
         allowed = ", ".join(sorted(_FIELDS[verb])) or "only do"
-        given = ", ".join(map(repr, unknown))
+        given = excerpt(", ".join(sorted(map(quoted, unknown))))
         raise PermanentError(f"{verb} knows {allowed}, not {given}")
     return verb
 
@@ -146,7 +157,7 @@ def _dry_run(request: Mapping[str, Any]) -> bool:
     """Return whether the request is a dry run. Any value but true or false is an error."""
     dry_run = request.get("dry_run", False)
     if not isinstance(dry_run, bool):
-        raise PermanentError(f"'dry_run' is {dry_run!r}; it must be true or false")
+        raise PermanentError(f"'dry_run' is {quoted(dry_run)}; it must be true or false")
     return dry_run
 
 
@@ -156,10 +167,10 @@ def _report(
     """Return the report about one machine with its history, or with None about the cluster.
 
     It comes from the table alone. The report about the cluster lists the machines that have ended
-    within _ENDED_LATELY.
+    within ENDED_LATELY.
     """
     history = admin.table.history(machine) if machine else ()
-    ended = () if machine else admin.table.ended_instances(since=now - _ENDED_LATELY)
+    ended = () if machine else admin.table.ended_instances(since=now - ENDED_LATELY)
     return case_report(
         admin.table.cases(),
         admin.table.joins(),
@@ -197,20 +208,24 @@ def _pause(
     longest = LONGEST_PAUSE // timedelta(minutes=1)
     if not isinstance(minutes, int) or isinstance(minutes, bool) or not 1 <= minutes <= longest:
         raise PermanentError(
-            f"'minutes' is {minutes!r}; it must be a whole number from 1 to {longest}"
+            f"'minutes' is {quoted(minutes)}; it must be a whole number from 1 to {longest}"
         )
     if not isinstance(reason, str) or not reason:
         raise PermanentError(
             "'reason' is missing; say why, for the operator who is paged during the pause"
         )
-    subject = _subject(request, admin, settings)
+    if len(reason) > LONGEST_REASON:
+        raise PermanentError(
+            f"'reason' has {len(reason)} characters; it may have at most {LONGEST_REASON}"
+        )
+    subject = _subject(request, admin, settings, now)
     if (machine := instance_id(subject)) and machine != settings.cluster:
         # If EC2 does not answer, the pause begins all the same, because it may be urgent.
         instance = read_or_unknown(lambda: admin.ports.ec2.instance(machine))
         if isinstance(instance, Absent):
             raise RefusedError(f"EC2 does not know {machine}, so a pause would protect nothing")
     until = now + timedelta(minutes=minutes)
-    pause = Pause(subject, until, reason)
+    pause = Pause(subject, until, printable(reason))
     admin.table.pause(pause)
     return {"did": "pause", "of": pause.subject, "until": pause.until.isoformat(), "reason": reason}
 
@@ -305,38 +320,44 @@ def _admit(
     return {"did": "admit", "machine": machine, "until": invitation.until.isoformat()}
 
 
-def _subject(request: Mapping[str, Any], admin: AdminPorts, settings: Settings) -> str:
+def _subject(
+    request: Mapping[str, Any], admin: AdminPorts, settings: Settings, now: datetime
+) -> str:
     """Return the name of the cluster or group, or the instance id, that a pause is about.
 
-    An unknown group is an error, because its pause would protect nothing.
+    An unknown name is an error, because its pause would protect nothing. If a group and a Node have
+    the same name, the group is meant, and `node/NAME` means the machine.
 
     Without the field `of`, the subject is the whole cluster. An instance id is not checked here.
     """
     subject = request.get("of", settings.cluster)
     if subject == settings.cluster:
         return settings.cluster
-    if machine := instance_id(subject):
+    if machine := named_id(subject):
         return machine
-    groups = admin.ports.autoscaling.groups(settings.cluster)
-    names = [group.name for group in groups]
+    names = [group.name for group in admin.ports.autoscaling.groups(settings.cluster)]
     if subject in names:
         return str(subject)
-    known = ", ".join(names) or "none"
-    raise PermanentError(
-        f"{settings.cluster} has no group {subject!r}. It has: {known}. You can also name an "
-        f"instance id, or {settings.cluster} itself."
+    try:
+        return _machine(subject, admin, settings, now)
+    except PermanentError as error:
+        known = printable(", ".join(names)) or "none"
+        raise PermanentError(
+            f"{settings.cluster} has no group {quoted(subject)}. It has: {known}. No machine has "
+            f"this name either. You can also name {settings.cluster} itself."
+        ) from error
+
+
+def _machine(
+    name: object, admin: AdminPorts, settings: Settings, now: datetime, *, only_reads: bool = False
+) -> InstanceId:
+    ended = admin.table.ended_instances
+    return find_machine(
+        name, admin.ports, settings.cluster, now=now, ended=ended, only_reads=only_reads
     )
 
 
-def _optional_machine(request: Mapping[str, Any]) -> InstanceId | None:
-    """Return the machine that the request names, or None if it has no field `machine`."""
-    return _machine(request) if "machine" in request else None
-
-
-def _machine(request: Mapping[str, Any]) -> InstanceId:
-    """Return the machine that the request must name. Raises PermanentError without a valid id."""
-    given = request.get("machine")
-    machine = instance_id(given)
+def _required(machine: InstanceId | None) -> InstanceId:
     if machine is None:
-        raise PermanentError(f"{given!r} is not an instance id; one looks like i-0123456789abcdef0")
+        raise PermanentError("'machine' is missing; give an instance id, a Node or an address")
     return machine

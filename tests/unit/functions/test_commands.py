@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from functions.admin import commands
 from functions.admin.commands import handle, handle_reading
 from functions.domain.facts import Pause
 from functions.domain.policy import Mode
@@ -178,7 +179,9 @@ def test_a_drill_of_anything_but_a_worker_in_service_is_refused(victim: str) -> 
         ({"do": "drill", "dry-run": True}, "drill knows dry_run, machine, not 'dry-run'"),
         ({"do": "put-back", "all": True}, "put-back knows only do, not 'all'"),
         ({"do": "drill", "dry_run": "no"}, "'dry_run' is 'no'; it must be true or false"),
-        ({"do": "drill", "machine": "worker-1"}, "'worker-1' is not an instance id"),
+        ({"do": "drill", "machine": "worker-1"}, "no machine of drill with .* 'worker-1'"),
+        ({"do": "replace"}, "'machine' is missing"),
+        ({"do": "admit"}, "'machine' is missing"),
         ({"do": "explain", "machine": None}, "None is not an instance id"),
         ({"do": "report", "machine": None}, "None is not an instance id"),
         ({"do": "pause", "reason": "x"}, "'minutes' is None"),
@@ -201,6 +204,54 @@ def test_the_answer_to_an_invalid_request_says_what_is_wrong(request_: object, s
     with pytest.raises(PermanentError, match=says):
         ask(world, request_)
     assert (world.effects, world.pauses) == ([], {})
+
+
+LONG = "x" * 100_000
+
+
+@pytest.mark.parametrize(
+    "request_",
+    [
+        LONG,
+        {"do": LONG},
+        {"do": "drill", LONG: 1},
+        {"do": "drill"} | dict.fromkeys(map(str, range(10_000))),
+        {"do": "drill", "dry_run": LONG},
+        {"do": "explain", "machine": LONG},
+        {"do": "pause", "minutes": LONG, "reason": "x"},
+        {"do": "pause", "minutes": 5, "reason": LONG},
+        {"do": "resume", "of": [LONG]},
+    ],
+    ids=range(9),
+)
+def test_an_error_repeats_only_the_beginning_of_a_long_value(request_):
+    with pytest.raises(PermanentError) as raised:
+        ask(a_cluster(), request_)
+    assert len(str(raised.value)) < 300
+
+
+def test_the_reason_of_a_pause_has_a_limit():
+    world = a_cluster()
+    with pytest.raises(PermanentError, match="has 501 characters; it may have at most 500"):
+        ask(world, {"do": "pause", "minutes": 5, "reason": "x" * 501})
+    assert world.pauses == {}
+    ask(world, {"do": "pause", "minutes": 5, "reason": "x" * 500})
+    assert list(world.pauses) == [CLUSTER]
+
+
+def test_the_reason_of_a_pause_cannot_control_a_terminal():
+    world = a_cluster()
+    ask(world, {"do": "pause", "minutes": 5, "reason": "disk\x1b[2J\ncheck"})
+    assert world.pauses[CLUSTER].reason == r"disk\x1b[2J\ncheck"
+
+
+def test_a_new_verb_without_a_branch_does_not_end_a_pause(monkeypatch):
+    monkeypatch.setitem(commands._FIELDS, "renew", set())
+    world = a_cluster()
+    world.pauses[CLUSTER] = pause()
+    with pytest.raises(AssertionError, match="renew"):
+        ask(world, {"do": "renew"})
+    assert list(world.pauses) == [CLUSTER]
 
 
 @pytest.mark.parametrize("of", [CLUSTER, WORKERS, ONE])
