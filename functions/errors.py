@@ -11,6 +11,10 @@ An API error never means that a machine is dead. Clients translate the errors of
 into these classes. So no other module knows the exceptions of botocore or the Kubernetes client.
 """
 
+# Messages about the Kubernetes API begin with these words. Facts and answers keep only the text.
+KUBERNETES_SILENT = "Kubernetes does not answer"
+KUBERNETES_REFUSES = "Kubernetes refuses"
+
 
 class RegrowError(Exception):
     """Root of all errors that Regrow raises on purpose."""

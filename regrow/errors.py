@@ -13,6 +13,9 @@ from contextlib import contextmanager
 
 import click
 
+from functions.domain.printable import command_line, printable
+from functions.errors import RetryableError
+
 IN_TROUBLE = 1
 NOT_READ = 3
 INTERRUPTED = 130
@@ -70,19 +73,19 @@ def aws_errors() -> Iterator[None]:
     except aws.NoRegionError as error:
         raise UserMustActError("No AWS region is set. Name one with --region.") from error
     except (aws.SSOError, aws.TokenRetrievalError) as error:
-        command = _login_command()
-        raise UserMustActError(
-            f"Your AWS login has expired or is missing. Run `{command}`. ({error})"
-        ) from error
+        raise _log_in_again(error, "aws", "sso", "login") from error
+    except (aws.LoginRefreshRequired, aws.LoginTokenLoadError) as error:
+        raise _log_in_again(error, "aws", "login") from error
+    except (aws.LoginError, aws.CredentialRetrievalError) as error:
+        raise UserMustActError(str(error)) from error
     except aws.BotoCoreError as error:
         raise NotReadError(f"AWS does not answer: {error}") from error
     except ResponseParserError as error:
         raise NotReadError("The answer of AWS cannot be read. A proxy may have sent it.") from error
     except aws.ClientError as error:
         code = error.response["Error"]["Code"]
-        if code in _REFUSALS:
-            raise UserMustActError(str(error)) from error
-        raise NotReadError(str(error)) from error
+        kind = UserMustActError if code in _REFUSALS else NotReadError
+        raise kind(printable(str(error))) from error
 
 
 @contextmanager
@@ -95,16 +98,23 @@ def kubernetes_errors() -> Iterator[None]:
     from kubernetes.client import ApiException
     from urllib3.exceptions import HTTPError
 
+    from functions.clients.kubernetes_api import ApiError, translate_errors
+
     try:
         yield
-    except ApiException as error:
-        raise UserMustActError(f"Kubernetes refuses: {error.status} {error.reason}") from error
-    except HTTPError as error:
-        raise NotReadError(f"Kubernetes does not answer: {error}") from error
+    except (ApiException, HTTPError):
+        try:
+            with translate_errors("serve this command"):
+                raise
+        except ApiError as error:
+            raise UserMustActError(str(error)) from error
+        except RetryableError as error:
+            raise NotReadError(str(error)) from error
 
 
-def _login_command() -> str:
-    """Return the command for a new SSO login, with the profile that the user has named."""
+def _log_in_again(error: Exception, *command: str) -> UserMustActError:
+    """Name the command for a new login, with the profile that the user has named."""
     context = click.get_current_context(silent=True)
     profile = context.params.get("profile") if context else None
-    return f"aws sso login --profile {profile}" if profile else "aws sso login"
+    login = command_line(*command, *(("--profile", profile) if profile else ()))
+    return UserMustActError(f"Your AWS login has expired or is missing. Run `{login}`. ({error})")

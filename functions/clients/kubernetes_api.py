@@ -12,6 +12,8 @@ from __future__ import annotations
 
 import base64
 import json
+import re
+import ssl
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping
@@ -21,16 +23,25 @@ from datetime import datetime, timedelta
 from pathlib import Path
 from threading import Lock
 from typing import Any, NamedTuple
+from urllib.parse import urlsplit
 
 from functions.domain.facts import Absent
-from functions.domain.printable import printable
+from functions.domain.printable import excerpt, printable
 from functions.domain.resources import Condition, Node, Taint
 from functions.domain.timestamps import parse_timestamp
-from functions.errors import ConfigurationError, ConflictError, RetryableError
+from functions.errors import (
+    KUBERNETES_REFUSES,
+    KUBERNETES_SILENT,
+    ConfigurationError,
+    ConflictError,
+    RetryableError,
+)
 
 # k3s and RKE2 use the Node's own name as its providerID, so it does not name the EC2 instance.
 _NAMES_AS_PROVIDER_IDS = ("k3s://", "rke2://")
 _LONGEST_MESSAGE = 300
+_LONGEST_API_MESSAGE = 1000
+_CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[\w\s+/=]+-----END CERTIFICATE-----")
 # The status codes after which newer credentials may help. 403 is one of them: if an identity leaks,
 # the operator gives its permissions to a new identity.
 _REFUSALS = (401, 403)
@@ -137,7 +148,7 @@ class ApiError(RetryableError):
     @property
     def api_message(self) -> str:
         """Return the message of the Status object, or an empty text if there is none."""
-        return str(self.status.get("message", ""))
+        return _message(self.status)
 
     def causes(self, reason: str) -> list[str]:
         """Return the messages of the error's causes that have this reason."""
@@ -146,7 +157,7 @@ class ApiError(RetryableError):
             return []
         causes = details.get("causes") or []
         matching = (cause for cause in causes if cause.get("reason") == reason)
-        return [str(cause.get("message", reason)) for cause in matching]
+        return [_message(cause) or reason for cause in matching]
 
 
 class NotFoundError(ApiError):
@@ -155,6 +166,10 @@ class NotFoundError(ApiError):
 
 class ResourceVersionConflictError(ApiError, ConflictError):
     """The API server answered 409, because a precondition does not hold."""
+
+
+class _UntrustedServerError(RetryableError):
+    """The API server's certificate has another authority or name, or it has expired."""
 
 
 class _Connection(NamedTuple):
@@ -226,7 +241,7 @@ class KubernetesApi:
         The answer is not an object of the API, so it has no metadata.
         """
         answer = self._call("get version", ("gitVersion", str), "VersionApi", "get_code")
-        return str(answer["gitVersion"])
+        return excerpt(answer["gitVersion"])
 
     def credentials(self) -> Credentials:
         """Return the credentials of this connection."""
@@ -254,9 +269,9 @@ class KubernetesApi:
         def send(connection: _Connection) -> dict[str, Any]:
             api_group = getattr(client, api)(connection.client)
             call = getattr(api_group, method)
-            with _translate_errors(what):
-                answer = call(*arguments, **options, _preload_content=False)
-                return _parse_object(answer.data, *required)
+            with translate_errors(what, connection.credentials.server):
+                answer = call(*arguments, **options, _preload_content=False).data
+            return _parse_object(what, answer, *required)
 
         connection = self._connection()
         try:
@@ -285,7 +300,7 @@ class KubernetesApi:
         while True:
             page = self.ask(what, api, method, limit=limit, **query)
             if not isinstance(page.get("items"), list):
-                raise RetryableError(f"Kubernetes {what}: the answer is not a list of the API")
+                raise RetryableError(f"Kubernetes failed to {what}: the answer is not a list")
             yield from page["items"]
             next_page = page["metadata"].get("continue")
             if not next_page:
@@ -342,11 +357,15 @@ class KubernetesApi:
         return _Connection(self._connect(credentials), credentials)
 
 
-def _parse_object(text: bytes, field_name: str, kind: type) -> dict[str, Any]:
+def _parse_object(what: str, text: bytes, field_name: str, kind: type) -> dict[str, Any]:
     """Return the object in an answer, which must have a field of this name and type."""
-    content = json.loads(text)
+    unreadable = f"Kubernetes failed to {what}: the answer cannot be read"
+    try:
+        content = json.loads(text)
+    except ValueError as error:
+        raise RetryableError(f"{unreadable}, because it is not JSON") from error
     if not isinstance(content, dict) or not isinstance(content.get(field_name), kind):
-        raise ValueError(f"no {field_name} in its {len(text)} bytes")
+        raise RetryableError(f"{unreadable}, because it has no {field_name}")
     return content
 
 
@@ -354,12 +373,15 @@ def node_of(raw: dict[str, Any]) -> Node:
     """Convert a Node of the API into Regrow's own small type.
 
     A providerID of k3s or RKE2 becomes empty, because it does not name the EC2 instance.
+
+    Root on a machine can write its own Node. The API server checks names, labels and taints, so
+    only the other texts are escaped. Annotations are parsed later, and stay as they are.
     """
     metadata = raw["metadata"]
     spec = raw.get("spec", {})
     status = raw.get("status", {})
     conditions = tuple(_condition(condition) for condition in status.get("conditions", []))
-    provider_id = spec.get("providerID", "")
+    provider_id = excerpt(spec.get("providerID", ""), _LONGEST_MESSAGE)
     if provider_id.startswith(_NAMES_AS_PROVIDER_IDS):
         provider_id = ""
     addresses = status.get("addresses", [])
@@ -375,7 +397,7 @@ def node_of(raw: dict[str, Any]) -> Node:
         uid=metadata["uid"],
         resource_version=metadata["resourceVersion"],
         provider_id=provider_id,
-        addresses=tuple(address["address"] for address in addresses),
+        addresses=tuple(excerpt(address["address"], _LONGEST_MESSAGE) for address in addresses),
         ready=is_ready,
         unschedulable=spec.get("unschedulable", False),
         taints=taints,
@@ -395,12 +417,11 @@ def _condition(raw: dict[str, Any]) -> Condition:
     healthy_status = "True" if is_good_if_true else "False"
     message = ""
     if raw["status"] != healthy_status:
-        full_message = raw.get("message", "")
-        message = printable(full_message[:_LONGEST_MESSAGE])
+        message = printable(raw.get("message", "")[:_LONGEST_MESSAGE])
     return Condition(
-        type=raw["type"],
-        status=raw["status"],
-        reason=printable(raw.get("reason", "")),
+        type=excerpt(raw["type"], _LONGEST_MESSAGE),
+        status=excerpt(raw["status"]),
+        reason=excerpt(raw.get("reason", ""), _LONGEST_MESSAGE),
         message=message,
         since=parse_timestamp(raw.get("lastTransitionTime")),
         heartbeat_at=parse_timestamp(raw.get("lastHeartbeatTime")),
@@ -414,36 +435,83 @@ def _is_about_credentials(error: RetryableError) -> bool:
     """
     if isinstance(error, ApiError):
         return error.code in _REFUSALS
-    return "CERTIFICATE_VERIFY_FAILED" in str(error)
+    return isinstance(error, _UntrustedServerError)
 
 
 @contextmanager
-def _translate_errors(what: str) -> Iterator[None]:
-    """Turn the errors of the `kubernetes` library into Regrow's own."""
+def translate_errors(what: str, server: str = "") -> Iterator[None]:
+    """Turn the errors of the `kubernetes` library into Regrow's own, each with one sentence.
+
+    `what` begins with a verb, as in "get Node". `server` is the URL, if it is known.
+    """
     from kubernetes.client.exceptions import ApiException
-    from urllib3.exceptions import HTTPError, MaxRetryError
+    from urllib3.exceptions import HTTPError
 
     try:
         yield
     except ApiException as error:
-        status = _status(error.body)
-        message = f"Kubernetes {what}: {error.status} {error.reason}"
-        if status.get("message"):
-            message += f": {status['message']}"
-        answer = {"code": error.status or 0, "status": status, "headers": error.headers}
-        if error.status == 404 and _says_not_found(status):
-            raise NotFoundError(message, **answer) from error
-        if error.status == 409:
-            raise ResourceVersionConflictError(message, **answer) from error
-        raise ApiError(message, **answer) from error
+        raise _answered(what, error) from error
     except HTTPError as error:
-        reason: Exception = error
-        if isinstance(error, MaxRetryError) and error.reason:
-            reason = error.reason
-        kind = type(reason).__name__
-        raise RetryableError(f"Kubernetes {what}: {kind}: {reason}") from error
-    except ValueError as error:
-        raise RetryableError(f"Kubernetes {what}: the answer cannot be read: {error}") from error
+        raise _unanswered(what, server, error) from error
+    except ValueError:
+        # Neither the text nor the cause is kept, because both may show the header with the token.
+        raise RetryableError(
+            f"Regrow cannot ask Kubernetes to {what}: the token or another part of the request "
+            "has an invalid character"
+        ) from None
+
+
+def _answered(what: str, error: Any) -> ApiError:
+    status = _status(error.body)
+    code = error.status or 0
+    failure = f"Kubernetes failed to {what}"
+    if code == 401:
+        failure = f"{KUBERNETES_REFUSES} the credentials to {what}"
+    elif code == 403:
+        failure = f"{KUBERNETES_REFUSES} to {what}"
+    message = f"{failure}: {code} {excerpt(str(error.reason))}"
+    if _message(status) not in ("", error.reason):
+        message += f": {_message(status)}"
+    kind = ApiError
+    if code == 404 and _says_not_found(status):
+        kind = NotFoundError
+    elif code == 409:
+        kind = ResourceVersionConflictError
+    return kind(message, code=code, status=status, headers=error.headers)
+
+
+def _unanswered(what: str, server: str, error: Exception) -> RetryableError:
+    from urllib3 import exceptions as http
+
+    if isinstance(error, http.MaxRetryError) and error.reason:
+        error = error.reason
+    at = f" at {urlsplit(server).netloc}" if server else ""
+    cause = error.args[0] if error.args else None
+    if isinstance(cause, ssl.SSLCertVerificationError):
+        problem = excerpt(cause.verify_message.rstrip("."), _LONGEST_MESSAGE)
+        return _UntrustedServerError(f"The certificate of Kubernetes{at} is not trusted: {problem}")
+    if isinstance(cause, ssl.SSLError) and re.search("ALERT.*(CERT|UNKNOWN_CA)", str(cause.reason)):
+        return RetryableError(f"{KUBERNETES_REFUSES} the credentials: TLS reports {cause.reason}")
+    # NewConnectionError is a ConnectTimeoutError, so the order counts.
+    reasons = {
+        http.ProxyError: "the proxy does not connect to it",
+        http.NameResolutionError: "its name does not resolve",
+        http.NewConnectionError: "the connection failed",
+        http.ConnectTimeoutError: "the connection timed out",
+        http.ReadTimeoutError: f"the request to {what} timed out",
+        http.SSLError: "TLS failed",
+        http.ResponseError: "a server there redirects the request",
+    }
+    matching = (reason for kind, reason in reasons.items() if isinstance(error, kind))
+    reason = next(matching, f"the connection broke during the request to {what}")
+    if isinstance(error.__cause__, ConnectionRefusedError):
+        reason = "nothing listens on that port"
+    return RetryableError(f"{KUBERNETES_SILENT}{at}: {reason}")
+
+
+def _message(status: Mapping[str, Any]) -> str:
+    """Return the message of a Status or a cause, escaped, because webhooks can write it."""
+    return excerpt(str(status.get("message", "")), _LONGEST_API_MESSAGE)
 
 
 def _status(body: object) -> Mapping[str, Any]:
@@ -475,11 +543,8 @@ def _connect(credentials: Credentials) -> Any:
     from kubernetes import client
     from urllib3 import Retry
 
-    # The library reads certificates and the key from files. Only this user may read the folder.
-    folder = tempfile.TemporaryDirectory(prefix="regrow-")
     configuration = client.Configuration()
     configuration.host = credentials.server
-    files = {"ssl_ca_cert": credentials.ca}
     if new_token := credentials.new_token:
 
         def renew(current: Any) -> None:
@@ -490,18 +555,48 @@ def _connect(credentials: Credentials) -> Any:
         configuration.refresh_api_key_hook = renew
     elif credentials.token:
         configuration.api_key = {"authorization": f"Bearer {credentials.token}"}
-    else:
-        files |= {"cert_file": credentials.client_certificate, "key_file": credentials.client_key}
-    for attribute, content in files.items():
-        path = Path(folder.name, attribute)
-        path.touch(mode=0o600)
-        path.write_bytes(content)
-        setattr(configuration, attribute, str(path))
     # Retry only a failed connection, and only once. The load balancer may have chosen an API server
     # that has just died, and no request was sent then. The pass decides about all other retries.
     configuration.retries = Retry(total=None, connect=1, read=False, redirect=0, status=0, other=0)
     configuration.connection_pool_maxsize = PARALLEL
     api = client.ApiClient(configuration)
-    # The folder is deleted together with the connection.
-    api.credentials_folder = folder
+    if urlsplit(credentials.server).scheme == "https":
+        # The library has no setting for a TLS context, and would add the public authorities to it.
+        tls = {"ssl_context": _tls_of(credentials), "ca_certs": None}
+        api.rest_client.pool_manager.connection_pool_kw |= tls
     return api
+
+
+def _tls_of(credentials: Credentials) -> ssl.SSLContext:
+    try:
+        if credentials.new_token or credentials.token:
+            return tls_context(credentials.ca)
+        return tls_context(credentials.ca, credentials.client_certificate, credentials.client_key)
+    except ssl.SSLError as error:
+        raise ConfigurationError(
+            "The certificates of Regrow's identity in Kubernetes cannot be read. "
+            "See: regrow runbook credentials"
+        ) from error
+
+
+def tls_context(ca: bytes, certificate: bytes = b"", key: bytes = b"") -> ssl.SSLContext:
+    """Return a context that checks a server's chain and name as Go does, and trusts only `ca`.
+
+    From Python 3.13 on, the default context refuses authorities without key identifiers, which
+    older clusters have. In Go, an intermediate authority may end a chain, and a common name is no
+    host name. All arguments are PEM. Raises SSLError if one cannot be read.
+    """
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+    context.hostname_checks_common_name = False
+    if ca:
+        authorities = b"\n".join(_CERTIFICATE.findall(ca))
+        context.load_verify_locations(cadata=authorities.decode() + "\n")
+    if certificate:
+        # ssl reads a key only from a file. Only this user may read the folder.
+        with tempfile.TemporaryDirectory(prefix="regrow-") as folder:
+            file = Path(folder, "identity.pem")
+            file.write_bytes(certificate + b"\n" + key)
+            # Without a password, OpenSSL would ask at the terminal for that of an encrypted key.
+            context.load_cert_chain(file, password=b"")
+    return context

@@ -15,9 +15,10 @@ from pathlib import Path
 
 import click
 import pytest
-from botocore.exceptions import EndpointConnectionError
+from botocore.exceptions import EndpointConnectionError, LoginRefreshRequired
 from click.testing import CliRunner
 from kubernetes.client import ApiException
+from urllib3.exceptions import ConnectTimeoutError
 
 from regrow.cli import Commands
 from tests.integration.functions.answering import Answer, Server, answer_json, answering
@@ -165,7 +166,15 @@ def test_a_narrow_terminal_wraps_and_a_pipe_gets_whole_rows(functions: Server) -
 @pytest.mark.parametrize(
     ("error", "sentence"),
     [
-        (ApiException(status=403, reason="Forbidden"), "Kubernetes refuses: 403 Forbidden"),
+        (
+            ApiException(status=403, reason="Forbidden"),
+            "Kubernetes refuses to serve this command: 403",
+        ),
+        (
+            ConnectTimeoutError(object(), "x"),
+            "Kubernetes does not answer: the connection timed out\n",
+        ),
+        (LoginRefreshRequired(), "Your AWS login has expired or is missing. Run `aws login`."),
         (EndpointConnectionError(endpoint_url="https://ec2"), "AWS does not answer"),
     ],
 )

@@ -111,9 +111,9 @@ def test_the_lease_of_a_node_can_be_absent() -> None:
 )  # fmt: skip
 def test_unreadable_leases_are_an_error_and_not_silence(answer: Answer) -> None:
     with answering(answer) as server:
-        with pytest.raises(RetryableError, match="Kubernetes get Lease"):
+        with pytest.raises(RetryableError, match="to get Lease"):
             kubernetes(server).lease_renewed_at(ONE)
-        with pytest.raises(RetryableError, match="Kubernetes list Leases"):
+        with pytest.raises(RetryableError, match="to list Leases"):
             kubernetes(server).lease_renewals()
 
 

@@ -8,14 +8,17 @@ from __future__ import annotations
 import json
 import logging
 import socket
+import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from threading import Thread
 
 import pytest
+from urllib3.connection import HTTPConnection
+from urllib3.exceptions import NameResolutionError
 
 from functions.clients.kubernetes import KubernetesClient
-from functions.clients.kubernetes_api import Credentials, KubernetesApi
+from functions.clients.kubernetes_api import Credentials, KubernetesApi, node_of, translate_errors
 from functions.domain.facts import Absent
 from functions.domain.resources import Node
 from functions.errors import ConfigurationError, ConflictError, RetryableError
@@ -149,13 +152,59 @@ def test_an_incomplete_list_is_an_error() -> None:
 
 
 def test_an_address_without_a_server_is_retryable() -> None:
-    with pytest.raises(RetryableError, match="Kubernetes get Node: NewConnectionError"):
-        edge(f"http://127.0.0.1:{closed_port()}").node(ONE)
+    address = f"127.0.0.1:{closed_port()}"
+    with pytest.raises(RetryableError) as failure:
+        edge(f"http://{address}").node(ONE)
+    expected = f"Kubernetes does not answer at {address}: nothing listens on that port"
+    assert str(failure.value) == expected
+
+
+@pytest.mark.parametrize(
+    ("answer", "beginning"),
+    [
+        (status(401, "Unauthorized"), "Kubernetes refuses the credentials to get Node: 401"),
+        (status(403, "Forbidden"), "Kubernetes refuses to get Node: 403 Forbidden"),
+        (status(500, "InternalError"), "Kubernetes failed to get Node: 500"),
+        (Answer(hangs_up=True), "Kubernetes does not answer at 127.0.0.1:"),
+    ],
+)
+def test_silence_and_refusal_begin_with_different_words(answer, beginning):
+    with answering(answer) as server, pytest.raises(RetryableError, match=f"^{beginning}"):
+        edge(server.url).node(ONE)
+
+
+def test_neither_an_error_nor_its_traceback_shows_an_invalid_token():
+    token = "made-up" + "-secret\n"
+    with answering(Answer()) as server, pytest.raises(RetryableError, match="token") as failure:
+        KubernetesClient(lambda: Credentials(server.url, b"", b"", b"", token)).node(ONE)
+    assert token.strip() not in "".join(traceback.format_exception(failure.value))
+
+
+def test_the_message_of_a_webhook_is_escaped_and_cut():
+    answer = answer_json({"kind": "Status", "message": "\x1b[2J" + "x" * 100_000}, 400)
+    with answering(answer) as server, pytest.raises(RetryableError) as failure:
+        edge(server.url).node(ONE)
+    assert r"400 Bad Request: \x1b[2Jxxx" in str(failure.value)
+    assert len(str(failure.value)) < 1100
+
+
+def test_the_texts_that_a_machine_writes_into_its_node_are_escaped():
+    text, escaped = "a\x1b[2J", r"a\x1b[2J"
+    raw = node_json()
+    raw["spec"] = {"providerID": text}
+    raw["status"] = {
+        "addresses": [{"type": "Hostname", "address": text}],
+        "conditions": [dict.fromkeys(("type", "status", "reason", "message"), text)],
+    }
+    found = node_of(raw)
+    (condition,) = found.conditions
+    assert {condition.type, condition.status, condition.reason, condition.message} == {escaped}
+    assert (found.provider_id, found.addresses) == (escaped, (escaped,))
 
 
 def test_a_name_that_does_not_resolve_is_retryable() -> None:
-    with pytest.raises(RetryableError, match="Kubernetes get Node"):
-        edge("http://api.invalid").node(ONE)
+    with pytest.raises(RetryableError, match="its name does not resolve"), translate_errors("x"):
+        raise NameResolutionError("api.invalid", HTTPConnection("api.invalid"), socket.gaierror())
 
 
 def test_a_server_that_does_not_answer_in_time_is_retryable() -> None:
@@ -163,7 +212,7 @@ def test_a_server_that_does_not_answer_in_time_is_retryable() -> None:
         kubernetes = KubernetesClient(
             lambda: Credentials(server.url, b"", b"", b""), timeout_s=(20.0, 0.2)
         )
-        with pytest.raises(RetryableError, match="ReadTimeoutError"):
+        with pytest.raises(RetryableError, match="the request to get Node timed out"):
             kubernetes.node(ONE)
 
 
@@ -178,7 +227,7 @@ def test_a_connection_that_closes_during_the_answer_is_retryable() -> None:
 
         thread = Thread(target=hang_up)
         thread.start()
-        with pytest.raises(RetryableError, match="Kubernetes get Node"):
+        with pytest.raises(RetryableError, match="the connection broke"):
             edge(f"http://127.0.0.1:{listening.getsockname()[1]}").node(ONE)
         thread.join()
 
@@ -224,7 +273,7 @@ def test_an_idle_or_failed_connection_is_not_used_again() -> None:
         assert isinstance(api.node(ONE), Node)
         time_s += 2.0
         assert isinstance(api.node(ONE), Node)
-        with pytest.raises(RetryableError, match="ReadTimeoutError"):
+        with pytest.raises(RetryableError, match="the request to get Node timed out"):
             api.node(ONE)
         assert isinstance(api.node(ONE), Node)
 
@@ -265,7 +314,7 @@ def test_a_connection_that_gets_no_answer_is_tried_once_more() -> None:
 
 
 def test_invalid_certificates_are_an_error() -> None:
-    with answering(Answer()) as server, pytest.raises(RetryableError, match="Kubernetes get Node"):
+    with answering(Answer()) as server, pytest.raises(RetryableError, match="TLS failed"):
         edge(server.url.replace("http:", "https:")).node(ONE)
 
 
