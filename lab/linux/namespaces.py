@@ -135,9 +135,15 @@ def new_machine(enter_cgroup: str, argv: list[str]) -> list[str]:
 
 
 def in_world(pid: int, argv: list[str]) -> list[str]:
-    """Return the command that runs `argv` in the namespaces of the world's process `pid`."""
+    """Return the command that runs `argv` in the namespaces of the world's process `pid`.
+
+    It runs in the present working directory, although entering a mount namespace leads to `/`.
+    nsenter's `--wd` would keep a directory of the old namespace, for which getcwd(3) fails.
+    """
     spaces = ["--mount", "--net", "--pid"]
-    return ["nsenter", "--target", str(pid), *spaces, "--", *argv]
+    # Unlike getcwd, the link also names a deleted directory, which `env` then reports.
+    here = Path("/proc/self/cwd").readlink()
+    return ["nsenter", "--target", str(pid), *spaces, "--", "env", f"--chdir={here}", "--", *argv]
 
 
 def in_machine(pid: int, enter_cgroup: str, argv: list[str]) -> list[str]:
