@@ -13,6 +13,8 @@ from typing import Any
 
 from functions.clients.aws import translate_errors
 from functions.domain.alerts import WARNING, AlertAttributes
+from functions.domain.chat_text import chat_text, chat_title, first_lines, without_brackets
+from functions.domain.printable import command_line, printable, printable_lines
 from functions.domain.resources import instance_id
 
 # In bytes, which equal characters because the JSON is ASCII. SNS accepts 256 KiB, including the
@@ -37,6 +39,7 @@ class AlertsClient:
         """
         short_subject = subject.strip()[:_LONGEST_SUBJECT]
         sns_subject = re.sub("[^ -~]", "?", short_subject)
+        readable = printable_lines(text)
         attributes = {
             "alert": name,
             "cluster": self._cluster,
@@ -44,42 +47,45 @@ class AlertsClient:
             "severity": about.severity.value,
         }
         if about.machine:
-            attributes["machine"] = about.machine
+            attributes["machine"] = printable(about.machine)
         if about.group:
-            attributes["group"] = about.group
+            attributes["group"] = printable(about.group)
         next_step = self._next_step(about)
+        # Programs read these names too, so only one that could be markup is changed.
+        context = {
+            key: without_brackets(value) if "<" in value else value
+            for key, value in attributes.items()
+        }
+        title = chat_title(sns_subject)
         chat_notification = json.dumps(
             {
                 "version": "1.0",
                 "source": "custom",
                 "content": {
                     "textType": "client-markdown",
-                    "title": sns_subject,
-                    "description": text,
-                    "nextSteps": [next_step],
+                    "title": title,
+                    "description": chat_text(text),
+                    "nextSteps": [chat_text(next_step)],
                 },
                 "metadata": {
-                    "threadId": about.machine or self._cluster,
-                    "summary": sns_subject,
+                    "threadId": context.get("machine", self._cluster),
+                    "summary": title,
                     "eventType": f"regrow.{about.kind.value}",
-                    "additionalContext": attributes,
+                    "additionalContext": context,
                 },
             }
         )
-        alert_json = json.dumps({"subject": subject, "text": text, **attributes})
+        alert_json = json.dumps({"subject": printable(subject), "text": readable, **attributes})
         message = json.dumps(
             {
-                "default": f"{text}\n\n{next_step}",
+                "default": f"{readable}\n\n{next_step}",
                 "http": chat_notification,
                 "https": chat_notification,
             }
         )
         size = len(message) + len(alert_json)
         if size > _LARGEST_MESSAGE and len(text) > 1000:
-            half = text[: len(text) // 2]
-            # Keep whole lines, because a command at the end of a line must not lose its end.
-            kept = half.rpartition("\n")[0] or half
-            self.send(name, subject, f"{kept}\n…", about)
+            self.send(name, subject, first_lines(text, len(text) // 2), about)
             return
         attributes["json"] = alert_json
         with translate_errors("SNS", "Publish"):
@@ -97,5 +103,5 @@ class AlertsClient:
     def _next_step(self, about: AlertAttributes) -> str:
         """Return the last line of an alert, which names the command that shows more."""
         instance = instance_id(about.machine)
-        command = f"regrow explain {instance}" if instance else "regrow status"
-        return f"To see more: {command} --cluster {self._cluster}"
+        words = ["explain", instance] if instance else ["status"]
+        return "To see more: " + command_line("regrow", *words, "--cluster", self._cluster)

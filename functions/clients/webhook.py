@@ -12,6 +12,7 @@ from typing import Any
 import urllib3
 
 from functions.clients.aws import translate_errors
+from functions.domain.printable import excerpt
 from functions.errors import PermanentError, RetryableError
 
 _TIMEOUT_S = 5.0
@@ -49,7 +50,7 @@ def post(url: str, payload: Mapping[str, str]) -> None:
         raise RetryableError(f"the webhook does not answer: {kind}") from None
     if answer.status < 300:
         return
-    text = answer.data[:200].decode(errors="replace")
+    text = excerpt(answer.data.decode(errors="replace"), 200)
     message = f"the webhook answers {answer.status}: {text}"
     if answer.status == 429 or answer.status >= 500:
         raise RetryableError(message)

@@ -19,6 +19,10 @@ def printable(text: str) -> str:
     return "".join(characters)
 
 
+def printable_lines(text: str) -> str:
+    return "\n".join(map(printable, text.split("\n")))
+
+
 def excerpt(text: str, length: int = EXCERPT_LENGTH) -> str:
     """Return the beginning of a text, escaped, for a message that repeats its input."""
     beginning = printable(text[: length + 1])

@@ -6,6 +6,8 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from functions.domain.chat_text import chat_text, chat_title, first_lines
+
 # Slack cuts a text after 40,000 characters.
 _LONGEST_TEXT = 30_000
 
@@ -20,25 +22,22 @@ def slack_messages(event: Mapping[str, Any]) -> Iterator[dict[str, str]]:
     for record in event["Records"]:
         notification = record["Sns"]
         message = notification["Message"]
-        subject = _escape(notification.get("Subject") or "Regrow")
-        text = _escape(_alarm_text(message) or message)
-        slack_text = f"*{subject}*\n{text}"
-        yield {"text": slack_text[:_LONGEST_TEXT]}
+        title = chat_title(notification.get("Subject") or "Regrow")
+        text = _alarm_text(message) or message
+        # Escapes make a text longer. Cutting afterwards could split one, or open the code block.
+        while len(chat_text(text)) > _LONGEST_TEXT:
+            text = first_lines(text, len(text) * 3 // 4)
+        yield {"text": f"*{title}*\n{chat_text(text)}"}
 
 
 def _alarm_text(message: str) -> str:
     """Return the text of a CloudWatch alarm, or an empty text if the message is not an alarm."""
     try:
         alarm = json.loads(message)
-    except ValueError:
+    except (ValueError, RecursionError):
         return ""
     if not isinstance(alarm, dict) or "AlarmName" not in alarm:
         return ""
     description = alarm.get("AlarmDescription")
     reason = alarm.get("NewStateReason")
-    return "\n".join(part for part in (description, reason) if part)
-
-
-def _escape(text: str) -> str:
-    """Escape the characters that Slack would read as a link or a mention."""
-    return text.replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
+    return "\n".join(part for part in (description, reason) if part and isinstance(part, str))

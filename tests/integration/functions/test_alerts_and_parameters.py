@@ -111,6 +111,26 @@ def test_a_subscriber_receives_only_matching_alerts_and_a_webhook_gets_json(
     }
 
 
+def test_text_from_a_machine_is_neither_markup_nor_a_control_character(clients):
+    sns, (_, inbox) = clients("sns"), queue_urls(clients)
+    topic = sns.create_topic(Name="regrow-drill")["TopicArn"]
+    queue = clients("sqs").get_queue_attributes(QueueUrl=inbox, AttributeNames=["QueueArn"])
+    sns.subscribe(TopicArn=topic, Protocol="sqs", Endpoint=queue["Attributes"]["QueueArn"])
+    name = "<!channel>\x1b[2J"
+    with answering(Answer()) as chat:
+        sns.subscribe(TopicArn=topic, Protocol="http", Endpoint=chat.url)
+        about = AlertAttributes(AlertKind.FAILED, name, name)
+        AlertsClient(sns, topic_arn=topic, cluster="drill").send("a", name, f"{name}\nend", about)
+    (request,) = chat.requests
+    note = json.loads(json.loads(request.body)["Message"])
+    assert "<!channel>" not in json.dumps(note)
+    assert note["content"]["description"] == "```\n&lt;!channel&gt;\\x1b[2J\nend\n```"
+    (message,) = received(clients, inbox)
+    mail = json.loads(message["Body"])
+    assert mail["Message"].startswith("<!channel>\\x1b[2J\nend\n")
+    assert json.loads(mail["MessageAttributes"]["json"]["Value"])["group"] == "<!channel>\\x1b[2J"
+
+
 def test_a_missing_topic_is_a_configuration_error(clients: Clients) -> None:
     with pytest.raises(ConfigurationError, match="SNS Publish: NotFound"):
         AlertsClient(

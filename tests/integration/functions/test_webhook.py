@@ -29,6 +29,40 @@ def test_an_alert_is_posted_with_its_text_escaped() -> None:
     assert request.body == {"text": "*i-1 is replaced*\npod &lt;!channel&gt; &amp; more"}
 
 
+@pytest.mark.parametrize(
+    "text",
+    ["@channel", "[a](b)", "https://a.test", "*a*", "_a_", "~a~", ":x:", "regrow heal 'a`b`'"],
+)
+def test_text_that_could_be_markup_is_shown_as_code(text):
+    (payload,) = slack_messages(notification(text, "@here `now`"))
+    assert payload["text"] == f"*`@here 'now'`*\n```\n{text}\n```"
+
+
+def test_plain_text_is_not_shown_as_code():
+    text = "Since 10:15:30, REGROW_MODE is observe. See `regrow status`.\nregrow heal 'web (spot)'"
+    (payload,) = slack_messages(notification(text, "a"))
+    assert payload["text"] == f"*a*\n{text}"
+
+
+def test_text_cannot_leave_its_code_block():
+    (payload,) = slack_messages(notification("````\n@channel\x07\n```"))
+    assert payload["text"].count("```") == 2
+    assert payload["text"].endswith("\n```")
+    assert "@channel\\x07" in payload["text"]
+
+
+def test_a_long_alert_is_cut_between_its_commands():
+    (payload,) = slack_messages(notification("regrow heal 'a&b*'\n" * 5000, "a"))
+    assert 10_000 < len(payload["text"]) < 40_000
+    assert set(payload["text"].splitlines()) == {"*a*", "```", "regrow heal 'a&amp;b*'", "…"}
+
+
+@pytest.mark.parametrize("message", ["[" * 10_000, '{"AlarmName": "a", "NewStateReason": 1}'])
+def test_a_message_that_only_begins_like_an_alarm_is_passed_on(message):
+    (payload,) = slack_messages(notification(message, "a"))
+    assert payload["text"] == f"*a*\n{message}"
+
+
 def test_an_alarm_of_cloudwatch_is_readable() -> None:
     alarm = {
         "AlarmName": "regrow-mine-EtcdVoters",
@@ -46,6 +80,7 @@ def test_an_alarm_of_cloudwatch_is_readable() -> None:
     ("answer", "error", "says"),
     [
         (Answer(404, b"no_service"), PermanentError, "answers 404: no_service"),
+        (Answer(403, b"\x1b[2J"), PermanentError, r"answers 403: \\x1b"),
         (Answer(429, b"rate_limited"), RetryableError, "answers 429: rate_limited"),
         (Answer(500, b"rollup_error"), RetryableError, "answers 500: rollup_error"),
         (Answer(302, b"", headers={"Location": "https://a.test"}), PermanentError, "answers 302"),
