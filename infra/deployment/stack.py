@@ -10,6 +10,7 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
+from functions.domain.printable import command_line
 from infra.deployment.attached_policies import detach_policies
 from infra.deployment.errors import DeploymentError
 from infra.deployment.reports import (
@@ -132,7 +133,7 @@ def _stack_to_update(cloudformation: Any, name: str, say: Say) -> Stack | None:
     if status in STUCK:
         reason = first_failure(cloudformation, name, of_rollback=True)
         command = STUCK[status]
-        remedy = f"aws cloudformation {command} --stack-name {name}"
+        remedy = command_line("aws", "cloudformation", command, "--stack-name", name)
         raise DeploymentError(
             f"stack {name} is {status}: {reason}. Correct that, then run: {remedy}"
         )
