@@ -16,6 +16,7 @@ from typing import TypeVar
 from functions.domain.circuit_breaker import Limits
 from functions.domain.drain_policy import DrainPolicy, OnDeadline, PodRule
 from functions.domain.policy import Mode, Policy, Rebalance
+from functions.domain.printable import quoted
 from functions.domain.repair_policy import (
     REPAIR_STEPS_FORMAT,
     RepairPolicy,
@@ -298,7 +299,7 @@ class _Reader:
         """Return a required variable that must begin with one of the prefixes."""
         value = self.required(name, example)
         if value and not value.startswith(prefixes):
-            self.errors.append(f"{name} is {value!r}; it must be {example}")
+            self.errors.append(f"{name} is {quoted(value)}; it must be {example}")
         return value
 
     def url(self, name: str, example: str) -> str:
@@ -309,14 +310,14 @@ class _Reader:
         """Return a URL that must use HTTPS, or an empty text if the variable is not set."""
         text = self._optional(name)
         if text and not text.startswith("https://"):
-            self.errors.append(f"{name} is {text!r}; it must begin with https://")
+            self.errors.append(f"{name} is {quoted(text)}; it must begin with https://")
         return text
 
     def eks_name(self, name: str) -> str:
         """Return the name of an EKS cluster, or an empty text if the variable is not set."""
         text = self._optional(name)
         if text and not _EKS_NAME.fullmatch(text):
-            self.errors.append(f"{name} is {text!r}; it must be the name of an EKS cluster")
+            self.errors.append(f"{name} is {quoted(text)}; it must be the name of an EKS cluster")
         return text
 
     def base64(self, name: str) -> str:
@@ -342,7 +343,7 @@ class _Reader:
         if is_number and lowest <= int(text) <= highest:
             return int(text)
         self.errors.append(
-            f"{name} is {text!r}; it must be a whole number from {lowest} to {highest}"
+            f"{name} is {quoted(text)}; it must be a whole number from {lowest} to {highest}"
         )
         return None
 
@@ -359,7 +360,7 @@ class _Reader:
         except ValueError:
             *others, last = (str(choice.value) for choice in enum)
             allowed = f"{', '.join(others)} or {last}"
-            self.errors.append(f"{name} is {text!r}; it must be {allowed}")
+            self.errors.append(f"{name} is {quoted(text)}; it must be {allowed}")
             return default
 
     def repair_steps(self, name: str, default: tuple[RepairStep, ...]) -> tuple[RepairStep, ...]:
@@ -367,7 +368,7 @@ class _Reader:
         text = self._optional(name)
         steps = parse_repair_steps(text) if text else default
         if steps is None:
-            self.errors.append(f"{name} is {text!r}; it must be {REPAIR_STEPS_FORMAT}")
+            self.errors.append(f"{name} is {quoted(text)}; it must be {REPAIR_STEPS_FORMAT}")
             return default
         return steps
 
@@ -384,7 +385,7 @@ class _Reader:
         labels = {match["key"]: match["value"] for match in matches if match}
         if len(labels) < len(matches):
             self.errors.append(
-                f"{name} is {text!r}; it must be labels, each once, such as "
+                f"{name} is {quoted(text)}; it must be labels, each once, such as "
                 "app=web,example.com/tier=front"
             )
             return ()

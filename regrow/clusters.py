@@ -130,11 +130,11 @@ def _checked(file: Path) -> tuple[ClusterSpec, Checked]:
     from infra.create import with_as_many_control_planes
     from infra.deploy import reject_ended_runtime, session_of_environment
     from infra.deployment.checking import check as check_account
-    from infra.deployment.cluster_spec import read_spec
+    from infra.deployment.checking import read_cluster_file
 
     with deployment_errors():
         session = session_of_environment()
-        written_spec = read_spec(file)
+        written_spec = read_cluster_file(file, session_of_environment)
         spec = with_as_many_control_planes(written_spec, session)
         python_version = sys.version_info[:2]
         reject_ended_runtime(session, python_version)
@@ -183,10 +183,11 @@ def _remove(
     `infra.create`. `build_dir` is the value of --build-dir, or None.
     """
     from infra.create import main as create_cluster
-    from infra.deployment.cluster_spec import read_spec
+    from infra.deploy import session_of_environment
+    from infra.deployment.checking import read_cluster_file
 
     with deployment_errors():
-        name = read_spec(file).name
+        name = read_cluster_file(file, session_of_environment).name
     what = f"{name} in {account.region_name}, with all its machines"
     confirmation.ask_for_name(name, what)
     build = _build_option(file.stem, build_dir)

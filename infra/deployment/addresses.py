@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address, IPv4Network
 
+from functions.domain.printable import quoted
+
 SERVICES = IPv4Network("10.96.0.0/12")
 """The default addresses of services in kubeadm (ClusterConfiguration, serviceSubnet)."""
 PRIVATE = (
@@ -12,24 +14,31 @@ PRIVATE = (
     IPv4Network("172.16.0.0/12"),
     IPv4Network("192.168.0.0/16"),
     IPv4Network("100.64.0.0/10"),
+    IPv4Network("198.18.0.0/15"),
+    IPv4Network("240.0.0.0/4"),
 )
-"""The private networks of RFC 1918, and that of RFC 6598, which AWS uses for pods in VPCs."""
+"""Networks that the internet does not route: those of RFC 1918, 6598, 2544 and 1112."""
 
 
 def wrong_addresses(
-    cluster: Mapping[str, str], vpc_cidr: str | None = None, first_subnet: str | None = None
+    cluster: Mapping[str, str],
+    vpc_cidr: str | None = None,
+    first_subnet: str | None = None,
+    current: Mapping[str, str] | None = None,
 ) -> Iterator[str]:
     """Yield a message for each wrong address among the parameters of infra/cluster.
 
     `vpc_cidr` and `first_subnet` are CIDR blocks. Without them, check only what does not need them.
-    An address that is missing or empty is not checked.
+    An address that is missing or empty is not checked. Neither is the network of pods in the
+    stack's `current` parameters, because a running cluster cannot give it up.
     """
     pods = cluster.get("PodCidr")
-    if pods and (wrong := _wrong_with_pods(pods, vpc_cidr)):
-        yield f"pod_cidr is {pods!r}; it must be {wrong}"
+    is_kept = current is not None and pods == current.get("PodCidr")
+    if pods and not is_kept and (wrong := _wrong_with_pods(pods, vpc_cidr)):
+        yield f"pod_cidr is {quoted(pods)}; it must be {wrong}"
     api = cluster.get("ApiAddress")
     if api and (wrong := _wrong_with_api(api, first_subnet)):
-        yield f"api_address is {api!r}; it must be {wrong}"
+        yield f"api_address is {quoted(api)}; it must be {wrong}"
 
 
 def _wrong_with_api(address: str, first_subnet: str | None) -> str | None:

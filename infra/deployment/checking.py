@@ -15,10 +15,11 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
+from functions.domain.printable import excerpt, quoted
 from functions.domain.resources import VERSION_TAG
 from infra.deployment import template_files
 from infra.deployment.addresses import SERVICES, wrong_addresses
-from infra.deployment.cluster_spec import ClusterSpec
+from infra.deployment.cluster_spec import ClusterSpec, read_spec
 from infra.deployment.errors import DeploymentError
 from infra.deployment.instance_types import refuse_free_plan, refuse_unfit_types
 from infra.deployment.stack import EMPTY_SHELL, describe, outputs, parameters_of
@@ -84,6 +85,18 @@ class Problems:
             raise DeploymentError(self._found[0])
 
 
+def read_cluster_file(file: Path, session: Callable[[], Any]) -> ClusterSpec:
+    """Read a cluster's file as `read_spec` does, for a cluster that may exist in the account.
+
+    `session` is only called if the file has an address that a new cluster would not get.
+    """
+    return read_spec(file, lambda name: _deployed(name, session().client("cloudformation")))
+
+
+def _deployed(cluster: str, formation: Any) -> Parameters:
+    return parameters_of(standing(f"regrow-{cluster}-cluster", formation) or {})
+
+
 def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
     """Run all checks that are possible before anything is created.
 
@@ -114,17 +127,19 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
     zones: tuple[str, ...] = ()
     with problems.collected():
         if description.subnets:
-            vpc = check_subnets(description, ec2, say)
+            vpc = check_subnets(description, ec2, say, parameters_of(cluster_stack or {}))
         else:
             zones = _zones_of_network(description, formation, ec2)
     problems.refuse()
     return Checked(new, cluster, workers, vpc, zones)
 
 
-def check_subnets(description: ClusterSpec, ec2: Any, say: Say) -> dict[str, str]:
+def check_subnets(
+    description: ClusterSpec, ec2: Any, say: Say, current: Parameters | None = None
+) -> dict[str, str]:
     """Check subnets that the user gives, and return the parameters `VpcId` and `VpcCidr`.
 
-    Raises DeploymentError in these cases:
+    `current` are the parameters of the existing cluster. Raises DeploymentError in these cases:
 
     - `vpc_of` refuses the subnets.
     - The addresses of the pods or of the API do not fit the VPC.
@@ -135,7 +150,7 @@ def check_subnets(description: ClusterSpec, ec2: Any, say: Say) -> dict[str, str
     (first_subnet,) = answer["Subnets"]
     vpc_cidr = vpc["VpcCidr"]
     subnet_cidr = first_subnet["CidrBlock"]
-    wrong = list(wrong_addresses(description.cluster, vpc_cidr, subnet_cidr))
+    wrong = list(wrong_addresses(description.cluster, vpc_cidr, subnet_cidr, current))
     if wrong:
         raise DeploymentError("; ".join(wrong))
     with if_allowed(say):
@@ -194,8 +209,7 @@ def refuse_what_no_update_can_do(description: ClusterSpec, session: Any) -> None
     if network and not description.subnets:
         _refuse_smaller_network(parameters_of(network), description.network)
     wanted = defaults(template_files.CLUSTER) | description.cluster
-    cluster_stack = _stack_of(description, "cluster", formation)
-    current = parameters_of(cluster_stack or {})
+    current = _deployed(description.name, formation)
     _refuse_other_api_address(current, wanted)
     count = int(wanted["ControlPlaneCount"])
     _refuse_fewer_control_planes(description.name, count, session)
@@ -211,7 +225,7 @@ def _refuse_other_api_address(current: Parameters, wanted: Parameters) -> None:
     if current_address != wanted_address:
         shown_address = current_address or "not given"
         raise DeploymentError(
-            f"api_address is {shown_address!r} in the existing cluster. It "
+            f"api_address is {quoted(shown_address)} in the existing cluster. It "
             "cannot change, because all machines use it"
         )
 
@@ -340,7 +354,8 @@ def _refuse_unfit_version(image_id: str, image: Image, *, controls: bool) -> Non
     if controls and _minor(version) < OLDEST_CONTROL_PLANE:
         oldest = ".".join(map(str, OLDEST_CONTROL_PLANE))
         raise DeploymentError(
-            f"image {image_id} has Kubernetes {version}; control planes need {oldest} or newer"
+            f"image {image_id} has Kubernetes {excerpt(version)}; control planes need {oldest} or "
+            "newer"
         )
 
 
@@ -374,7 +389,8 @@ def _image(image_id: str, ec2: Any) -> Image:
         images = []
     if not images:
         raise DeploymentError(
-            f"image {image_id} does not exist in this region, or this account may not use it"
+            f"image {excerpt(image_id)} does not exist in this region, or this account may not "
+            "use it"
         )
     image: Image = images[0]
     return image

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import os
 import re
-import tomllib
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, fields
 from datetime import timedelta
 from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Any
 
+from functions.domain.printable import excerpt, printable, quoted
 from functions.domain.resources import Transition
 from functions.settings import LABEL_PAIR, Settings
 from infra.deployment.addresses import wrong_addresses
@@ -24,6 +24,7 @@ from infra.deployment.errors import DeploymentError
 from infra.deployment.hook_timeouts import Hook, too_long
 from infra.deployment.settings import read_settings
 from infra.deployment.template_files import CLUSTER, NETWORK, WORKERS, parameters, wrong_with
+from infra.deployment.typed_files import first_problems, read_toml
 from infra.monitoring.limits import Limit, limits_with, read_limits
 
 HOOKS = {
@@ -86,6 +87,8 @@ Parameters = dict[str, str]
 
 Each value is a text, even a number: `{"ControlPlaneCount": "3"}`.
 """
+Deployed = Callable[[str], Mapping[str, str]]
+"""Returns the parameters of a cluster's stack by the cluster's name, or none for a new cluster."""
 
 
 @dataclass(frozen=True)
@@ -113,30 +116,30 @@ class ClusterSpec:
     limits: tuple[Limit, ...] = field(default_factory=read_limits)
 
 
-def read_spec(file: Path) -> ClusterSpec:
+def read_spec(file: Path, deployed: Deployed | None = None) -> ClusterSpec:
     """Read a cluster's file.
 
+    With `deployed`, an existing cluster may keep a `pod_cidr` that a new one would not get.
     Raises DeploymentError that names every invalid field and what its value must be.
     """
+    name = printable(str(file))
     try:
-        content = tomllib.loads(file.read_text())
-        return parse_spec(content)
+        content = read_toml(file)
     except OSError as error:
         raise DeploymentError(
-            f"{file} cannot be read ({error.strerror}); see the example infra/cluster/example.toml"
+            f"{name} cannot be read ({error.strerror}); see the example infra/cluster/example.toml"
         ) from error
-    except (tomllib.TOMLDecodeError, UnicodeDecodeError) as error:
-        raise DeploymentError(f"{file} is not valid TOML: {error}") from error
+    try:
+        return parse_spec(content, deployed)
     except DeploymentError as error:
-        raise DeploymentError(f"{file}: {error}") from error
+        raise DeploymentError(f"{name}: {error}") from error
 
 
-def parse_spec(content: Table) -> ClusterSpec:
+def parse_spec(content: Table, deployed: Deployed | None = None) -> ClusterSpec:
     """Check the content of a cluster's file, as `read_spec` does.
 
-    `content` is the parsed TOML. This makes no call to AWS, so images, instance types and existing
-    subnets are checked later, in `checking`. Receivers of alerts may be read from environment
-    variables.
+    `content` is the parsed TOML. Images, instance types and existing subnets are checked later,
+    in `checking`. Receivers of alerts may be read from environment variables.
     """
     read = _Reader()
     top = _without(content, *SECTIONS)
@@ -173,10 +176,10 @@ def parse_spec(content: Table) -> ClusterSpec:
         listeners=listeners,
         limits=limits,
     )
-    read.addresses(description)
+    read.addresses(description, deployed)
     read.hooks(description)
     if read.wrong:
-        problems = "".join(f"\n  {problem}" for problem in read.wrong)
+        problems = "".join(f"\n  {problem}" for problem in first_problems(read.wrong))
         raise DeploymentError(problems.lstrip())
     return description
 
@@ -198,7 +201,7 @@ class _Reader:
         """Return the value if it is a table. Otherwise report it, and return an empty table."""
         if isinstance(given, dict):
             return given
-        self.wrong.append(f"{path} is {given!r}; it must be a table")
+        self.wrong.append(f"{path} is {quoted(given)}; it must be a table")
         return {}
 
     def optional_table(self, content: Table, name: str) -> dict[str, Any]:
@@ -217,25 +220,15 @@ class _Reader:
         declared = parameters(template)
         values: Parameters = {}
         table = self.table(path, given)
-        for name, value in _spread(table).items():
-            field_path = f"{path}.{name}".removeprefix(".")
+        for name, value in _spread(table, fields).items():
+            field_path = f"{path}.{excerpt(name)}".removeprefix(".")
             text = _text(value)
             if name not in fields:
-                valid = ", ".join(fields)
-                self.wrong.append(
-                    f"{field_path} is not a known field; the valid fields are {valid}"
-                )
-                continue
-            changed = _changed_by_toml(value)
-            if changed is not None:
-                self.wrong.append(
-                    f"{field_path} has the number {changed}, which may differ from what you typed; "
-                    "quote it"
-                )
+                self.wrong.append(_unknown_field(field_path, fields))
                 continue
             parameter = fields[name]
             if wrong := wrong_with(text, declared[parameter]):
-                self.wrong.append(f"{field_path} is {value!r}; it must be {wrong}")
+                self.wrong.append(f"{field_path} is {quoted(value)}; it must be {wrong}")
                 continue
             values[parameter] = text
         return values
@@ -245,15 +238,17 @@ class _Reader:
 
         All other fields of that table describe a new network, so they are wrong beside `subnets`.
         """
-        given = network.get("subnets", [])
+        given = _as_list(network.get("subnets", []))
         if not _is_list_of_texts(given):
-            self.wrong.append(f"network.subnets is {given!r}; it must be a list of subnet ids")
+            self.wrong.append(
+                f"network.subnets is {quoted(given)}; it must be a list of subnet ids"
+            )
             return ()
         if given and len(network) > 1:
             other = min(network.keys() - {"subnets"})
             self.wrong.append(
-                f"network.{other} describes a new network, but subnets names an existing one; "
-                "remove one of them"
+                f"network.{excerpt(other)} describes a new network, but subnets names an existing "
+                "one; remove one of them"
             )
         return tuple(given)
 
@@ -263,7 +258,7 @@ class _Reader:
         These checks cover the syntax of labels and taints, labels that a kubelet may not set, and
         the group's sizes. The group's `name` is checked too, but is not among the parameters.
         """
-        path = f"workers.{name}"
+        path = f"workers.{excerpt(name)}"
         declared = parameters(WORKERS)["GroupName"]
         if wrong := wrong_with(name, declared):
             self.wrong.append(f"{path} is not a valid name for a group; it must be {wrong}")
@@ -301,7 +296,8 @@ class _Reader:
         for name in names:
             if _RESERVED.fullmatch(name) and not KUBELET_SETTABLE_LABELS.fullmatch(name):
                 self.wrong.append(
-                    f"{path} has {name}, which the kubelet refuses; use a domain of your own"
+                    f"{path} has {excerpt(name)}, which the kubelet refuses; use a domain of your "
+                    "own"
                 )
 
     def pairs(self, path: str, pairs: Iterable[str]) -> None:
@@ -313,9 +309,9 @@ class _Reader:
             if not pair or LABEL_PAIR.fullmatch(pair):
                 continue
             self.wrong.append(
-                f"{path} has {pair}, which Kubernetes refuses: a name and a value have at most 63 "
-                "letters, digits, '-', '_' and '.', and begin and end with a letter or digit; a "
-                "domain may stand before the name"
+                f"{path} has {excerpt(pair)}, which Kubernetes refuses: a name and a value have at "
+                "most 63 letters, digits, '-', '_' and '.', and begin and end with a letter or "
+                "digit; a domain may stand before the name"
             )
 
     def hooks(self, description: ClusterSpec) -> None:
@@ -327,10 +323,10 @@ class _Reader:
         settings, _ = Settings.of_choices(description.settings)
         hooks = _hooks("control_planes", description.cluster, CLUSTER)
         for name, given in description.workers.items():
-            hooks += _hooks(f"workers.{name}", given, WORKERS)
+            hooks += _hooks(f"workers.{excerpt(name)}", given, WORKERS)
         self.wrong.extend(too_long(settings, hooks))
 
-    def addresses(self, description: ClusterSpec) -> None:
+    def addresses(self, description: ClusterSpec, deployed: Deployed | None) -> None:
         """Check the addresses of pods and of the API.
 
         If subnets are given, a later check compares these addresses with the VPC, because only AWS
@@ -343,17 +339,19 @@ class _Reader:
             # The template divides the network into four parts, and the first is the first subnet.
             quarters = IPv4Network(vpc).subnets(prefixlen_diff=2)
             first_subnet = str(next(quarters))
-        self.wrong.extend(wrong_addresses(description.cluster, vpc, first_subnet))
+        wrong = list(wrong_addresses(description.cluster, vpc, first_subnet))
+        if wrong and deployed and description.name:
+            current = deployed(description.name)
+            wrong = list(wrong_addresses(description.cluster, vpc, first_subnet, current))
+        self.wrong.extend(wrong)
 
     def listeners(self, given: Table) -> AlertTargets:
         """Return the receivers of alerts that the table `tell` names.
 
         Each value is one text. A value such as `$NAME` is read from that environment variable.
         """
-        valid = ", ".join(ALERT_FIELDS)
-        unknown = given.keys() - ALERT_FIELDS
-        for name in unknown:
-            self.wrong.append(f"tell.{name} is not a known field; the valid fields are {valid}")
+        for name in sorted(given.keys() - ALERT_FIELDS):
+            self.wrong.append(_unknown_field(f"tell.{excerpt(name)}", ALERT_FIELDS))
         values = {}
         for name in ALERT_FIELDS:
             value = given.get(name, "")
@@ -380,7 +378,9 @@ class _Reader:
         variable = value[1:]
         secret = os.environ.get(variable, "")
         if not secret:
-            self.wrong.append(f"tell.{name} is {value}, which is not set in the environment")
+            self.wrong.append(
+                f"tell.{name} is {excerpt(value)}, which is not set in the environment"
+            )
         return secret
 
     def limits(self, given: object) -> tuple[Limit, ...]:
@@ -445,19 +445,32 @@ def _assignments(table: Table) -> list[str]:
     return assignments
 
 
-def _spread(given: Table) -> dict[str, Any]:
+def _as_list(value: object) -> object:
+    """Read one text as a list, with commas between its entries as on the command line."""
+    if isinstance(value, str) and value.strip():
+        return [entry.strip() for entry in value.split(",")]
+    return value
+
+
+def _spread(given: Table, fields: Mapping[str, str]) -> dict[str, Any]:
     """Turn each instance type into a field of its own, as the template has it.
 
-    For example, `{"instance_types": ["m5.large"]}` becomes `{"instance_types[0]": "m5.large"}`. All
-    other fields stay. So does an `instance_types` that is not a list.
+    For example, `{"instance_types": ["m5.large"]}` becomes `{"instance_types[0]": "m5.large"}`.
     """
-    types = given.get("instance_types", [])
-    if not isinstance(types, list):
+    types = _as_list(given.get("instance_types", []))
+    if types and "instance_types[0]" not in fields:
         return dict(given)
     spread = _without(given, "instance_types")
-    for position, instance_type in enumerate(types):
+    for position, instance_type in enumerate(types if isinstance(types, list) else [types]):
         spread[f"instance_types[{position}]"] = instance_type
     return spread
+
+
+def _unknown_field(path: str, fields: Iterable[str]) -> str:
+    if re.search(r"\.instance_types\[\d+\]$", path):
+        return f"{path} is one too many; a group has at most four instance types"
+    valid = dict.fromkeys(name.partition("[")[0] for name in fields)
+    return f"{path} is not a known field; the valid fields are {', '.join(valid)}"
 
 
 def _text(value: object) -> str:
@@ -465,7 +478,7 @@ def _text(value: object) -> str:
 
     - The table `{a = 1, b = 2}` becomes `a=1,b=2`.
     - The list `["a", "b"]` becomes `a,b`.
-    - A boolean becomes `true` or `false`.
+    - A boolean becomes `true` or `false`, and a number with a fraction stays as it was typed.
     """
     if isinstance(value, dict):
         return ",".join(_assignments(value))
@@ -474,17 +487,3 @@ def _text(value: object) -> str:
     if isinstance(value, bool):
         return str(value).lower()
     return str(value)
-
-
-def _changed_by_toml(value: object) -> float | None:
-    """Return the first number with a fraction, because TOML reads 1.30 as 1.3.
-
-    The value may be a number, a list or a table. Return None if it has no such number.
-    """
-    if isinstance(value, dict):
-        value = list(value.values())
-    values = value if isinstance(value, list) else [value]
-    for number in values:
-        if isinstance(number, float):
-            return number
-    return None

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from functions.domain.printable import quoted
 from functions.settings import Settings
 from infra.deployment.errors import DeploymentError
 
@@ -30,7 +31,9 @@ def read_settings(given: Iterable[str]) -> dict[str, str]:
         name, _, value = text.partition("=")
         if name not in SETTINGS:
             valid = ", ".join(SETTINGS)
-            raise DeploymentError(f"{name!r} is not a known setting; you can change these: {valid}")
+            raise DeploymentError(
+                f"{quoted(name)} is not a known setting; you can change these: {valid}"
+            )
         if not value:
             raise DeploymentError(f"{name} has no value; write {name}=VALUE")
         if name in settings:

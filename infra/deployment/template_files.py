@@ -121,8 +121,8 @@ def wrong_with(value: str, declared: Mapping[str, Any]) -> str | None:
     allowed = [str(allowed_value) for allowed_value in allowed_values]
     if allowed and value not in allowed:
         return f"one of {', '.join(allowed)}"
-    pattern = declared.get("AllowedPattern", "")
-    if not re.search(pattern, value):
+    pattern = declared.get("AllowedPattern")
+    if pattern and not re.fullmatch(pattern, value):
         fallback = f"of the form {pattern}"
         return str(declared.get("ConstraintDescription", fallback))
     return None
@@ -143,7 +143,7 @@ def _describe_range(declared: Mapping[str, Any]) -> str:
 
 def _is_in_range(value: str, declared: Mapping[str, Any]) -> bool:
     """Return whether the text is a whole number within the parameter's bounds, if it has any."""
-    if not re.fullmatch(r"-?[0-9]+", value):
+    if not re.fullmatch(r"-?[0-9]{1,18}", value):
         return False
     least = declared.get("MinValue", float("-inf"))
     most = declared.get("MaxValue", float("inf"))

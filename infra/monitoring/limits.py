@@ -9,7 +9,9 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
+from functions.domain.printable import excerpt, printable, quoted
 from infra.deployment.errors import DeploymentError
+from infra.deployment.typed_files import first_problems, read_json
 
 # The file is in infra/node, because every machine has a copy and checks its own values.
 FILE = Path(__file__).parents[1] / "node" / "limits.json"
@@ -17,6 +19,8 @@ FILE = Path(__file__).parents[1] / "node" / "limits.json"
 LONGEST_MIN = 180
 MACHINES_REPORT_EACH_MIN = 5
 """How often a machine reports its values. The minutes of its limits must be a multiple of this."""
+# No metric has a larger value (CloudWatch API reference, MetricDatum).
+_LARGEST_BOUND = 2**360
 _BOUNDS = ("above", "below")
 _TIMES = ("for_minutes", "within_minutes")
 """The names of fields in the file. `Limit.below` indexes _BOUNDS, and `Limit.summed` _TIMES."""
@@ -73,14 +77,15 @@ def read_limits(changes: Path | None = None) -> tuple[Limit, ...]:
     """
     if changes is None:
         return _defaults()
+    name = printable(str(changes))
     try:
-        content = json.loads(changes.read_text())
-    except (OSError, ValueError) as error:
-        raise DeploymentError(f"{changes} cannot be read as JSON: {error}") from error
+        content = read_json(changes)
+    except OSError as error:
+        raise DeploymentError(f"{name} cannot be read as JSON: {error.strerror}") from error
     try:
         return limits_with(content)
     except DeploymentError as error:
-        raise DeploymentError(f"{changes}: {error}") from error
+        raise DeploymentError(f"{name}: {error}") from error
 
 
 def limits_with(changes: object) -> tuple[Limit, ...]:
@@ -101,7 +106,7 @@ def limits_with(changes: object) -> tuple[Limit, ...]:
         if isinstance(section, Mapping):
             sections[scope] = section
         else:
-            wrong.append(f"{scope}: must be an object of limits")
+            wrong.append(f"{excerpt(scope)}: must be an object of limits")
     limits = {(limit.of, limit.name): limit for limit in _defaults()}
     for scope, section in sections.items():
         for name, change in section.items():
@@ -114,7 +119,7 @@ def limits_with(changes: object) -> tuple[Limit, ...]:
             else:
                 limits[limit.of, name] = _changed(limit, change, wrong)
     if wrong:
-        raise DeploymentError("; ".join(wrong))
+        raise DeploymentError("; ".join(first_problems(wrong)))
     return tuple(limits.values())
 
 
@@ -123,7 +128,7 @@ def _no_such_limit(scope: str, name: str, limits: Iterable[Limit]) -> str:
 
     If the scope itself is unknown, the message lists no names.
     """
-    message = f"{scope}.{name}: there is no such limit"
+    message = f"{excerpt(scope)}.{excerpt(name)}: there is no such limit"
     known = [limit.name for limit in limits if limit.of == scope]
     if known:
         names = ", ".join(known)
@@ -176,10 +181,10 @@ def _limit(scope: LimitScope, name: str, fields: Mapping[str, Any]) -> Limit:
 
 
 def _is_number(value: object) -> bool:
-    """Return whether the value is a JSON number. Python alone would count true and false too."""
-    if isinstance(value, bool):
+    """Python alone would count true, false, NaN and infinity too."""
+    if isinstance(value, bool) or not isinstance(value, (int, float)):
         return False
-    return isinstance(value, (int, float))
+    return abs(value) <= _LARGEST_BOUND
 
 
 def _changed(limit: Limit, change: Any, wrong: list[str]) -> Limit:
@@ -199,7 +204,11 @@ def _changed(limit: Limit, change: Any, wrong: list[str]) -> Limit:
         return limit
     bound = change.get(bound_field, limit.bound)
     if not _is_number(bound):
-        wrong.append(f"{path}.{bound_field}: {bound!r} is not a number")
+        wrong.append(
+            f"{path}.{bound_field}: {quoted(bound)} is not a number such as {limit.bound:g}"
+        )
+    elif isinstance(bound, float):
+        bound = float(bound)  # A template needs 1000.5 where the file has 1_000.5.
     minutes = change.get(time_field, limit.minutes)
     step = MACHINES_REPORT_EACH_MIN if limit.of.reported_by_machines else 1
     valid_minutes = range(step, LONGEST_MIN + 1, step)
@@ -207,5 +216,5 @@ def _changed(limit: Limit, change: Any, wrong: list[str]) -> Limit:
         allowed = f"from {step} to {LONGEST_MIN}"
         if step > 1:
             allowed += f" in steps of {step}"
-        wrong.append(f"{path}.{time_field}: {minutes!r} is not a whole number {allowed}")
+        wrong.append(f"{path}.{time_field}: {quoted(minutes)} is not a whole number {allowed}")
     return replace(limit, bound=bound, minutes=minutes)

@@ -46,6 +46,24 @@ def test_no_network_is_created_if_subnets_are_given() -> None:
     assert (found.subnets, found.network) == (("subnet-1", "subnet-2"), {})
 
 
+@pytest.mark.parametrize(
+    ("table", "name", "one", "several"),
+    [
+        ("workers", "instance_types", "t3.medium", ["t3.medium"]),
+        ("workers", "instance_types", "m5.large, m6i.large", ["m5.large", "m6i.large"]),
+        ("workers", "taints", "a=b:NoSchedule", ["a=b:NoSchedule"]),
+        ("network", "subnets", "subnet-1", ["subnet-1"]),
+        ("network", "subnets", "subnet-1,subnet-2", ["subnet-1", "subnet-2"]),
+    ],
+)
+def test_one_text_may_stand_for_a_list(table, name, one, several):
+    def spec(value):
+        fields = {"worker": {name: value}} if table == "workers" else {name: value}
+        return parse_spec({**SMALLEST, table: fields})
+
+    assert spec(one) == spec(several) != parse_spec(SMALLEST)
+
+
 def test_labels_that_a_kubelet_may_set_on_its_own_node_are_accepted() -> None:
     own = {
         "node.kubernetes.io/pool": "a",
@@ -61,7 +79,9 @@ def test_a_label_that_toml_reads_as_a_truth_value_keeps_its_spelling():
     assert found.workers["worker"]["NodeLabels"] == "spot=true,zone=1"
 
 
-@pytest.mark.parametrize("pods", ["10.244.0.0/16", "100.64.0.0/10", "192.168.0.0/16"])
+@pytest.mark.parametrize(
+    "pods", ["10.244.0.0/16", "100.64.0.0/10", "192.168.0.0/16", "198.19.0.0/16", "240.0.0.0/8"]
+)
 def test_pods_may_have_private_addresses_outside_the_network(pods):
     assert parse_spec({**SMALLEST, "pod_cidr": pods}).cluster["PodCidr"] == pods
 
@@ -97,7 +117,7 @@ def test_the_api_may_have_any_free_address_of_the_first_subnet(address):
         ),
         (
             {"workers": {"a": {"instance_types": ["m5.large"] * 5}}},
-            r"workers.a.instance_types\[4\] is not a known field",
+            r"workers.a.instance_types\[4\] is one too many; a group has at most four",
         ),
         (
             {"workers": {"a": {"taints": ["a=b"]}}},
@@ -115,7 +135,7 @@ def test_the_api_may_have_any_free_address_of_the_first_subnet(address):
             {"network": {"cidr": "10.1.2.0/24"}},
             "network.cidr is '10.1.2.0/24'; it must be a private network",
         ),
-        ({"network": {"subnets": "subnet-1"}}, "network.subnets is 'subnet-1'; it must be a list"),
+        ({"network": {"subnets": ""}}, "network.subnets is ''; it must be a list"),
         (
             {"network": {"subnets": ["subnet-1"], "zones": 2}},
             "network.zones describes a new network",
@@ -149,14 +169,12 @@ def test_the_api_may_have_any_free_address_of_the_first_subnet(address):
             {"workers": {"a": {"taints": ["a=b-:NoSchedule"]}}},
             "workers.a.taints has a=b-, which Kubernetes refuses",
         ),
-        (
-            {"workers": {"a": {"labels": {"version": 1.30}}}},
-            r"workers.a.labels has the number 1.3, .*; quote it",
-        ),
-        (
-            {"workers": {"a": {"labels": {"version": 0.00}}}},
-            r"workers.a.labels has the number 0.0, .*; quote it",
-        ),
+        ({"name": "mine\n"}, r"name is 'mine\\n'; it must be"),
+        ({"workers": {"a": {"count": "9" * 5000}}}, "workers.a.count is '999.*; it must be"),
+        ({"workers": {"a": {"instance_types": 3}}}, r"instance_types\[0\] is 3; it must be an"),
+        ({"workers": {"a": {"size": 3}}}, "the valid fields are .* maximum, instance_types, on_"),
+        ({"control_planes": {"instance_types": ["a.b"]}}, "instance_types is not a known field"),
+        ({"pod_cidr": "198.20.0.0/16"}, "it must be a private network"),
         ({"pod_cidr": "0.0.0.0/0"}, "pod_cidr is '0.0.0.0/0'; it must be a private network"),
         ({"pod_cidr": "8.8.0.0/16"}, "it must be a private network"),
         (

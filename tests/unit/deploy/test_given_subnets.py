@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
@@ -10,7 +11,7 @@ import boto3
 import pytest
 from moto import mock_aws
 
-from infra.deployment.checking import check_subnets
+from infra.deployment.checking import check_subnets, read_cluster_file
 from infra.deployment.cluster_spec import parse_spec
 from infra.deployment.errors import DeploymentError
 from infra.deployment.way_out import CALLED_BY_FUNCTIONS, refuse_closed_subnets
@@ -147,3 +148,33 @@ def test_subnets_of_another_account_are_taken_because_their_endpoints_are_invisi
     with pytest.raises(DeploymentError):
         refuse_closed_subnets(["subnet-1"], "vpc-1", RouteTables())
     refuse_closed_subnets(["subnet-1"], "vpc-1", SharedRouteTables())
+
+
+@pytest.mark.parametrize("pods", ["11.0.0.0/16", "10.100.0.0/16", "10.5.0.0/16", "10.244.0.1/16"])
+def test_only_the_cluster_that_has_an_unfit_pod_cidr_may_keep_it(vpc, tmp_path, pods):
+    """8a6e7b9 accepted any network. Its clusters must still be updated and removed."""
+    vpc.route_through_nat()
+    session = boto3.Session("test", "test", region_name="us-east-1")
+    stack = {
+        "Parameters": {"PodCidr": {"Type": "String"}},
+        "Resources": {"Any": {"Type": "AWS::SNS::Topic"}},
+    }
+    session.client("cloudformation").create_stack(
+        StackName="regrow-mine-cluster",
+        TemplateBody=json.dumps(stack),
+        Parameters=[{"ParameterKey": "PodCidr", "ParameterValue": pods}],
+    )
+
+    def checked(name, pod_cidr, current):
+        file = tmp_path / "cluster.toml"
+        file.write_text(
+            f'name = "{name}"\nimage = "ami-1"\npod_cidr = "{pod_cidr}"\n'
+            f"network.subnets = {list(vpc.subnets)}\n[workers.worker]"
+        )
+        return check_subnets(read_cluster_file(file, lambda: session), vpc.ec2, print, current)
+
+    assert checked("mine", pods, {"PodCidr": pods})["VpcId"] == vpc.id
+    with pytest.raises(DeploymentError, match="pod_cidr is"):
+        checked("other", pods, {})
+    with pytest.raises(DeploymentError, match="pod_cidr is"):
+        checked("mine", "12.0.0.0/16", {"PodCidr": pods})
