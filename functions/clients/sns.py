@@ -13,9 +13,9 @@ from typing import Any
 
 from functions.clients.aws import translate_errors
 from functions.domain.alerts import WARNING, AlertAttributes
-from functions.domain.chat_text import chat_text, chat_title, first_lines, without_brackets
 from functions.domain.printable import command_line, printable, printable_lines
 from functions.domain.resources import instance_id
+from functions.events.chat_text import chat_text, chat_title, first_lines, without_brackets
 
 # In bytes, which equal characters because the JSON is ASCII. SNS accepts 256 KiB, including the
 # attributes.

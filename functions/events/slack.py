@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from functions.domain.chat_text import chat_text, chat_title, first_lines
+from functions.events.chat_text import chat_text, chat_title, first_lines
 
 # Slack cuts a text after 40,000 characters.
 _LONGEST_TEXT = 30_000

@@ -445,7 +445,7 @@ def _assignments(table: Table) -> list[str]:
     return assignments
 
 
-def _as_list(value: object) -> object:
+def _as_list(value: Any) -> Any:
     """Read one text as a list, with commas between its entries as on the command line."""
     if isinstance(value, str) and value.strip():
         return [entry.strip() for entry in value.split(",")]

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root may make na
 def world():
     command = namespaces.new_world(["sh", "-c", "echo; exec cat"])
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        assert process.stdout
         assert process.stdout.readline()
         yield namespaces.first_child(process.pid)
 

@@ -6,7 +6,7 @@ from functions.domain.printable import excerpt, quoted
 
 
 def nested(depth):
-    value = []
+    value: list[object] = []
     for _ in range(depth):
         value = [value]
     return value

@@ -107,7 +107,8 @@ def test_an_invalid_setting_is_named_with_its_value_and_what_it_must_be(
 ) -> None:
     with pytest.raises(ConfigurationError) as error:
         Settings.from_env(ENVIRONMENT | {name: value})
-    assert f"{name} is {value!r}; it must be" in str(error.value)
+    shown = repr(value) if len(value) <= 78 else f"'{value[:79]}..."
+    assert f"{name} is {shown}; it must be" in str(error.value)
 
 
 def test_all_invalid_settings_are_reported_at_once_with_the_remedy() -> None:
