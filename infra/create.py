@@ -37,6 +37,10 @@ from infra.deployment.stack import (
     stable_stack,
 )
 
+# Released programs import these names.
+Description = ClusterSpec
+read_description = read_spec
+
 Say = Callable[[str], None]
 ENDED_ON_REQUEST = ("Standby", "Terminating:Retained")
 """In these states, Auto Scaling terminates an instance only on request."""

@@ -85,6 +85,11 @@ class RolesMissingError(DeploymentError):
     """Everything is deployed except the functions' rights in the cluster."""
 
 
+# Released programs import these names.
+Listeners = AlertTargets
+RightsMissingError = RolesMissingError
+
+
 class Progress:
     """Prints progress, each line with the seconds since the start."""
 

@@ -19,8 +19,11 @@ from infra.deployment.errors import DeploymentError
 def share_stage(project: Project, checkout: Path) -> None:
     """Write the stage's configuration into the checkout, and share the checkout's records.
 
-    The project must be configured already. The stages of other clusters stay as they are.
+    The project must be configured already. The stages of other clusters stay as they are. A folder
+    that has the app but is no chalice project stays as it is too.
     """
+    if not _file(checkout).exists():
+        return
     configuration = _read(checkout)
     stage = project.configured()
     stages = configuration.setdefault("stages", {})
@@ -32,6 +35,8 @@ def share_stage(project: Project, checkout: Path) -> None:
 
 def forget_stage(stage: str, checkout: Path) -> None:
     """Remove the stage from the checkout's configuration, once its functions are deleted."""
+    if not _file(checkout).exists():
+        return
     configuration = _read(checkout)
     removed = configuration.get("stages", {}).pop(stage, None)
     if removed:
