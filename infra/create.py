@@ -22,7 +22,7 @@ from functions.domain.resources import Transition
 from infra import deploy as functions
 from infra.deploy import Deployment, Progress, stack_name
 from infra.deployment import template_files
-from infra.deployment.checking import check, defaults, standing, vpc_of
+from infra.deployment.checking import check, defaults, read_cluster_file, standing, vpc_of
 from infra.deployment.cluster_spec import ClusterSpec, read_spec
 from infra.deployment.errors import DeploymentError
 from infra.deployment.group_sizes import allow_fewer, ensure_size
@@ -341,7 +341,7 @@ def main(arguments: list[str] | None = None) -> int:
     """Run the command. Return the exit code, which is 1 if a step fails or AWS refuses a call."""
     options = parse(arguments)
     try:
-        description = read_spec(options.description)
+        description = read_cluster_file(options.description, functions.session_of_environment)
         session = functions.session_of_environment()
         if options.remove:
             remove(description.name, session=session, build=options.build_dir)

@@ -27,6 +27,7 @@ import boto3
 from botocore.exceptions import BotoCoreError, ClientError
 
 from functions.domain.policy import Mode
+from functions.domain.printable import command_line, quoted
 from infra.deployment import chalice_run
 from infra.deployment.alert_targets import AlertTargets, unconfirmed_reason
 from infra.deployment.az_rebalance import keep_control_planes_in_place
@@ -259,9 +260,9 @@ def refuse_existing_cluster(cluster: str, session: Any) -> None:
     """
     previous = read_previous(cluster, None, session.client("lambda"))
     if API_SERVER in previous.settings:
+        uninstall = command_line("regrow", "uninstall", "--cluster", cluster)
         raise DeploymentError(
-            "`regrow install` has also changed the cluster and its groups; "
-            f"run: regrow uninstall --cluster {cluster}"
+            f"`regrow install` has also changed the cluster and its groups; run: {uninstall}"
         )
 
 
@@ -297,7 +298,7 @@ def project_of(cluster: str, build: Path | None, source: Path = CHECKOUT) -> Pro
     """
     if not CLUSTER_NAME.fullmatch(cluster):
         raise DeploymentError(
-            f"{cluster!r} is not a valid cluster name: a lower-case letter, then up to 27 "
+            f"{quoted(cluster)} is not a valid cluster name: a lower-case letter, then up to 27 "
             "lower-case letters, digits or hyphens"
         )
     directory = build or source / "build" / "deploy" / cluster

@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from botocore.exceptions import BotoCoreError, ClientError
 
+from functions.domain.printable import command_line, printable, quoted
 from infra.deployment.errors import DeploymentError
 from infra.deployment.template_files import REMEDIATOR, parameters, wrong_with
 
@@ -76,11 +77,11 @@ class AlertTargets:
         workspace, _, channel = channel_of_workspace.partition("/")
         if bool(workspace) != bool(channel):
             raise DeploymentError(
-                f"slack is {self.slack!r}; it must be WORKSPACE/CHANNEL, as T012AB/C012AB"
+                f"slack is {quoted(self.slack)}; it must be WORKSPACE/CHANNEL, as T012AB/C012AB"
             )
         if self.email and not _MAIL.fullmatch(self.email):
             raise DeploymentError(
-                f"email is {self.email!r}; it must be an address such as ops@example.org"
+                f"email is {quoted(self.email)}; it must be an address such as ops@example.org"
             )
         values = {
             "AlarmEmail": self.email,
@@ -93,7 +94,7 @@ class AlertTargets:
             if wrong := wrong_with(value, declared):
                 field = "webhook" if name == "WebhookUrl" else "slack"
                 given = getattr(self, field)
-                raise DeploymentError(f"{field} is {given!r}; it must be {wrong}")
+                raise DeploymentError(f"{field} is {quoted(given)}; it must be {wrong}")
         return values
 
 
@@ -133,7 +134,7 @@ def unconfirmed(subscriptions: Sequence[Mapping[str, str]], topic_arn: str, *, s
     if not pending:
         return f"alerts have no receiver. To subscribe: {subscribe}"
     pending_endpoints = sorted(subscription["Endpoint"] for subscription in pending)
-    endpoints = ", ".join(pending_endpoints)
+    endpoints = printable(", ".join(pending_endpoints))
     verb = "waits" if len(pending) == 1 else "wait"
     state = f"{len(pending)} {verb} for confirmation ({endpoints})"
     if not has_receiver:
@@ -148,7 +149,5 @@ def _subscribe_command(topic_arn: str, pending: Sequence[Mapping[str, str]]) -> 
     if pending:
         protocol = pending[0]["Protocol"]
         endpoint = pending[0]["Endpoint"]
-    return (
-        f"aws sns subscribe --topic-arn {topic_arn} --protocol {protocol} "
-        f"--notification-endpoint '{endpoint}'"
-    )
+    options = ("--topic-arn", topic_arn, "--protocol", protocol)
+    return command_line("aws", "sns", "subscribe", *options, "--notification-endpoint", endpoint)

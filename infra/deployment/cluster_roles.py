@@ -18,6 +18,7 @@ from typing import Any
 import yaml
 from botocore.exceptions import ClientError, WaiterError
 
+from functions.domain.printable import printable_lines
 from infra.node.function_credentials import FUNCTION_GROUPS, TOKEN, way_of
 
 KUBERNETES = Path(__file__).resolve().parents[1] / "kubernetes"
@@ -152,7 +153,7 @@ def _failure_of(instance: str, invocation: Mapping[str, Any]) -> str:
     `invocation` is the result of `run`. Only the last 1,000 characters of the errors are kept.
     """
     error_output = invocation["StandardErrorContent"].strip()
-    errors = error_output[-1000:]
+    errors = printable_lines(error_output[-1000:])
     status = invocation["StatusDetails"]
     return f"{instance}: {status} {errors}".strip()
 

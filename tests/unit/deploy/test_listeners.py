@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import shlex
+
 import pytest
 
 from infra.deployment.alert_targets import AlertTargets, unconfirmed
+from infra.deployment.errors import DeploymentError
 
 TOPIC = "arn:aws:sns:eu-west-1:123456789012:regrow-mine-alarms"
 PENDING = {
@@ -31,7 +34,7 @@ def test_without_subscribers_the_command_that_adds_a_subscriber_is_shown(
     subscriptions: list[dict[str, str]],
 ) -> None:
     said = unconfirmed(subscriptions, TOPIC, slack=False)
-    assert said == f"alerts have no receiver. To subscribe: {SUBSCRIBE} 'YOU@example.org'"
+    assert said == f"alerts have no receiver. To subscribe: {SUBSCRIBE} YOU@example.org"
 
 
 def test_unconfirmed_subscribers_are_named_if_nobody_receives_alarms() -> None:
@@ -40,7 +43,7 @@ def test_unconfirmed_subscribers_are_named_if_nobody_receives_alarms() -> None:
         "alerts have no receiver yet: 2 wait for confirmation (https://example.org/regrow, "
         "ops@example.org); "
     )
-    assert said.endswith(f"{SUBSCRIBE} 'ops@example.org'")
+    assert said.endswith(f"{SUBSCRIBE} ops@example.org")
     assert "\n" not in said
 
 
@@ -65,3 +68,15 @@ def test_replaced_receivers_are_named_but_webhooks_only_by_their_host() -> None:
     ]
     assert AlertTargets("ops@example.org").replaced(AlertTargets("ops@example.org")) == []
     assert before.replaced(AlertTargets()) == []
+
+
+def test_the_command_to_subscribe_can_be_copied_whatever_the_address_contains() -> None:
+    said = unconfirmed([PENDING | {"Endpoint": "o'brien@example.org"}], TOPIC, slack=False)
+    assert shlex.split(said.rpartition(": ")[2])[-1] == "o'brien@example.org"
+
+
+@pytest.mark.parametrize("field", ["email", "slack", "webhook"])
+def test_the_refusal_of_a_receiver_repeats_only_its_beginning(field: str) -> None:
+    with pytest.raises(DeploymentError, match=f"^{field} is 'xxx") as refusal:
+        AlertTargets(**{field: "x" * 200_000}).parameters()
+    assert len(str(refusal.value)) < 300
