@@ -194,12 +194,14 @@ def _status_arguments(parser: argparse.ArgumentParser) -> None:
 
 def _explain_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "machine", nargs="?", help="an instance id (default: every machine of the cluster)"
+        "machine", nargs="?", help="an instance id, a Node or an address (default: every machine)"
     )
     _status_arguments(parser)
 
 
 def _shell_arguments(parser: argparse.ArgumentParser) -> None:
+    # `regrow COMMAND --local` must not end with 1, which `regrow status` uses for trouble.
+    parser.add_argument("--failure-code", type=int, default=1, help=argparse.SUPPRESS)
     parser.add_argument("argv", nargs="*", help="a command instead of the prompt (after --)")
 
 
@@ -263,7 +265,7 @@ def main(argv: list[str], commands: tuple[Command, ...] = COMMANDS) -> int:
         return run(arguments)
     except FIXABLE_ERRORS as error:
         print(f"error: {error}", file=sys.stderr)
-        return 1
+        return int(getattr(arguments, "failure_code", 1))
     except (BotoCoreError, ClientError) as error:
         print(f"error: a request to the simulated AWS failed: {error}", file=sys.stderr)
         return 1

@@ -6,21 +6,27 @@ requests and runs them.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
 import click
 
+from functions.domain.printable import command_line, excerpt
+from regrow import acting_text
 from regrow.asking import Confirmation, ask_first
 from regrow.case_page import with_html, write_page
 from regrow.following import follow, last_entry
 from regrow.options import Target, minutes_of, of_a_cluster
+from regrow.words import Answer
 
 
 @click.command()
 @click.argument("what", required=False)
 @click.option("--for", "duration", default="60m", help="How long, such as 30m, 2h or 1d.")
-@click.option("--reason", required=True, help="Why. The operator on call reads it.")
+@click.option(
+    "--reason", required=True, help="Why, in at most 500 characters. The operator on call reads it."
+)
 @ask_first
 @of_a_cluster
 def pause(
@@ -31,9 +37,9 @@ def pause(
     request = {"do": "pause", "minutes": minutes, "reason": reason}
     if what:
         request["of"] = what
-    subject = what or "the whole cluster"
+    subject = excerpt(what or "the whole cluster")
     plan = f"Regrow will leave {subject} alone for {minutes} min."
-    _act(target, request, plan, confirmation)
+    _act(target, request, plan, confirmation, acting_text.paused)
 
 
 @click.command()
@@ -45,9 +51,9 @@ def resume(target: Target, what: str | None, confirmation: Confirmation) -> None
     request = {"do": "resume"}
     if what:
         request["of"] = what
-    subject = what or "the whole cluster"
+    subject = excerpt(what or "the whole cluster")
     plan = f"The pause of {subject} will end. Regrow then acts there again."
-    _act(target, request, plan, confirmation)
+    _act(target, request, plan, confirmation, acting_text.resumed)
 
 
 @click.command()
@@ -56,9 +62,9 @@ def resume(target: Target, what: str | None, confirmation: Confirmation) -> None
 @of_a_cluster
 def admit(target: Target, machine: str, confirmation: Confirmation) -> None:
     """Let an instance that is in no group join once."""
-    plan = f"Regrow will check {machine}, and give it a token to join as a worker."
+    plan = f"Regrow will check {excerpt(machine)}, and give it a token to join as a worker."
     request = {"do": "admit", "machine": machine}
-    _act(target, request, plan, confirmation)
+    _act(target, request, plan, confirmation, lambda answer, _: acting_text.admitted(answer))
 
 
 @click.command()
@@ -113,23 +119,30 @@ def _terminate(
     `manner` ends the sentence of the plan, for example "after a drain". With `wait` or `html`, the
     command follows the machine's case to its end.
     """
+    from regrow.output import show
+
     installation = target.installation()
     preview = installation.read(request | {"dry_run": True})
     machine = preview["machine"]
     if confirmation.dry_run:
-        _show_fields(preview, target.output)
+        show(preview, acting_text.terminated(preview), target.output)
         return
     group = preview["group"]
-    confirmation.ask(f"This terminates {machine} of {group} {manner}.")
+    typed = request.get("machine", machine)
+    named = machine if machine in typed else f"{machine} ({excerpt(typed)})"
+    confirmation.ask(f"This terminates {named} of {group} {manner}.")
     follows_case = wait or html is not None
     after = ""
     if follows_case:
         after = last_entry(installation, machine)
     answer = installation.act(request | {"machine": machine})
-    _show_fields(answer, target.output)
+    show(answer, acting_text.terminated(answer), target.output)
     if follows_case:
         report = follow(installation, machine, after=after)
         write_page(report, html)
+    else:
+        follow_it = command_line("regrow", "history", machine, "--wait")
+        click.echo(f"To see each step: {follow_it}", err=True)
 
 
 @click.command("dead-letters")
@@ -152,23 +165,20 @@ def dead_letters(target: Target, action: str | None, confirmation: Confirmation)
     show(answer, text, target.output)
 
 
-def _act(target: Target, request: dict[str, Any], plan: str, confirmation: Confirmation) -> None:
-    """Send the request and show the answer. Ask first only if the user is at a terminal."""
-    installation = target.installation()
-    confirmation.ask_at_terminal(f"Cluster {installation.cluster}: {plan}")
-    answer = installation.act(request)
-    _show_fields(answer, target.output)
+def _act(
+    target: Target,
+    request: dict[str, Any],
+    plan: str,
+    confirmation: Confirmation,
+    text_of: Callable[[Answer, str], str],
+) -> None:
+    """Send the request and show the answer. Ask first only if the user is at a terminal.
 
-
-def _show_fields(answer: dict[str, Any], output: str) -> None:
-    """Print each field of the answer in one line, or the whole answer as JSON.
-
-    Underscores in a field's name become spaces. `output` is the value of --output.
+    `text_of` gets the answer and the name of the cluster.
     """
     from regrow.output import show
 
-    lines = []
-    for name, value in answer.items():
-        label = name.replace("_", " ")
-        lines.append(f"{label}: {value}")
-    show(answer, "\n".join(lines), output)
+    installation = target.installation()
+    confirmation.ask_at_terminal(f"Cluster {installation.cluster}: {plan}")
+    answer = installation.act(request)
+    show(answer, text_of(answer, installation.cluster), target.output)

@@ -1,24 +1,19 @@
-"""The page about one machine, made from what Regrow did about it.
-
-The source is the machine's history, oldest entry first. Each entry is one pass of the functions:
-
-- `at` is its ISO time.
-- `verdict` and `reason` say what Regrow found.
-- `steps` are the completed steps. Each has its name in `step`, its time in `at`, and a `reason`.
-- `then` says what Regrow waited for afterwards. It may be empty.
-"""
+"""The page about the latest incident of one machine, made from its history."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
 
 import click
 
+from functions.admin.incidents import Incident, incidents, step_names, time_of
+from functions.domain.printable import printable
 from regrow.page import Event, Page, Phase, render
-from regrow.words import STEP_WORDS, VERDICTS, Answer
+from regrow.timeline import outcome, timeline
+from regrow.words import VERDICTS, Answer
 
 
 def _with_its_folder(_: click.Context, __: click.Parameter, file: Path | None) -> Path | None:
@@ -46,11 +41,33 @@ with_html = click.option(
     help="Write a page about the machine to this file.",
 )
 
-_PHASES = (
-    ("Removing the machine from the cluster", "OpenCase", "AwaitReplacement"),
-    ("Waiting for the replacement", "AwaitReplacement", "CloseCase"),
-)
-"""Each phase has a name, a step that begins it and a step that ends it."""
+_DRAINING = "Draining the Node"
+_FIRST_PHASES = {
+    "dead": "Waiting before the clean-up",
+    "leaving": "Waiting before the drain",
+    "doubtful": "Unhealthy, before any repair",
+    "arriving": "Waiting to join",
+}
+"""What happens between the first verdict and the first step of `_PHASES`."""
+_PHASES = {
+    "Mint": "Booting with its join token",
+    "Approve": "Getting its certificates and a Ready Node",
+    "GiveUpLaunch": "Given up",
+    "RestartService": "Waiting for the result of the restart",
+    "Reboot": "Rebooting",
+    "Replace": "Waiting for Auto Scaling to terminate it",
+    "TellDoubt": "Waiting for the operator",
+    "Cordon": _DRAINING,
+    "Restore": "Uncordoned",
+    "OpenCase": "Removing the machine from the cluster",
+    "AwaitReplacement": "Waiting until its group is complete",
+}
+"""The phase that each step begins. A phase lasts until the next one begins."""
+_PHASES_OF_LEAVING = _PHASES | {
+    "MoveLeader": "Leaving etcd",
+    "RemoveMember": "Leaving etcd",
+    "CompleteHook": "Shutting down",
+}
 
 
 def write_page(report: Answer, file: Path | None) -> None:
@@ -61,104 +78,68 @@ def write_page(report: Answer, file: Path | None) -> None:
     """
     if file:
         page = case_page(report)
-        file.write_text(render(page))
-        click.echo(f"written: {file}", err=True)
+        file.write_text(render(page), encoding="utf-8")
+        click.echo(f"written: {printable(str(file))}", err=True)
 
 
 def case_page(report: Answer) -> Page:
     """Make the page from the function's answer to `report` about one machine.
 
-    The page covers only the machine's latest trouble. Its time begins with the first step, or with
-    the first entry if there is no step.
+    It covers only the latest incident, because the join and earlier incidents may be weeks old.
     """
-    history = _latest(report["history"])
-    if not history:
-        return Page(report["machine"], "Regrow has done nothing about this machine.", "", (), ())
-    steps: list[Answer] = []
-    for entry in history:
-        steps += entry["steps"]
-    times = [datetime.fromisoformat(step["at"]) for step in steps]
-    first_entry = history[0]
-    first_entry_at = datetime.fromisoformat(first_entry["at"])
-    began_at = min(times, default=first_entry_at)
-    reached_s = _step_times(steps, began_at)
-    verdict = VERDICTS[first_entry["verdict"]]
-    current_wait = history[-1]["then"]
-    state = _state(current_wait, reached_s)
     title = f"{report['machine']} in {report['cluster']}"
-    summary = f"{verdict}: {first_entry['reason']}. {state}"
+    found = list(incidents(report["history"]))
+    if not found:
+        return Page(title, "Regrow has recorded no incident of this machine.", "", (), ())
+    incident = found[-1]
+    events = []
+    for line in timeline(incident.entries):
+        text = f"{line.text}: {line.why}" if line.why else line.text
+        events.append(Event(_seconds(incident, line.at), "Regrow", "\n".join((text, *line.quoted))))
+    end = outcome(incident)
+    result = f"{end[0].upper()}{end[1:]}."
     return Page(
         title=title,
-        summary=summary,
-        began_at=f"{began_at:%Y-%m-%d %H:%M:%S} UTC",
-        phases=tuple(_phases(reached_s)),
-        events=tuple(_events(history, began_at)),
+        summary=f"{VERDICTS[incident.verdict].capitalize()}: {incident.cause}. {result}",
+        began_at=f"{incident.began_at:%Y-%m-%d %H:%M:%S} UTC",
+        phases=tuple(_phases(incident)),
+        # The last line of a closed incident is its result.
+        events=tuple(events[:-1] if incident.is_closed else events),
+        result=result,
     )
 
 
-def _step_times(steps: Sequence[Answer], began_at: datetime) -> dict[str, float]:
-    """Return the seconds from `began_at` to each step, by the name of the step.
-
-    If a step was done several times, its last time counts.
-    """
-    reached_s = {}
-    for step in steps:
-        name = step["step"]
-        reached_s[name] = _seconds_since(began_at, step["at"])
-    return reached_s
+def _seconds(incident: Incident, at: datetime) -> float:
+    return round((at - incident.began_at).total_seconds(), 1)
 
 
-def _state(current_wait: str | None, reached_s: Mapping[str, float]) -> str:
-    """Return the summary's last sentence: when the case was closed, or what Regrow waits for."""
-    if "CloseCase" in reached_s:
-        closed_after_s = reached_s["CloseCase"]
-        return f"Closed after {closed_after_s:.0f} s."
-    return f"Now: {current_wait}." if current_wait else "The case is not closed."
+def _phases(incident: Incident) -> Iterator[Phase]:
+    """Yield phases that cover the incident without a gap. The last one ends with the result."""
+    if incident.is_observation:
+        return
+    starts = _starts(incident)
+    end_s = _seconds(incident, incident.last_at) if incident.result else None
+    ends: list[tuple[str, float | None]] = [*starts[1:], ("", end_s)]
+    for (name, start_s), (following, until_s) in zip(starts, ends, strict=True):
+        if name == _DRAINING and following in (_PHASES["OpenCase"], _PHASES["Restore"]):
+            # No step marks the end of such a drain, and after a mere recommendation there is none.
+            has_evicted = not incident.steps.keys().isdisjoint({"Evict", "DeleteOverdue"})
+            yield Phase(f"{name}, then waiting" if has_evicted else "Cordoned", start_s, until_s)
+        elif name != _PHASES["Restore"] or "Restore" not in step_names(incident.entries[-1]):
+            yield Phase(name, start_s, until_s)
 
 
-def _latest(history: Sequence[Answer]) -> Sequence[Answer]:
-    """Return the entries since the machine's last trouble began.
-
-    Its join and its earlier cases may be weeks old, so they are left out. The newest entry always
-    stays, even if it closes a case.
-    """
-    begin = 0
-    earlier_entries = history[:-1]
-    for number, entry in enumerate(earlier_entries, 1):
-        closes_case = any(step["step"] == "CloseCase" for step in entry["steps"])
-        is_join = entry["verdict"] == "arriving"
-        if closes_case or is_join:
-            begin = number
-    return history[begin:]
-
-
-def _seconds_since(began_at: datetime, at: str) -> float:
-    """Return the seconds from `began_at` to the ISO time `at`, rounded to a tenth."""
-    elapsed = datetime.fromisoformat(at) - began_at
-    return round(elapsed.total_seconds(), 1)
-
-
-def _phases(reached_s: Mapping[str, float]) -> Iterator[Phase]:
-    """Yield each phase that has begun. A phase has no end until its last step is done.
-
-    `reached_s` maps the name of each completed step to its time on the page.
-    """
-    for name, first_step, last_step in _PHASES:
-        if first_step in reached_s:
-            start_s = reached_s[first_step]
-            end_s = reached_s.get(last_step)
-            yield Phase(name, start_s, end_s)
-
-
-def _events(history: Sequence[Answer], began_at: datetime) -> Iterator[Event]:
-    """Yield each step that changed something, and each reason to wait."""
-    for entry in history:
-        for step in entry["steps"]:
-            if step["step"] in STEP_WORDS:
-                action = STEP_WORDS[step["step"]]
-                text = f"{action}: {step['reason']}"
-                at_s = _seconds_since(began_at, step["at"])
-                yield Event(at_s, "Regrow", text)
-        if wait := entry["then"]:
-            at_s = _seconds_since(began_at, entry["at"])
-            yield Event(at_s, "Regrow", f"waits: {wait}")
+def _starts(incident: Incident) -> list[tuple[str, float]]:
+    """Return the name of each phase, and the second at which it begins."""
+    starts = [(_FIRST_PHASES[incident.verdict], 0.0)]
+    for entry in incident.entries:
+        phases = _PHASES_OF_LEAVING if entry.get("verdict") == "leaving" else _PHASES
+        for step in entry.get("steps", ()):
+            name = phases.get(step["step"])
+            if name is None or name == starts[-1][0]:
+                continue
+            if entry is incident.entries[0] and starts[0][0] == _FIRST_PHASES[incident.verdict]:
+                starts = [(name, 0.0)]
+            else:
+                starts.append((name, _seconds(incident, time_of(step))))
+    return starts

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rich.console import RenderableType
+from rich.console import Group, RenderableType
 
 from regrow.output import table
 from regrow.words import Answer
@@ -17,7 +17,7 @@ def dead_letters(answer: Answer) -> RenderableType:
     returned = answer.get("put_back", ())
     remaining = [*answer.get("dead_letters", ()), *answer.get("left", ())]
     if not returned and not remaining:
-        return "There are none."
+        return "No event has failed, so there are no dead letters."
     rows = table("SENT", "QUEUE", "MACHINES", "ID", "STATE")
     for letter in returned:
         rows.add_row(*_columns(letter), "returned")
@@ -25,7 +25,17 @@ def dead_letters(answer: Answer) -> RenderableType:
         obstacle = letter["stays"]
         state = f"stays: {obstacle}" if obstacle else "can be returned"
         rows.add_row(*_columns(letter), state)
-    return rows
+    return Group(rows, "", _summary(len(returned), remaining, has_tried="did" in answer))
+
+
+def _summary(returned: int, remaining: list[Answer], *, has_tried: bool) -> str:
+    total = returned + len(remaining)
+    events = "1 event" if total == 1 else f"{total} events"
+    if has_tried:
+        return f"Regrow has returned {returned} of {events}."
+    if valid := sum(not letter["stays"] for letter in remaining):
+        return f"{events} failed. To return {valid} to the queue: regrow dead-letters put-back"
+    return f"{events} failed, and none can be returned. See: regrow runbook dead-letters"
 
 
 def _columns(letter: Answer) -> tuple[str, str, str, str]:

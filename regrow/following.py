@@ -7,12 +7,16 @@ the command's answer.
 from __future__ import annotations
 
 import time
+from datetime import datetime
 from typing import Any
 
 import click
 
+from functions.admin.incidents import incidents
+from functions.domain.printable import command_line
 from regrow.errors import NotReadError, UserMustActError
 from regrow.installation import Installation
+from regrow.timeline import one_line, timeline
 from regrow.words import STEP_WORDS, Answer, is_over
 
 _READ_EVERY_S = 2.0
@@ -45,47 +49,48 @@ def follow(installation: Installation, machine: str, *, after: str = "") -> dict
     try:
         return _follow(installation, machine, after)
     except KeyboardInterrupt:
-        click.echo(f"\nRegrow goes on. To see the rest: regrow history {machine} --wait", err=True)
+        again = command_line("regrow", "history", machine, "--wait")
+        click.echo(f"\nRegrow goes on. To see the rest: {again}", err=True)
         raise
 
 
-def _follow(installation: Installation, machine: str, after: str) -> dict[str, Any]:
-    """Read the machine's history again and again, and print each new step and each new wait.
-
-    A failed read is repeated, unless the user must act first.
-    """
-    shown_wait = ""
-    quiet_since = time.monotonic()
+def read_patiently(installation: Installation, request: dict[str, Any]) -> dict[str, Any]:
+    """Repeat a read until it succeeds, unless the user must act first."""
     while True:
         try:
-            report = installation.read({"do": "report", "machine": machine})
-            quiet_s = time.monotonic() - quiet_since
-            new_entries = [entry for entry in report["history"] if entry["at"] > after]
-            is_quiet = quiet_s > _QUIET_S and not new_entries
-            if is_quiet and _is_finished(installation, machine, report):
-                return report
+            return installation.read(request)
         except UserMustActError:
             raise
         except NotReadError as error:
             click.echo(error.then("Trying again."), err=True)
             time.sleep(_READ_EVERY_S)
-            continue
-        for entry in new_entries:
+
+
+def _follow(installation: Installation, machine: str, after: str) -> dict[str, Any]:
+    quiet_since = time.monotonic()
+    while True:
+        report = read_patiently(installation, {"do": "report", "machine": machine})
+        new_entries = [entry for entry in report["history"] if entry["at"] > after]
+        is_quiet = time.monotonic() - quiet_since > _QUIET_S and not new_entries
+        if is_quiet and _is_finished(installation, machine, report):
+            return report
+        if new_entries:
+            for line in timeline(report["history"]):
+                if not after or line.written_at > datetime.fromisoformat(after):
+                    click.echo(line, err=True)
+            if _has_closed_case(report, after):
+                return report
             quiet_since = time.monotonic()
-            after = entry["at"]
-            for step in entry["steps"]:
-                name = step["step"]
-                if name in STEP_WORDS:
-                    _show(step["at"], STEP_WORDS[name])
-                # An earlier case may have been closed before the present one began.
-                if name == "CloseCase" and not report.get("open_cases"):
-                    _show(step["at"], f"done: {step['reason']}")
-                    return report
-            is_new_wait = entry["then"] not in ("", shown_wait)
-            if is_new_wait:
-                shown_wait = entry["then"]
-                _show(entry["at"], f"waits: {shown_wait}")
+            after = new_entries[-1]["at"]
         time.sleep(_READ_EVERY_S)
+
+
+def _has_closed_case(report: Answer, after: str) -> bool:
+    """Return whether the last incident has ended with its case, after the ISO time `after`."""
+    last = list(incidents(report["history"]))[-1:]
+    return not report.get("open_cases") and any(
+        "CloseCase" in incident.steps and incident.entries[-1]["at"] > after for incident in last
+    )
 
 
 def _is_finished(installation: Installation, machine: str, report: Answer) -> bool:
@@ -97,12 +102,12 @@ def _is_finished(installation: Installation, machine: str, report: Answer) -> bo
     """
     if report.get("open_cases"):
         return False
-    explained = installation.read({"do": "explain", "machine": machine})
+    explained = read_patiently(installation, {"do": "explain", "machine": machine})
     if explained["refused"]:
         return False
     for step in explained["plan"]:
         if step["step"] == "TellDoubt":
-            click.echo(f"Regrow cannot repair it: {step['reason']}", err=True)
+            click.echo(f"Regrow cannot repair it: {one_line(step['reason'])}", err=True)
             return True
     if not is_over(explained):
         return False
@@ -111,9 +116,3 @@ def _is_finished(installation: Installation, machine: str, report: Answer) -> bo
         return False
     click.echo(f"Nothing is left to do: {explained['reason']}", err=True)
     return True
-
-
-def _show(at: str, text: str) -> None:
-    """Print the text after the time of day, which is cut out of the ISO time `at`."""
-    time_of_day = at[11:19]
-    click.echo(f"{time_of_day}  {text}", err=True)

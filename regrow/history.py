@@ -9,7 +9,9 @@ from typing import Any
 import click
 
 from regrow.case_page import with_html, write_page
-from regrow.following import follow
+from regrow.errors import NotReadError
+from regrow.following import follow, read_patiently
+from regrow.installation import Installation
 from regrow.options import Target, minutes_of, of_a_cluster
 from regrow.words import Answer
 
@@ -25,7 +27,8 @@ def history(
 ) -> None:
     """Show what Regrow did about a machine and why.
 
-    Without a machine, list the open cases and the machines that ended lately.
+    MACHINE is an instance id, the name of a Node or an address. Without it, list the open cases,
+    and the incidents of the last 7 days with cause, duration and result.
     """
     from regrow import history_text
     from regrow.output import show
@@ -37,24 +40,37 @@ def history(
     if machine is None:
         if wait or html:
             raise click.UsageError("--wait and --html need a machine.")
-        whole_report = installation.read({"do": "report"})
-        report = _since(start, whole_report)
+        report = _since(start, _read_overview(installation))
         overview_text = history_text.open_cases(report)
         show(report, overview_text, target.output)
         return
+    read = read_patiently if wait else Installation.read
+    report = read(installation, {"do": "report", "machine": machine})
+    # From here on the id is used, because a new machine may take over the name.
+    machine = str(report["machine"])
+    if not report["history"]:
+        refuse_unknown_machine(read(installation, {"do": "explain", "machine": machine}))
     if wait:
         report = follow(installation, machine)
-    else:
-        whole_report = installation.read({"do": "report", "machine": machine})
-        report = _since(start, whole_report)
-    subject = machine
-    if since:
-        subject = f"{machine} in the last {since}"
     # `follow` has already shown each step as text.
     if not wait or target.output == "json":
-        text = history_text.history(subject, report["history"])
-        show(report, text, target.output)
+        period = f" in the last {since}" if since else ""
+        lines = history_text.history(report["history"], start)
+        text = (
+            f"{machine}, {lines}" if lines else f"Regrow has done nothing about {machine}{period}."
+        )
+        show(_since(start, report), text, target.output)
     write_page(report, html)
+
+
+def _read_overview(installation: Installation) -> dict[str, Any]:
+    try:
+        return installation.read({"do": "report", "incidents": True})
+    except NotReadError:
+        raise
+    except click.ClickException:
+        # Older functions refuse the field `incidents`.
+        return installation.read({"do": "report"})
 
 
 def refuse_unknown_machine(explained: Answer) -> None:
@@ -96,7 +112,12 @@ def _since(start: datetime | None, report: dict[str, Any]) -> dict[str, Any]:
 
     recent = dict(report)
     # Each list of the report has its own field for the time at which an entry ended.
-    end_fields = {"history": "at", "ended": "ended_at", "observed": "until"}
+    end_fields = {
+        "history": "at",
+        "ended": "ended_at",
+        "incidents": "ended_at",
+        "observed": "until",
+    }
     for part, end_field in end_fields.items():
         if part in report:
             recent[part] = [entry for entry in report[part] if is_recent(entry[end_field])]

@@ -4,48 +4,41 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
+from itertools import groupby
 
 from rich.console import Group, RenderableType
 
-from regrow.output import state_of, table
-from regrow.words import STEP_WORDS, VERDICTS, Answer, plan_text
+from functions.admin.incidents import incidents
+from functions.domain.durations import duration_text
+from functions.domain.printable import excerpt, printable
+from regrow.output import table
+from regrow.timeline import Line, outcome, timeline
+from regrow.words import VERDICTS, Answer, plan_text
+
+_CAUSE_LENGTH = 60
 
 
-def history(machine: str, entries: Sequence[Answer]) -> RenderableType:
-    """Return what Regrow did about one machine, oldest first.
-
-    Each entry is one pass: its verdict, the steps that it completed, and what it waited for
-    afterwards. `machine` is used only in the sentence for an empty history.
-    """
-    if not entries:
-        return f"Regrow has done nothing about {machine}."
-    rows = table("AT", "STATE", "WHY", "DONE", "THEN")
-    for entry in entries:
-        state = state_of(entry["verdict"])
-        done = _changes_text(entry["steps"])
-        wait = entry["then"] or ""
-        rows.add_row(entry["at"], state, entry["reason"], done, wait)
-    return rows
-
-
-def _changes_text(steps: Iterable[Answer]) -> str:
-    """Return the cell DONE: the steps of one pass in words, separated by commas.
-
-    Steps that change only Regrow's own records are left out, so the text may be empty.
-    """
-    changes = []
-    for step in steps:
-        name = step["step"]
-        if name in STEP_WORDS:
-            changes.append(STEP_WORDS[name])
-    return ", ".join(changes)
+def history(entries: Sequence[Answer], start: datetime | None) -> str:
+    """Return the lines about one machine from `start` on, oldest first, each day under its date."""
+    every_line = list(timeline(entries))
+    # After a failed launch or an uncordon, more may follow, so `timeline` has no result for them.
+    last = next(reversed(list(incidents(entries))), None)
+    if last and last.result and not last.is_closed:
+        every_line.append(Line(last.last_at, last.last_at, outcome(last)))
+    lines = (line for line in every_line if start is None or line.written_at >= start)
+    days = (
+        "\n".join((f"{day} (UTC)", *map(str, of_day)))
+        for day, of_day in groupby(lines, key=lambda line: line.at.date())
+    )
+    return "\n\n".join(days)
 
 
 def open_cases(report: Answer) -> RenderableType:
     """Return every machine that Regrow works on, and what happened lately.
 
     `report` is the answer to `report` without a machine. For a group that Regrow only observes, the
-    text says what Regrow would have done. Older functions do not list the machines that have ended.
+    text says what Regrow would have done. Older functions list no incidents, and the oldest
+    not even the machines that have ended.
     """
     parts: list[RenderableType] = []
     if report["open_cases"] or report["joining"]:
@@ -54,8 +47,13 @@ def open_cases(report: Answer) -> RenderableType:
         parts.append(observed(observations, report["cluster"]))
     if not parts:
         parts.append("No case is open, and no machine is joining.")
-    if report.get("ended"):
-        parts.append(_ended(report["ended"]))
+    if rows := sorted(_recent(report), key=lambda row: row[0], reverse=True):
+        recent = table("BEGAN (UTC)", "MACHINE", "GROUP", "TOOK", "CAUSE", "RESULT")
+        for at, *cells in rows:
+            recent.add_row(_minute(at), *cells)
+        parts += [recent, "`regrow history MACHINE` shows each step."]
+    if not_read := report.get("histories_not_read"):
+        parts.append(f"This list may lack incidents. Histories that were not read: {not_read}.")
     return _with_blank_lines(parts)
 
 
@@ -64,12 +62,13 @@ def _in_progress(report: Answer) -> RenderableType:
 
     For a case, SINCE is the time at which it was opened, and STATE is its phase.
     """
-    rows = table("MACHINE", "GROUP", "SINCE", "STATE")
+    causes = {one["instance"]: _cause(one) for one in reversed(report.get("incidents", ()))}
+    rows = table("MACHINE", "GROUP", "SINCE (UTC)", "STATE", "CAUSE")
     for case in report["open_cases"]:
-        group = case["group"] or ""
-        rows.add_row(case["instance"], group, case["opened_at"], case["phase"])
+        machine, since = case["instance"], _minute(case["opened_at"])
+        rows.add_row(machine, case["group"] or "", since, case["phase"], causes.get(machine, ""))
     for join in report["joining"]:
-        rows.add_row(join["instance"], join["group"], join["issued_at"], "joining")
+        rows.add_row(join["instance"], join["group"], _minute(join["issued_at"]), "joining")
     return rows
 
 
@@ -83,12 +82,34 @@ def _with_blank_lines(parts: Iterable[RenderableType]) -> RenderableType:
     return Group(*spaced)
 
 
-def _ended(machines: Iterable[Answer]) -> RenderableType:
-    """Return a table of the machines that have ended lately, and how to learn more."""
-    rows = table("MACHINE", "GROUP", "ENDED")
-    for machine in machines:
-        rows.add_row(machine["instance"], machine["group"], machine["ended_at"])
-    return Group(rows, "", "regrow history MACHINE says why, and what Regrow did.")
+def _recent(report: Answer) -> Iterator[tuple[str, ...]]:
+    """Yield a row for each incident without an open case, and for each other machine that ended."""
+    with_case = {case["instance"] for case in report["open_cases"]}
+    ended = {machine["instance"]: machine for machine in report.get("ended", ())}
+    for incident in report.get("incidents", ()):
+        machine, began_at = incident["instance"], incident["began_at"]
+        # The newest incident comes first. It is the one in which the machine has ended.
+        archived = ended.pop(machine, {})
+        ended_at = incident["ended_at"] or archived.get("ended_at")
+        if ended_at:
+            took = duration_text(
+                datetime.fromisoformat(ended_at) - datetime.fromisoformat(began_at)
+            )
+            result = incident["result"] or "ended"
+            yield began_at, machine, incident["group"], took, _cause(incident), result
+        elif machine not in with_case:
+            yield began_at, machine, incident["group"], "", _cause(incident), "not ended"
+    for machine, archived in ended.items():
+        yield archived["ended_at"], machine, archived["group"], "", "", "ended"
+
+
+def _cause(incident: Answer) -> str:
+    """Return the first of the reasons. The history of the machine has all of them."""
+    return excerpt(incident["cause"].partition("; ")[0], _CAUSE_LENGTH)
+
+
+def _minute(at: str) -> str:
+    return f"{datetime.fromisoformat(at):%Y-%m-%d %H:%M}"
 
 
 def observed(observations: Sequence[Answer], group: str) -> str:
@@ -98,12 +119,12 @@ def observed(observations: Sequence[Answer], group: str) -> str:
     the name in the heading, and may also be that of the whole cluster.
     """
     if not observations:
-        return f"Regrow has seen no trouble in {group}."
+        return f"Regrow has seen no trouble in {printable(group)}."
     count = len(observations)
     times = f"{count} times"
     if count == 1:
         times = "once"
-    lines = [f"In {group}, Regrow would have acted {times}:", ""]
+    lines = [f"In {printable(group)}, Regrow would have acted {times}:", ""]
     for observation in observations:
         lines += _observation(observation)
     return "\n".join(lines)
@@ -116,7 +137,7 @@ def _observation(observation: Answer) -> Iterator[str]:
     line has the steps that Regrow would have taken.
     """
     since = datetime.fromisoformat(observation["since"])
-    state = VERDICTS[observation["verdict"]]
+    state = VERDICTS.get(observation["verdict"], observation["verdict"])
     duration = _duration(since, observation["until"])
     plan = plan_text(observation["steps"], installed=False)
     machine = observation["instance"]

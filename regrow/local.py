@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import importlib.util
 import os
-import shlex
 import sys
 from collections.abc import Sequence
 from typing import NoReturn
 
 import click
 
+from functions.domain.printable import command_line
 from regrow import PROJECT
+from regrow.errors import NOT_READ, UserMustActError
 
 _PACKAGES = ("moto", "pyroute2", "rattler")
 """Packages of the extra `local`."""
@@ -26,6 +27,18 @@ _PACKAGES = ("moto", "pyroute2", "rattler")
 def local(arguments: tuple[str, ...]) -> None:
     """Run a cluster on this machine: up, drill, status, shell, down, clean."""
     run_lab(arguments)
+
+
+def run_in_local_cluster(arguments: Sequence[str]) -> NoReturn:
+    """Run `regrow` with these arguments in the local cluster's network.
+
+    If that is not possible, the exit code is 3, because 1 would mean a cluster in trouble.
+    """
+    command = [sys.executable, "-P", "-m", "regrow", *arguments]
+    try:
+        run_lab(["shell", "--failure-code", str(NOT_READ), "--", *command])
+    except click.ClickException as error:
+        raise UserMustActError(error.message) from error
 
 
 def run_lab(arguments: Sequence[str]) -> NoReturn:
@@ -46,7 +59,7 @@ def run_lab(arguments: Sequence[str]) -> NoReturn:
     if not is_root and not wants_help:
         # `sudo regrow` would not find a command that only the user has installed.
         own_arguments = sys.argv[1:]
-        as_root = shlex.join([sys.executable, "-m", "regrow", *own_arguments])
+        as_root = command_line(sys.executable, "-m", "regrow", *own_arguments)
         raise click.ClickException(f"The local cluster needs root. Run: sudo {as_root}")
     environment = {**os.environ, "PYTHONPATH": _python_path()}
     # With -P, Python imports nothing from the current directory, which may be another checkout.

@@ -1,7 +1,7 @@
 """One HTML page about one case or one drill, for a post-mortem.
 
 The caller fills a `Page`, and `render` turns it into HTML. Below the summary come the timeline, the
-checks, the events and the alerts.
+checks, the events, the alerts and the result.
 
 The page needs no other file and runs no script. Everything that comes from a cluster is escaped.
 """
@@ -56,6 +56,7 @@ class Page:
     events: tuple[Event, ...]
     checks: tuple[_Check, ...] = ()
     alerts: tuple[_Alert, ...] = ()
+    result: str = ""
 
 
 def render(page: Page) -> str:
@@ -67,6 +68,8 @@ def render(page: Page) -> str:
     parts += _section("What was checked", _checks(page.checks))
     parts += _section("What happened", _events(page.events))
     parts += _section("Alerts", _alerts(page.alerts))
+    if page.result:
+        parts += _section("Result", [f'<p class="summary">{escape(page.result)}</p>'])
     head = f"<title>{title}</title>\n<style>{_STYLE}</style>"
     body = "\n".join(parts)
     return _DOCUMENT.format(head=head, body=body)
@@ -120,10 +123,10 @@ def _bar(phase: Phase, last_s: float) -> str:
     length = _seconds(length_s)
     style = "bar"
     if phase.end_s is None:
-        length += ", not ended"
+        length = f"at least {length}, not ended"
         style = "bar open"
-    x = 1000 * phase.start_s / last_s
     width = max(1000 * length_s / last_s, 4)
+    x = min(1000 * phase.start_s / last_s, 1000 - width)
     name = escape(phase.name)
     start = _seconds(phase.start_s)
     end = _seconds(end_s)
@@ -149,7 +152,9 @@ def _ticks(last_s: float) -> Iterator[str]:
         at_s = number * step_s
         percent = 100 * at_s / last_s
         label = _seconds(at_s)
-        yield f'<span style="left:{percent:.1f}%">{label}</span>'
+        # A label at the end of the axis stands left of its time, so that it stays on the page.
+        place = f"left:{percent:.1f}%" if percent < 90 else f"right:{100 - percent:.1f}%"
+        yield f'<span style="{place}">{label}</span>'
 
 
 def _checks(checks: Iterable[_Check]) -> Iterator[str]:
@@ -180,13 +185,14 @@ def _alerts(alerts: Iterable[_Alert]) -> Iterator[str]:
 
 
 def _seconds(seconds: float) -> str:
-    """Write a time as people say it: 5.3 s, 48 s, 12 min, 3.5 h."""
+    """Write a time as people say it: 5.3 s, 48 s, 3 min 30 s, 3.5 h."""
     if seconds < 10 and seconds % 1:
         return f"{seconds:.1f} s"
     if seconds < 120:
         return f"{seconds:.0f} s"
     if seconds < 7200:
-        return f"{seconds / 60:.0f} min"
+        minutes, rest = divmod(round(seconds), 60)
+        return f"{minutes} min {rest} s" if rest else f"{minutes} min"
     return f"{seconds / 3600:.1f} h"
 
 
@@ -219,6 +225,6 @@ h1 { font-size: 1.5rem; line-height: 1.25; } h2 { font-size: 1.1rem; margin-top:
 table { border-collapse: collapse; width: 100%; font-size: .9rem; }
 td { border-top: 1px solid var(--line); padding: .3rem .6rem .3rem 0; vertical-align: top; }
 td:first-child { white-space: nowrap; color: var(--quiet); }
-td:nth-child(2) { white-space: nowrap; }
+td:nth-child(2) { white-space: nowrap; } td:last-child { white-space: pre-line; }
 pre { white-space: pre-wrap; font-size: .85rem; }
 """

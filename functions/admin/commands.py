@@ -7,6 +7,7 @@ The functions `drill` and `read` get these requests. They are the same in AWS an
 {"do": "drill", "machine": "i-0…"}                 terminate this worker
 {"do": "replace", "machine": "i-0…"}               drain a machine, and have its group replace it
 {"do": "report"} or {"do": "report", "machine": …} open cases, or what happened to one machine
+{"do": "report", "incidents": true}                also recent incidents, with cause and result
 {"do": "explain", "machine": "i-0…"}               facts, verdict, plan and refusal, without acting
 {"do": "explain"}                                  a summary of each machine, and the whole cluster
 {"do": "dead-letters"}                             messages that failed, and why
@@ -26,8 +27,8 @@ from typing import Any, Literal, assert_never
 
 from functions.admin.dead_letters import list_letters, redrive
 from functions.admin.explain import explain_cluster, explain_machine
-from functions.admin.history import case_report
-from functions.admin.machine_names import ENDED_LATELY, find_machine, named_id
+from functions.admin.history import read_report
+from functions.admin.machine_names import find_machine, named_id
 from functions.admin.ports import AdminPorts
 from functions.admin.report import (
     dead_letter_report,
@@ -60,7 +61,7 @@ _Verb = Literal[
 _FIELDS: Mapping[_Verb, set[str]] = {
     "drill": {"dry_run", "machine"},
     "replace": {"dry_run", "machine"},
-    "report": {"machine"},
+    "report": {"machine", "incidents"},
     "explain": {"machine"},
     "dead-letters": set(),
     "put-back": set(),
@@ -102,7 +103,7 @@ def handle(
             f"the request must be an object such as {{'do': 'report'}}, not {quoted(request)}"
         )
     verb = _verb(request)
-    dry_run = _dry_run(request)
+    dry_run = _flag(request, "dry_run")
     machine = None
     if "machine" in request:
         machine = _machine(request["machine"], admin, settings, now, only_reads=verb in _READ_ONLY)
@@ -112,7 +113,8 @@ def handle(
         case "replace":
             return replace_machine(_required(machine), admin, settings, dry_run=dry_run, now=now)
         case "report":
-            return _report(machine, admin, settings, now)
+            listed = _flag(request, "incidents")
+            return read_report(machine, admin, settings.cluster, with_incidents=listed, now=now)
         case "explain":
             return _explain(machine, admin, settings, now)
         case "dead-letters":
@@ -153,33 +155,11 @@ def _verb(request: Mapping[str, Any]) -> _Verb:
     return verb
 
 
-def _dry_run(request: Mapping[str, Any]) -> bool:
-    """Return whether the request is a dry run. Any value but true or false is an error."""
-    dry_run = request.get("dry_run", False)
-    if not isinstance(dry_run, bool):
-        raise PermanentError(f"'dry_run' is {quoted(dry_run)}; it must be true or false")
-    return dry_run
-
-
-def _report(
-    machine: InstanceId | None, admin: AdminPorts, settings: Settings, now: datetime
-) -> dict[str, Any]:
-    """Return the report about one machine with its history, or with None about the cluster.
-
-    It comes from the table alone. The report about the cluster lists the machines that have ended
-    within ENDED_LATELY.
-    """
-    history = admin.table.history(machine) if machine else ()
-    ended = () if machine else admin.table.ended_instances(since=now - ENDED_LATELY)
-    return case_report(
-        admin.table.cases(),
-        admin.table.joins(),
-        machine,
-        history,
-        cluster=settings.cluster,
-        observed=admin.table.observations(),
-        ended=ended,
-    )
+def _flag(request: Mapping[str, Any], name: str) -> bool:
+    value = request.get(name, False)
+    if not isinstance(value, bool):
+        raise PermanentError(f"'{name}' is {quoted(value)}; it must be true or false")
+    return value
 
 
 def _explain(

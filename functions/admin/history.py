@@ -2,18 +2,110 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
+from functions.admin.incidents import Incident, incidents
+from functions.admin.machine_names import ENDED_LATELY, Ended
+from functions.admin.ports import AdminPorts
 from functions.admin.shown import to_json_data
-from functions.domain.facts import Case, InstanceRecord
+from functions.domain.facts import Case, InstanceRecord, Unknown, read_or_unknown
 from functions.domain.join_records import JoinRecord
 from functions.domain.observation import Observation
+from functions.domain.repair_policy import RepairRecord
 from functions.domain.resources import InstanceId
 
 # A report has only the latest entries of a history, because Lambda returns at most 6 MB.
 _LATEST = 1000
+# Each history takes one query. Half of them are kept for machines that have not ended.
+MOST_HISTORIES = 400
+_PARALLEL_QUERIES = 8
+
+
+def read_report(
+    machine: InstanceId | None,
+    admin: AdminPorts,
+    cluster: str,
+    *,
+    with_incidents: bool,
+    now: datetime,
+) -> dict[str, Any]:
+    """Return the report about one machine, or with None about the cluster, from the table alone."""
+    table = admin.table
+    # The history comes first, so that a case which it shows as closed is not listed as open.
+    history = table.history(machine) if machine else ()
+    cases, joins, observed = table.cases(), table.joins(), table.observations()
+    if machine:
+        return case_report(cases, joins, machine, history, cluster=cluster, observed=observed)
+    ended = table.ended_instances(since=now - ENDED_LATELY)
+    report = case_report(cases, joins, None, (), cluster=cluster, observed=observed, ended=ended)
+    if with_incidents:
+        report |= _recent_incidents(cases, joins, ended, admin, now)
+    return report
+
+
+def _recent_incidents(
+    cases: Sequence[Case],
+    joins: Sequence[JoinRecord],
+    ended: Sequence[Ended],
+    admin: AdminPorts,
+    now: datetime,
+) -> dict[str, Any]:
+    """Return the `incidents` of the last days, newest first, and how many histories were not read.
+
+    The table has no list of incidents. So this reads the history of each machine that it knows, and
+    in a large cluster those first that most probably have one.
+    """
+    newest_ended = [record for record, _ in reversed(ended)]
+    share = MOST_HISTORIES // 2
+    known: list[Case | RepairRecord | InstanceRecord | JoinRecord] = [
+        *cases,
+        *admin.table.repair_records(now=now),
+        *newest_ended[:share],
+        *admin.table.records(),
+        *newest_ended[share:],
+        # Only its join record names a machine whose launch has failed.
+        *(join for join in joins if now - join.issued_at <= ENDED_LATELY),
+    ]
+    groups = {one.instance: one.group or "" for one in known}
+    chosen = list(groups)[:MOST_HISTORIES]
+    with admin.ports.thread_pool(_PARALLEL_QUERIES) as pool:
+        histories = read_or_unknown(lambda: list(pool.map(admin.table.history, chosen)))
+    if isinstance(histories, Unknown):
+        return {"incidents": [], "histories_not_read": len(groups)}
+    with_case = {case.instance for case in cases}
+    found = [
+        _summary(incident, machine, groups[machine])
+        for machine, history in zip(chosen, histories, strict=True)
+        for incident in incidents(history)
+        if _is_news(incident)
+        and (
+            now - incident.last_at <= ENDED_LATELY or (machine in with_case and not incident.result)
+        )
+    ]
+    found.sort(key=lambda summary: summary["began_at"], reverse=True)
+    return {"incidents": found[:_LATEST], "histories_not_read": len(groups) - len(chosen)}
+
+
+def _is_news(incident: Incident) -> bool:
+    """Leave out ordinary joins, and observations, which the report lists anyway."""
+    only_joins = incident.verdict == "arriving" and incident.steps.keys().isdisjoint(
+        {"GiveUpLaunch", "OpenCase"}
+    )
+    return not only_joins and not incident.is_observation
+
+
+def _summary(incident: Incident, machine: InstanceId, group: str) -> dict[str, Any]:
+    return {
+        "instance": machine,
+        "group": group,
+        "verdict": incident.verdict,
+        "cause": incident.cause,
+        "began_at": incident.began_at.isoformat(),
+        "ended_at": incident.last_at.isoformat() if incident.result else None,
+        "result": incident.result,
+    }
 
 
 def case_report(

@@ -14,6 +14,7 @@ from functions.domain.assess import missing_readiness
 from functions.domain.facts import ManagedGroups
 from functions.domain.pause_settings import pauses_of
 from functions.domain.policy import Mode
+from functions.domain.printable import command_line, printable
 from functions.domain.resources import Group, InstanceId, Role
 from functions.errors import RefusedError
 from functions.reconcile.guards import suspended_blocker
@@ -101,9 +102,8 @@ def _refuse_if_observed(group: Group, mode: Mode) -> None:
     Regrow would then neither drain the machine nor clean up after it.
     """
     if not mode.acts_on(group):
-        raise RefusedError(
-            f"Regrow only observes {group.name}. Run first: regrow heal {group.name}"
-        )
+        heal = command_line("regrow", "heal", group.name)
+        raise RefusedError(f"Regrow only observes {printable(group.name)}. Run first: {heal}")
 
 
 def _refuse_if_paused(

@@ -75,7 +75,7 @@ def test_a_replacement_is_followed_until_its_case_is_closed(functions: Server) -
         "12:00:12  evict its pods",
         "The function regrow-prod-read failed: DynamoDB: throttled. Trying again.",
         "12:00:20  waits: a replacement",
-        "12:00:50  done: so it is",
+        "12:00:50  done after 40 s: so it is",
     ]
 
 
@@ -88,7 +88,7 @@ def test_the_page_shows_phases_to_scale_and_escapes_what_the_cluster_says(
     result = run("history", ONE, "--html", str(file))
     assert result.exit_code == 0, result.output
     page = file.read_text()
-    assert "its group terminates &lt;it&gt;. Closed after 40 s." in page
+    assert "its group terminates &lt;it&gt;. Done after 40 s: so it is." in page
     assert "<it>" not in page
     # Of the 40 s, removing the machine took 10 s and waiting for the replacement took 30 s.
     assert 'x="0.0" width="250.0"' in page
@@ -103,7 +103,7 @@ def test_an_interrupted_wait_says_that_regrow_continues(functions: Server) -> No
     heard = ["env", "--default-signal=INT", sys.executable, "-m", "regrow"]
     command = [*heard, "history", ONE, "--wait", "--region", "us-east-1"]
     with subprocess.Popen(command, stderr=subprocess.PIPE, env=os.environ, text=True) as running:
-        while not invoked(functions):
+        while len(invoked(functions)) < 2:
             assert running.poll() is None
             time.sleep(0.05)
         running.send_signal(signal.SIGINT)
@@ -119,18 +119,19 @@ def test_a_machine_without_a_case_is_followed_until_no_work_is_left(functions, m
     waits = explained("healthy", {"step": "LookAgain"})
     between_two_repairs = explained("doubtful")
     done = explained("healthy")
-    functions.answers[:] = [report(), waits, report(), between_two_repairs, report(), done]
+    found = (report(), done)
+    functions.answers[:] = [*found, report(), waits, report(), between_two_repairs, report(), done]
     result = run("history", ONE, "--wait")
     assert result.exit_code == 0, result.output
     assert "Nothing is left to do: EC2: running" in result.stderr
-    assert len(invoked(functions)) == 6
+    assert len(invoked(functions)) == 8
 
 
 @pytest.mark.usefixtures("at_once")
 def test_a_machine_that_regrow_cannot_repair_ends_the_wait(functions, monkeypatch):
     monkeypatch.setattr(following, "_QUIET_S", -1.0)
     gives_up = {"step": "TellDoubt", "reason": "no repair step is left"}
-    functions.answers[:] = [report(), explained("doubtful", gives_up)]
+    functions.answers[:] = [report(), explained("doubtful", gives_up)] * 2
     result = run("history", ONE, "--wait")
     assert result.exit_code == 0, result.output
     assert "Regrow cannot repair it: no repair step is left" in result.stderr
@@ -194,13 +195,21 @@ def test_the_page_of_an_open_case_that_waits_for_nothing_says_that_it_is_open(fu
     functions.answers[:] = [report(("00:10", "OpenCase", ""))]
     file = tmp_path / "case.html"
     assert run("history", ONE, "--html", str(file)).exit_code == 0
-    assert "The case is not closed." in file.read_text()
+    assert "Not ended." in file.read_text()
 
 
 @pytest.mark.usefixtures("at_once")
 def test_the_end_of_a_case_is_shown_after_a_long_wait(functions, monkeypatch):
     monkeypatch.setattr(following, "_QUIET_S", -1.0)
-    functions.answers[:] = [report(CLOSED), explained("dead")]
+    functions.answers[:] = [report(CLOSED), report(CLOSED), explained("dead")]
     result = run("history", ONE, "--wait")
     assert result.exit_code == 0, result.output
-    assert result.stderr.splitlines() == ["12:00:50  done: so it is"]
+    assert result.stderr.splitlines()[1:] == ["12:00:50  done after 0 s: so it is"]
+
+
+@pytest.mark.usefixtures("at_once")
+def test_an_earlier_case_does_not_end_the_wait_for_a_drain(functions):
+    draining = report(EARLIER, EVICTED)
+    functions.answers[:] = [draining, draining, report(EARLIER, EVICTED, CLOSED)]
+    result = run("history", ONE, "--wait")
+    assert result.stderr.splitlines()[-1] == "12:00:50  done after 38 s: so it is"

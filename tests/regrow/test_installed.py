@@ -148,6 +148,7 @@ def test_a_drill_names_its_machine_and_asks_first(functions: Server) -> None:
 def test_a_pause_accepts_its_length_in_common_forms(
     functions: Server, given: str, minutes: int
 ) -> None:
+    answered(functions, a_cluster(), do="pause", minutes=minutes, reason="disk check")
     assert run("pause", "--for", given, "--reason", "disk check").exit_code == 0
     assert f'"minutes": {minutes}' in json.dumps(functions.requests[-1].body).replace("\\", "")
 
@@ -185,30 +186,9 @@ def test_etcd_shows_how_many_members_may_fail(functions: Server) -> None:
     assert "1 more may fail" in rows
 
 
-def test_history_lists_open_cases_and_what_was_done_about_a_machine(functions: Server) -> None:
-    world = a_troubled_cluster()
-    answered(functions, world, do="report")
+def test_history_lists_open_cases(functions: Server) -> None:
+    answered(functions, a_troubled_cluster(), do="report")
     assert f"{TWO}  " in run("history").output
-    entry = {"verdict": "dead", "reason": "EC2: terminated", "then": None}
-    steps = [{"step": "DeleteNode", "at": "", "reason": ""}]
-    history = [{"at": "12:00:00", "steps": steps, **entry}]
-    functions.answers[:] = [answer_json({"history": history})]
-    rows = run("history", ONE).output.splitlines()
-    assert rows[1].split() == ["12:00:00", "dead", "EC2:", "terminated", "delete", "the", "Node"]
-
-
-def test_history_of_a_machine_that_regrow_left_alone_says_so(functions: Server) -> None:
-    functions.answers[:] = [answer_json({"history": []})]
-    assert run("history", ONE).output == f"Regrow has done nothing about {ONE}.\n"
-
-
-def test_history_lists_the_machines_that_ended_lately(functions: Server) -> None:
-    gone = {"instance": ONE, "group": WORKERS, "ended_at": "2026-11-21T03:12:00+00:00"}
-    nothing = {"cluster": "prod", "open_cases": [], "joining": [], "observed": []}
-    functions.answers[:] = [answer_json({**nothing, "ended": [gone]})]
-    shown = run("history").output
-    assert shown.startswith("No case is open, and no machine is joining.\n")
-    assert [ONE, WORKERS, gone["ended_at"]] in [line.split() for line in shown.splitlines()]
 
 
 def test_dead_letters_that_cannot_be_returned_say_why(functions: Server) -> None:
@@ -522,10 +502,10 @@ def test_each_command_that_acts_sends_its_request_and_shows_the_answer(functions
     world.pauses[WORKERS] = pause(WORKERS)
     answered(functions, world, do="resume")
     shown = run("resume").output
-    assert f"still paused: {WORKERS} is paused until" in shown
+    assert f"But {WORKERS} is paused until" in shown
 
-    functions.answers[:] = [answer_json({"did": "admit", "machine": ONE})]
-    assert f"machine: {ONE}" in run("admit", ONE).output
+    functions.answers[:] = [answer_json({"did": "admit", "machine": ONE, "until": str(NOW)})]
+    assert f"{ONE} may join once, until 2026-11-21 12:00 UTC." in run("admit", ONE).output
     assert functions.requests[-1].body in (
         {"do": "admit", "machine": ONE},
         json.dumps({"do": "admit", "machine": ONE}),
@@ -542,7 +522,8 @@ def test_a_dry_run_only_says_what_would_be_terminated(functions: Server, command
     answered(functions, a_cluster(), do=command, machine=ONE, dry_run=True)
     result = run(command, ONE, "--dry-run")
     assert result.exit_code == 0, result.output
-    assert result.output.startswith(f"would: {command}\n")
+    assert result.output.startswith("Regrow would ")
+    assert f"{ONE} of {WORKERS}" in result.output
     assert invoked(functions) == ["regrow-prod-read"]
 
 
@@ -556,7 +537,7 @@ def test_since_leaves_out_what_ended_earlier_but_not_what_still_lasts(functions)
     shown = json.loads(run("history", "--since", "2h", "-o", "json").stdout)
     assert (shown["ended"], shown["observed"]) == (ended[1:], observed[1:])
 
-    functions.answers[:] = [answer_json(report | {"history": [{"at": old}]})]
+    functions.answers[:] = [answer_json(report | {"machine": ONE, "history": [{"at": old}]})]
     assert f"nothing about {ONE} in the last 2h" in run("history", ONE, "--since", "2h").stdout
 
 

@@ -148,7 +148,8 @@ def test_a_namesake_that_ended_long_ago_counts_only_if_no_other_has_the_name(wor
 @pytest.mark.parametrize("service", ["ec2", "kubernetes", "table"])
 def test_after_a_failed_lookup_nothing_is_changed_and_no_machine_is_denied(world, service):
     without(world, service)
-    for request in [*CHANGES, {"do": "explain", "machine": "worker-9"}]:
+    unknown: dict[str, object] = {"do": "explain", "machine": "worker-9"}
+    for request in [*CHANGES, unknown]:
         with pytest.raises(RetryableError, match=f"cannot be looked up now: {service} does not"):
             ask(world, **request)
     assert (world.effects, world.pauses) == ([], {})

@@ -1,0 +1,149 @@
+"""Divide the history of a machine into incidents, each with a cause and a result. Pure functions.
+
+An incident is a join, a repair, a drain or a death, with all that follows from it. For example, a
+repair that ends with a replacement is one incident.
+
+A history has entries of these shapes. Each has its time in `at`.
+
+- A pass: `verdict`, `reason`, `steps`, and in `then` what it waited for at its end.
+- An observation: like a pass without steps. `then` says what Regrow would have done.
+- A failed launch: `gave_up` and `boot_log`.
+- Open circuit breakers: `brakes`. Only the history of the cluster has these.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from functools import cached_property
+from typing import Any
+
+Entry = Mapping[str, Any]
+
+_TROUBLE = frozenset({"dead", "leaving", "doubtful", "arriving"})
+_AT_REST = frozenset({"healthy", "parked", "foreign"})
+_REPAIRS = {"RestartService": "a restart", "Reboot": "a reboot"}
+# A join without a lifecycle hook and without a token leaves no entry about its end.
+_JOIN_IS_OVER_AFTER = timedelta(hours=1)
+
+
+@dataclass(frozen=True)
+class Incident:
+    """`is_closed` means that no later entry can belong to it."""
+
+    entries: tuple[Entry, ...]
+    is_closed: bool
+
+    @property
+    def verdict(self) -> str:
+        return str(self.entries[0]["verdict"])
+
+    @property
+    def cause(self) -> str:
+        return self.steps.get("GiveUpLaunch") or str(self.entries[0].get("reason", ""))
+
+    @property
+    def began_at(self) -> datetime:
+        first = self.entries[0]
+        return min(map(time_of, (first, *first.get("steps", ()))))
+
+    @property
+    def last_at(self) -> datetime:
+        return time_of(self.entries[-1])
+
+    @cached_property
+    def steps(self) -> Mapping[str, str]:
+        """The last reason of each step that was done, by the name of the step."""
+        return {
+            step["step"]: step["reason"]
+            for entry in self.entries
+            for step in entry.get("steps", ())
+        }
+
+    @property
+    def is_observation(self) -> bool:
+        return _is_observation(self.entries[0])
+
+    @property
+    def result(self) -> str | None:
+        """Return how it ended, or None if the history does not say so yet."""
+        last = self.entries[-1]
+        if self.is_observation:
+            return str(last["then"])
+        if "GiveUpLaunch" in self.steps:
+            return "its launch was given up"
+        if "CloseCase" in self.steps:
+            # The reason may go on with a count: "web is complete: 3 machines in service and Ready".
+            why = self.steps["CloseCase"].partition(": ")[0]
+            if last.get("verdict") != "dead":
+                return why
+            return f"removed{' without a full drain' if 'Release' in self.steps else ''}; {why}"
+        repairs = " and ".join(words for name, words in _REPAIRS.items() if name in self.steps)
+        after = f" after {repairs}" if repairs else ""
+        if not self.is_closed:
+            return f"uncordoned{after}" if "Restore" in step_names(last) else None
+        if last.get("verdict") in ("parked", "foreign"):
+            return f"taken out of service: {last.get('reason', '')}"
+        if self.verdict == "arriving":
+            return "joined"
+        if self.verdict == "doubtful":
+            return f"healthy again{after or ' without a repair'}"
+        return "back in service"
+
+
+def incidents(history: Iterable[Entry]) -> Iterator[Incident]:
+    """Yield the incidents, oldest first. Routine work, such as a snapshot, belongs to none."""
+    current: list[Entry] = []
+    done: set[str] = set()
+    for entry in history:
+        if current and _is_about_something_else(entry, current, done):
+            yield Incident(tuple(current), is_closed=False)
+            current, done = [], set()
+        if current or _begins(entry):
+            current.append(entry)
+            done |= step_names(entry)
+            if _closes(entry, done):
+                yield Incident(tuple(current), is_closed=True)
+                current, done = [], set()
+    if current:
+        yield Incident(tuple(current), is_closed=False)
+
+
+def time_of(entry_or_step: Entry) -> datetime:
+    return datetime.fromisoformat(entry_or_step["at"])
+
+
+def step_names(entry: Entry) -> set[str]:
+    return {step["step"] for step in entry.get("steps", ())}
+
+
+def _is_observation(entry: Entry) -> bool:
+    return entry.get("because") == "Regrow only observes"
+
+
+def _begins(entry: Entry) -> bool:
+    # After the end of a case or a join, a later pass may still delete a token or certificates.
+    only_tidies_up = step_names(entry) in ({"Revoke"}, {"ForgetCertificates"})
+    return entry.get("verdict") in _TROUBLE and not only_tidies_up
+
+
+def _is_about_something_else(entry: Entry, current: list[Entry], done: set[str]) -> bool:
+    if _is_observation(entry):
+        return True
+    was_joining = current[-1].get("verdict") == "arriving" and "OpenCase" not in done
+    is_late = time_of(entry) - time_of(current[-1]) > _JOIN_IS_OVER_AFTER
+    return was_joining and is_late and entry.get("verdict") != "arriving"
+
+
+def _closes(entry: Entry, done: set[str]) -> bool:
+    """`done` has the steps of the whole incident, with those of this entry."""
+    steps = step_names(entry)
+    if _is_observation(entry) or "CloseCase" in steps:
+        return True
+    if "OpenCase" in done:
+        return False
+    if entry.get("verdict") == "arriving":
+        return "CompleteHook" in steps and done.isdisjoint({"GiveUpLaunch", "CountAbandoned"})
+    # Without a step, the pass was refused or has failed.
+    return entry.get("verdict") in _AT_REST and bool(steps)
