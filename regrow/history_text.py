@@ -85,22 +85,24 @@ def _with_blank_lines(parts: Iterable[RenderableType]) -> RenderableType:
 def _recent(report: Answer) -> Iterator[tuple[str, ...]]:
     """Yield a row for each incident without an open case, and for each other machine that ended."""
     with_case = {case["instance"] for case in report["open_cases"]}
-    ended = {machine["instance"]: machine for machine in report.get("ended", ())}
-    for incident in report.get("incidents", ()):
-        machine, began_at = incident["instance"], incident["began_at"]
-        # The newest incident comes first. It is the one in which the machine has ended.
-        archived = ended.pop(machine, {})
-        ended_at = incident["ended_at"] or archived.get("ended_at")
+    listed = report.get("incidents", ())
+    for incident in listed:
+        machine, began_at, ended_at = (
+            incident["instance"],
+            incident["began_at"],
+            incident["ended_at"],
+        )
         if ended_at:
             took = duration_text(
                 datetime.fromisoformat(ended_at) - datetime.fromisoformat(began_at)
             )
-            result = incident["result"] or "ended"
-            yield began_at, machine, incident["group"], took, _cause(incident), result
+            yield began_at, machine, incident["group"], took, _cause(incident), incident["result"]
         elif machine not in with_case:
             yield began_at, machine, incident["group"], "", _cause(incident), "not ended"
-    for machine, archived in ended.items():
-        yield archived["ended_at"], machine, archived["group"], "", "", "ended"
+    with_incident = {incident["instance"] for incident in listed}
+    for ended in report.get("ended", ()):
+        if ended["instance"] not in with_incident:
+            yield ended["ended_at"], ended["instance"], ended["group"], "", "", "ended"
 
 
 def _cause(incident: Answer) -> str:

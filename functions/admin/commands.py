@@ -27,8 +27,8 @@ from typing import Any, Literal, assert_never
 
 from functions.admin.dead_letters import list_letters, redrive
 from functions.admin.explain import explain_cluster, explain_machine
-from functions.admin.history import read_report
-from functions.admin.machine_names import find_machine, named_id
+from functions.admin.history import case_report, recent_incidents
+from functions.admin.machine_names import ENDED_LATELY, find_machine, named_id
 from functions.admin.ports import AdminPorts
 from functions.admin.report import (
     dead_letter_report,
@@ -114,7 +114,7 @@ def handle(
             return replace_machine(_required(machine), admin, settings, dry_run=dry_run, now=now)
         case "report":
             listed = _flag(request, "incidents")
-            return read_report(machine, admin, settings.cluster, with_incidents=listed, now=now)
+            return _report(machine, admin, settings.cluster, now, with_incidents=listed)
         case "explain":
             return _explain(machine, admin, settings, now)
         case "dead-letters":
@@ -160,6 +160,28 @@ def _flag(request: Mapping[str, Any], name: str) -> bool:
     if not isinstance(value, bool):
         raise PermanentError(f"'{name}' is {quoted(value)}; it must be true or false")
     return value
+
+
+def _report(
+    machine: InstanceId | None,
+    admin: AdminPorts,
+    cluster: str,
+    now: datetime,
+    *,
+    with_incidents: bool,
+) -> dict[str, Any]:
+    """Return the report about one machine, or with None about the cluster, from the table alone."""
+    table = admin.table
+    # The history comes first, so that a case which it shows as closed is not listed as open.
+    history = table.history(machine) if machine else ()
+    ended = () if machine else table.ended_instances(since=now - ENDED_LATELY)
+    cases, joins, observed = table.cases(), table.joins(), table.observations()
+    report = case_report(
+        cases, joins, machine, history, cluster=cluster, observed=observed, ended=ended
+    )
+    if with_incidents and not machine:
+        report |= recent_incidents(cases, joins, ended, admin.ports, now)
+    return report
 
 
 def _explain(

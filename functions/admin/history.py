@@ -8,13 +8,13 @@ from typing import Any
 
 from functions.admin.incidents import Incident, incidents
 from functions.admin.machine_names import ENDED_LATELY, Ended
-from functions.admin.ports import AdminPorts
 from functions.admin.shown import to_json_data
 from functions.domain.facts import Case, InstanceRecord, Unknown, read_or_unknown
 from functions.domain.join_records import JoinRecord
 from functions.domain.observation import Observation
 from functions.domain.repair_policy import RepairRecord
 from functions.domain.resources import InstanceId
+from functions.reconcile.ports import Ports
 
 # A report has only the latest entries of a history, because Lambda returns at most 6 MB.
 _LATEST = 1000
@@ -23,33 +23,11 @@ MOST_HISTORIES = 400
 _PARALLEL_QUERIES = 8
 
 
-def read_report(
-    machine: InstanceId | None,
-    admin: AdminPorts,
-    cluster: str,
-    *,
-    with_incidents: bool,
-    now: datetime,
-) -> dict[str, Any]:
-    """Return the report about one machine, or with None about the cluster, from the table alone."""
-    table = admin.table
-    # The history comes first, so that a case which it shows as closed is not listed as open.
-    history = table.history(machine) if machine else ()
-    cases, joins, observed = table.cases(), table.joins(), table.observations()
-    if machine:
-        return case_report(cases, joins, machine, history, cluster=cluster, observed=observed)
-    ended = table.ended_instances(since=now - ENDED_LATELY)
-    report = case_report(cases, joins, None, (), cluster=cluster, observed=observed, ended=ended)
-    if with_incidents:
-        report |= _recent_incidents(cases, joins, ended, admin, now)
-    return report
-
-
-def _recent_incidents(
+def recent_incidents(
     cases: Sequence[Case],
     joins: Sequence[JoinRecord],
     ended: Sequence[Ended],
-    admin: AdminPorts,
+    ports: Ports,
     now: datetime,
 ) -> dict[str, Any]:
     """Return the `incidents` of the last days, newest first, and how many histories were not read.
@@ -61,22 +39,23 @@ def _recent_incidents(
     share = MOST_HISTORIES // 2
     known: list[Case | RepairRecord | InstanceRecord | JoinRecord] = [
         *cases,
-        *admin.table.repair_records(now=now),
+        *ports.store.repair_records(now=now),
         *newest_ended[:share],
-        *admin.table.records(),
+        *ports.store.records(),
         *newest_ended[share:],
         # Only its join record names a machine whose launch has failed.
         *(join for join in joins if now - join.issued_at <= ENDED_LATELY),
     ]
     groups = {one.instance: one.group or "" for one in known}
     chosen = list(groups)[:MOST_HISTORIES]
-    with admin.ports.thread_pool(_PARALLEL_QUERIES) as pool:
-        histories = read_or_unknown(lambda: list(pool.map(admin.table.history, chosen)))
+    with ports.thread_pool(_PARALLEL_QUERIES) as pool:
+        histories = read_or_unknown(lambda: list(pool.map(ports.store.history, chosen)))
     if isinstance(histories, Unknown):
         return {"incidents": [], "histories_not_read": len(groups)}
     with_case = {case.instance for case in cases}
+    archived_at = {record.instance: at for record, at in ended}
     found = [
-        _summary(incident, machine, groups[machine])
+        _summary(incident, machine, groups[machine], archived_at.get(machine))
         for machine, history in zip(chosen, histories, strict=True)
         for incident in incidents(history)
         if _is_news(incident)
@@ -96,15 +75,19 @@ def _is_news(incident: Incident) -> bool:
     return not only_joins and not incident.is_observation
 
 
-def _summary(incident: Incident, machine: InstanceId, group: str) -> dict[str, Any]:
+def _summary(
+    incident: Incident, machine: InstanceId, group: str, archived_at: datetime | None
+) -> dict[str, Any]:
+    """`archived_at` ends an incident whose machine is gone without an entry about that."""
+    ended_at = incident.last_at if incident.result else archived_at
     return {
         "instance": machine,
         "group": group,
         "verdict": incident.verdict,
         "cause": incident.cause,
         "began_at": incident.began_at.isoformat(),
-        "ended_at": incident.last_at.isoformat() if incident.result else None,
-        "result": incident.result,
+        "ended_at": ended_at.isoformat() if ended_at else None,
+        "result": incident.result or ("ended" if ended_at else None),
     }
 
 

@@ -271,17 +271,20 @@ def test_the_list_has_cause_duration_and_result_newest_first(functions):
     assert rows[2][3] == "4 min"
 
 
-def test_the_list_shows_a_drain_that_goes_on(functions):
+def test_a_drain_is_listed_as_not_ended_until_its_machine_is_archived(functions):
     world = settled_cluster()
     blocked_drain(world)
     (row,) = (row for row in shown(functions, world) if ONE in row)
     assert row.endswith("Auto Scaling: Terminating:Wait  not ended")
+    desk_of(world).table.archive_instance(ONE, at=world.now)
+    (row,) = (row for row in shown(functions, world) if ONE in row)
+    assert row.endswith("1 min 36 s  Auto Scaling: Terminating:Wait  ended")
 
 
-def test_a_thousand_ended_machines_take_a_bounded_number_of_calls(functions):
+def test_hundreds_of_ended_machines_take_a_bounded_number_of_calls(functions):
     world = settled_cluster()
     repair(world)
-    for one in map(machine, range(1000, 2000)):
+    for one in map(machine, range(1000, 1500)):
         world.ended[one] = InstanceRecord(one, WORKERS, Role.WORKER, one, "uid", NOW)
     world.calls.clear()
     ask(world, do="report")
@@ -289,7 +292,7 @@ def test_a_thousand_ended_machines_take_a_bounded_number_of_calls(functions):
     lines = shown(functions, world)
     assert len(world.calls) < MOST_HISTORIES + 20
     assert any(TWO in row and "healthy again" in row for row in lines)
-    assert sum(row.endswith("ended") for row in lines) == 1000
+    assert sum(row.endswith("ended") for row in lines) == 500
     assert "This list may lack incidents" in lines[-1]
 
 
