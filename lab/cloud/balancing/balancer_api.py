@@ -33,6 +33,9 @@ _Target = dict[str, Any]
 _Drain = tuple[_Target, float]
 """A deregistered target, and the monotonic time when its delay ends."""
 
+# Elastic Load Balancing API reference, DescribeTags.
+_MOST_DESCRIBED = 20
+
 # Default attributes of a network load balancer's target groups that moto lacks.
 _NETWORK_DEFAULTS = {
     "deregistration_delay.connection_termination.enabled": "false",
@@ -223,6 +226,14 @@ class BalancedELB(ELBv2Backend):
             target_group_arn, targets
         )
         return described
+
+    def describe_tags(self, resource_arns: list[str]) -> dict[str, dict[str, str]]:
+        """Return the tags. The whole request fails if one resource does not exist."""
+        if len(resource_arns) > _MOST_DESCRIBED:
+            raise ValidationError(f"At most {_MOST_DESCRIBED} resources can be described at once")
+        for arn in resource_arns:
+            self._get_resource_by_arn(arn)
+        return super().describe_tags(resource_arns)
 
     def _free_address(self, subnet_cidr: str) -> str:
         """Return the last free address of the subnet, because instances get the first ones.

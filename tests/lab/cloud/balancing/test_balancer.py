@@ -433,3 +433,14 @@ def test_an_http_check_fails_if_the_target_does_not_speak_http():
     failure = asyncio.run(probe(check, "127.77.1.1", PORT))
     server.end()
     assert failure == FAILED
+
+
+def test_tags_are_described_for_at_most_twenty_resources_that_all_exist(elb):
+    elbv2 = elb.client("elbv2")
+    arns = [elb.group(f"tagged-{number}") for number in range(21)]
+    assert len(elbv2.describe_tags(ResourceArns=arns[:20])["TagDescriptions"]) == 20
+    with pytest.raises(ClientError, match="ValidationError"):
+        elbv2.describe_tags(ResourceArns=arns)
+    elbv2.delete_target_group(TargetGroupArn=arns[0])
+    with pytest.raises(ClientError, match="TargetGroupNotFound"):
+        elbv2.describe_tags(ResourceArns=arns[:2])
