@@ -126,15 +126,16 @@ rare_workers: programs
 rare_control_planes: programs
 	$(VENV)/bin/pytest -m before_release tests/e2e_control_planes
 
+# $(call stopping,WORLD) stops this world at the end of a line, also after a failure.
+stopping = trap '$(LOCAL) down --world $(1)' EXIT; trap 'exit 130' INT TERM;
+
 large_clusters: programs
-	$(LOCAL) drill storm --world drills-storm
-	$(LOCAL) down --world drills-storm
-	$(LOCAL) drill two-at-once --world drills-five
-	$(LOCAL) down --world drills-five
-	$(LOCAL) up --world drills-large --control-planes 3 --worker-groups 2
-	$(LOCAL) drill worker --world drills-large
-	$(LOCAL) drill control-plane --world drills-large
-	$(LOCAL) down --world drills-large
+	$(call stopping,drills-storm) $(LOCAL) drill storm --world drills-storm
+	$(call stopping,drills-five) $(LOCAL) drill two-at-once --world drills-five
+	$(call stopping,drills-large) \
+		$(LOCAL) up --world drills-large --control-planes 3 --worker-groups 2 && \
+		$(LOCAL) drill worker --world drills-large && \
+		$(LOCAL) drill control-plane --world drills-large
 
 existing_clusters: programs
 	$(LOCAL) drill observed

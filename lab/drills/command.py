@@ -54,11 +54,15 @@ def drill(
         build(progress, UPGRADED_TO)
     cluster = _cluster(world, delays, kind, control_planes, progress)
     progress.say(_introduction(kind))
-    record = run(cluster, kind, progress.say)
-    _report(record, ends_world=kind.ends_world)
-    if kind.ends_world or kind.upgrades_kubernetes:
-        cluster.world.down()
-        progress.say(f"world {world!r} is ended: the cluster cannot be restored after this drill")
+    try:
+        record = run(cluster, kind, progress.say)
+        _report(record, ends_world=kind.ends_world)
+    finally:
+        if kind.ends_world or kind.upgrades_kubernetes:
+            cluster.world.down()
+            progress.say(
+                f"world {world!r} is ended: the cluster cannot be restored after this drill"
+            )
     return bool(record["healed"])
 
 
