@@ -163,9 +163,9 @@ def test_a_join_waits_while_the_api_server_hangs(scene: Scene) -> None:
             }
             wait_for("a pass that holds it", lambda: bool(passes.lines(**held)))
         assert [answer["did"] for answer in answers] == ["held", "held"]
-        assert all("ReadTimeoutError" in answer["reason"] for answer in answers)
+        assert all("timed out" in answer["reason"] for answer in answers)
         assert all(
-            line["reason"].startswith("unknown: Kubernetes get Node")
+            line["reason"].startswith("unknown: Kubernetes does not answer")
             for line in passes.lines(**held)
         )
         scene.await_whole()

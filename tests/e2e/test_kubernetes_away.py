@@ -50,7 +50,7 @@ def test_while_the_control_plane_hangs_nothing_is_done_about_a_dead_worker(scene
     with frozen(scene, scene.control_plane()):
         scene.kill(victim)
         scene.sweep()
-        await_held(passes, "unknown: Kubernetes get Node: ReadTimeoutError", machine=victim)
+        await_held(passes, "unknown: Kubernetes does not answer", machine=victim)
 
         assert any("list Nodes" in line.get("held", "") for line in sweeps.lines(message="sweep"))
         assert passes.lines(message="step") == []
