@@ -36,6 +36,11 @@ def host_is_mended(cluster: Cluster, machine: str) -> None:
     order(cluster, "/hosts", {"do": "mend", "instance": machine})
 
 
+def host_ends_slowly(cluster: Cluster, machine: str, seconds: float) -> None:
+    """Let a later termination of this instance stay in `shutting-down` for this long."""
+    order(cluster, "/hosts", {"do": "slow-end", "instance": machine, "seconds": seconds})
+
+
 def order(cluster: Cluster, path: str, body: dict[str, Any]) -> dict[str, Any]:
     """Send a request that only the simulated AWS knows. Raise WorldError if it refuses.
 

@@ -7,6 +7,7 @@ POST /hosts takes JSON {"do": ..., "instance": ID} and answers {}:
 - "die" ends everything on the machine.
 - "cut" leaves the machine running without a network.
 - "mend" restores the network, and boots a machine that had died.
+- "slow-end", with "seconds", keeps the instance `stopping` or `shutting-down` that long later.
 
 EC2 still reports `running`, until its status checks fail.
 """
@@ -14,12 +15,14 @@ EC2 still reports `running`, until its status checks fail.
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from typing import Any, cast
 
 from moto.ec2.exceptions import EC2ClientError
 from moto.ec2.models import ec2_backends
 
 from lab.cloud.compute.ec2 import MachinesBackend
+from lab.cloud.compute.instances import MachineInstance
 from lab.cloud.extension import ACCOUNT, REGION
 
 PATH = "/hosts"
@@ -31,10 +34,11 @@ def answer(request: Any, _url: str, _headers: Any) -> tuple[int, dict[str, str],
     The status is 400, with the reason, if the request is invalid or the instance is not running.
     """
     ec2 = cast(MachinesBackend, ec2_backends[ACCOUNT][REGION])
-    actions = {
+    actions: dict[str, Callable[[MachineInstance], None]] = {
         "die": ec2.power.fail_host,
         "cut": ec2.power.cut_network,
         "mend": ec2.power.restore_host,
+        "slow-end": lambda instance: ec2.power.slow_down_end(instance, float(params["seconds"])),
     }
     try:
         params = json.loads(request.get_data())

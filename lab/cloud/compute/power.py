@@ -41,6 +41,7 @@ class Power:
         # One lock for each instance, so that only one action at a time changes its machine.
         self._machine_locks: defaultdict[str, threading.Lock] = defaultdict(threading.Lock)
         self._rebooting: set[str] = set()
+        self._slow_ends_s: dict[str, float] = {}
 
     def launch(self, instance: MachineInstance) -> None:
         """Announce the `pending` instance, and switch its machine on after the delay."""
@@ -112,6 +113,10 @@ class Power:
         with self._machine_locks[instance.id]:
             self._services.hardware.cut(instance.id)
 
+    def slow_down_end(self, instance: MachineInstance, seconds: float) -> None:
+        """Keep the instance `stopping` or `shutting-down` for at least this long when it ends."""
+        self._slow_ends_s[instance.id] = seconds
+
     def restore_host(self, instance: MachineInstance) -> None:
         """Restore the machine's network. If the machine had died with its host, boot it."""
         hardware = self._services.hardware
@@ -162,7 +167,8 @@ class Power:
         """
         delays = self._services.delays
         final = instance.state == "shutting-down"
-        least_s = self._least_end_s(final=final, skip_os=skip_os, is_off=is_off)
+        usual_s = self._least_end_s(final=final, skip_os=skip_os, is_off=is_off)
+        least_s = max(usual_s, self._slow_ends_s.get(instance.id, 0.0))
         began = time.monotonic()
         try:
             with self._machine_locks[instance.id]:

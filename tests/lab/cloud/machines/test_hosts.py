@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import time
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -11,7 +12,7 @@ import pytest
 
 from lab.cloud.delays import Delays
 from lab.cluster import Cluster
-from lab.drills.operating import host_dies, host_is_mended, network_fails
+from lab.drills.operating import host_dies, host_ends_slowly, host_is_mended, network_fails
 from lab.paths import WorldError, WorldPaths
 from lab.worlds.world import World
 from tests.lab.cloud.machines.rig import QUICK, Aws, eventually, never
@@ -132,6 +133,24 @@ def test_a_dead_host_is_terminated_like_any_other(aws: Aws, cluster: Cluster) ->
     eventually(lambda: ("remove", machine) in aws.machines.calls)
     assert aws.state(machine) == "terminated"
     assert found(aws, Filters=IMPAIRED["system-status"], IncludeAllInstances=True) == set()
+
+
+def test_a_slow_end_keeps_only_its_own_instance_shutting_down(aws: Aws, cluster: Cluster) -> None:
+    slow, usual = aws.run(), aws.run()
+    host_ends_slowly(cluster, slow, 3600)
+    aws.client("ec2").terminate_instances(InstanceIds=[slow, usual], SkipOsShutdown=True)
+    eventually(lambda: aws.state(usual) == "terminated")
+    eventually(lambda: slow not in aws.machines.running())
+    never(lambda: aws.state(slow) != "shutting-down")
+
+
+def test_a_slow_end_is_over_after_its_time(aws: Aws, cluster: Cluster) -> None:
+    machine = aws.run()
+    host_ends_slowly(cluster, machine, 1)
+    began = time.monotonic()
+    aws.client("ec2").terminate_instances(InstanceIds=[machine])
+    eventually(lambda: aws.state(machine) == "terminated")
+    assert time.monotonic() - began >= 1
 
 
 def test_only_running_machines_can_be_broken(aws: Aws, cluster: Cluster) -> None:
