@@ -233,7 +233,8 @@ class BalancedELB(ELBv2Backend):
             raise ValidationError(f"At most {_MOST_DESCRIBED} resources can be described at once")
         for arn in resource_arns:
             self._get_resource_by_arn(arn)
-        return super().describe_tags(resource_arns)
+        tags: dict[str, dict[str, str]] = super().describe_tags(resource_arns)
+        return tags
 
     def _free_address(self, subnet_cidr: str) -> str:
         """Return the last free address of the subnet, because instances get the first ones.
