@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import os
+import re
+import shutil
 import signal
 import subprocess
 import time
@@ -24,9 +26,13 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from infra.node.etcd_members import Etcd
 from infra.node.failures import NodeError
 from tests.lab.local.etcd_processes import free_ports
+from tests.unit.test_docs import CHECKOUT, commands
 
 HOST = "127.0.0.1"
 UP_WITHIN_S = 300.0
+RESTORES = commands(CHECKOUT / "docs/runbooks/etcd.md", "etcdutl snapshot")
+RESTORES = [command for command in RESTORES if " restore " in command]
+"""The run-book's own commands: for a control plane that is left, and for a new one."""
 
 
 def write_pki(folder: Path) -> Path:
@@ -108,27 +114,18 @@ class Members:
             self._start(name, "new", everybody, settings)
         self.wait_until_they_answer(*names)
 
-    def restore(self, name: str, snapshot: Path) -> None:
-        """Restore a snapshot to a single-member cluster, as docs/runbooks/etcd.md describes."""
-        self._choose_ports(name)
+    def restore(self, name: str, snapshot: Path, command: str = RESTORES[-1]) -> None:
+        """Restore a snapshot to a cluster of one. A member that exists keeps its addresses."""
+        if name not in self.processes:
+            self._choose_ports(name)
         peer = self.processes[name].peer_url
-        command = [str(self.programs / "etcdutl"), "snapshot", "restore", str(snapshot)]
-        command += [
-            "--data-dir",
-            str(self.folder / name),
-            "--name",
-            name,
-            "--initial-cluster",
-            f"{name}={peer}",
-        ]
-        command += [
-            "--initial-advertise-peer-urls",
-            peer,
-            "--bump-revision",
-            "1000000000",
-            "--mark-compacted",
-        ]
-        subprocess.run(command, check=True)
+        shutil.rmtree(self.folder / name, ignore_errors=True)
+        command = re.sub(r"restore \S+", 'restore "$snapshot"', command, count=1)
+        command = re.sub(r"--data-dir \S+", '--data-dir "$data"', command)
+        variables = {"name": name, "peer": peer, "snapshot": snapshot, "data": self.folder / name}
+        environment = {key: str(value) for key, value in variables.items()}
+        environment["PATH"] = f"{self.programs}:/usr/bin:/bin"
+        subprocess.run(["bash", "-c", command.removesuffix("&&")], env=environment, check=True)
         self._start(name, "new", f"{name}={peer}", {})
         self.wait_until_they_answer(name)
 

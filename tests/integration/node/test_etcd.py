@@ -19,7 +19,7 @@ from infra.node.signing import Credentials
 from infra.node.snapshots import Snapshots, verified
 from lab.building import build
 from lab.progress import Progress
-from tests.integration.node.etcd_members import Members, etcd_members, write_pki
+from tests.integration.node.etcd_members import RESTORES, Members, etcd_members, write_pki
 from tests.unit.functions.etcds import etcd_member, etcd_of
 
 PROGRAMS = build.build(Progress(io.StringIO()))
@@ -262,6 +262,21 @@ def test_a_snapshot_is_verified_uploaded_encrypted_and_can_restore_a_cluster(
 
     etcd.restore("again", copy)
     assert etcd.ctl("again", "get", "key", "--print-value-only").stdout.strip() == "v" * 1000
+
+
+def test_each_restore_of_the_run_book_gives_the_cluster_a_new_id(etcd, tmp_path):
+    """etcd derives the id from the first member's address, which a survivor keeps."""
+    etcd.found("one")
+    assert etcd.put("one", 10)
+    snapshot = tmp_path / "etcd.db"
+    assert etcd.ctl("one", "snapshot", "save", str(snapshot)).returncode == 0
+    ids = {seen(etcd.at("one"))["cluster_id"]}
+    for command in RESTORES:
+        etcd.kill("one")
+        etcd.restore("one", snapshot, command)
+        assert etcd.ctl("one", "get", "key", "--print-value-only").stdout.strip() == "v" * 10
+        ids.add(seen(etcd.at("one"))["cluster_id"])
+    assert len(ids) == 3
 
 
 def test_a_damaged_snapshot_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
