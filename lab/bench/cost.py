@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from infra.monitoring.limits import LimitScope, read_limits
+from infra.node.agent.agent import SEND_EVERY_S
 from lab.bench.counting import Called, Tallies, Tally
 
 PRICES = Path(__file__).with_name("prices.json")
@@ -171,6 +173,25 @@ def fixed_usd(*, alarms: int, always_metrics: int, other_metrics: int, listed: P
         f"{alarms} alarms": alarms * alarm_usd,
         f"{always_metrics} metrics that every sweep sends": always_metrics * metric_usd,
         f"{other_metrics} metrics that cases send, at most": other_metrics * metric_usd,
+    }
+    return {item: round(cost, 2) for item, cost in costs.items()}
+
+
+def agents_usd(*, machines: int, groups: int, listed: PriceList) -> Costs:
+    """Return the monthly cost of what agents send. One of the `groups` has the control planes.
+
+    An alarm on a Metrics Insights query is paid for each metric that it reads, so for each group.
+    Each group also has the metric AgentRestarts, which has no alarm.
+    """
+    usd = {name: price["usd"] for name, price in listed["fixed"].items()}
+    limits = Counter(limit.of for limit in read_limits())
+    watched = groups * limits[LimitScope.MACHINE] + limits[LimitScope.CONTROL_PLANE]
+    metrics = watched + groups
+    requests = machines * MINUTES * 60 / SEND_EVERY_S
+    costs = {
+        f"{metrics} metrics that agents send": metrics * usd["metric"],
+        f"alarms on {watched} of them": watched * usd["alarm"],
+        f"the requests of {machines} agents": requests * usd["metric_request"],
     }
     return {item: round(cost, 2) for item, cost in costs.items()}
 

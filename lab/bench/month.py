@@ -11,6 +11,7 @@ from dataclasses import asdict, astuple
 from pathlib import Path
 from typing import Any
 
+from infra.deployment.template_files import NETWORK
 from infra.monitoring.limits import read_limits
 from lab.bench import Figures
 from lab.bench.calls import CASES, IDLE
@@ -19,6 +20,7 @@ from lab.bench.cost import (
     Costs,
     Month,
     PriceList,
+    agents_usd,
     fixed_usd,
     of_month,
     of_tally,
@@ -32,8 +34,9 @@ from lab.paths import CHECKOUT
 DOCS = CHECKOUT / "docs" / "calls.md"
 EVENTS_A_MONTH = 10 * 30
 """The priced month has 30 days with ten cases each."""
-TO_REACH_USD = 1.0
-"""The aim for a month's costs by use. The page only states it."""
+GROUPS = 2
+"""The priced cluster has its control planes and one group of workers."""
+_USUAL_VARIANT = "2 pollers, x86"
 _NETWORK_PRICES = ("nat_gateway", "interface_endpoint")
 """The fixed prices of the two ways from a cluster's network to AWS, as prices.json names them."""
 _VARIANTS = ((5, "x86"), (2, "x86"), (2, "arm"))
@@ -111,7 +114,7 @@ def _fixed_usd(counted: Tallies, listed: PriceList) -> Costs:
     for tally in counted.values():
         all_metrics |= tally.metrics
     case_metrics = all_metrics - sweep_metrics
-    # docs/monitoring.md has the cost of the alarms on values that machines report.
+    # `agents_usd` has the alarms on values that machines report.
     limits = read_limits()
     alarms = sum(not limit.of.reported_by_machines for limit in limits)
     return fixed_usd(
@@ -278,32 +281,48 @@ def _units(case: Mapping[str, Any]) -> str:
 
 
 def _cost(results: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the section about a month: its assumptions, the costs by use, and the fixed costs."""
+    """Yield the section about a month: the total with its parts, then the costs by use."""
     month = results["month"]
-    machines = month["machines"]
-    sweeps = month["sweeps"]
-    most_expensive = month["each_event"]
-    prices_date = month["prices_as_of"]
-    yield "## What a month costs"
-    yield ""
-    yield (
-        f"A month has {machines} machines, {sweeps} sweeps and ten events a day, each of the most"
-    )
-    yield (
-        f"expensive kind (*{most_expensive}*). These are list prices of us-east-1 of "
-        f"{prices_date}, without"
-    )
-    yield (
-        "free tiers. Lambda keeps five receivers at an empty queue, or two if few messages come."
-    )
-    yield "Durations are those of the host on which this was counted."
-    yield ""
+    listed = prices()
     variants = month["usd"]
+    by_use = round(variants[_USUAL_VARIANT]["in all"], 2)
+    functions = {"functions, queues, table and logs": by_use, **month["fixed_usd"]}
+    agents = agents_usd(machines=month["machines"], groups=GROUPS, listed=listed)
+    parts = functions | agents
+    total = sum(parts.values())
+    larger = agents_usd(machines=month["machines"], groups=GROUPS + 1, listed=listed)
+    group_usd = sum(larger.values()) - sum(agents.values())
+    rows = [[item, f"{usd:.2f}"] for item, usd in parts.items()]
+    network_usd = month["network_usd"]
+    dashboard_usd = listed["fixed"]["dashboard"]["usd"]
+    endpoints = NETWORK.read_text().count("VpcEndpointType: Interface")
+    yield f"""## What a month costs
+
+Regrow costs about **{total:.0f} USD a month** for {month["machines"]} machines in {GROUPS} groups,
+with the default alarms and metrics.
+The month has ten events a day, each of the most expensive kind (*{month["each_event"]}*).
+These are list prices of us-east-1 of {month["prices_as_of"]}, without free tiers.
+"""
+    yield from _table(["part", "USD a month"], [*rows, ["**total**", f"**{total:.2f}**"]])
+    yield f"""
+Each further group adds {group_usd:.2f} USD. Without [agents](monitoring.md), as after \
+`regrow install`, the total is {sum(functions.values()):.2f} USD.
+
+The total leaves out the cluster itself and its snapshots in S3, and these:
+
+- The dashboard costs {dashboard_usd:.2f} USD if your account has more than three.
+- A network that `regrow create` makes needs a way out. NAT gateways in three zones cost \
+{3 * network_usd["nat_gateway"]:.2f} USD.
+  The {endpoints} interface endpoints in three zones cost \
+{3 * endpoints * network_usd["interface_endpoint"]:.2f} USD.
+
+### Functions, queues, table and logs
+
+Lambda keeps five pollers at an empty queue, or two if few messages come. The total uses the \
+column *{_USUAL_VARIANT}*.
+The month has {month["sweeps"]} sweeps. Durations are those of the host on which this was counted.
+"""
     yield from _table(["USD", *variants], _cost_rows(variants))
-    yield ""
-    yield f"The aim is {TO_REACH_USD:.2f} USD in all. These costs are the same in each month:"
-    yield ""
-    yield from _table(["fixed", "USD a month"], _fixed_rows(month))
 
 
 def _cost_rows(variants: Mapping[str, Costs]) -> Iterator[_Row]:
@@ -318,21 +337,3 @@ def _cost_rows(variants: Mapping[str, Costs]) -> Iterator[_Row]:
         amounts = [costs.get(item, 0) for costs in variants.values()]
         cells = [f"{usd:.3f}" for usd in amounts]
         yield [item, *cells]
-
-
-def _fixed_rows(month: Mapping[str, Any]) -> Iterator[_Row]:
-    """Yield a row for each fixed cost, then two ways out of a cluster's network.
-
-    The last two rows are alternatives. A cluster needs the gateways or the endpoints.
-    """
-    for item, cost in month["fixed_usd"].items():
-        yield [item, f"{cost:.2f}"]
-    yield ["what machines measure, and its alarms", "[monitoring.md](monitoring.md)"]
-    network_usd = month["network_usd"]
-    gateways_usd = 3 * network_usd["nat_gateway"]
-    endpoints_usd = 7 * network_usd["interface_endpoint"]
-    yield [
-        "the way out of a cluster's network: a NAT gateway in each of three zones",
-        f"{gateways_usd:.2f}",
-    ]
-    yield ["or seven interface endpoints in one zone", f"{endpoints_usd:.2f}"]

@@ -8,9 +8,10 @@ from collections import Counter
 
 import pytest
 
-from infra.node.agent.agent import SEND_EVERY_S
-from lab.bench.cost import MINUTES, Month, fixed_usd, of_month, of_tally, prices
+from infra.monitoring.limits import read_limits
+from lab.bench.cost import MINUTES, Month, agents_usd, fixed_usd, of_month, of_tally, prices
 from lab.bench.counting import Called, Tally, read_units, write_units
+from lab.bench.month import DOCS, page
 from lab.drills.invocations import Invocations
 from lab.paths import CHECKOUT
 
@@ -90,20 +91,20 @@ def test_a_write_costs_a_unit_for_every_kilobyte_and_twice_as_much_in_a_transact
     assert write_units(operation, size) == units
 
 
-def test_the_costs_of_monitoring_in_the_manual_follow_from_the_limits_and_the_prices():
-    usd = {name: price["usd"] for name, price in prices()["fixed"].items()}
+def test_agents_cost_metrics_and_alarms_by_group_and_requests_by_machine():
     limits = json.loads((CHECKOUT / "infra/node/limits.json").read_text())
-    alarms = {part: len(of_part) for part, of_part in limits.items()}
-    watched_usd = usd["metric"] + usd["alarm"]
-    # The sweep also sends `Sweeps` and `IdentityLeftPercent`.
-    cluster_metrics = alarms["cluster"] + 2
-    expected = [
-        (alarms["cluster"] + alarms["remediator"]) * usd["alarm"] + cluster_metrics * usd["metric"],
-        alarms["machine"] * watched_usd + usd["metric"],
-        alarms["control-plane"] * watched_usd,
-        MINUTES * 60 / SEND_EVERY_S * usd["metric_request"],
-        usd["dashboard"],
-    ]
-    page = (CHECKOUT / "docs/monitoring.md").read_text()
-    shown = re.findall(r"\| (\d+\.\d\d) \|$", page, re.MULTILINE)
-    assert shown == [f"{cost:.2f}" for cost in expected]
+    watched = 3 * len(limits["machine"]) + len(limits["control-plane"])
+    costs = agents_usd(machines=10, groups=3, listed=prices())
+    requests = 10 * 30 * 24 * 12
+    expected = [(watched + 3) * 0.30, watched * 0.10, requests * 0.01 / 1000]
+    assert list(costs.values()) == pytest.approx(expected, abs=0.005)
+
+
+def test_the_manual_has_one_total_that_follows_from_the_limits_and_the_prices():
+    counted = json.loads((CHECKOUT / "lab/bench/figures.json").read_text())["calls"]
+    shown = DOCS.read_text()
+    assert shown == "\n".join(page(counted)) + "\n", "call month.write_docs with figures.json"
+    alarms = sum(not limit.of.reported_by_machines for limit in read_limits())
+    assert f"| {alarms} alarms | {alarms * prices()['fixed']['alarm']['usd']:.2f} |" in shown
+    parts = re.findall(r"^\| [^|]+ \| (\d+\.\d\d) \|$", shown, re.MULTILINE)
+    assert f"| **total** | **{sum(map(float, parts)):.2f}** |" in shown
