@@ -19,7 +19,7 @@ _MARKUP = re.compile(
     | \][(:] | :// | www\.      # a link
     | :[\w+-]+:(?!\d)           # an emoji, but not a time of day
     | ^\ *[\#>] | \\            # a heading, a quotation, an escape of Markdown
-    | ``| '[^'\n]*`[^'\n]*'     # a code block, or a backtick in a quoted word of a command
+    | ``| '[^'`\n]*+`[^'\n]*+'  # a code block, or a backtick in a quoted word of a command
     """,
     re.VERBOSE | re.MULTILINE,
 )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 
 import pytest
 
@@ -49,6 +50,13 @@ def test_text_cannot_leave_its_code_block():
     assert payload["text"].count("```") == 2
     assert payload["text"].endswith("\n```")
     assert "@channel\\x07" in payload["text"]
+
+
+def test_many_backticks_do_not_use_up_the_time_of_the_function():
+    began_s = time.process_time()
+    (payload,) = slack_messages(notification("'" + "`a" * 50_000, "a"))
+    assert time.process_time() - began_s < 2
+    assert payload["text"].startswith("*a*\n'`a`a")
 
 
 def test_a_long_alert_is_cut_between_its_commands():
