@@ -26,22 +26,22 @@ _PACKAGES = ("moto", "pyroute2", "rattler")
 @click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
 def local(arguments: tuple[str, ...]) -> None:
     """Run a cluster on this machine: up, drill, status, shell, down, clean."""
-    run_lab(arguments)
+    _become_lab(arguments)
 
 
-def run_in_local_cluster(arguments: Sequence[str]) -> NoReturn:
-    """Run `regrow` with these arguments in the local cluster's network.
+def run_lab(arguments: Sequence[str]) -> NoReturn:
+    """Run the local cluster's `shell …` for the option --local.
 
     If that is not possible, the exit code is 3, because 1 would mean a cluster in trouble.
     """
-    command = [sys.executable, "-P", "-m", "regrow", *arguments]
+    shell, *rest = arguments
     try:
-        run_lab(["shell", "--failure-code", str(NOT_READ), "--", *command])
+        _become_lab([shell, "--failure-code", str(NOT_READ), *rest])
     except click.ClickException as error:
         raise UserMustActError(error.message) from error
 
 
-def run_lab(arguments: Sequence[str]) -> NoReturn:
+def _become_lab(arguments: Sequence[str]) -> NoReturn:
     """Replace this process by `python -m lab`, the local cluster's program.
 
     Raises ClickException if a package of the extra `local` is missing, or if the user is not root.

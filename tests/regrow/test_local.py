@@ -28,9 +28,20 @@ main()
 def test_without_root_the_whole_command_with_sudo_is_shown(arguments: list[str]) -> None:
     command = [sys.executable, "-c", AS_NOBODY, *arguments]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert done.returncode == 1
+    assert done.returncode == (3 if "--local" in arguments else 1)
     shown = " ".join(arguments)
     assert f"needs root. Run: sudo {sys.executable} -m regrow {shown}\n" in done.stderr
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="the local cluster needs root")
+@pytest.mark.parametrize(
+    ("arguments", "exit_code"), [(["status", "--local"], 3), (["local", "shell"], 1)]
+)
+def test_a_local_cluster_that_is_not_up_is_not_a_cluster_in_trouble(arguments, exit_code, tmp_path):
+    command = [sys.executable, "-m", "regrow", *arguments]
+    environment = os.environ | {"REGROW_STATE": str(tmp_path)}
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    assert (done.returncode, "is not up" in done.stderr) == (exit_code, True)
 
 
 def test_a_world_of_root_gives_other_users_no_traceback(tmp_path: Path) -> None:
