@@ -172,7 +172,8 @@ def test_the_bars_cover_each_kind_of_incident_and_the_page_ends_with_its_result(
 def test_the_bar_of_a_drain_is_as_long_as_the_drain():
     world = settled_cluster()
     draining = case_page(ask(world, do="report", machine=drain(world))).phases[0]
-    assert (draining.name, draining.end_s) == ("Draining the Node", pytest.approx(96, abs=15))
+    assert draining.name == "Draining the Node"
+    assert draining.end_s == pytest.approx(96, abs=15)
 
 
 def test_the_page_of_a_blocked_drain_ends_with_its_budget():
