@@ -19,8 +19,6 @@ from functions.clients.kubernetes import KubernetesClient
 from functions.clients.load_balancing import LoadBalancingClient
 from functions.domain.policy import Mode
 from functions.domain.resources import (
-    DRAINING_ANNOTATION,
-    FENCED_ANNOTATION,
     MODE_TAG,
     REGISTER_PROCESS,
     Group,
@@ -170,8 +168,7 @@ def _was_deregistered(machine: Instance, node: Node, group: Group) -> bool:
     member = group.member(machine.id)
     is_in_service = member is not None and member.in_service
     stays = is_in_service and machine.state is InstanceState.RUNNING
-    is_marked = not node.annotations.keys().isdisjoint({DRAINING_ANNOTATION, FENCED_ANNOTATION})
-    return stays and is_marked and REGISTER_PROCESS not in group.suspended_processes
+    return stays and node.may_be_deregistered and REGISTER_PROCESS not in group.suspended_processes
 
 
 def machine_of(node: Node, instances: Iterable[Instance]) -> Instance | None:

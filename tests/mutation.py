@@ -83,7 +83,11 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
         ),
     ),
     "leaving": (
-        ("reconcile/plans/pod_eviction.py", "reconcile/plans/leaving.py"),
+        (
+            "reconcile/plans/pod_eviction.py",
+            "reconcile/plans/leaving.py",
+            "reconcile/plans/drain.py",
+        ),
         (
             "test_pod_eviction.py",
             "test_leaving.py",

@@ -58,7 +58,7 @@ FACTS: Mapping[type, str] = {
     Instance: (
         "id state address launched_at tags spot=is_spot zone image private_addresses "
         "ipv6_addresses public_address private_dns_name public_dns_name profile vpc subnet "
-        "metadata_tokens metadata_hops"
+        "metadata_tokens metadata_hops instance_type"
     ),
     Observation: "instance group verdict reason steps since until",
     Absent: "",
@@ -81,7 +81,7 @@ FACTS: Mapping[type, str] = {
         "earlier_client_keys certificates certified_at certified_until"
     ),
     FailedLaunch: "group instance",
-    RepairRecord: "instance group since tried=attempts calm_since=healthy_since",
+    RepairRecord: "instance group since tried=attempts calm_since=healthy_since condition",
     RepairAttempt: "rung=action at",
     Admission: "instance until=deadline written_at=updated_at",
     Node: (

@@ -305,6 +305,7 @@ def _instance(raw: dict[str, Any]) -> Instance:
         is_spot=raw.get("InstanceLifecycle") in _INTERRUPTIBLE,
         zone=placement.get("AvailabilityZone", ""),
         image=raw.get("ImageId", ""),
+        instance_type=raw.get("InstanceType", ""),
         private_addresses=tuple(
             address["PrivateIpAddress"]
             for interface in interfaces

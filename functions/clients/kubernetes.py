@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from itertools import islice
 from typing import Any
 
@@ -24,6 +24,7 @@ from functions.domain.alerts import NodeEvent
 from functions.domain.etcd import StaticPod
 from functions.domain.facts import Absent
 from functions.domain.notice import Notice
+from functions.domain.printable import printable
 from functions.domain.resources import (
     CORDONED_ANNOTATION,
     DRAINING_ANNOTATION,
@@ -32,10 +33,13 @@ from functions.domain.resources import (
     FENCED_ANNOTATION,
     NOTICE_ANNOTATION,
     OUT_OF_SERVICE_TAINT,
+    REBOOT_DRAIN_ANNOTATION,
     REGROW_ANNOTATIONS,
+    VOLUMES_FINALIZER,
     Node,
     Pod,
     Taint,
+    Toleration,
 )
 from functions.domain.timestamps import parse_timestamp
 from functions.errors import ConflictError
@@ -45,6 +49,8 @@ _FINISHED_PHASES = frozenset({"Succeeded", "Failed"})
 # A Node has about 15 KB, so a page of Nodes has fewer items.
 _NODES_A_PAGE = 100
 _MAX_PENDING = 500
+# Kubernetes accepts grace periods that are too long for a timedelta. No drain lasts a week.
+_LONGEST_GRACE_S = 7 * 86_400
 _NODE_LEASES = "kube-node-lease"
 _METRICS_CONFIG_MAP = "regrow-figures"
 # Credentials are renewed when two thirds of their lifetime are left
@@ -61,8 +67,8 @@ _OPT_OUTS = (
 # In bytes. The API accepts notes of less than 1 kB (events.k8s.io/v1, Event).
 _LONGEST_NOTE = 1023
 _REPORTER = "regrow"
-# The timeouts for the connection and for the answer.
-_EVENT_WITHIN_S = (1.0, 1.0)
+# A strategic merge patch merges finalizers, so those of other programs stay.
+_WITHOUT_FINALIZER = {"$deleteFromPrimitiveList/finalizers": [VOLUMES_FINALIZER]}
 _OUT_OF_SERVICE = Taint(OUT_OF_SERVICE_TAINT, "NoExecute", "nodeshutdown")
 
 
@@ -211,13 +217,19 @@ class KubernetesClient:
         A drain that has begun keeps its start time. The label is set, and marked as Regrow's, only
         if the Node lacks it.
         """
-        annotations = _cordon_annotation(node, at)
-        if notice:
-            annotations[NOTICE_ANNOTATION] = notice.to_json()
-        metadata: dict[str, Any] = {}
+        annotations = {NOTICE_ANNOTATION: notice.to_json()} if notice else {}
         if drains and node.draining_since(at) is None:
             annotations[DRAINING_ANNOTATION] = at.isoformat()
-        if drains and EXCLUDED_LABEL not in node.labels:
+        self._cordon(node, annotations, excludes=drains, at=at)
+
+    def cordon_for_reboot(self, node: Node, *, at: datetime) -> None:
+        since = node.draining_for_reboot_since(at) or at
+        self._cordon(node, {REBOOT_DRAIN_ANNOTATION: since.isoformat()}, excludes=True, at=at)
+
+    def _cordon(self, node: Node, marks: dict[str, str], *, excludes: bool, at: datetime) -> None:
+        annotations = _cordon_annotation(node, at) | marks
+        metadata: dict[str, Any] = {}
+        if excludes and EXCLUDED_LABEL not in node.labels:
             annotations[EXCLUDED_ANNOTATION] = at.isoformat()
             metadata["labels"] = {EXCLUDED_LABEL: "true"}
         metadata |= _annotations_patch(annotations)
@@ -256,7 +268,15 @@ class KubernetesClient:
         metadata: dict[str, Any] = {"annotations": deleted_annotations}
         if EXCLUDED_ANNOTATION in node.annotations:
             metadata["labels"] = {EXCLUDED_LABEL: None}
+        if node.has_volumes_finalizer:
+            metadata |= _WITHOUT_FINALIZER
         self._patch(node, {"spec": spec, "metadata": metadata})
+
+    def add_finalizer(self, node: Node) -> None:
+        self._patch(node, {"metadata": {"finalizers": [VOLUMES_FINALIZER]}})
+
+    def remove_finalizer(self, node: Node) -> None:
+        self._patch(node, {"metadata": dict(_WITHOUT_FINALIZER)})
 
     def delete_pods(self, pods: Iterable[Pod], *, grace_s: int | None) -> None:
         """Delete the pods in parallel, each by its uid. None keeps each pod's own grace period.
@@ -282,10 +302,7 @@ class KubernetesClient:
         )
 
     def create_event(self, node: Node, event: NodeEvent, *, at: datetime) -> None:
-        """Create an Event about the Node, in the namespace that has all Events about Nodes.
-
-        The timeouts are short, because a lost Event does no harm.
-        """
+        """Create an Event about the Node, in the namespace that has all Events about Nodes."""
         note_bytes = event.note.encode()[:_LONGEST_NOTE]
         at_utc = at.astimezone(UTC)
         body = {
@@ -305,7 +322,6 @@ class KubernetesClient:
             "create_namespaced_event",
             "default",
             body,
-            _request_timeout=_EVENT_WITHIN_S,
         )
 
     def delete_node(self, name: str, uid: str) -> None:
@@ -405,7 +421,7 @@ def _static_pod(raw: dict[str, Any]) -> StaticPod | None:
         node_name=node_name,
         uid=metadata["uid"],
         ready=_ready(raw),
-        client_url=annotations.get(_ETCD_URL_ANNOTATION, ""),
+        client_url=printable(annotations.get(_ETCD_URL_ANNOTATION, "")),
     )
 
 
@@ -424,6 +440,7 @@ def _pod(raw: dict[str, Any]) -> Pod:
     opt_outs = [f"{key}={value}" for key, value in _OPT_OUTS if annotations.get(key) == value]
     status = raw.get("status", {})
     volumes = spec.get("volumes", [])
+    grace_s = spec.get("terminationGracePeriodSeconds", 30)
     return Pod(
         namespace=metadata["namespace"],
         name=metadata["name"],
@@ -439,6 +456,12 @@ def _pod(raw: dict[str, Any]) -> Pod:
         opt_out_annotation=opt_outs[0] if opt_outs else None,
         deletion_deadline=parse_timestamp(metadata.get("deletionTimestamp")),
         created_at=parse_timestamp(metadata.get("creationTimestamp")),
+        grace_period=timedelta(seconds=min(grace_s, _LONGEST_GRACE_S)),
+        may_finish=spec.get("restartPolicy", "Always") != "Always",
+        tolerations=tuple(
+            Toleration(one.get("key", ""), one.get("effect", ""))
+            for one in spec.get("tolerations", [])
+        ),
     )
 
 

@@ -27,7 +27,7 @@ from urllib.parse import urlsplit
 
 from functions.domain.facts import Absent
 from functions.domain.printable import excerpt, printable
-from functions.domain.resources import Condition, Node, Taint
+from functions.domain.resources import VOLUMES_FINALIZER, Condition, Node, Taint
 from functions.domain.timestamps import parse_timestamp
 from functions.errors import (
     KUBERNETES_REFUSES,
@@ -405,6 +405,10 @@ def node_of(raw: dict[str, Any]) -> Node:
         annotations=metadata.get("annotations", {}),
         created_at=datetime.fromisoformat(metadata["creationTimestamp"]),
         conditions=conditions,
+        boot_id=status.get("nodeInfo", {}).get("bootID", "")[:64],
+        has_volumes_attached=bool(status.get("volumesAttached")),
+        has_volumes_finalizer=VOLUMES_FINALIZER in metadata.get("finalizers", ()),
+        deleted_at=parse_timestamp(metadata.get("deletionTimestamp")),
     )
 
 

@@ -5,7 +5,8 @@ The parameter `load_balancer` is the ARN of a target group, or the name of a cla
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+import time
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
@@ -13,13 +14,14 @@ from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code, translate_errors
 from functions.domain.resources import InstanceId, Target, instance_id
-from functions.errors import ConfigurationError
+from functions.errors import ConfigurationError, RetryableError
 
 # Error codes for target groups, and for classic load balancers and their instances (API references,
 # Errors). Registration accepts only `_DELETED`, because InvalidTarget may also mean that the
 # instance is not running.
 _DELETED = frozenset({"TargetGroupNotFound", "LoadBalancerNotFound"})
 _GONE = _DELETED | {"InvalidTarget", "InvalidInstance"}
+_SEARCH_WITHIN_S = 10
 _NO_INSTANCES = (
     "{} does not take instances as targets. Use a target group of the type `instance`: Regrow "
     "cannot register machines by their address"
@@ -43,6 +45,34 @@ class LoadBalancingClient:
         """Return a target for each of these load balancers that still lists the instance."""
         targets = [self._target(instance, balancer) for balancer in load_balancers]
         return tuple(target for target in targets if target)
+
+    def targets_in_vpc(
+        self, instance: InstanceId, vpc: str, *, besides: Collection[str]
+    ) -> Iterator[Target]:
+        """Yield where the instance is a target in this VPC, and read no further than needed.
+
+        Tags do not help here, because a controller may also fill a target group that it did not
+        create. Raises RetryableError if the search takes too long for a pass.
+        """
+        ends_at = time.monotonic() + _SEARCH_WITHIN_S
+        for load_balancer in self._load_balancers_in(vpc):
+            if time.monotonic() > ends_at:
+                raise RetryableError(f"{vpc} has too many load balancers to read all in time")
+            if load_balancer not in besides and (target := self._target(instance, load_balancer)):
+                yield target
+
+    def _load_balancers_in(self, vpc: str) -> Iterator[str]:
+        """Yield the target groups that can send requests to instances, then the classic ones."""
+        with translate_errors("Elastic Load Balancing", "DescribeTargetGroups"):
+            pages = self._client.get_paginator("describe_target_groups").paginate()
+            target_groups = list(pages.search("TargetGroups[?LoadBalancerArns]"))
+        for group in target_groups:
+            if group.get("VpcId") == vpc and group["TargetType"] == "instance":
+                yield group["TargetGroupArn"]
+        with translate_errors("Elastic Load Balancing", "DescribeLoadBalancers"):
+            pages = self._classic.get_paginator("describe_load_balancers").paginate()
+            classic = list(pages.search("LoadBalancerDescriptions"))
+        yield from (one["LoadBalancerName"] for one in classic if one.get("VPCId") == vpc)
 
     def register(self, instance: InstanceId, load_balancer: str) -> None:
         """Register the instance.

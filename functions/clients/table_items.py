@@ -18,7 +18,7 @@ from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.facts import Case, FailedLaunch, InstanceRecord, Pause, Phase
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord, JoinState
 from functions.domain.observation import Observation
-from functions.domain.repair_policy import RepairAction, RepairAttempt, RepairRecord
+from functions.domain.repair_policy import PendingReboot, RepairAction, RepairAttempt, RepairRecord
 from functions.domain.resources import InstanceId, Role
 
 # No launch hook holds a machine for longer, even during an outage.
@@ -89,12 +89,15 @@ def failed_launch_of(item: Item) -> FailedLaunch:
 def repair_record_of(item: Item) -> RepairRecord:
     """Read a repair record. `tried` has the attempts, and `calm_since` is `healthy_since`."""
     attempts = item.get("tried", "").split()
+    reboot_until = _time_or_none(item, "reboot_until")
     return RepairRecord(
         instance=InstanceId(item["sk"]),
         group=item["group"],
         since=_time(item, "since"),
         attempts=tuple(_repair_attempt(text) for text in attempts),
         healthy_since=_time_or_none(item, "calm_since"),
+        condition=item.get("condition", ""),
+        reboot=PendingReboot(item.get("boot_id", ""), reboot_until) if reboot_until else None,
     )
 
 
@@ -112,6 +115,9 @@ def repair_record_attributes(record: RepairRecord) -> Item:
         "since": record.since.isoformat(),
         "tried": " ".join(attempts) or None,
         "calm_since": _text_or_none(record.healthy_since),
+        "condition": record.condition or None,
+        "boot_id": record.reboot.boot_id if record.reboot else None,
+        "reboot_until": record.reboot.until.isoformat() if record.reboot else None,
     }
 
 

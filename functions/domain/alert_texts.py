@@ -21,6 +21,7 @@ from functions.domain.alerts import (
     AlertKind,
     AlertMessage,
 )
+from functions.domain.drain_policy import DrainRemedy
 from functions.domain.resources import (
     API_TARGET_GROUP_TAG,
     CLUSTER_TAG,
@@ -280,25 +281,38 @@ def drain_cancelled(
     return AlertMessage(key, subject, text, DAY, about)
 
 
-def drain_timed_out(instance: InstanceId, reason: str, *, in_lifecycle_hook: bool) -> AlertMessage:
-    """Return the alert for a drain that has reached its deadline with pods left.
+_DRAIN_REMEDIES = {
+    DrainRemedy.LONGER_DEADLINE: (
+        " To give future drains more time, raise Regrow's setting REGROW_DRAIN_DEADLINE_S."
+    ),
+    DrainRemedy.DELETION: (
+        " To give such pods their grace period against their budgets, set Regrow's setting "
+        "REGROW_DRAIN_OVERDUE to delete."
+    ),
+    None: "",
+}
 
-    If `in_lifecycle_hook` is false, the deadline is an interruption that AWS has announced.
+
+def drain_timed_out(
+    instance: InstanceId, reason: str, *, in_lifecycle_hook: bool, would_help: DrainRemedy | None
+) -> AlertMessage:
+    """Return the alert for a drain that ends with pods left.
+
+    If `in_lifecycle_hook` is false, it ends at an interruption that AWS has announced.
     """
     if in_lifecycle_hook:
         consequence = (
             "Regrow completes the lifecycle hook, so Auto Scaling terminates the instance and "
-            "these pods with it. Check that the pods start elsewhere. To give future drains "
-            "more time, raise Regrow's setting REGROW_DRAIN_DEADLINE_S."
+            "these pods with it."
         )
     else:
-        consequence = (
-            "These pods end when AWS interrupts the instance. Check that they start elsewhere. "
-            "To delete such pods earlier, deploy Regrow with REGROW_DRAIN_OVERDUE=delete."
-        )
-    text = f"Regrow could not empty {instance}: {sentence(reason)}{consequence}"
+        consequence = "These pods end when AWS interrupts the instance."
+    text = (
+        f"Regrow could not empty {instance}: {sentence(reason)}{consequence} Check that they "
+        f"start elsewhere.{_DRAIN_REMEDIES[would_help]}"
+    )
     about = AlertAttributes(AlertKind.FAILED, instance)
-    subject = f"Drain of {instance} timed out"
+    subject = f"{instance} ends with pods on it"
     key = f"drain-timed-out#{instance}"
     return AlertMessage(key, subject, text, DAY, about)
 
@@ -366,6 +380,17 @@ def restart_denied(error: str) -> AlertMessage:
     )
     about = AlertAttributes(AlertKind.FAILED)
     return AlertMessage("restart-denied", "Cannot restart services through SSM", text, DAY, about)
+
+
+def rebooting(instance: InstanceId, group: str, reason: str, since: datetime) -> AlertMessage:
+    """Return the alert that Regrow reboots a machine, which is unhealthy since that time."""
+    text = (
+        f"{instance} is unhealthy: {reason}. Regrow reboots it. If that does not help, you get "
+        f"another alert. {_NOTHING_TO_DO}"
+    )
+    about = AlertAttributes(AlertKind.WARNING, instance, group)
+    key = f"rebooting#{instance}#{since.isoformat()}"
+    return AlertMessage(key, f"Rebooting {instance}", text, DAY, about)
 
 
 def replacing(instance: InstanceId, group: str, reason: str, tried: Sequence[str]) -> AlertMessage:

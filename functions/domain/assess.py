@@ -445,6 +445,8 @@ def find_conflict(facts: Facts) -> str | None:
     if is_recorded and has_ended and not is_named_after_instance:
         return None
     provider_instance = instance_of_provider_id(node.provider_id)
+    if node.provider_id and provider_instance is None:
+        return f"Regrow cannot read the providerID {node.provider_id} of Node {node.name}"
     if node.provider_id and provider_instance != facts.instance_id:
         return f"Node {node.name} has the providerID {node.provider_id}, which is not this instance"
     if node.instance and node.instance != facts.instance_id:
@@ -502,9 +504,11 @@ def _missing_proof(facts: Facts, member: GroupInstance | None) -> str | None:
 
 def missing_capacity(group: Group) -> str | None:
     """Return why a group has less than its desired capacity in service, None if it has enough."""
-    if group.in_service < group.desired:
-        return f"{group.in_service} of {group.desired} machines of {group.name} are in service"
-    return None
+    if not group.machines_not_in_service:
+        return None
+    serving = sum(member.in_service for member in group.members)
+    wanted = serving + group.machines_not_in_service
+    return f"{serving} of {wanted} machines of {group.name} are in service"
 
 
 def missing_readiness(group: Group, nodes_ready: Mapping[InstanceId, bool]) -> str | None:

@@ -22,6 +22,13 @@ class OnDeadline(Enum):
     DELETE = "delete"
 
 
+class DrainRemedy(Enum):
+    """The change of a setting that would have saved pods which ended with their machine."""
+
+    LONGER_DEADLINE = "longer-deadline"
+    DELETION = "deletion"
+
+
 class PodRule(Enum):
     """The rule for a pod that `kubectl drain` evicts only with a flag."""
 

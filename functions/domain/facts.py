@@ -16,7 +16,7 @@ from typing import TypeVar
 from functions.domain.circuit_breaker import ClusterHealth
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
 from functions.domain.notice import Notice, ScheduledEvent
-from functions.domain.repair_policy import FailedStatusCheck, RepairRecord
+from functions.domain.repair_policy import FailedStatusCheck, RepairAction, RepairRecord
 from functions.domain.resources import (
     INTO_WARM_POOL,
     STANDALONE,
@@ -258,6 +258,8 @@ class Facts:
     other_workers: frozenset[InstanceId] | Unknown = Unknown(
         "Regrow did not check whether other workers accept its pods"
     )
+    # All Nodes of the cluster. Regrow reads them only for the drain of the last worker.
+    remaining_nodes: tuple[Node, ...] | Unknown = Unknown("other Nodes may still come")
     # The operator's permission to join. Only a machine without a group needs it.
     invitation: Invitation | Absent | Unknown = Absent()
     # When the pause annotation of the Node first stopped an action.
@@ -272,6 +274,11 @@ class Facts:
     def is_stopping(self) -> bool:
         """Return whether EC2 is stopping or terminating it. Its programs may still write data."""
         return isinstance(self.instance, Instance) and self.instance.state in STOPPING_STATES
+
+    @property
+    def is_shutting_down(self) -> bool:
+        instance = self.instance
+        return isinstance(instance, Instance) and instance.state is InstanceState.SHUTTING_DOWN
 
     @property
     def terminated(self) -> bool:
@@ -362,6 +369,18 @@ class Facts:
     def repair_record(self) -> RepairRecord | None:
         """Return the repair record, None if there is none or the table could not be read."""
         return self.stored.repair_record if isinstance(self.stored, StoredState) else None
+
+    @property
+    def is_being_replaced(self) -> bool:
+        """Return whether Regrow has asked the group to replace the machine for a fault."""
+        attempts = self.repair_record.attempts if self.repair_record else ()
+        return any(attempt.action is RepairAction.REPLACE for attempt in attempts)
+
+    @property
+    def draining_for_reboot_since(self) -> datetime | None:
+        if not isinstance(self.node, Node):
+            return None
+        return self.node.draining_for_reboot_since(self.observed_at)
 
     @property
     def failed_launches(self) -> tuple[FailedLaunch, ...]:

@@ -8,10 +8,11 @@
 - **EC2's status checks** count only together with a silent kubelet, from the time when both are
   true. If the kubelet answers, a failing check contradicts it, so Regrow only mentions the check.
   Checks of attached volumes are also only mentioned.
-- **Other conditions** are only reported, unless the group names them in its tag `regrow:signs`.
-  Examples are memory pressure and those of the node-problem-detector. Most of them stay after their
-  cause has gone (node-problem-detector, issue 474). So they count only while they are repeated.
-  After a repair, they count only if they were repeated since.
+- **Other conditions** are only reported, unless the group has a rule for them; see
+  `condition_rules.py`. Examples are memory pressure and those of the node-problem-detector. Most of
+  them stay after their cause has gone (node-problem-detector, issue 474). So they count only while
+  they are repeated. After a repair, they count only if they were repeated since.
+- **A machine that Regrow has drained and rebooted** stays unhealthy until it is back.
 
 Nothing counts from before the last start of the machine.
 """
@@ -21,8 +22,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
+from functions.domain.condition_rules import rule_for
 from functions.domain.facts import Absent, Facts, Unknown
-from functions.domain.repair_policy import CONDITIONS_TAG, FailedStatusCheck, HealthProblem, Symptom
+from functions.domain.repair_policy import ConditionRule, FailedStatusCheck, HealthProblem, Symptom
 from functions.domain.resources import AGENT_CONDITIONS, Condition, Instance, InstanceState, Node
 
 # Up to version 1.31, this was kube-controller-manager's default node-monitor-grace-period.
@@ -49,14 +51,15 @@ class _KubeletFailure:
 
     - `since`: when the failure began, but never before the launch of the instance.
     - `evidence`: the signs of the failure, as texts for the verdict's reason.
-    - `responds`: the kubelet still reports.
+    - `condition`: the type of the condition that reports it. Empty if the kubelet is silent.
     - `runtime_failed`: the kubelet blames the container runtime.
     """
 
     since: datetime
     evidence: tuple[str, ...]
-    responds: bool = False
+    condition: str = ""
     runtime_failed: bool = False
+    rule: ConditionRule | None = None
 
 
 def find_problem(facts: Facts) -> HealthProblem | None:
@@ -65,7 +68,7 @@ def find_problem(facts: Facts) -> HealthProblem | None:
     The symptom is IMPAIRED if the kubelet is silent and a status check other than `ebs` fails.
     Every other problem has the symptom SILENT, even if the kubelet still responds.
     """
-    failure = _kubelet_failure(facts) or _configured_conditions(facts)
+    failure = _pending_reboot(facts) or _kubelet_failure(facts) or _configured_conditions(facts)
     if failure is None:
         return None
     failed_checks = _failed_status_checks(facts)
@@ -80,8 +83,15 @@ def find_problem(facts: Facts) -> HealthProblem | None:
     )
     evidence = (*checks, *failure.evidence, *conditions)
     machine_checks = [failed for failed in failed_checks if failed.check != "ebs"]
-    if failure.responds or not machine_checks:
-        return HealthProblem(Symptom.SILENT, failure.since, evidence, failure.runtime_failed)
+    if failure.condition or not machine_checks:
+        return HealthProblem(
+            Symptom.SILENT,
+            failure.since,
+            evidence,
+            failure.runtime_failed,
+            failure.condition,
+            failure.rule,
+        )
     # The machine is impaired only while both signs are present, so the later start counts.
     failed_since = [failed.since for failed in machine_checks if failed.since]
     checks_fail_since = min(failed_since, default=failure.since)
@@ -133,7 +143,7 @@ def kubelet_silent_for(facts: Facts) -> timedelta:
     The result is zero if the kubelet responds or its state is unknown.
     """
     failure = _kubelet_failure(facts)
-    if failure is None or failure.responds:
+    if failure is None or failure.condition:
         return timedelta(0)
     return facts.observed_at - failure.since
 
@@ -141,8 +151,8 @@ def kubelet_silent_for(facts: Facts) -> timedelta:
 def _kubelet_failure(facts: Facts) -> _KubeletFailure | None:
     """Return the failure of the kubelet, None if it works or its state is unknown.
 
-    A Node that is not Ready counts only after the failure has lasted for LEASE_TIMEOUT. A missing
-    Node counts at once.
+    A Node that is not Ready counts only after the failure has lasted for LEASE_TIMEOUT, or if
+    Regrow has seen this failure before. A missing Node counts at once.
     """
     instance = facts.instance
     if not isinstance(instance, Instance):
@@ -156,8 +166,11 @@ def _kubelet_failure(facts: Facts) -> _KubeletFailure | None:
     failure = _unready_node(facts, facts.node, instance)
     if failure is None:
         return None
-    failed_for = facts.observed_at - failure.since
-    return None if failed_for < LEASE_TIMEOUT else failure
+    record = facts.repair_record
+    is_known = (
+        record and not record.healthy_since and record.condition == failure.condition == _READY
+    )
+    return failure if is_known or facts.observed_at - failure.since >= LEASE_TIMEOUT else None
 
 
 def _unready_node(facts: Facts, node: Node, instance: Instance) -> _KubeletFailure | None:
@@ -177,7 +190,7 @@ def _unready_node(facts: Facts, node: Node, instance: Instance) -> _KubeletFailu
     if ready.status == "False":
         blamed = f"{ready.reason} {ready.message}".lower()
         runtime_failed = any(error in blamed for error in _RUNTIME_ERRORS)
-        return _KubeletFailure(since, (details,), responds=True, runtime_failed=runtime_failed)
+        return _KubeletFailure(since, (details,), _READY, runtime_failed)
     renewed_at = _last_lease_renewal(facts)
     if renewed_at is None:
         return _KubeletFailure(since, (details, "it has no valid lease"))
@@ -196,13 +209,13 @@ def _configured_conditions(facts: Facts) -> _KubeletFailure | None:
     The kubelet itself still works. A condition counts only if it was reported within
     CONDITION_VALID_FOR, after the launch and after the last repair step. A report more than
     LEASE_TIMEOUT in the future does not count.
+
+    Of several conditions, the one with the shortest wait of its own decides about the repair.
     """
-    if facts.membership is None or not isinstance(facts.instance, Instance):
+    if not isinstance(facts.instance, Instance):
         return None
     if facts.instance.state is not InstanceState.RUNNING:
         return None
-    group, _ = facts.membership
-    configured = group.tags.get(CONDITIONS_TAG, "").split()
     launched_at = facts.instance.launched_at
     attempts = facts.repair_record.attempts if facts.repair_record else ()
     oldest = max(
@@ -211,20 +224,40 @@ def _configured_conditions(facts: Facts) -> _KubeletFailure | None:
         *(attempt.at for attempt in attempts),
     )
     newest = facts.observed_at + LEASE_TIMEOUT
-    found = {}
-    for condition in problem_conditions(facts.node):
-        if condition.type not in configured:
-            continue
-        if not condition.since or not condition.heartbeat_at:
-            continue
-        if oldest < condition.heartbeat_at <= newest:
-            found[condition.type] = max(condition.since, launched_at)
+    found = [
+        (condition.type, max(condition.since, launched_at), rule)
+        for condition, rule in _conditions_with_rules(facts)
+        if condition.since and condition.heartbeat_at and oldest < condition.heartbeat_at <= newest
+    ]
     if not found:
         return None
-    condition_types = sorted(found)
-    evidence = tuple(f"its group counts {name} as unhealthy" for name in condition_types)
-    since = min(found.values())
-    return _KubeletFailure(since, evidence, responds=True)
+    evidence = sorted(f"its group counts {name} as unhealthy" for name, _, _ in found)
+    name, since, rule = min(found, key=lambda one: (one[2].after is None, one[2].after, one[1]))
+    return _KubeletFailure(min(since, facts.observed_at), tuple(evidence), name, rule=rule)
+
+
+def _conditions_with_rules(facts: Facts) -> list[tuple[Condition, ConditionRule]]:
+    tags = facts.membership[0].tags if facts.membership else {}
+    rules = [(condition, rule_for(condition, tags)) for condition in problem_conditions(facts.node)]
+    return [(condition, rule) for condition, rule in rules if rule]
+
+
+def _pending_reboot(facts: Facts) -> _KubeletFailure | None:
+    """Return a failure while a drained machine is not back from Regrow's reboot.
+
+    Its Node stays Ready for a while after the request, and would take pods again too early. It is
+    back when it has another boot id, is Ready, and has no condition that its group repairs.
+    """
+    record = facts.repair_record
+    node = facts.node
+    if not record or not record.reboot or facts.observed_at >= record.reboot.until:
+        return None
+    if not isinstance(node, Node):
+        return None
+    if node.boot_id != record.reboot.boot_id and node.ready and not _conditions_with_rules(facts):
+        return None
+    waits = f"Regrow has rebooted it, and waits for it until {_time(record.reboot.until)}"
+    return _KubeletFailure(record.since, (waits,), record.condition)
 
 
 def _last_lease_renewal(facts: Facts) -> datetime | None:

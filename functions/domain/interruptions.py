@@ -113,7 +113,7 @@ def workers_that_can_take_pods(
     """
     own = _first_event(scheduled.get(machine, ()))
     until = own.not_before + MAINTENANCE_WINDOW if own else None
-    workers = _workers_in_service(groups)
+    workers = workers_in_service(groups)
     other_workers = workers - {machine}
     candidates = {worker for worker in other_workers if schedulable.get(worker, False)}
     in_maintenance = set()
@@ -137,7 +137,7 @@ def _are_half(others: Collection[InstanceId], workers: Collection[InstanceId]) -
     return 2 * len(others) >= len(workers)
 
 
-def _workers_in_service(groups: Iterable[Group]) -> set[InstanceId]:
+def workers_in_service(groups: Iterable[Group]) -> set[InstanceId]:
     """Return the instances that are in service in a group of workers."""
     worker_groups = [group for group in groups if group.role is Role.WORKER]
     members = [member for group in worker_groups for member in group.members]
@@ -178,7 +178,7 @@ def _too_few_schedulable(facts: Facts, condition: str, *, needs_half: bool = Tru
         reason = facts.other_workers.reason
         return f"Regrow cannot tell whether other workers accept its pods ({reason})"
     groups = () if isinstance(facts.fleet, Unknown) else facts.fleet.groups
-    workers = _workers_in_service(groups)
+    workers = workers_in_service(groups)
     others = facts.other_workers
     are_enough = not needs_half or _are_half(others, workers)
     if others and are_enough:

@@ -84,6 +84,12 @@ def writes(instance: Instance, node: Node, renewed_at: datetime | Absent | Unkno
     return any(at >= instance.launched_at for at in written_at)
 
 
+def may_hide(node: Node, instance: Instance) -> bool:
+    """Return whether a Node has the instance's address, and a providerID that names no instance."""
+    is_unreadable = bool(node.provider_id) and node.instance is None
+    return is_unreadable and not instance.node_addresses.isdisjoint(node.addresses)
+
+
 def was_updated_since(node: Node, launched_at: datetime) -> bool:
     """Return whether a kubelet has updated the Node since this launch, even if its clock is wrong.
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import Enum
 
+from functions.domain.printable import printable
 from functions.domain.timestamps import parse_timestamp
 
 # AWS gives a recommendation no end, and never interrupts most of these instances.
@@ -105,7 +106,7 @@ class Notice:
             if received_at is None or until is None:
                 return None
             cause = Cause(raw["cause"])
-            action = str(raw["what"])[:64]
+            action = printable(str(raw["what"])[:64])
             return cls(cause, action, received_at, until)
         except (ValueError, KeyError, TypeError, RecursionError):
             return None

@@ -26,12 +26,14 @@ CONDITIONS_TAG = "regrow:signs"
 
 # After a machine was healthy for this long, its next repair begins with the first step again.
 FORGET_ATTEMPTS_AFTER = timedelta(minutes=10)
+# The same for a condition with a rule of its own. A faulty GPU may work for hours after a reboot.
+FORGET_RULE_ATTEMPTS_AFTER = timedelta(days=1)
 _SECONDS = re.compile(r"[0-9]{1,5}")
 REPAIR_STEPS_FORMAT = (
     "steps in the order 'restart=90 reboot=420 replace', with waits of 5 to 86400 s, or 'none'"
 )
 _MIN_DELAY = timedelta(seconds=5)
-_MAX_DELAY = timedelta(days=1)
+MAX_DELAY = timedelta(days=1)
 
 
 class Symptom(Enum):
@@ -39,7 +41,7 @@ class Symptom(Enum):
 
     # The kubelet is silent, and EC2's status checks fail.
     IMPAIRED = "impaired"
-    # The kubelet is silent or cannot run pods, or the Node reports a condition in CONDITIONS_TAG.
+    # The kubelet is silent or cannot run pods, or the Node reports a listed condition.
     SILENT = "silent"
 
 
@@ -67,13 +69,19 @@ class FailedStatusCheck:
 
 @dataclass(frozen=True)
 class HealthProblem:
-    """The current problem of a machine: its kind, since when, and the facts with their sources."""
+    """The current problem of a machine: its kind, since when, and the facts with their sources.
+
+    `condition` is the type of the condition by which the Node itself reports the problem. It is
+    empty if the kubelet is silent. `rule` is the group's rule for that condition.
+    """
 
     symptom: Symptom
     since: datetime
     evidence: tuple[str, ...]
     # The kubelet blames the container runtime.
     runtime_failed: bool = False
+    condition: str = ""
+    rule: ConditionRule | None = None
 
     def __str__(self) -> str:
         return "; ".join(self.evidence)
@@ -88,11 +96,20 @@ class RepairAttempt:
 
 
 @dataclass(frozen=True)
+class PendingReboot:
+    """A reboot that is over when the Node has another boot id, or at `until` at the latest."""
+
+    boot_id: str
+    until: datetime
+
+
+@dataclass(frozen=True)
 class RepairRecord:
     """The repair record of an unhealthy machine.
 
     The waiting time before the first repair step begins at `since` at the earliest. `healthy_since`
-    is when the machine recovered.
+    is when the machine recovered. `condition` is that of the last problem that had one.
+    `reboot` is set from the reboot of a drained machine until that machine is healthy.
     """
 
     instance: InstanceId
@@ -100,6 +117,8 @@ class RepairRecord:
     since: datetime
     attempts: tuple[RepairAttempt, ...] = ()
     healthy_since: datetime | None = None
+    condition: str = ""
+    reboot: PendingReboot | None = None
 
     def with_attempt(self, action: RepairAction, at: datetime) -> RepairRecord:
         """Return a copy with one more attempt and without a time of recovery."""
@@ -113,6 +132,15 @@ class RepairStep:
 
     action: RepairAction
     timeout: timedelta
+
+
+@dataclass(frozen=True)
+class ConditionRule:
+    """The wait and the steps for a Node condition. None means: as for a silent kubelet."""
+
+    after: timedelta | None = None
+    steps: tuple[RepairStep, ...] | None = None
+    error: str = ""
 
 
 @dataclass(frozen=True)
@@ -146,6 +174,17 @@ class RepairPolicy:
         """Return the repair steps for this symptom, in the order in which Regrow tries them."""
         return self.impaired if symptom is Symptom.IMPAIRED else self.silent
 
+    def with_rule(self, rule: ConditionRule | None) -> RepairPolicy:
+        """Return the policy for a condition with this rule. Invalid tags leave no step."""
+        if rule is None or self.errors:
+            return self
+        return replace(
+            self,
+            silent_after=self.silent_after if rule.after is None else rule.after,
+            silent=self.silent if rule.steps is None else rule.steps,
+            errors=(rule.error,) if rule.error else (),
+        )
+
 
 @dataclass(frozen=True)
 class NextRepair:
@@ -153,6 +192,19 @@ class NextRepair:
 
     action: RepairAction | None
     at: datetime
+
+
+def began_at(problem: HealthProblem, record: RepairRecord | None) -> datetime:
+    """Return from when the wait before the first step counts.
+
+    The program that reports a condition may reset its time again and again. So the record, which
+    has the time from when Regrow first saw the condition, counts more.
+    """
+    if record is None:
+        return problem.since
+    if problem.condition and problem.condition == record.condition:
+        return record.since
+    return max(problem.since, record.since)
 
 
 def next_repair(
@@ -166,8 +218,9 @@ def next_repair(
     problem began. The reboot is due 90 s after the restart, and the replacement 420 s after the
     reboot.
     """
-    since = max(problem.since, record.since) if record else problem.since
-    next_at = since + policy.delay(problem.symptom)
+    next_at = began_at(problem, record) + policy.delay(problem.symptom)
+    if record and record.reboot:
+        next_at = max(next_at, record.reboot.until)
     steps = policy.steps(problem.symptom)
     if not steps:
         return NextRepair(None, next_at)
@@ -204,7 +257,7 @@ def parse_repair_steps(text: str) -> tuple[RepairStep, ...] | None:
             return None
         timeout_s = int(match["timeout"] or 300)
         timeout = timedelta(seconds=timeout_s)
-        if not _MIN_DELAY <= timeout <= _MAX_DELAY:
+        if not _MIN_DELAY <= timeout <= MAX_DELAY:
             return None
         action = RepairAction(match["action"])
         steps.append(RepairStep(action, timeout))
@@ -249,7 +302,7 @@ class _Tags:
             return default
         seconds = int(text) if _SECONDS.fullmatch(text) else 0
         delay = timedelta(seconds=seconds)
-        if _MIN_DELAY <= delay <= _MAX_DELAY:
+        if _MIN_DELAY <= delay <= MAX_DELAY:
             return delay
         self.errors.append(
             f"the group's tag {key} has the invalid value {text!r}; "

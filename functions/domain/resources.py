@@ -5,6 +5,7 @@ A machine is an EC2 instance with its Node.
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -17,9 +18,8 @@ from functions.domain.timestamps import parse_timestamp
 
 InstanceId = NewType("InstanceId", str)
 _INSTANCE_ID = re.compile(r"i-[0-9a-f]{8}(?:[0-9a-f]{9})?")
-_PROVIDER_ID = re.compile(
-    r"aws:///(?P<zone>[a-z0-9-]+)/(?P<instance>i-[0-9a-f]{8}(?:[0-9a-f]{9})?)"
-)
+# The last part of the path counts. With ?, # or %, a parser of URLs would find another last part.
+_PROVIDER_ID = re.compile(f"(?:[^?#%]*/)?(?P<instance>{_INSTANCE_ID.pattern})/*")
 
 CLUSTER_TAG = "regrow:cluster"
 ROLE_TAG = "regrow:role"
@@ -31,6 +31,7 @@ STANDALONE = ""
 OUT_OF_SERVICE_TAINT = "node.kubernetes.io/out-of-service"
 UNSCHEDULABLE_TAINT = "node.kubernetes.io/unschedulable"
 UNINITIALIZED_TAINT = "node.cloudprovider.kubernetes.io/uninitialized"
+_TAINTS_OF_NEW_NODES = (UNINITIALIZED_TAINT, "node.kubernetes.io/not-ready")
 # Regrow's agent on the machine reports this condition (infra/node/agent).
 STATIC_POD_UNHEALTHY = "StaticPodUnhealthy"
 # Only Regrow's agent reports these conditions, so they show when it last reported.
@@ -42,6 +43,11 @@ DRAINING_ANNOTATION = "regrow.dev/draining-since"
 EXCLUDED_ANNOTATION = "regrow.dev/excluded-at"
 FENCED_ANNOTATION = "regrow.dev/fenced-at"
 NOTICE_ANNOTATION = "regrow.dev/notice"
+# A drain for a repair has a start of its own, so that it does not use up the time of a later drain.
+REBOOT_DRAIN_ANNOTATION = "regrow.dev/draining-for-reboot-since"
+# AWS's cloud controller deletes the Node of a terminated instance. This keeps the Node for Regrow.
+VOLUMES_FINALIZER = "regrow.dev/detach-volumes"
+
 # These are processes of an Auto Scaling group (user guide, suspend and resume processes).
 REGISTER_PROCESS = "AddToLoadBalancer"
 LAUNCH_PROCESS = "Launch"
@@ -62,6 +68,8 @@ MODE_TAG = "regrow:mode"
 JOINS_TAG = "regrow:joins"
 # This tag of an image has the version of its kubeadm and kubelet, such as v1.36.3.
 VERSION_TAG = "regrow:kubernetes-version"
+# A bare metal instance may need 20 minutes until it is reachable (EC2 user guide, instance types).
+METAL_BOOTS_WITHIN = timedelta(minutes=30)
 # A taint that comes later than this after Regrow's cordon belongs to a newer cordon.
 # The time is long, because the controller that sets the taint may have been down.
 _TAINTED_WITHIN = timedelta(minutes=10)
@@ -69,7 +77,7 @@ _TAINTED_WITHIN = timedelta(minutes=10)
 
 REGROW_ANNOTATIONS = frozenset({
     CORDONED_ANNOTATION, DRAINING_ANNOTATION, EXCLUDED_ANNOTATION, FENCED_ANNOTATION,
-    NOTICE_ANNOTATION,
+    NOTICE_ANNOTATION, REBOOT_DRAIN_ANNOTATION,
 })  # fmt: skip
 
 
@@ -81,7 +89,11 @@ def instance_id(text: object) -> InstanceId | None:
 
 
 def instance_of_provider_id(provider_id: str) -> InstanceId | None:
-    """Return the instance in a Node's providerID (`aws:///ZONE/ID`), None if it names none."""
+    """Return the instance in a Node's providerID, None if it names none.
+
+    AWS's cloud controller reads `aws:///ZONE/ID`, `aws:////ID`, the bare id and others
+    (cloud-provider-aws, `MapToAWSInstanceID`).
+    """
     match = _PROVIDER_ID.fullmatch(provider_id)
     return InstanceId(match["instance"]) if match else None
 
@@ -145,6 +157,12 @@ class Instance:
     metadata_tokens: str = "required"
     # EC2's setting HttpPutResponseHopLimit. With 1, answers do not reach pods, which need 2 hops.
     metadata_hops: int = 1
+    instance_type: str = ""
+
+    @property
+    def is_metal(self) -> bool:
+        """Return whether it is a bare metal instance, such as m5.metal or m7i.metal-24xl."""
+        return ".metal" in self.instance_type
 
     @property
     def cluster(self) -> str | None:
@@ -322,17 +340,31 @@ class Group:
         return sum(member.weight for member in self.members if member.in_service)
 
     @property
+    def desired_machines(self) -> int:
+        """Return `desired` in machines. With weights, Auto Scaling counts it in other units."""
+        return self._machines_for(self.desired)
+
+    @property
+    def machines_not_in_service(self) -> int:
+        """Return how many of the desired machines are not in service."""
+        return self._machines_for(self.desired - self.in_service)
+
+    @property
     def missing_count(self) -> int:
         """Return how many more instances the group needs.
 
-        Instances that are starting or terminating still count as present. The missing capacity is
-        divided by the largest weight of the present instances, and rounded down.
+        Instances that are starting or terminating still count as present.
         """
-        weights = [member.weight for member in self.members if not member.out_of_rotation]
-        present_capacity = sum(weights)
-        missing_capacity = max(0, self.desired - present_capacity)
-        largest_weight = max(weights, default=1)
-        return missing_capacity // largest_weight
+        return self._machines_for(self.desired - sum(self._weights))
+
+    @property
+    def _weights(self) -> list[int]:
+        return [member.weight for member in self.members if not member.out_of_rotation]
+
+    def _machines_for(self, capacity: int) -> int:
+        """Return how many machines of the group's mean weight give this capacity, rounded up."""
+        weights = self._weights or [1]
+        return max(0, math.ceil(capacity * len(weights) / sum(weights)))
 
     @property
     def load_balancers(self) -> tuple[str, ...]:
@@ -367,6 +399,11 @@ class Target:
     # The target gets no new requests, and its open requests may still end.
     draining: bool = False
 
+    @property
+    def name(self) -> str:
+        """Return the end of a target group's ARN, or the whole name of a classic load balancer."""
+        return self.load_balancer.rpartition("targetgroup/")[2]
+
 
 @dataclass(frozen=True)
 class Taint:
@@ -379,6 +416,17 @@ class Taint:
     effect: str
     value: str | None = None
     time_added: str | None = None
+
+
+@dataclass(frozen=True)
+class Toleration:
+    """A toleration of a pod, without its value. An empty field matches every taint."""
+
+    key: str
+    effect: str = ""
+
+    def may_match(self, taint: Taint) -> bool:
+        return self.key in ("", taint.key) and self.effect in ("", taint.effect)
 
 
 @dataclass(frozen=True)
@@ -415,6 +463,12 @@ class Node:
     annotations: dict[str, str]
     created_at: datetime | None = None
     conditions: tuple[Condition, ...] = ()
+    # The kernel makes a new id at each boot.
+    boot_id: str = ""
+    has_volumes_attached: bool = False
+    has_volumes_finalizer: bool = False
+    # When its deletion was requested. The Node then stays only because of a finalizer.
+    deleted_at: datetime | None = None
 
     @property
     def readiness(self) -> Condition | None:
@@ -467,14 +521,17 @@ class Node:
         """Return when the drain began, None if no valid annotation says so."""
         return self._time(DRAINING_ANNOTATION, at)
 
+    def draining_for_reboot_since(self, at: datetime) -> datetime | None:
+        """Return when the drain for a repair began, None if no valid annotation says so."""
+        return self._time(REBOOT_DRAIN_ANNOTATION, at)
+
     def cordoned_since(self, at: datetime) -> datetime | None:
         """Return since when Regrow keeps new pods away.
 
         This is the start of the drain or Regrow's last cordon, whichever came later.
         """
-        drain_began_at = self._time(DRAINING_ANNOTATION, at)
-        cordoned_at = self._time(CORDONED_ANNOTATION, at)
-        times = [time for time in (drain_began_at, cordoned_at) if time]
+        marks = (DRAINING_ANNOTATION, REBOOT_DRAIN_ANNOTATION, CORDONED_ANNOTATION)
+        times = [time for mark in marks if (time := self._time(mark, at))]
         return max(times, default=None)
 
     @property
@@ -487,11 +544,24 @@ class Node:
         if not self.unschedulable or CORDONED_ANNOTATION not in self.annotations:
             return False
         cordoned_at = parse_timestamp(self.annotations[CORDONED_ANNOTATION])
-        taints = [taint for taint in self.taints if taint.key == UNSCHEDULABLE_TAINT]
-        tainted_at = parse_timestamp(taints[0].time_added) if taints else None
+        tainted_at = self._unschedulable_since
         if cordoned_at is None or tainted_at is None:
             return True
         return tainted_at - cordoned_at <= _TAINTED_WITHIN
+
+    def was_cordoned_by_others_before(self, at: datetime) -> bool:
+        """Return whether a person or another program had cordoned the Node by then.
+
+        If the Node does not say since when it is cordoned, the answer is yes.
+        """
+        if not self.unschedulable or self.cordoned_by_regrow:
+            return False
+        return self._unschedulable_since is None or self._unschedulable_since <= at
+
+    @property
+    def _unschedulable_since(self) -> datetime | None:
+        taints = [taint for taint in self.taints if taint.key == UNSCHEDULABLE_TAINT]
+        return parse_timestamp(taints[0].time_added) if taints else None
 
     def _time(self, annotation: str, at: datetime) -> datetime | None:
         """Return the time in an annotation, None if it is invalid or more than a minute ahead."""
@@ -529,7 +599,13 @@ class Node:
     @property
     def has_regrow_marks(self) -> bool:
         """Return whether Regrow has marked the Node because its machine was dead or leaving."""
-        return not REGROW_ANNOTATIONS.isdisjoint(self.annotations)
+        return self.has_volumes_finalizer or not REGROW_ANNOTATIONS.isdisjoint(self.annotations)
+
+    @property
+    def may_be_deregistered(self) -> bool:
+        """Return whether its marks show that Regrow has taken it off its load balancers."""
+        marks = {FENCED_ANNOTATION, DRAINING_ANNOTATION, REBOOT_DRAIN_ANNOTATION}
+        return not marks.isdisjoint(self.annotations)
 
 
 @dataclass(frozen=True)
@@ -557,6 +633,21 @@ class Pod:
     # When the grace period of the deletion ends.
     deletion_deadline: datetime | None = None
     created_at: datetime | None = None
+    grace_period: timedelta = timedelta(seconds=30)
+    # Its containers are not always restarted, as in a Job.
+    may_finish: bool = False
+    tolerations: tuple[Toleration, ...] = ()
+
+    def may_run_on(self, node: Node) -> bool:
+        """Return False if a cordon or a lasting taint keeps the pod away from the Node."""
+        lasting = (
+            taint
+            for taint in node.taints
+            if taint.effect != "PreferNoSchedule" and taint.key not in _TAINTS_OF_NEW_NODES
+        )
+        return not node.unschedulable and all(
+            any(toleration.may_match(taint) for toleration in self.tolerations) for taint in lasting
+        )
 
     @property
     def blocks_drain(self) -> bool:

@@ -318,7 +318,7 @@ def decisions(
 
     for machine in sorted(assessed, key=rank):
         facts, verdict = assessed[machine]
-        if not needs_pass(facts, verdict, settings.policy.repair, state):
+        if not needs_pass(facts, verdict, settings.policy, state):
             continue
         read = read_facts(
             machine,

@@ -12,6 +12,7 @@ from functions.domain.resources import Node
 from functions.errors import ConfigurationError, RefusedError, RetryableError
 from functions.reconcile.plan import (
     LATER,
+    AddFinalizer,
     AdmitToEtcd,
     AlertDrainTimedOut,
     AlertLaunchFailed,
@@ -54,6 +55,7 @@ from functions.reconcile.plan import (
     TakeSnapshot,
     UploadJoinCertificates,
     WaitForDetach,
+    WaitForTargets,
 )
 from functions.reconcile.ports import Ports
 from functions.reconcile.steps import (
@@ -140,12 +142,16 @@ def _run_step(
         case OpenCase():
             cases.open_case(step, ports, settings, at=at, returned=_was_created_again(facts))
         case Cordon():
+            if step.before_reboot:
+                repair.reserve_slot(facts.instance_id, ports, at, settings.max_in_flight)
             node.cordon(step, ports.kubernetes, at=at)
             drain.alert_drain_started(step, facts, ports, settings, at=at)
         case RecordRebalanceNotice():
             node.record_notice(step, ports.kubernetes)
         case TaintOutOfService():
             node.fence(step, ports.kubernetes, at=at)
+        case AddFinalizer():
+            return node.add_finalizer(step, ports)
         case RemoveMarks():
             node.restore(step, ports.kubernetes)
             drain.alert_drain_cancelled(step, facts, ports, settings, at=at)
@@ -157,6 +163,8 @@ def _run_step(
             load_balancers.deregister(step, ports, at=at)
         case RegisterTargets():
             load_balancers.register(step, ports, at=at)
+        case WaitForTargets():
+            return load_balancers.wait_for_targets(step, ports, at=at)
         case WaitForDetach():
             began = _opened_at(facts)
             return volumes.await_detach(

@@ -284,7 +284,7 @@ def _replacement_blocker(
             "an hour has passed since the first of them",
             shared_cause=f"replaced {group.name}",
         )
-    max_unavailable = policy.limits.max_unavailable(group.desired)
+    max_unavailable = policy.limits.max_unavailable(group.desired_machines)
     # EC2 may have no capacity for new machines. A restart or a reboot is still allowed, because it
     # costs the group no machine.
     if group.missing_count + 1 > max_unavailable:

@@ -54,7 +54,7 @@ def cluster_metrics(cluster: ClusterSnapshot, now: datetime) -> Mapping[str, flo
 
     If a required part of the snapshot is unread, only MachinesMissing is returned.
     """
-    shortfalls = (max(0, group.desired - group.in_service) for group in cluster.groups)
+    shortfalls = (group.machines_not_in_service for group in cluster.groups)
     missing = sum(shortfalls)
     if cluster.read_error:
         return {"MachinesMissing": missing}

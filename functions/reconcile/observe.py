@@ -23,8 +23,8 @@ from functions.domain.facts import (
     read_or_unknown,
 )
 from functions.domain.health import find_problem
-from functions.domain.interruptions import workers_that_can_take_pods
-from functions.domain.node_matching import match_nodes, was_updated_since
+from functions.domain.interruptions import workers_in_service, workers_that_can_take_pods
+from functions.domain.node_matching import match_nodes, may_hide, was_updated_since
 from functions.domain.notice import Cause, Notice, ScheduledEvent
 from functions.domain.pause_settings import annotation_pause_key
 from functions.domain.resources import (
@@ -46,6 +46,8 @@ _ENDED = frozenset({_TERMINATED, InstanceState.STOPPED})
 _JOINS_WITHIN = timedelta(minutes=30)
 # In the first minutes of a drain, passes come every second or two. So they read less.
 _DRAIN_IS_YOUNG = timedelta(minutes=2)
+# Within this time, an autoscaler has raised the size of a group or has made a Node.
+_AUTOSCALER_REACTS_WITHIN = timedelta(minutes=5)
 
 
 def read_facts(
@@ -128,7 +130,9 @@ def _add_workload(facts: Facts, ports: Ports, pool: Executor) -> Facts:
     attachments = facts.attachments
     has_ended = _has_ended(facts)
     # Before the drain has begun, the pods do not matter. The next pass reads them.
-    is_drained = _may_be_leaving(facts) and facts.draining_since is not None
+    is_drained = facts.draining_for_reboot_since or (
+        _may_be_leaving(facts) and facts.draining_since
+    )
     if isinstance(facts.node, Node) and (has_ended or is_drained):
         name = facts.node.name
         reading_pods = pool.submit(read_or_unknown, lambda: ports.kubernetes.pods_on(name))
@@ -150,16 +154,20 @@ def _add_health(facts: Facts, ports: Ports) -> Facts:
 
     - The status checks matter if the machine has a problem.
     - The other workers matter before maintenance, and after a rebalance recommendation.
+    - The remaining Nodes matter for the drain of the last worker.
     - The readiness of all Nodes matters if a case waits for a group that may be complete.
     """
     machine = facts.instance_id
-    if find_problem(facts):
+    if problem := find_problem(facts):
         failed = read_or_unknown(lambda: ports.ec2.failed_status_checks((machine,)))
         checks = failed if isinstance(failed, Unknown) else failed.get(machine, ())
         facts = replace(facts, failed_status_checks=checks)
     if _has_upcoming_maintenance(facts) or _rebalance_depends_on_others(facts):
         other_workers = read_or_unknown(lambda: _other_workers(facts, ports))
         facts = replace(facts, other_workers=other_workers)
+    if _no_worker_will_come(facts) or (problem and problem.condition and _is_only_worker(facts)):
+        nodes = read_or_unknown(ports.kubernetes.nodes)
+        facts = replace(facts, remaining_nodes=nodes)
     if _group_may_be_complete(facts):
         nodes_ready = read_or_unknown(
             lambda: readiness(ports.kubernetes.nodes(), ports.store.records())
@@ -232,7 +240,11 @@ def _search_nodes(
             if isinstance(renewed_at, datetime):
                 renewals[node.name] = renewed_at
     matched = match_nodes(nodes, instances, (), renewals)
-    return matched.get(machine, Absent())
+    if machine in matched:
+        return matched[machine]
+    # Such a Node may be the machine's own. `assess` reports the conflict.
+    unreadable = (node for node in nodes if any(may_hide(node, one) for one in instances))
+    return next(unreadable, Absent())
 
 
 def _names_successor(node: Node, machine: InstanceId, record: InstanceRecord | None) -> bool:
@@ -258,7 +270,8 @@ def _own_node(facts: Facts, ports: Ports) -> Node | Absent | Unknown:
     while the Node is updated. Otherwise a database server could keep the Node for years.
 
     A new control plane does not take over the Node. It joins only under its instance id, and only
-    after the dead one is cleaned up.
+    after the dead one is cleaned up. A Node that is being deleted is of no use to a new machine,
+    and must be gone before that joins.
     """
     node = facts.node
     if not isinstance(node, Node) or instance_id(node.name):
@@ -289,6 +302,7 @@ def _own_node(facts: Facts, ports: Ports) -> Node | Absent | Unknown:
             isinstance(node_of_other, Absent)
             and may_use_node
             and other.role is not Role.CONTROL_PLANE
+            and not node.deleted_at
         ):
             return Unknown(
                 f"Node {node.name} belonged to {facts.instance_id}, but {other.id} has its address "
@@ -421,6 +435,20 @@ def _other_workers(facts: Facts, ports: Ports) -> frozenset[InstanceId]:
     return workers_that_can_take_pods(facts.instance_id, groups, schedulable, events)
 
 
+def _no_worker_will_come(facts: Facts) -> bool:
+    """Return whether no group wants a worker, although this machine's drain has waited for long."""
+    if not facts.membership or isinstance(facts.fleet, Unknown) or not facts.draining_since:
+        return False
+    is_wanted = any(group.desired for group in facts.fleet.groups if group.role is Role.WORKER)
+    has_waited = facts.observed_at - facts.draining_since >= _AUTOSCALER_REACTS_WITHIN
+    return facts.membership[1].terminating and has_waited and not is_wanted
+
+
+def _is_only_worker(facts: Facts) -> bool:
+    groups = () if isinstance(facts.fleet, Unknown) else facts.fleet.groups
+    return workers_in_service(groups) == {facts.instance_id}
+
+
 def _group_may_be_complete(facts: Facts) -> bool:
     """Return whether to check that all Nodes of the group are Ready.
 
@@ -464,7 +492,7 @@ def _targets(facts: Facts, ports: Ports) -> tuple[Target, ...]:
     For a machine that stays, or whose group has no load balancers, this makes no call and returns
     nothing.
     """
-    if not facts.membership or not _may_be_leaving(facts):
+    if not facts.membership or not (_may_be_leaving(facts) or facts.draining_for_reboot_since):
         return ()
     group, _ = facts.membership
     if not group.load_balancers:

@@ -14,10 +14,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import ClassVar, get_args
 
 from functions.domain.alerts import NodeEvent
+from functions.domain.drain_policy import DrainRemedy
 from functions.domain.etcd import EtcdMember
 from functions.domain.join_records import Admission
 from functions.domain.notice import Cause, Notice
@@ -71,18 +72,20 @@ class Cordon(_Step):
     """Cordon a Node whose machine may still run, and record on it what AWS has announced.
 
     If it `starts_drain`, the Node also gets the start time. Load balancers that Kubernetes
-    controllers manage no longer use it then.
+    controllers manage no longer use it then. `before_reboot` means that the drain is the first
+    part of a repair, so it needs a slot for repairs.
     """
 
     NAME = "Cordon"
     WORDS = "cordon the Node"
-    JSON_FIELDS = "node_name node_uid reason notice drains=starts_drain"
+    JSON_FIELDS = "node_name node_uid reason notice drains=starts_drain before_reboot"
 
     node_name: str
     node_uid: str
     reason: str
     notice: Notice | None = None
     starts_drain: bool = True
+    before_reboot: bool = False
 
     def node_event(self) -> NodeEvent:
         return NodeEvent("Draining" if self.starts_drain else "Cordoned", self.reason)
@@ -121,10 +124,27 @@ class TaintOutOfService(_Step):
 
 
 @dataclass(frozen=True)
+class AddFinalizer(_Step):
+    """Keep the Node of an ending machine, even if a cloud controller deletes it.
+
+    Only a Node with the out-of-service taint loses its volumes at once. If this step fails, the
+    others do not wait for it.
+    """
+
+    NAME = "AddFinalizer"
+    WORDS = "keep the Node until its volumes are detached"
+    JSON_FIELDS = "node_name node_uid reason"
+
+    node_name: str
+    node_uid: str
+    reason: str
+
+
+@dataclass(frozen=True)
 class RemoveMarks(_Step):
     """Undo Regrow's changes to the Node of a machine that runs again.
 
-    These are its cordon, taint, label and annotations.
+    These are its cordon, taint, label, annotations and finalizer.
     """
 
     NAME = "Restore"
@@ -221,6 +241,24 @@ class RegisterTargets(_Step):
 
 
 @dataclass(frozen=True)
+class WaitForTargets(_Step):
+    """Wait while another load balancer of the VPC than those of its group uses the instance.
+
+    A registration that is not draining by `deregistered_by` has no controller, and does not count.
+    """
+
+    NAME = "WaitForTargets"
+    WORDS = "wait until no load balancer sends it requests"
+    JSON_FIELDS = "instance vpc deregistered_by reason"
+
+    instance: InstanceId
+    vpc: str
+    of_group: tuple[str, ...]
+    deregistered_by: datetime
+    reason: str
+
+
+@dataclass(frozen=True)
 class WaitForDetach(_Step):
     """Wait until no VolumeAttachment names the Node."""
 
@@ -234,7 +272,7 @@ class WaitForDetach(_Step):
 
 @dataclass(frozen=True)
 class DeleteNode(_Step):
-    """Delete the Node if it still has this uid."""
+    """Delete the Node if it still has this uid. `has_finalizer` is about Regrow's finalizer."""
 
     NAME = "DeleteNode"
     WORDS = "delete the Node"
@@ -243,6 +281,7 @@ class DeleteNode(_Step):
     node_name: str
     node_uid: str
     reason: str
+    has_finalizer: bool = False
 
 
 @dataclass(frozen=True)
@@ -284,7 +323,8 @@ class SendHeartbeat(_Step):
 class AlertDrainTimedOut(_Step):
     """Send an alert that the time of a drain is over, with what is left on the machine.
 
-    `in_lifecycle_hook` means that a lifecycle hook held the machine.
+    `in_lifecycle_hook` means that a lifecycle hook held the machine. `would_help` is what could
+    have saved the pods, None if nothing in Regrow's settings could.
     """
 
     NAME = "Release"
@@ -294,6 +334,7 @@ class AlertDrainTimedOut(_Step):
     instance: InstanceId
     reason: str
     in_lifecycle_hook: bool
+    would_help: DrainRemedy | None = None
 
     def node_event(self) -> NodeEvent:
         return NodeEvent("NotDrained", self.reason, is_warning=True)
@@ -626,7 +667,7 @@ class RestartService(_Step):
 
 @dataclass(frozen=True)
 class RebootInstance(_Step):
-    """Let EC2 reboot the instance."""
+    """Send an alert, and let EC2 reboot the instance."""
 
     NAME = "Reboot"
     WORDS = "reboot it"
@@ -694,12 +735,14 @@ Step = (
     OpenCase
     | Cordon
     | TaintOutOfService
+    | AddFinalizer
     | RemoveMarks
     | DeletePods
     | EvictPods
     | DeleteRemainingPods
     | DeregisterTargets
     | RegisterTargets
+    | WaitForTargets
     | WaitForDetach
     | DeleteNode
     | CompleteLifecycleAction
@@ -775,7 +818,7 @@ class Plan:
             match step:
                 case RestartService():
                     return RepairAction.RESTART
-                case RebootInstance():
+                case RebootInstance() | Cordon(before_reboot=True):
                     return RepairAction.REBOOT
                 case ReplaceInstance():
                     return RepairAction.REPLACE

@@ -8,8 +8,8 @@ from functions.domain.interruptions import is_last_schedulable
 from functions.domain.join_records import Admission, Invitation, JoinState
 from functions.domain.policy import Policy
 from functions.domain.resources import (
-    DRAINING_ANNOTATION,
     FENCED_ANNOTATION,
+    METAL_BOOTS_WITHIN,
     REGISTER_PROCESS,
     Instance,
     InstanceState,
@@ -61,7 +61,7 @@ def make_plan(verdict: Verdict, facts: Facts, policy: Policy) -> Plan:
         case VerdictKind.STANDBY:
             steps = _plan_standby(verdict, facts)
         case VerdictKind.UNHEALTHY:
-            steps = plan_repair(verdict, facts, policy.repair)
+            steps = plan_repair(verdict, facts, policy)
         case VerdictKind.HEALTHY:
             steps = (*plan_recovery(facts), *_plan_recovered(verdict, facts))
         case VerdictKind.UNMANAGED:
@@ -81,7 +81,10 @@ def _plan_worker_join(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[S
     if isinstance(facts.invitation, Invitation):
         return plan_join(verdict, facts, facts.invitation.until)
     now = facts.observed_at
-    deadline = now + policy.join_deadline
+    allowed = policy.join_deadline
+    if isinstance(facts.instance, Instance) and facts.instance.is_metal:
+        allowed = max(allowed, METAL_BOOTS_WITHIN)
+    deadline = now + allowed
     if isinstance(facts.invitation, Unknown) or isinstance(facts.stored, Unknown):
         # The machine may have an invitation or an admission that could not be read. A new admission
         # must not replace it.
@@ -91,7 +94,7 @@ def _plan_worker_join(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[S
         stored = facts.admission_of(facts.instance.launched_at)
         if not policy.mode.acts_on(verdict.group):
             # No pass stores the deadline in a group that Regrow only observes.
-            deadline = facts.instance.launched_at + policy.join_deadline
+            deadline = facts.instance.launched_at + allowed
     admission = stored.extended(now) if stored else Admission(facts.instance_id, deadline, now)
     extensions = extend_deadline(admission, stored, Role.WORKER)
     return plan_join(verdict, facts, admission.deadline, *extensions)
@@ -200,8 +203,7 @@ def _register_again(
         return ()
     if REGISTER_PROCESS in group.suspended_processes:
         return ()
-    marks = {FENCED_ANNOTATION, DRAINING_ANNOTATION}
-    if facts.case is None and marks.isdisjoint(node.annotations):
+    if facts.case is None and not node.may_be_deregistered:
         return ()
     return (RegisterTargets(facts.instance_id, group.load_balancers, reason),)
 

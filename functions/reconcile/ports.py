@@ -11,7 +11,7 @@ No method retries for long.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -164,6 +164,11 @@ class LoadBalancing(Protocol):
         A target group is named by its ARN, a classic load balancer by its name.
         """
 
+    def targets_in_vpc(
+        self, instance: InstanceId, vpc: str, *, besides: Collection[str]
+    ) -> Iterator[Target]:
+        """Yield where the instance is a target in this VPC. Each load balancer costs a call."""
+
     def register(self, instance: InstanceId, load_balancer: str) -> None:
         """Register the instance with the load balancer.
 
@@ -223,6 +228,9 @@ class Kubernetes(Protocol):
         If it `drains`, also record since when, and exclude the Node from external load balancers.
         """
 
+    def cordon_for_reboot(self, node: Node, *, at: datetime) -> None:
+        """Cordon the Node as for a drain, and record since when it is drained for a repair."""
+
     def annotate_notice(self, node: Node, notice: Notice) -> None:
         """Record on the Node what AWS has announced. Change nothing else."""
 
@@ -230,7 +238,13 @@ class Kubernetes(Protocol):
         """Cordon the Node and taint it out of service. Use this only for a dead machine."""
 
     def remove_marks(self, node: Node) -> None:
-        """Undo Regrow's cordon, taint, label and annotations. Keep the changes of others."""
+        """Undo Regrow's cordon, taint, label, annotations and finalizer. Keep those of others."""
+
+    def add_finalizer(self, node: Node) -> None:
+        """Add Regrow's finalizer. The API server refuses that once the Node is being deleted."""
+
+    def remove_finalizer(self, node: Node) -> None:
+        """Remove Regrow's finalizer. A Node that is being deleted may then be gone."""
 
     def delete_pods(self, pods: Iterable[Pod], *, grace_s: int | None) -> None:
         """Delete each pod by its uid. A pod that is gone or was replaced is success.

@@ -41,6 +41,7 @@ from functions.reconcile.notify import (
 )
 from functions.reconcile.observing import end_observations
 from functions.reconcile.ports import Ports
+from functions.reconcile.steps.node import remove_overdue_finalizers
 from functions.reconcile.stuck import Stuck
 from functions.reconcile.sweep_rules import SweepResult, find_work
 from functions.settings import Settings
@@ -99,6 +100,8 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
     # A group may have been suspended before its tag said `observe`. In the other modes, Regrow has
     # no right to resume launches there.
     resumable = cluster.groups if mode is Mode.HEAL else healed
+    if mode is not Mode.OBSERVE:
+        remove_overdue_finalizers(cluster.nodes.values(), ports, now=now)
     _resume_launches(resumable, settings, ports, now=now)
     admits_machines = any(not group.joins_by_itself for group in healed)
     heals_without_groups = not cluster.groups and mode is Mode.HEAL

@@ -243,7 +243,7 @@ def _control_plane_reason(
     Even without a problem, they get a pass every _ETCD_EVERY_MIN minutes.
     """
     for facts, verdict in assessed:
-        if needs_pass(facts, verdict, policy.repair):
+        if needs_pass(facts, verdict, policy):
             return f"{facts.instance_id} is {verdict.kind.value}: {verdict.reason}"
     if reason := may_be_unhealthy(cluster.etcd_pods, cluster.nodes.values(), at=now):
         return reason

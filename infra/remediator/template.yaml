@@ -910,6 +910,8 @@ Resources:
             Action:
               - elasticloadbalancing:DescribeTargetHealth
               - elasticloadbalancing:DescribeInstanceHealth
+              - elasticloadbalancing:DescribeTargetGroups
+              - elasticloadbalancing:DescribeLoadBalancers
               - autoscaling:DescribeInstanceRefreshes
             Resource: "*"
 

@@ -275,10 +275,7 @@ def test_kubectl_describe_node_shows_what_regrow_did_to_the_machine(
     scene: Scene,
     kubernetes: KubernetesClient,
     node: Callable[[], Node],
-    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    # Allow more time for the Event, because a busy host is slower.
-    monkeypatch.setattr("functions.clients.kubernetes._EVENT_WITHIN_S", (10.0, 10.0))
     kubernetes.create_event(
         node(), NodeEvent("Fenced", "EC2: terminated", is_warning=True), at=datetime.now(UTC)
     )

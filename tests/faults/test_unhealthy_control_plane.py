@@ -61,7 +61,7 @@ def assert_same(world: World, one: InstanceId) -> None:
         effect for effect in world.effects if effect[0] not in ("reboot", "restart kubelet")
     } == set()
     assert REGROW_ANNOTATIONS.isdisjoint(world.nodes[one].annotations)
-    assert told(world) == []
+    assert set(told(world)) == ({f"rebooting {one}"} if "reboot" in tried(world) else set())
 
 
 def a_restart_mends_it(world: World) -> None:

@@ -64,6 +64,10 @@ def told(world: World) -> list[str]:
     return [alert for alert, _ in world.alerts if not any(part in alert for part in OF_ONE_FAILURE)]
 
 
+def reboot_alerts(world: World) -> set[str]:
+    return {f"rebooting {ONE}" for call in world.calls if call.method == "reboot"}
+
+
 def assert_whole(world: World, workers: int = 3) -> None:
     """Assert that the desired number of workers is in service and Ready.
 
@@ -93,7 +97,7 @@ def assert_same_machine(world: World) -> None:
     assert REGROW_ANNOTATIONS.isdisjoint(world.nodes[ONE].annotations)
     assert {effect for effect in world.effects if effect[0] not in RUNGS} == set()
     assert "replace" not in rungs(world)
-    assert told(world) == []
+    assert set(told(world)) == reboot_alerts(world)
 
 
 def assert_replaced(world: World) -> None:
@@ -101,7 +105,7 @@ def assert_replaced(world: World) -> None:
     assert world.member(ONE) is None
     assert ONE not in world.nodes
     assert rungs(world).count("replace") == 1
-    assert sorted(set(told(world))) == sorted(REPLACED)
+    assert set(told(world)) == {*REPLACED, *reboot_alerts(world)}
     harm = [
         effect for effect in world.effects if effect[0] in ("fence", "delete node", "complete hook")
     ]

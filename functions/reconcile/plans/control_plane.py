@@ -23,7 +23,7 @@ from functions.domain.health import kubelet_silent_for, problem_conditions
 from functions.domain.join_records import Admission
 from functions.domain.notice import Cause
 from functions.domain.policy import Policy
-from functions.domain.repair_policy import RepairPolicy, Symptom
+from functions.domain.repair_policy import Symptom
 from functions.domain.resources import (
     STATIC_POD_UNHEALTHY,
     Instance,
@@ -40,6 +40,7 @@ from functions.reconcile.plan import (
     ApproveCertificates,
     BlockedByEtcd,
     CompleteLifecycleAction,
+    Cordon,
     DeleteJoinCertificates,
     DeleteNode,
     DeregisterTargets,
@@ -60,6 +61,7 @@ from functions.reconcile.plan import (
     WaitForDetach,
 )
 from functions.reconcile.plans.dead import plan_cleanup
+from functions.reconcile.plans.drain import deregister
 from functions.reconcile.plans.hooks import heartbeats
 from functions.reconcile.plans.joining import (
     extend_deadline,
@@ -67,7 +69,7 @@ from functions.reconcile.plans.joining import (
     plan_failed_launch,
     plan_join,
 )
-from functions.reconcile.plans.leaving import deregister, plan_departure
+from functions.reconcile.plans.leaving import plan_departure
 from functions.reconcile.plans.unhealthy import plan_recovery, plan_repair
 
 _NEVER = datetime.max.replace(tzinfo=UTC)
@@ -149,7 +151,7 @@ def urgency(verdict: Verdict, facts: Facts) -> int:
 
 
 def needs_pass(
-    facts: Facts, verdict: Verdict, repair: RepairPolicy, state: ControlPlaneState | None = None
+    facts: Facts, verdict: Verdict, policy: Policy, state: ControlPlaneState | None = None
 ) -> bool:
     """Return whether a control plane may need something.
 
@@ -174,7 +176,7 @@ def needs_pass(
         case VerdictKind.HEALTHY | VerdictKind.STANDBY:
             return isinstance(facts.node, Node) and facts.node.has_regrow_marks
         case VerdictKind.UNHEALTHY:
-            return bool(plan_repair(verdict, facts, repair))
+            return bool(plan_repair(verdict, facts, policy))
     return verdict.kind in (VerdictKind.LEAVING, VerdictKind.JOINING)
 
 
@@ -479,13 +481,14 @@ def _plan_unhealthy(
     """
     machine = facts.instance_id
     silenced_by = _silenced_by(verdict, facts, state)
-    steps = plan_repair(verdict, facts, policy.repair, silenced_by=silenced_by)
-    first_downtime = _index_of(steps, (RebootInstance, ReplaceInstance))
+    # It stays behind the load balancer, as for any reboot.
+    steps = plan_repair(verdict, replace(facts, targets=()), policy, silenced_by=silenced_by)
+    first_downtime = _index_of(steps, (Cordon, RebootInstance, ReplaceInstance))
     causes_downtime = first_downtime < len(steps)
     reason = downtime_blocker(facts, state) if causes_downtime else None
     if reason is None:
         return steps
-    text = f"{machine} is unhealthy, but cannot be replaced now: {reason}"
+    text = f"{machine} is unhealthy, but cannot be rebooted or replaced now: {reason}"
     return (*steps[:first_downtime], BlockedByEtcd(machine, text))
 
 
@@ -577,7 +580,7 @@ def _desired_count(facts: Facts) -> int:
     There may be several groups of them, for example one in each zone.
     """
     groups = facts.fleet.groups if isinstance(facts.fleet, ManagedGroups) else ()
-    return sum(group.desired for group in groups if group.role is Role.CONTROL_PLANE)
+    return sum(group.desired_machines for group in groups if group.role is Role.CONTROL_PLANE)
 
 
 def only_api_server(facts: Facts, state: ControlPlaneState) -> str | None:

@@ -5,7 +5,8 @@ shutdown):
 
 - The out-of-service taint lets Kubernetes detach the volumes at once.
 - The Node stays until no VolumeAttachment names it. If it is deleted earlier, the attach-detach
-  controller waits for six minutes again.
+  controller waits for six minutes again. AWS's cloud controller deletes it as soon as it is not
+  Ready and its instance is terminated. So a Node with volumes gets a finalizer before that.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from functions.domain.resources import Node, Pod, Transition
 from functions.reconcile.plan import (
     LATER,
     SOON,
+    AddFinalizer,
     AlertNotReplaced,
     CloseCase,
     CompleteLifecycleAction,
@@ -122,6 +124,8 @@ def _cleanup_steps(verdict: Verdict, facts: Facts) -> list[Step]:
     steps: list[Step] = []
     if node and not (node.out_of_service and node.unschedulable):
         steps.append(TaintOutOfService(node.name, node.uid, verdict.reason))
+    finalizer = keep_node(facts) if verdict.terminated else ()
+    steps += finalizer
     if node:
         unfinished = (pod for pod in facts.known_pods if not pod.finished)
         pods = tuple(pod for pod in unfinished if not _created_after_death(pod, case))
@@ -141,7 +145,8 @@ def _cleanup_steps(verdict: Verdict, facts: Facts) -> list[Step]:
         )
     if node and verdict.terminated:
         steps.append(WaitForDetach(node.name, "its volumes must be detached first"))
-        steps.append(DeleteNode(node.name, node.uid, verdict.reason))
+        has_finalizer = node.has_volumes_finalizer or bool(finalizer)
+        steps.append(DeleteNode(node.name, node.uid, verdict.reason, has_finalizer))
     if not verdict.terminated and not facts.stopped:
         return steps
     if group and verdict.waits_in_hook(Transition.TERMINATING):
@@ -152,6 +157,16 @@ def _cleanup_steps(verdict: Verdict, facts: Facts) -> list[Step]:
         )
     steps += abandon_launch(verdict, facts, "it died before it joined")
     return steps
+
+
+def keep_node(facts: Facts) -> tuple[AddFinalizer, ...]:
+    """Return the step that keeps the Node of an instance which is certain to be terminated."""
+    node = facts.node
+    if not isinstance(node, Node) or not node.has_volumes_attached:
+        return ()
+    if node.has_volumes_finalizer or node.deleted_at:
+        return ()
+    return (AddFinalizer(node.name, node.uid, "a cloud controller may delete it too early"),)
 
 
 def _created_after_death(pod: Pod, case: Case | None) -> bool:
@@ -201,5 +216,6 @@ def _replacing(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
         return (Requeue(LATER, facts.nodes_ready.reason),)
     if missing := missing_readiness(group, facts.nodes_ready):
         return (Requeue(SOON, missing),)
-    reason = f"{group.name} is complete: {group.desired} machines in service and Ready"
+    in_service = sum(member.in_service for member in group.members)
+    reason = f"{group.name} is complete: {in_service} machines in service and Ready"
     return (CloseCase(machine, reason, archives_instance=True),)

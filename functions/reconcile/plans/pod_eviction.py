@@ -7,12 +7,12 @@ priority, and an end of all waiting.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from functions.domain.drain_policy import DrainPolicy, OnDeadline, PodRule, summarize_reasons
-from functions.domain.resources import Pod
+from functions.domain.resources import Node, Pod
 
 MIRROR = "it is a static pod: the kubelet keeps it until the machine ends"
 DAEMON = "its DaemonSet would start it on this Node again"
@@ -26,6 +26,8 @@ DRAIN_TIMED_OUT = "it did not end before the deadline"
 # A pod that is created even later ignores the cordon. It tolerates the taint, or was bound without
 # the scheduler.
 CORDON_HOLDS_AFTER = timedelta(minutes=2)
+# A kept pod is evicted this long before its grace period has to begin. Passes come every 10 s.
+LAST_CHANCE_MARGIN = timedelta(seconds=15)
 
 
 @dataclass(frozen=True)
@@ -36,6 +38,7 @@ class EvictionPlan:
 
     The drain goes on while `waited_for` has pods. `kept` has a reason for each pod. `abandoned` has
     the pods that end with the machine. The operator gets an alert about them.
+    `out_of_time` has the pods that must go now to get their grace period.
     """
 
     evict: tuple[Pod, ...] = ()
@@ -43,6 +46,7 @@ class EvictionPlan:
     waited_for: tuple[Pod, ...] = ()
     kept: tuple[tuple[Pod, str], ...] = ()
     abandoned: tuple[Pod, ...] = ()
+    out_of_time: tuple[Pod, ...] = ()
 
     @property
     def remaining(self) -> tuple[Pod, ...]:
@@ -71,6 +75,8 @@ def plan_eviction(
     at: datetime,
     since: datetime | None = None,
     in_order: bool = True,
+    ends_at: datetime | None = None,
+    other_nodes: Collection[Node] | None = None,
 ) -> EvictionPlan:
     """Decide about each pod of a machine whose Node was cordoned at `since`.
 
@@ -79,6 +85,10 @@ def plan_eviction(
 
     Without `in_order`, pods of all priorities are evicted together, because the remaining time is
     too short for an order.
+
+    If the machine is certain to end at `ends_at`, nothing but its budget keeps a pod beyond the
+    last moment for its grace period. `other_nodes` are all Nodes that the cluster will have, if
+    that is known. A pod that fits on none of them is deleted, because its budget cannot recover.
     """
     kept: list[tuple[Pod, str]] = []
     abandoned: list[Pod] = []
@@ -88,6 +98,7 @@ def plan_eviction(
     # These pods must wait, each for a reason.
     held: list[tuple[Pod, str]] = []
     evictable: list[Pod] = []
+    out_of_time: list[Pod] = []
     for pod in pods:
         if reason := _skip_reason(pod, policy):
             kept.append((pod, reason))
@@ -100,6 +111,9 @@ def plan_eviction(
             abandoned.append(pod)
         elif pod.is_terminating:
             terminating.append(pod)
+        elif _is_out_of_time(pod, policy, at=at, ends_at=ends_at):
+            evictable.append(pod)
+            out_of_time.append(pod)
         elif reason := _keep_reason(pod, policy):
             held.append((pod, reason))
         else:
@@ -121,15 +135,18 @@ def plan_eviction(
         priorities = [pod.priority for pod in (*evictable, *terminating)]
         lowest = min(priorities, default=0)
         reason = f"pods of priority {lowest} are evicted first"
-        held += [(pod, reason) for pod in evictable if pod.priority > lowest]
-        evictable = [pod for pod in evictable if pod.priority == lowest]
+        later = [pod for pod in evictable if pod.priority > lowest and pod not in out_of_time]
+        held += [(pod, reason) for pod in later]
+        evictable = [pod for pod in evictable if pod not in later]
     hurried = [pod for pod in terminating if _shorter_grace_applies(pod, policy, at)]
     requested = (*finished, *hurried, *evictable)
-    deletes = overdue or not policy.evict
+    stranded = [pod for pod in evictable if _has_nowhere_to_go(pod, other_nodes)]
+    deleted = requested if overdue or not policy.evict else tuple(stranded)
     held_pods = [pod for pod, _ in held]
     return EvictionPlan(
-        evict=() if deletes else requested,
-        delete=requested if deletes else (),
+        evict=tuple(pod for pod in requested if pod not in deleted),
+        delete=deleted,
+        out_of_time=tuple(out_of_time),
         waited_for=(*terminating, *held_pods, *evictable),
         kept=(*kept, *held),
         abandoned=tuple(abandoned),
@@ -172,6 +189,26 @@ def _give_up_reason(
         return None
     ignores_cordon = pod.created_at > since + CORDON_HOLDS_AFTER
     return RECREATED if ignores_cordon else None
+
+
+def _is_out_of_time(
+    pod: Pod, policy: DrainPolicy, *, at: datetime, ends_at: datetime | None
+) -> bool:
+    """Return whether the pod's grace period must begin now to be over before the machine ends.
+
+    A pod without a controller survives a reboot, but not its eviction.
+    """
+    if ends_at is None or (policy.disk_stays and pod.owner is None):
+        return False
+    grace = pod.grace_period if policy.grace_s is None else timedelta(seconds=policy.grace_s)
+    return at + grace + LAST_CHANCE_MARGIN >= ends_at
+
+
+def _has_nowhere_to_go(pod: Pod, other_nodes: Collection[Node] | None) -> bool:
+    """A budget may also protect a Job until it has finished. That wait can still succeed."""
+    if other_nodes is None or pod.may_finish:
+        return False
+    return not any(pod.may_run_on(node) for node in other_nodes)
 
 
 def _keep_reason(pod: Pod, policy: DrainPolicy) -> str | None:

@@ -11,9 +11,14 @@ from datetime import timedelta
 
 from functions.domain.alert_texts import KEEP_CONTROL_PLANE
 from functions.domain.assess import Verdict, claimed_roles
+from functions.domain.condition_rules import has_rule_tag
 from functions.domain.facts import Facts, Unknown
+from functions.domain.planned_reboots import longer_wait
+from functions.domain.policy import Policy
+from functions.domain.printable import command_line
 from functions.domain.repair_policy import (
     FORGET_ATTEMPTS_AFTER,
+    FORGET_RULE_ATTEMPTS_AFTER,
     HealthProblem,
     RepairAction,
     RepairPolicy,
@@ -21,18 +26,18 @@ from functions.domain.repair_policy import (
     next_repair,
     repair_policy_of,
 )
-from functions.domain.resources import STANDALONE, Role
+from functions.domain.resources import JOINS_TAG, METAL_BOOTS_WITHIN, STANDALONE, Instance, Role
 from functions.reconcile.plan import (
     LATER,
     AlertUnrepairable,
     DeleteRepairRecord,
-    RebootInstance,
     RecordUnhealthy,
     ReplaceInstance,
     Requeue,
     RestartService,
     Step,
 )
+from functions.reconcile.plans.reboot import plan_reboot
 
 # If the next repair step is due within this time, the pass orders another pass for it. Until then,
 # the sweep checks the machine.
@@ -44,14 +49,13 @@ RUNTIME = "runtime"
 def plan_repair(
     verdict: Verdict,
     facts: Facts,
-    default: RepairPolicy,
+    policy: Policy,
     *,
     silenced_by: str | None = None,
 ) -> tuple[Step, ...]:
     """Return the repair step that is due, or order a pass for the time when it is due.
 
-    `default` is the repair policy that the tags of the machine's group may replace. If no repair
-    step is left, the operator gets an alert.
+    If no repair step is left, the operator gets an alert.
 
     `silenced_by` names another cause for the silence of the kubelet. Then the only repair is to
     restart the kubelet.
@@ -60,34 +64,70 @@ def plan_repair(
     group = verdict.group
     if problem is None or (group is None and not facts.is_user_provisioned):
         return ()
-    group_name = group.name if group else STANDALONE
-    stored = facts.repair_record
-    record = stored or RepairRecord(facts.instance_id, group_name, problem.since)
-    if record.healthy_since:
-        record = RepairRecord(facts.instance_id, group_name, problem.since, record.attempts)
+    record = _record_of(problem, facts, group.name if group else STANDALONE)
+    if record.reboot and facts.observed_at < record.reboot.until:
+        return (Requeue(LATER, verdict.reason),)
     steps: list[Step] = []
-    if record != stored:
+    if record != facts.repair_record:
         steps.append(RecordUnhealthy(record, f"it is unhealthy: {problem}"))
+
     # If the machine was detached from its group, the group would not replace it.
     replacing_group = group if verdict.member else None
-    repair = repair_policy_of(replacing_group, default)
+    repair = repair_policy_of(replacing_group, policy.repair).with_rule(problem.rule)
     due = next_repair(problem, record, repair)
     if silenced_by and due.action is not RepairAction.RESTART:
         return _wait_for_other_cause(record, problem, repair, facts, silenced_by)
+    patience = longer_wait(problem, record, due.action, facts)
+    if patience and facts.observed_at < patience.until:
+        return (*steps, Requeue(_REQUEUED_WITHIN, patience.reason))
     if facts.observed_at < due.at:
         due_in = due.at - facts.observed_at
         if due.action and due_in <= _REQUEUED_WITHIN:
             reason = f"{due.action.value} is due at {due.at:%H:%M:%SZ}: {problem}"
             steps.append(Requeue(LATER, reason))
-    elif due.action:
-        steps.append(_repair_step(due.action, record, problem))
-        steps.append(Requeue(LATER, f"Regrow waits for the result of {due.action.value}"))
-    else:
-        exhausted = _exhausted_reason(problem, record, repair)
-        advice = _advice(verdict, facts)
-        reason = f"{exhausted}\n{advice}"
-        steps.append(AlertUnrepairable(facts.instance_id, reason))
-    return tuple(steps)
+        return tuple(steps)
+
+    match due.action:
+        case RepairAction.RESTART:
+            service = RUNTIME if problem.runtime_failed else KUBELET
+            steps.append(RestartService(record, service, str(problem)))
+        case RepairAction.REBOOT:
+            timeout = _reboot_timeout(repair, problem, facts)
+            reboot = plan_reboot(problem, record, verdict, facts, policy.drain, timeout=timeout)
+            return (*steps, *reboot)
+        case RepairAction.REPLACE:
+            steps.append(ReplaceInstance(record, str(problem)))
+        case None:
+            reason = (
+                f"{_exhausted_reason(problem, record, repair)}\n{_advice(verdict, facts, repair)}"
+            )
+            return (*steps, AlertUnrepairable(facts.instance_id, reason))
+    return (*steps, Requeue(LATER, f"Regrow waits for the result of {due.action.value}"))
+
+
+def _record_of(problem: HealthProblem, facts: Facts, group: str) -> RepairRecord:
+    """Return the machine's repair record, brought up to date with this problem."""
+    record = facts.repair_record
+    new = RepairRecord(facts.instance_id, group, problem.since, condition=problem.condition)
+    if record is None:
+        return new
+    is_same_condition = problem.condition == record.condition
+    if record.healthy_since:
+        is_recent = facts.observed_at - record.healthy_since < FORGET_ATTEMPTS_AFTER
+        goes_on = is_recent or not record.condition or is_same_condition
+        return replace(new, attempts=record.attempts) if goes_on else new
+    if problem.condition and not is_same_condition:
+        return replace(record, since=problem.since, condition=problem.condition)
+    if isinstance(facts.instance, Instance) and facts.instance.launched_at > record.since:
+        return replace(record, since=problem.since)
+    return record
+
+
+def _reboot_timeout(repair: RepairPolicy, problem: HealthProblem, facts: Facts) -> timedelta:
+    steps = repair.steps(problem.symptom)
+    timeout = next(step.timeout for step in steps if step.action is RepairAction.REBOOT)
+    is_metal = isinstance(facts.instance, Instance) and facts.instance.is_metal
+    return max(timeout, METAL_BOOTS_WITHIN) if is_metal else timeout
 
 
 def _wait_for_other_cause(
@@ -115,48 +155,43 @@ def _wait_for_other_cause(
 def plan_recovery(facts: Facts) -> tuple[Step, ...]:
     """Return what happens to the repair record of a machine that is healthy.
 
-    The record first gets the time of the recovery. It is deleted after FORGET_ATTEMPTS_AFTER.
+    The record first gets the time of the recovery, and is deleted later.
     """
     record = facts.repair_record
     # If the lease cannot be read, Regrow does not know whether the machine is healthy.
     if record is None or isinstance(facts.lease_renewed_at, Unknown):
         return ()
     if record.healthy_since is None:
-        recovered = replace(record, healthy_since=facts.observed_at)
+        recovered = replace(record, healthy_since=facts.observed_at, reboot=None)
         return (RecordUnhealthy(recovered, "it is healthy again"),)
-    if facts.observed_at - record.healthy_since < FORGET_ATTEMPTS_AFTER:
+    has_rule = facts.membership and has_rule_tag(record.condition, facts.membership[0].tags)
+    kept_for = FORGET_RULE_ATTEMPTS_AFTER if has_rule and record.attempts else FORGET_ATTEMPTS_AFTER
+    if facts.observed_at - record.healthy_since < kept_for:
         return ()
     reason = f"it has been healthy since {record.healthy_since:%H:%M:%SZ}"
     return (DeleteRepairRecord(facts.instance_id, reason),)
-
-
-def _repair_step(action: RepairAction, record: RepairRecord, problem: HealthProblem) -> Step:
-    """Return the step for this repair action.
-
-    A restart is of the container runtime if that has failed, and otherwise of the kubelet.
-    """
-    match action:
-        case RepairAction.RESTART:
-            service = RUNTIME if problem.runtime_failed else KUBELET
-            return RestartService(record, service, str(problem))
-        case RepairAction.REBOOT:
-            return RebootInstance(record, str(problem))
-        case RepairAction.REPLACE:
-            return ReplaceInstance(record, str(problem))
 
 
 def _exhausted_reason(problem: HealthProblem, record: RepairRecord, repair: RepairPolicy) -> str:
     """Describe the problem, what Regrow has tried, and why it tries nothing more."""
     actions = [attempt.action.value for attempt in record.attempts]
     tried = ", ".join(actions) or "none"
-    why = "; ".join(repair.errors) or "no repair step is left, or none is configured"
+    has_steps = bool(repair.steps(problem.symptom))
+    why = "; ".join(repair.errors) or (
+        "no repair step is left" if has_steps else "repairs are switched off for this group"
+    )
     return f"{problem}. Repairs tried: {tried}. Regrow stops here, because {why}."
 
 
-def _advice(verdict: Verdict, facts: Facts) -> str:
+def _advice(verdict: Verdict, facts: Facts, repair: RepairPolicy) -> str:
     """Return what the operator can do about a machine that Regrow cannot repair."""
     if Role.CONTROL_PLANE in claimed_roles(facts, verdict.group):
         return KEEP_CONTROL_PLANE
-    if verdict.member is None:
+    if verdict.group is None or verdict.member is None:
         return "Repair it yourself."
-    return f"To replace it, run: regrow replace {facts.instance_id}"
+    advice = f"To replace it, run: {command_line('regrow', 'replace', facts.instance_id)}"
+    # Only groups of an installed cluster have the tag about joins, and `heal` is for these.
+    if repair.silent or repair.impaired or repair.errors or JOINS_TAG not in verdict.group.tags:
+        return advice
+    heal = command_line("regrow", "heal", verdict.group.name, "--repair")
+    return f"{advice}\nTo let Regrow repair such machines, run: {heal}"

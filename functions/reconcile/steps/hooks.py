@@ -59,7 +59,10 @@ def alert_drain_timed_out(
 ) -> Unchanged | None:
     """Send the alert once, even if AWS leaves the machine running for longer than announced."""
     message = alert_texts.drain_timed_out(
-        step.instance, step.reason, in_lifecycle_hook=step.in_lifecycle_hook
+        step.instance,
+        step.reason,
+        in_lifecycle_hook=step.in_lifecycle_hook,
+        would_help=step.would_help,
     )
     return None if notify(ports, message, now=at) else Unchanged()
 

@@ -1,4 +1,4 @@
-"""Register a machine with its load balancers, or deregister it.
+"""Register a machine with its load balancers, deregister it, or wait for its requests.
 
 If one load balancer fails, the others are still changed. If a tag or a permission is missing, the
 operator gets an alert. A leaving machine then goes on without this step. A returning machine waits
@@ -8,14 +8,18 @@ for it.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from datetime import datetime
+from datetime import datetime, timedelta
 
 from functions.domain import alert_texts
 from functions.domain.resources import InstanceId
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.notify import notify
-from functions.reconcile.plan import DeregisterTargets, RegisterTargets
+from functions.reconcile.plan import DeregisterTargets, RegisterTargets, WaitForTargets
 from functions.reconcile.ports import Ports
+from functions.reconcile.steps.results import MustWait, Unchanged
+
+# The controllers share the rate limit of Elastic Load Balancing with Regrow.
+_READ_AGAIN_AFTER = timedelta(seconds=5)
 
 
 def deregister(step: DeregisterTargets, ports: Ports, *, at: datetime) -> None:
@@ -42,6 +46,23 @@ def register(step: RegisterTargets, ports: Ports, *, at: datetime) -> None:
     )
     if errors:
         raise errors[0]
+
+
+def wait_for_targets(step: WaitForTargets, ports: Ports, *, at: datetime) -> MustWait | Unchanged:
+    """If the load balancers cannot be read, wait as long as a controller may need."""
+    is_early = at < step.deregistered_by
+    try:
+        targets = ports.load_balancing.targets_in_vpc(
+            step.instance, step.vpc, besides=step.of_group
+        )
+        target = next((target for target in targets if target.draining or is_early), None)
+    except (RetryableError, ConfigurationError) as error:
+        ports.log.info("targets_unread", machine=step.instance, reason=str(error))
+        return MustWait(str(error), _READ_AGAIN_AFTER) if is_early else Unchanged()
+    if target is None:
+        return Unchanged()
+    state = "waits for its requests to end" if target.draining else "sends it requests"
+    return MustWait(f"{target.name} still {state}", _READ_AGAIN_AFTER)
 
 
 def _each(

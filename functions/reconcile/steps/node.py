@@ -2,28 +2,40 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from datetime import datetime
+from collections.abc import Callable, Iterable
+from datetime import datetime, timedelta
 
 from functions.domain.facts import Absent
 from functions.domain.resources import Node
-from functions.errors import ConflictError
+from functions.errors import ConfigurationError, ConflictError, RetryableError
 from functions.reconcile.plan import (
+    AddFinalizer,
     Cordon,
     DeleteNode,
     RecordRebalanceNotice,
     RemoveMarks,
     TaintOutOfService,
 )
-from functions.reconcile.ports import Kubernetes
+from functions.reconcile.ports import Kubernetes, Ports
+from functions.reconcile.steps.results import Unchanged
 
 # The node lifecycle controller also writes to a dead Node, which changes its resourceVersion. Then
 # the change must be tried again.
 _ATTEMPTS = 3
+# Without the finalizer, Kubernetes frees the volumes by itself within six minutes.
+FINALIZER_HOLDS_FOR = timedelta(minutes=3)
 
 
 def cordon(step: Cordon, kubernetes: Kubernetes, *, at: datetime) -> None:
     """Cordon the Node and record the notice on it, unless it has these marks already."""
+    if step.before_reboot:
+        _change(
+            kubernetes,
+            step,
+            lambda node: node.unschedulable and node.draining_for_reboot_since(at) is not None,
+            lambda node: kubernetes.cordon_for_reboot(node, at=at),
+        )
+        return
     _change(
         kubernetes,
         step,
@@ -52,6 +64,32 @@ def fence(step: TaintOutOfService, kubernetes: Kubernetes, *, at: datetime) -> N
     )
 
 
+def add_finalizer(step: AddFinalizer, ports: Ports) -> Unchanged | None:
+    try:
+        _change(
+            ports.kubernetes,
+            step,
+            lambda node: node.has_volumes_finalizer or node.deleted_at is not None,
+            ports.kubernetes.add_finalizer,
+        )
+    except (RetryableError, ConfigurationError) as error:
+        ports.log.info("finalizer_failed", node=step.node_name, reason=str(error))
+        return Unchanged()
+    return None
+
+
+def remove_overdue_finalizers(nodes: Iterable[Node], ports: Ports, *, now: datetime) -> None:
+    """Let deleted Nodes go that no clean-up has released, for example because of a pause."""
+    for node in nodes:
+        is_overdue = node.deleted_at and now - node.deleted_at >= FINALIZER_HOLDS_FOR
+        if is_overdue and node.has_volumes_finalizer:
+            try:
+                ports.kubernetes.remove_finalizer(node)
+            except (RetryableError, ConfigurationError) as error:
+                ports.log.info("finalizer_failed", node=node.name, reason=str(error))
+                return
+
+
 def restore(step: RemoveMarks, kubernetes: Kubernetes) -> None:
     """Remove Regrow's marks from the Node, if it has any."""
     _change(kubernetes, step, lambda node: not node.has_regrow_marks, kubernetes.remove_marks)
@@ -60,11 +98,23 @@ def restore(step: RemoveMarks, kubernetes: Kubernetes) -> None:
 def delete_node(step: DeleteNode, kubernetes: Kubernetes) -> None:
     """Delete the Node. Raises ConflictError if another Node has the name by now."""
     kubernetes.delete_node(step.node_name, step.node_uid)
+    if step.has_finalizer:
+        _change(
+            kubernetes,
+            step,
+            lambda node: not node.has_volumes_finalizer,
+            kubernetes.remove_finalizer,
+        )
 
 
 def _change(
     kubernetes: Kubernetes,
-    step: Cordon | RecordRebalanceNotice | TaintOutOfService | RemoveMarks,
+    step: Cordon
+    | RecordRebalanceNotice
+    | TaintOutOfService
+    | AddFinalizer
+    | RemoveMarks
+    | DeleteNode,
     done: Callable[[Node], bool],
     change: Callable[[Node], None],
 ) -> None:

@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 
 from functions.domain import alert_texts
 from functions.domain.repair_policy import RepairAction, RepairRecord
+from functions.domain.resources import InstanceId
 from functions.errors import ConfigurationError, PermanentError, RetryableError
 from functions.reconcile.notify import notify
 from functions.reconcile.plan import (
@@ -46,12 +47,15 @@ def restart(step: RestartService, ports: Ports, *, at: datetime) -> None:
 
 
 def reboot(step: RebootInstance, ports: Ports, *, at: datetime, max_in_flight: int) -> None:
-    """Take a slot, reboot the instance and record the attempt.
+    """Take a slot, send an alert, reboot the instance and record the attempt.
 
     Raises RefusedError before the reboot if every slot is in use.
     """
-    _reserve_slot(step.record, ports, at, max_in_flight)
-    ports.ec2.reboot(step.record.instance)
+    machine = step.record.instance
+    reserve_slot(machine, ports, at, max_in_flight)
+    message = alert_texts.rebooting(machine, step.record.group, step.reason, step.record.since)
+    notify(ports, message, now=at)
+    ports.ec2.reboot(machine)
     _record_attempt(step.record, RepairAction.REBOOT, ports, at)
 
 
@@ -65,7 +69,7 @@ def replace(
     """
     machine = step.record.instance
     group = step.record.group
-    _reserve_slot(step.record, ports, at, max_in_flight)
+    reserve_slot(machine, ports, at, max_in_flight)
     _record_attempt(step.record, RepairAction.REPLACE, ports, at)
     tried = [attempt.action.value for attempt in step.record.attempts]
     message = alert_texts.replacing(machine, group, step.reason, tried)
@@ -80,12 +84,10 @@ def alert_unrepairable(step: AlertUnrepairable, ports: Ports, *, at: datetime) -
     return None if notify(ports, message, now=at) else Unchanged()
 
 
-def _reserve_slot(record: RepairRecord, ports: Ports, at: datetime, max_in_flight: int) -> None:
+def reserve_slot(machine: InstanceId, ports: Ports, at: datetime, max_in_flight: int) -> None:
     """Take a slot for REPAIR_SLOT_TIMEOUT. Raises RefusedError if every slot is in use."""
     until = at + REPAIR_SLOT_TIMEOUT
-    ports.store.reserve_repair_slot(
-        record.instance, max_in_flight=max_in_flight, now=at, until=until
-    )
+    ports.store.reserve_repair_slot(machine, max_in_flight=max_in_flight, now=at, until=until)
 
 
 def _record_attempt(record: RepairRecord, action: RepairAction, ports: Ports, at: datetime) -> None:

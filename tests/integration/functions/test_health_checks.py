@@ -22,6 +22,7 @@ from functions.domain.facts import Absent
 from functions.domain.health import problem_conditions
 from functions.domain.repair_policy import (
     FailedStatusCheck,
+    PendingReboot,
     RepairAction,
     RepairAttempt,
     RepairRecord,
@@ -461,3 +462,10 @@ def test_a_circuit_breaker_stays_open_until_its_end_and_a_later_one_replaces_it(
     table.save_open_breaker(later)
     assert table.breakers(now=NOW + timedelta(minutes=3)) == (later,)
     assert table.breakers(now=NOW + timedelta(minutes=4)) == ()
+
+
+@pytest.mark.parametrize("boot_id", ["b1", ""])
+def test_a_repair_record_keeps_its_condition_and_its_pending_reboot(table, boot_id):
+    record = RepairRecord(ONE, "web", NOW, condition="Gpu", reboot=PendingReboot(boot_id, NOW))
+    table.save_repair_record(record, at=NOW)
+    assert table.repair_records(now=NOW) == (record,)

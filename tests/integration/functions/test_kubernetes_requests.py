@@ -24,6 +24,7 @@ from functions.domain.resources import (
     FENCED_ANNOTATION,
     NOTICE_ANNOTATION,
     REGROW_ANNOTATIONS,
+    VOLUMES_FINALIZER,
     Condition,
     Node,
     Pod,
@@ -477,3 +478,28 @@ def test_an_event_names_its_node_and_is_shortened_to_the_limit_of_the_api() -> N
         "regrow",
     )
     assert event["note"] == "é" * 511
+
+
+def test_a_nodes_boot_id_volumes_finalizer_and_deletion_are_read():
+    raw = node_json()
+    raw["metadata"] |= {"finalizers": [VOLUMES_FINALIZER], "deletionTimestamp": f"{NOW:%FT%TZ}"}
+    raw["status"] |= {"nodeInfo": {"bootID": "b1"}, "volumesAttached": [{"name": "vol"}]}
+    with answering(answer_json(raw)) as server:
+        seen = edge(server).node(ONE)
+    assert isinstance(seen, Node)
+    assert (seen.boot_id, seen.deleted_at) == ("b1", NOW)
+    assert seen.has_volumes_attached
+    assert seen.has_volumes_finalizer
+
+
+def test_a_pods_grace_period_restart_policy_and_tolerations_are_read():
+    spec = {
+        "terminationGracePeriodSeconds": 2**62,
+        "restartPolicy": "Never",
+        "tolerations": [{"operator": "Exists"}],
+    }
+    items = [{"metadata": {"namespace": "a", "name": "b", "uid": "c"}, "spec": spec}]
+    with answering(answer_json({"items": items, "metadata": {}})) as server:
+        (seen,) = edge(server).pods_on(ONE)
+    assert (seen.grace_period, seen.may_finish) == (timedelta(days=7), True)
+    assert seen.may_run_on(node(taints=(DEDICATED,)))

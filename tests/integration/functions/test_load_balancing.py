@@ -225,3 +225,27 @@ def test_deregistering_from_a_missing_classic_load_balancer_succeeds(
     edge.deregister(InstanceId("i-0"), CLASSIC)
     assert edge.targets(InstanceId("i-0"), (CLASSIC,)) == ()
     assert asked == ["deregister_instances_from_load_balancer", "describe_instance_health"]
+
+
+def test_load_balancers_that_the_group_does_not_know_are_found_in_the_vpc(clients, edge, balanced):
+    target_group, (one, _) = balanced
+    elb = clients("elbv2")
+    subnet = clients("ec2").describe_subnets()["Subnets"][0]
+    vpc = subnet["VpcId"]
+
+    def found(vpc, *besides):
+        return {target.load_balancer for target in edge.targets_in_vpc(one, vpc, besides=besides)}
+
+    assert target_group not in found(vpc), "without a load balancer, it sends no requests"
+    made = elb.create_load_balancer(Name="web", Type="network", Subnets=[subnet["SubnetId"]])
+    elb.create_listener(
+        LoadBalancerArn=made["LoadBalancers"][0]["LoadBalancerArn"],
+        Protocol="TCP",
+        Port=80,
+        DefaultActions=[{"Type": "forward", "TargetGroupArn": target_group}],
+    )
+    assert found(vpc) == {target_group, CLASSIC}
+    assert found(vpc, target_group) == {CLASSIC}
+    assert found("vpc-other") == set()
+    edge.deregister(one, CLASSIC)
+    assert found(vpc) == {target_group}

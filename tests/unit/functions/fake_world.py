@@ -8,7 +8,7 @@ really made. `violations` records each forbidden event at the moment when it hap
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from threading import RLock
 from typing import Any
@@ -18,6 +18,7 @@ from functions.domain.alerts import AlertAttributes, PendingAlert
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.etcd import EtcdMember, RunningSnapshot
 from functions.domain.facts import Case, FailedLaunch, InstanceRecord, Pause
+from functions.domain.health import problem_conditions
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
@@ -224,6 +225,13 @@ class World:
         """
         return min(self.silent.get(one, self.now), self.unserved.get(one, self.now))
 
+    def delete_node(self, name: str) -> None:
+        node = self.nodes[name]
+        if node.uid in self.finalized or node.has_volumes_finalizer:
+            self.nodes[name] = replace(node, deleted_at=node.deleted_at or self.now)
+        else:
+            del self.nodes[name]
+
     def machine_of(self, node_name: str) -> Instance | None:
         return self.instances.get(self.kubelet_of(node_name))
 
@@ -247,6 +255,13 @@ class World:
     def is_control_plane(self, one: InstanceId) -> bool:
         return self.role_of(one) is Role.CONTROL_PLANE
 
+    def reports_a_fault(self, one: InstanceId) -> bool:
+        """Return whether its Node is not Ready by its own word, or has a listed condition."""
+        node = self.node_of(one)
+        listed = str(self.group_of(one).tags) if self.member(one) else ""
+        is_unready = node is not None and node.readiness and node.readiness.status == "False"
+        return is_unready or any(fault.type in listed for fault in problem_conditions(node))
+
     def why_it_leaves(self, one: InstanceId) -> str | None:
         """Return the reason that justifies draining a machine now, or None.
 
@@ -259,6 +274,8 @@ class World:
             there.action is RepairAction.REPLACE for there in self.repair_records[one].attempts
         ):
             return "it is replaced"
+        if self.reports_a_fault(one):
+            return "it is rebooted"
         if one in self.reused or any(
             there.terminating for group in self.groups.values() if (there := group.member(one))
         ):

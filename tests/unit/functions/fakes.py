@@ -37,12 +37,11 @@ from functions.domain.facts import (
     StoredState,
     used_slots,
 )
-from functions.domain.health import LEASE_TIMEOUT, problem_conditions
+from functions.domain.health import LEASE_TIMEOUT
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord, JoinState
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
 from functions.domain.repair_policy import (
-    CONDITIONS_TAG,
     FailedStatusCheck,
     RepairAction,
     RepairRecord,
@@ -56,6 +55,7 @@ from functions.domain.resources import (
     FENCED_ANNOTATION,
     INTO_WARM_POOL,
     NOTICE_ANNOTATION,
+    REBOOT_DRAIN_ANNOTATION,
     REGROW_ANNOTATIONS,
     STANDALONE,
     WAIT_STATES,
@@ -138,9 +138,7 @@ class _Edge:
         impaired_for = world.now - world.impaired.get(one, world.now)
         impaired = min(silent_for, impaired_for) >= repair.impaired_after
         group = world.group_of(one)
-        signs = {one.type for one in problem_conditions(world.nodes.get(one))}.intersection(
-            group.tags.get(CONDITIONS_TAG, "").split()
-        )
+        signs = world.reports_a_fault(one)
         if silent_for < repair.silent_after and not impaired and not signs:
             world.violations.append(f"{one} was {what}, and nothing was wrong with it")
         # If the group is complete, its terminating machines do not count as missing.
@@ -502,6 +500,11 @@ class FakeLoadBalancing(_Edge):
                 if (instance, of) in world.targets or draining.get(of)
             )
 
+    def targets_in_vpc(self, instance, vpc, *, besides):
+        with self.call("targets_in_vpc") as world:
+            known = {of for _, of in (*world.targets, *world.requests_end)}
+        yield from self.targets(instance, sorted(known - set(besides)))
+
     def register(self, instance: InstanceId, load_balancer: str) -> None:
         with self.call("register") as world:
             if (instance, load_balancer) not in world.targets:
@@ -614,6 +617,16 @@ class FakeKubernetes(_Edge):
                 world.did("cordon", node.uid, machine=None)
                 self._judge("cordoned", node.name, only_advised_may=not drains)
 
+    def cordon_for_reboot(self, node: Node, *, at: datetime) -> None:
+        with self.call("cordon") as world:
+            annotations = {REBOOT_DRAIN_ANNOTATION: at.isoformat()} | _cordoned(node, at)
+            if EXCLUDED_LABEL not in node.labels:
+                annotations[EXCLUDED_ANNOTATION] = at.isoformat()
+            labels = {EXCLUDED_LABEL: "true"} | node.labels
+            if self._write(node, unschedulable=True, annotations=annotations, labels=labels):
+                world.did("cordon", node.uid, machine=None)
+                self._judge("cordoned", node.name)
+
     def annotate_notice(self, node: Node, notice: Notice) -> None:
         with self.call("annotate_notice"):
             self._write(node, annotations=node.annotations | {NOTICE_ANNOTATION: notice.to_json()})
@@ -639,6 +652,7 @@ class FakeKubernetes(_Edge):
                     if taint != OUT_OF_SERVICE or FENCED_ANNOTATION not in node.annotations
                 ),
                 unschedulable=node.unschedulable and not ours,
+                has_volumes_finalizer=False,
                 annotations={
                     key: text
                     for key, text in node.annotations.items()
@@ -699,8 +713,17 @@ class FakeKubernetes(_Edge):
                 )
             if any(one.name == name for one in world.etcd.values()):
                 world.violations.append(f"Node {name} was deleted while etcd has its member")
-            if uid not in world.finalized:
-                del world.nodes[name]
+            world.delete_node(name)
+
+    def add_finalizer(self, node: Node) -> None:
+        with self.call("add_finalizer") as world:
+            assert not node.deleted_at, "the API server refuses new finalizers during a deletion"
+            if self._write(node, has_volumes_finalizer=True):
+                world.did("add finalizer", node.uid, machine=None)
+
+    def remove_finalizer(self, node: Node) -> None:
+        with self.call("remove_finalizer"):
+            self._write(node, has_volumes_finalizer=False)
 
     def _judge(self, what: str, node_name: str, *, only_advised_may: bool = False) -> None:
         """Record a violation if a machine is cordoned or drained although it is not leaving."""
@@ -719,6 +742,8 @@ class FakeKubernetes(_Edge):
             raise ConflictError(f"Node {seen.name} has changed")
         version = str(int(there.resource_version) + 1)
         self.world.nodes[seen.name] = replace(there, resource_version=version, **changes)
+        if there.deleted_at:
+            self.world.delete_node(seen.name)
         return True
 
 

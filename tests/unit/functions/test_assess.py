@@ -636,7 +636,7 @@ def test_capacity_counts_the_weights_of_machines() -> None:
     assert missing_capacity(group(*heavy, desired=8)) is None
     assert (
         missing_capacity(group(*heavy, desired=12))
-        == "8 of 12 machines of drill-worker are in service"
+        == "2 of 3 machines of drill-worker are in service"
     )
 
 

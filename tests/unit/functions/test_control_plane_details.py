@@ -18,13 +18,13 @@ from functions.domain.etcd import COMPONENTS, Etcd, EtcdMember, StaticPod
 from functions.domain.facts import Absent, Facts
 from functions.domain.join_records import Admission
 from functions.domain.notice import SPOT_NOTICE, Cause, Notice
+from functions.domain.policy import Policy
 from functions.domain.quorum import best_new_leader
 from functions.domain.repair_policy import (
     REPAIR_SILENT_TAG,
     FailedStatusCheck,
     RepairAction,
     RepairAttempt,
-    RepairPolicy,
     RepairRecord,
 )
 from functions.domain.resources import (
@@ -599,7 +599,7 @@ def test_a_control_plane_that_etcd_needs_stays_up_and_the_operator_is_notified(
     (waits,) = plan_of(in_trouble(RepairAction.RESTART), there).steps
     assert isinstance(waits, BlockedByEtcd)
     assert waits.subject == ONE
-    assert waits.reason.startswith(f"{ONE} is unhealthy, but cannot be replaced now: ")
+    assert waits.reason.startswith(f"{ONE} is unhealthy, but cannot be rebooted or replaced now: ")
     assert why in waits.reason
 
 
@@ -647,7 +647,7 @@ def test_only_the_silence_of_a_kubelet_is_attributed_to_a_dead_api_server() -> N
     speaks = replace(
         tried, node=node(labels=LABELS, ready=False, conditions=(failing,)), lease_renewed_at=NOW
     )
-    assert kinds(plan_of(speaks, SICK)) == [RebootInstance, Requeue]
+    assert kinds(plan_of(speaks, SICK)) == [RecordUnhealthy, Cordon, Requeue]
     impaired = replace(tried, failed_status_checks=(FailedStatusCheck("instance", ago(600)),))
     assert kinds(plan_of(impaired, SICK)) == [ReplaceInstance, Requeue]
 
@@ -707,7 +707,7 @@ SOME_TROUBLE: dict[str, Any] = {"instance": instance(ONE, tags=TAGS), "fleet": o
 def test_a_pass_is_needed_only_where_something_may_be_to_do(
     of: Facts, there: ControlPlaneState | None, needs: bool
 ) -> None:
-    assert needs_pass(of, assess(of, Role.CONTROL_PLANE), RepairPolicy(), there) is needs
+    assert needs_pass(of, assess(of, Role.CONTROL_PLANE), Policy(), there) is needs
 
 
 # The choice of the machine to ask, and the order in which machines wait

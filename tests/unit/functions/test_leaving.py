@@ -36,7 +36,7 @@ from functions.reconcile.plan import (
     Step,
 )
 from functions.reconcile.planner import make_plan
-from functions.reconcile.plans.leaving import (
+from functions.reconcile.plans.drain import (
     FAST_REQUEUE_PERIOD,
     INTERRUPTION_MARGIN,
     POD_DELETION_TIME,

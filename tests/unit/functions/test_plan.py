@@ -35,6 +35,7 @@ from functions.reconcile.plan import (
     IMMEDIATELY,
     LATER,
     SOON,
+    AddFinalizer,
     AlertDrainTimedOut,
     AlertLaunchFailed,
     ApproveCertificates,
@@ -71,6 +72,7 @@ from functions.reconcile.plan import (
     TaintOutOfService,
     TakeSnapshot,
     WaitForDetach,
+    WaitForTargets,
 )
 from functions.reconcile.planner import make_plan
 from functions.reconcile.plans.dead import NODE_STAYS
@@ -639,11 +641,11 @@ PLANS: dict[str, tuple[Facts, list[type[Step]]]] = {
     ),
     "drained but for a finished pod": (
         facts(fleet=WAITS, node=draining(), pods=(*STAYS, pod("job", finished=True))),
-        [SendHeartbeat, EvictPods, CompleteLifecycleAction, Requeue],
+        [SendHeartbeat, EvictPods, WaitForTargets, CompleteLifecycleAction, Requeue],
     ),
     "drained": (
         facts(fleet=WAITS, node=draining(), pods=STAYS),
-        [SendHeartbeat, CompleteLifecycleAction, Requeue],
+        [SendHeartbeat, WaitForTargets, CompleteLifecycleAction, Requeue],
     ),
     "being drained, its pods cannot be listed": (
         facts(fleet=WAITS, node=draining(), pods=Unknown("no answer")),
@@ -1261,7 +1263,13 @@ def test_a_node_is_deleted_only_after_termination_fencing_and_release(seen: Fact
 def test_every_step_names_only_the_machine_of_the_pass(seen: Facts) -> None:
     for step in plan_of(seen).steps:
         if isinstance(
-            step, Cordon | RecordRebalanceNotice | TaintOutOfService | RemoveMarks | DeleteNode
+            step,
+            Cordon
+            | RecordRebalanceNotice
+            | TaintOutOfService
+            | AddFinalizer
+            | RemoveMarks
+            | DeleteNode,
         ):
             assert isinstance(seen.node, Node)
             assert (step.node_name, step.node_uid) == (seen.node.name, seen.node.uid)

@@ -213,15 +213,15 @@ def test_without_repair_steps_the_operator_is_notified_that_nothing_was_tried() 
     none = fleet(group(member(ONE), member(TWO), tags={REPAIR_SILENT_TAG: "none"}))
     (told,) = planned(remembered(doubt(500), 500, fleet=none))
     said = (
-        f"{assess(silent(500)).problem}. Repairs tried: none. Regrow stops here, because no "
-        f"repair step is left, or none is configured.\nTo replace it, run: regrow replace {ONE}"
+        f"{assess(silent(500)).problem}. Repairs tried: none. Regrow stops here, because "
+        f"repairs are switched off for this group.\nTo replace it, run: regrow replace {ONE}"
     )
     assert told == AlertUnrepairable(ONE, said)
 
 
 def test_a_machine_whose_group_is_unknown_is_not_repaired() -> None:
     seen = remembered(doubt(500), 500)
-    assert plan_repair(replace(assess(seen), group=None), seen, REPAIR) == ()
+    assert plan_repair(replace(assess(seen), group=None), seen, SETTINGS.policy) == ()
 
 
 def test_an_impaired_host_is_replaced_without_useless_repair_steps() -> None:
@@ -237,7 +237,7 @@ def test_the_container_runtime_is_restarted_if_the_kubelet_blames_it() -> None:
         ONE, ago(180), "False", reason="KubeletNotReady", message="container runtime is down"
     )
     seen = facts(node=ill, lease_renewed_at=ago(5), stored=memory(repair_record=doubt(180)))
-    (restart, _) = planned(seen)
+    (*_, restart, _) = planned(seen)
     assert isinstance(restart, RestartService)
     assert restart.service == "runtime"
 
@@ -375,6 +375,6 @@ def test_the_advice_is_to_keep_a_control_plane_even_if_only_its_group_has_the_ro
         fleet=fleet(control_planes),
         stored=memory(repair_record=doubt(3600, (RepairAction.REBOOT, 1800))),
     )
-    steps = plan_repair(assess(seen, Role.CONTROL_PLANE), seen, REPAIR)
+    steps = plan_repair(assess(seen, Role.CONTROL_PLANE), seen, SETTINGS.policy)
     (alert,) = (step for step in steps if isinstance(step, AlertUnrepairable))
     assert KEEP_CONTROL_PLANE in alert.reason

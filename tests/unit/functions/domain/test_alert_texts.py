@@ -72,7 +72,9 @@ def test_a_stolen_certificate_is_searched_for_under_the_name_of_the_node() -> No
 
 
 def test_a_drain_before_a_reboot_does_not_claim_that_the_instance_ends() -> None:
-    text = alert_texts.drain_timed_out(ONE, "1 pod is not gone", in_lifecycle_hook=False).text
+    text = alert_texts.drain_timed_out(
+        ONE, "1 pod is not gone", in_lifecycle_hook=False, would_help=None
+    ).text
     assert "AWS interrupts the instance" in text
     assert "terminates" not in text
 

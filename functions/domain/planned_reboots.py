@@ -1,0 +1,62 @@
+"""Decide when a machine that seems unhealthy may only be in a slow or planned reboot. Pure.
+
+kured, Bottlerocket's update operator and people cordon a Node before they reboot it. A bare metal
+instance boots for many minutes, and EC2's status checks may fail meanwhile (EC2 user guide, status
+checks). A repair would interrupt both.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from functions.domain.facts import Facts
+from functions.domain.repair_policy import HealthProblem, RepairAction, RepairRecord, began_at
+from functions.domain.resources import METAL_BOOTS_WITHIN, Instance, Node
+
+PLANNED_WORK_ENDS_WITHIN = timedelta(minutes=30)
+# Regrow learns only roughly when a problem began. A cordon this shortly after it may be its cause.
+_BEGIN_KNOWN_WITHIN = timedelta(seconds=30)
+
+
+@dataclass(frozen=True)
+class LongerWait:
+    until: datetime
+    reason: str
+
+
+def longer_wait(
+    problem: HealthProblem, record: RepairRecord, action: RepairAction | None, facts: Facts
+) -> LongerWait | None:
+    """Return until when this step must wait beyond the group's usual waits, None if it need not.
+
+    The action None is the alert that no step is left.
+    """
+    began = began_at(problem, record)
+    if _is_worked_on(facts.node, min(began, record.since) + _BEGIN_KNOWN_WITHIN):
+        return _wait(
+            began + PLANNED_WORK_ENDS_WITHIN,
+            "someone may be working on it, because its Node was cordoned or in maintenance before",
+        )
+    is_metal = isinstance(facts.instance, Instance) and facts.instance.is_metal
+    if is_metal and not problem.condition and action is not RepairAction.RESTART:
+        reboots = [one.at for one in record.attempts if one.action is RepairAction.REBOOT]
+        return _wait(
+            max([began, *reboots]) + METAL_BOOTS_WITHIN,
+            "it is a bare metal instance, and may be rebooting",
+        )
+    return None
+
+
+def _is_worked_on(node: object, before: datetime) -> bool:
+    if not isinstance(node, Node):
+        return False
+    is_in_maintenance = any(
+        condition.type == "MaintenanceInProgress" and condition.status == "True"
+        for condition in node.conditions
+    )
+    return is_in_maintenance or node.was_cordoned_by_others_before(before)
+
+
+def _wait(until: datetime, because: str) -> LongerWait:
+    return LongerWait(until, f"{because}. Regrow leaves it alone until {until:%H:%M:%SZ}")

@@ -1,0 +1,117 @@
+"""Plan the reboot of an unhealthy machine.
+
+While its kubelet answers, the machine may still serve. So it is drained first. Nothing forces this
+reboot, so a drain that cannot finish leads to an alert, and not to a reboot with the pods.
+`planner.py` uncordons the Node when the machine is healthy again.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+from functions.domain.assess import Verdict
+from functions.domain.drain_policy import DrainPolicy, OnDeadline
+from functions.domain.durations import duration_text
+from functions.domain.facts import Facts, Unknown
+from functions.domain.printable import command_line
+from functions.domain.repair_policy import HealthProblem, PendingReboot, RepairRecord
+from functions.domain.resources import Node
+from functions.reconcile.plan import (
+    IMMEDIATELY,
+    LATER,
+    SOON,
+    AlertUnrepairable,
+    Cordon,
+    RebootInstance,
+    Requeue,
+    Step,
+)
+from functions.reconcile.plans.drain import (
+    REQUESTS_END_WITHIN,
+    DrainSchedule,
+    RunningDrain,
+    deregister,
+    evict_or_delete,
+    open_requests,
+    wait_for_targets,
+    waiting_for,
+    with_stuck_pod_timeout,
+)
+
+# Kubernetes sends no requests to the pods of a Node that is not Ready. So their budgets hold the
+# reboot only for this long.
+NOT_READY_DRAIN = timedelta(minutes=2)
+_REBOOTING = Requeue(LATER, "Regrow waits for the result of reboot")
+
+
+def plan_reboot(
+    problem: HealthProblem,
+    record: RepairRecord,
+    verdict: Verdict,
+    facts: Facts,
+    policy: DrainPolicy,
+    *,
+    timeout: timedelta,
+) -> tuple[Step, ...]:
+    """Return the next steps towards the reboot. `timeout` is how long the reboot may take."""
+    node = facts.node
+    if not problem.condition or not isinstance(node, Node):
+        return (RebootInstance(record, str(problem)), _REBOOTING)
+    since = facts.draining_for_reboot_since
+    if since is None and node.ready and _is_last_node(node, facts):
+        reason = (
+            f"{problem}. Regrow does not drain and reboot it, because no other Node could take its "
+            "pods. Add a worker, or reboot it yourself."
+        )
+        return (AlertUnrepairable(facts.instance_id, reason),)
+    if since is None or not node.unschedulable:
+        cordon = Cordon(node.name, node.uid, str(problem), before_reboot=True)
+        return (cordon, Requeue(IMMEDIATELY, "its Node is cordoned, so the drain begins"))
+
+    deadline = policy.deadline if node.ready else min(policy.deadline, NOT_READY_DRAIN)
+    schedule = DrainSchedule(requests_until=since + min(deadline / 3, REQUESTS_END_WITHIN))
+    drain = RunningDrain(node, since, schedule, verdict, facts, with_stuck_pod_timeout(policy))
+    steps = _drain_steps(drain, deadline)
+    if steps and isinstance(steps[-1], Requeue):
+        return steps
+    rebooted = replace(record, reboot=PendingReboot(node.boot_id, facts.observed_at + timeout))
+    return (*steps, *wait_for_targets(drain), RebootInstance(rebooted, str(problem)), _REBOOTING)
+
+
+def _is_last_node(node: Node, facts: Facts) -> bool:
+    if isinstance(facts.remaining_nodes, Unknown):
+        return False
+    others = (other for other in facts.remaining_nodes if other.name != node.name)
+    return all(other.unschedulable or other.control_plane for other in others)
+
+
+def _drain_steps(drain: RunningDrain, deadline: timedelta) -> tuple[Step, ...]:
+    """Return the next steps of the drain. They end with a Requeue while the reboot must wait."""
+    facts = drain.facts
+    if wait_reason := open_requests(facts, drain.schedule):
+        return (*deregister(drain.verdict, facts), Requeue(SOON, wait_reason))
+    if isinstance(facts.pods, Unknown):
+        return (Requeue(LATER, facts.pods.reason),)
+
+    is_overdue = facts.observed_at - drain.since >= deadline
+    if is_overdue and not drain.node.ready:
+        return ()
+    deletes = is_overdue and drain.policy.on_deadline is OnDeadline.DELETE
+    eviction = drain.plan_eviction(
+        overdue=deletes, since=drain.node.cordoned_since(facts.observed_at), in_order=True
+    )
+    after = drain.requeue_interval
+    steps = evict_or_delete(drain.node, eviction, drain.verdict, after)
+    if not eviction.waited_for:
+        return steps
+    wait = Requeue(after, waiting_for(eviction))
+    if deletes or not is_overdue:
+        return (*steps, wait)
+    reason = (
+        f"{drain.verdict.reason}. Regrow has drained it for {duration_text(deadline)}, but "
+        f"{wait.reason}. Its Node stays cordoned. Regrow reboots it when these pods are gone, so "
+        "let their budgets allow an eviction, or delete them.\n"
+        f"To see what holds them: {command_line('regrow', 'explain', facts.instance_id)}"
+    )
+    return (AlertUnrepairable(facts.instance_id, reason), *steps, wait)
