@@ -5,11 +5,14 @@ from __future__ import annotations
 import functools
 import json
 import sys
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import click
+
+from functions.domain.printable import printable
+from regrow.installation import Account
 
 
 @dataclass(frozen=True)
@@ -22,6 +25,12 @@ class Confirmation:
 
     yes: bool
     dry_run: bool
+    account: Account | None = None
+    place: Mapping[str, str] = field(default_factory=dict)
+
+    def about(self, account: Account, place: Mapping[str, str] | None = None) -> Confirmation:
+        """Begin each plan with the rows of `place`, the account and the region."""
+        return replace(self, account=account, place=place or {})
 
     @property
     def asks_at_terminal(self) -> bool:
@@ -69,6 +78,11 @@ class Confirmation:
 
     def show(self, plan: str) -> None:
         """Show the plan. A dry run ends here, and the plan is its result."""
+        if self.account:
+            aws = {"account": self.account.identify(), "region": self.account.region_name}
+            rows = "".join(f"{name:<8} {value}\n" for name, value in {**self.place, **aws}.items())
+            plan = "\n" + rows + "\n" + plan.removeprefix("\n")
+        plan = "\n".join(map(printable, plan.split("\n")))
         if not self.dry_run:
             click.echo(plan, err=True)
             return

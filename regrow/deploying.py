@@ -15,17 +15,19 @@ from urllib.parse import urlsplit
 
 import click
 
+from functions.domain.printable import command_line, excerpt
 from regrow import PROJECT
 from regrow.clusters import build_folder, deployment_errors
 from regrow.errors import UserMustActError
 from regrow.installation import Account, Installation, installed_clusters
-from regrow.options import Target
+from regrow.options import Target, follow_up
 
 if TYPE_CHECKING:
     from infra.deployment.chalice_project import Network
     from regrow.existing import ExistingCluster
 
 MODE = "REGROW_MODE"
+_CHOOSE_AGAIN = "Choose another --context, or give this cluster a name of its own with --cluster."
 _LOOPBACK = ("127.", "localhost", "[::1]")
 _API_URL, _API_AUTHORITY = "REGROW_API_SERVER", "REGROW_API_CA"
 
@@ -52,14 +54,14 @@ def connect_cluster(
     name = installed.cluster if installed else target.cluster
     if not name:
         name = cluster_name(context.cluster)
-    cluster = read_existing(name, api, target.account, address=address)
+    cluster = read_existing(name, context, api, target.account, address=address)
     _refuse_groups_of_others(cluster)
     installed = installed or installed_clusters(target.account).get(name)
-    if installed:
-        settings = deployed_settings(installed)
-        _refuse_another_cluster(installed.cluster, settings, cluster)
-        if not address:
-            cluster = _with_deployed_address(cluster, settings)
+    settings = deployed_settings(installed) if installed else {}
+    _refuse_another_cluster(name, settings, cluster)
+    _refuse_machines_of_another_cluster(settings, cluster, target.account)
+    if not address:
+        cluster = _with_deployed_address(cluster, settings)
     return api, cluster
 
 
@@ -75,7 +77,7 @@ def _with_deployed_address(
     if url != published_url and not is_loopback(published_url):
         click.echo(
             f"The functions use the API at {url}, and the cluster publishes {published_url}. "
-            "To change that: regrow install --api HOST:PORT",
+            f"To change that: {follow_up('regrow', 'install', '--api', 'HOST:PORT')}",
             err=True,
         )
     api = replace(cluster.api, url=url)
@@ -95,11 +97,11 @@ def _refuse_groups_of_others(cluster: ExistingCluster) -> None:
     from functions.domain.resources import CLUSTER_TAG
 
     for group in cluster.groups:
-        owner = group.tags.get(CLUSTER_TAG, cluster.name)
-        if owner != cluster.name:
+        if group.tags.get(CLUSTER_TAG, cluster.name) != cluster.name:
+            owner = group.tags[CLUSTER_TAG]
             raise UserMustActError(
-                f"{group.name} belongs to Regrow's cluster {owner}. Use --cluster {owner}, or "
-                f"remove the tag {CLUSTER_TAG} first."
+                f"{group.name} belongs to Regrow's cluster {excerpt(owner)}. "
+                f"Use {command_line('--cluster', owner)}, or remove the tag {CLUSTER_TAG} first."
             )
 
 
@@ -118,8 +120,39 @@ def _refuse_another_cluster(
     if has_other_address and has_other_authority:
         raise UserMustActError(
             f"Regrow's functions for {name} belong to another cluster, with the API "
-            f"{url}. Your kubeconfig leads to {cluster.api.url}. Choose another --context, or give "
-            "this cluster a name of its own with --cluster."
+            f"{url}. Your kubeconfig leads to {cluster.place['API']}. {_CHOOSE_AGAIN}"
+        )
+
+
+def _refuse_machines_of_another_cluster(
+    settings: Mapping[str, str], cluster: ExistingCluster, account: Account
+) -> None:
+    """Raise an error if the groups with this cluster's name have machines, but no Node here.
+
+    An address proves little: private addresses repeat in other VPCs, and --api replaces it. Only
+    the functions' authority excuses the missing Nodes, so that the user can undo a change after
+    which no machine joins. If clusters share an authority, their addresses and groups differ.
+    """
+    from functions.clients.autoscaling import AutoScalingClient
+    from functions.domain.resources import CLUSTER_TAG
+
+    has_own_groups = any(CLUSTER_TAG not in group.tags for group in cluster.groups)
+    looks_shared = has_own_groups and settings.get(_API_URL) != cluster.api.url
+    if settings.get(_API_AUTHORITY) == cluster.api.ca_data and not looks_shared:
+        return
+    groups = AutoScalingClient(account.client("autoscaling")).groups(cluster.name)
+    members = {member.id for group in groups for member in group.members}
+    joined = {node.instance for node in cluster.nodes}
+    addresses = {
+        address for node in cluster.nodes if not node.instance for address in node.addresses
+    }
+    joined |= {machine.id for machine in cluster.instances if machine.node_addresses & addresses}
+    if members and members.isdisjoint(joined):
+        names = ", ".join(group.name for group in groups)
+        raise UserMustActError(
+            f"Regrow's cluster {cluster.name} has the groups {names}. None of their machines is a "
+            f"Node in the context {cluster.place['context']}, so that seems to be another cluster. "
+            f"{_CHOOSE_AGAIN}"
         )
 
 
@@ -134,9 +167,8 @@ def installed_mode(cluster: str, account: Account) -> str:
         return "observe"
     settings = deployed_settings(installed)
     if _API_URL not in settings:
-        raise UserMustActError(
-            f"Regrow already heals {cluster}. To update it: regrow deploy --cluster {cluster}"
-        )
+        deploy = follow_up("regrow", "deploy", "--cluster", cluster)
+        raise UserMustActError(f"Regrow already heals {cluster}. To update it: {deploy}")
     return settings.get(MODE, "observe")
 
 
@@ -162,7 +194,6 @@ def deploy_functions(
     from infra.deployment.settings import SETTINGS
 
     refuse_loopback(cluster.api.url)
-    account.export()
     with deployment_errors("Run the command again. It continues where it stopped."):
         deploy(
             cluster.name,
@@ -187,7 +218,7 @@ def refuse_loopback(url: str) -> None:
     if is_loopback(url):
         raise click.ClickException(
             f"The cluster's API has the address {url}, which functions do not reach. "
-            "Name another one with `regrow install --api HOST:PORT`."
+            f"Name another one with `{follow_up('regrow', 'install', '--api', 'HOST:PORT')}`."
         )
 
 

@@ -43,6 +43,9 @@ class NotReadError(click.ClickException):
 
     exit_code = NOT_READ
 
+    def __init__(self, message: str) -> None:
+        super().__init__("\n".join(map(printable, message.split("\n"))))
+
     def then(self, sentence: str) -> str:
         """Return the message and another sentence. Messages of AWS mostly lack the full stop."""
         return f"{self.message.rstrip('.')}. {sentence}"
@@ -85,7 +88,7 @@ def aws_errors() -> Iterator[None]:
     except aws.ClientError as error:
         code = error.response["Error"]["Code"]
         kind = UserMustActError if code in _REFUSALS else NotReadError
-        raise kind(printable(str(error))) from error
+        raise kind(str(error)) from error
 
 
 @contextmanager

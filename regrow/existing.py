@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import base64
 import re
-from collections.abc import Sequence
-from dataclasses import dataclass
-from pathlib import Path
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Any
 
 import yaml
@@ -14,12 +13,14 @@ import yaml
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
 from functions.clients.kubernetes_api import node_of
+from functions.domain.printable import excerpt
 from functions.domain.resources import Group, Instance, Node
 from infra.deployment.chalice_project import Network
 from regrow.eks import EksCluster, find_eks_cluster
 from regrow.errors import UserMustActError
 from regrow.inspection import find_machines, refuse_wrong_region
 from regrow.installation import Account
+from regrow.kubeconfig import Context
 
 _LONGEST_NAME = 28
 _OF_EKS = re.compile(r"\.eks[.-]")
@@ -48,6 +49,8 @@ class ExistingCluster:
     - `instances` are the members of these groups.
     - `network` is where the functions must run, or None to keep their present network.
     - `left_out` names the other groups, each with the reason.
+    - `nodes` are all its Nodes.
+    - `place` has the rows that tell the user in a plan which cluster this is.
     """
 
     name: str
@@ -57,6 +60,8 @@ class ExistingCluster:
     instances: tuple[Instance, ...]
     network: Network | None
     left_out: tuple[str, ...] = ()
+    nodes: tuple[Node, ...] = ()
+    place: Mapping[str, str] = field(default_factory=dict)
 
 
 def cluster_name(text: str) -> str:
@@ -74,7 +79,7 @@ def cluster_name(text: str) -> str:
 
 
 def read_existing(
-    name: str, api: Any, account: Account, *, address: str | None = None
+    name: str, context: Context, api: Any, account: Account, *, address: str | None = None
 ) -> ExistingCluster:
     """Read the cluster. `api` is a connection of the Kubernetes client, with the user's rights.
 
@@ -92,8 +97,8 @@ def read_existing(
     managed_by_aws = [group for group in cluster.groups if _MANAGED_BY_AWS in group.tags]
     groups = [group for group in cluster.groups if _MANAGED_BY_AWS not in group.tags]
     members = {member.id for group in groups for member in group.members}
-    version = client.VersionApi(api).get_code().git_version
-    api_server = _api_server(core, address, account)
+    version = excerpt(client.VersionApi(api).get_code().git_version)
+    api_server = _api_server(context, core, address, account)
     instances = tuple(instance for instance in cluster.instances if instance.id in members)
     left_out = tuple(f"{group.name}: AWS manages this group" for group in managed_by_aws)
     return ExistingCluster(
@@ -104,6 +109,8 @@ def read_existing(
         instances=instances,
         network=None,
         left_out=left_out,
+        nodes=tuple(nodes),
+        place={"cluster": name, "context": context.name, "API": context.server},
     )
 
 
@@ -113,16 +120,15 @@ def _nodes(core: Any) -> list[Node]:
     return [node_of(item) for item in answer["items"]]
 
 
-def _api_server(core: Any, address: str | None, account: Account) -> ApiServer:
+def _api_server(context: Context, core: Any, address: str | None, account: Account) -> ApiServer:
     """Return how functions reach the API server, from the first source that knows it.
 
     The sources are EKS, the ConfigMap `cluster-info`, and the user's kubeconfig. Except on EKS,
     `address` replaces the address that the source gives.
     """
-    configuration = core.api_client.configuration
-    if _OF_EKS.search(configuration.host):
-        return _eks_api_server(configuration.host, account)
-    url, authority = _published(core) or (configuration.host, _authority_of(configuration))
+    if _OF_EKS.search(context.server):
+        return _eks_api_server(context.server, account)
+    url, authority = _published(core) or (context.server, _authority_of(context))
     if address:
         url = f"https://{address}"
     return ApiServer(url, authority)
@@ -152,19 +158,23 @@ def _published(core: Any) -> tuple[str, str] | None:
         if error.status == 404:
             return None
         raise
-    kubeconfig = yaml.safe_load(cluster_info.data["kubeconfig"])
-    cluster = kubeconfig["clusters"][0]["cluster"]
-    return str(cluster["server"]), str(cluster["certificate-authority-data"])
+    try:
+        cluster = yaml.safe_load(cluster_info.data["kubeconfig"])["clusters"][0]["cluster"]
+        return excerpt(cluster["server"], 300), str(cluster["certificate-authority-data"])
+    except (yaml.YAMLError, LookupError, TypeError, RecursionError) as error:
+        raise UserMustActError(
+            "The ConfigMap cluster-info in kube-public has no kubeconfig with a server and its "
+            "certificate-authority-data. Correct or delete it."
+        ) from error
 
 
-def _authority_of(configuration: Any) -> str:
+def _authority_of(context: Context) -> str:
     """Return the certificate authority of the user's kubeconfig, in base64."""
-    if not configuration.ssl_ca_cert:
+    if not context.authority:
         raise UserMustActError(
             "The kubeconfig names no certificate authority, which the functions need."
         )
-    certificate = Path(configuration.ssl_ca_cert).read_bytes()
-    return base64.b64encode(certificate).decode()
+    return base64.b64encode(context.authority).decode()
 
 
 def network_of(groups: Sequence[Group], ec2: Any) -> Network:

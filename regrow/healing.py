@@ -6,11 +6,12 @@ hooks. After `regrow create` or `regrow deploy`, they only set the group's tag.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from functions.domain.printable import printable, quoted
 from regrow.asking import Confirmation, ask_first
 from regrow.deploying import (
     MODE,
@@ -21,7 +22,7 @@ from regrow.deploying import (
 )
 from regrow.errors import UserMustActError
 from regrow.installation import Account, Installation
-from regrow.options import Target, of_a_cluster, with_context
+from regrow.options import Target, follow_up, of_a_cluster, with_context
 
 if TYPE_CHECKING:
     from functions.domain.resources import Group
@@ -60,9 +61,10 @@ def heal(
                 "--repair and --hold-launches work only after `regrow install`. "
                 "Here, the group's own tags and hooks decide."
             )
-        _tag_only(installation, group, "heal", confirmation)
+        _tag_only(target, installation, group, "heal", confirmation)
         return
     api, cluster = connect_cluster(target, installed=installation)
+    confirmation = confirmation.about(target.account, cluster.place)
     chosen = installed_group(cluster, group)
     report = installation.read({"do": "report"})
     observations = report.get("observed", ())
@@ -93,7 +95,7 @@ def heal(
     if hold_launches:
         put_hook(chosen, autoscaling, LAUNCH_HOOK)
         progress.say(f"hook {LAUNCH_HOOK} on {group}")
-    click.echo(f"Regrow heals {group}. To undo: regrow observe {group}")
+    click.echo(f"Regrow heals {group}. To undo: {follow_up('regrow', 'observe', group)}")
 
 
 def _heal_plan(group: str, *, repair: bool, hold_launches: bool) -> str:
@@ -123,7 +125,7 @@ This adds {hooks} and these tags to {group}:
 Its load balancers get the tag regrow:cluster.
 It also adds the right to change Nodes and pods. Kubernetes cannot limit that to one group.
 If Regrow does not answer, Auto Scaling terminates a machine after 5 minutes.
-To undo: regrow observe {group}
+To undo: {follow_up("regrow", "observe", group)}
 """
 
 
@@ -140,9 +142,10 @@ def observe(target: Target, group: str, confirmation: Confirmation, *, now: bool
 
     installation = target.installation()
     if not is_on_existing_cluster(installation):
-        _tag_only(installation, group, "observe", confirmation)
+        _tag_only(target, installation, group, "observe", confirmation)
         return
     api, cluster = connect_cluster(target, installed=installation)
+    confirmation = confirmation.about(target.account, cluster.place)
     chosen = installed_group(cluster, group)
     refuse_if_machines_need_regrow(chosen, target.account)
     confirmation.ask_at_terminal(
@@ -162,7 +165,9 @@ def observe(target: Target, group: str, confirmation: Confirmation, *, now: bool
     )
 
 
-def _tag_only(installation: Installation, name: str, mode: str, confirmation: Confirmation) -> None:
+def _tag_only(
+    target: Target, installation: Installation, name: str, mode: str, confirmation: Confirmation
+) -> None:
     """Set the mode tag of the group `name` to `mode`, which is heal or observe.
 
     This is enough after `regrow create` or `regrow deploy`, where Regrow may act on all groups. A
@@ -172,16 +177,21 @@ def _tag_only(installation: Installation, name: str, mode: str, confirmation: Co
     from functions.domain.resources import MODE_TAG
     from regrow.group_tags import set_tags
 
-    account = installation.account
+    account = target.account
+    place: Mapping[str, str] = {"cluster": installation.cluster}
+    if target.context:
+        # The tag needs no kubeconfig, but the user must not mean another cluster.
+        place = connect_cluster(target, installed=installation)[1].place
     autoscaling = account.client("autoscaling")
     groups = AutoScalingClient(autoscaling).groups(installation.cluster)
     chosen = group_named(installation.cluster, groups, name)
     if mode == "observe" and not chosen.joins_by_itself:
+        pause = follow_up("regrow", "pause", name, "--reason", "WHY")
         raise UserMustActError(
             f"Machines join {name} only through Regrow, so Regrow cannot only observe it. "
-            f"To stop Regrow there for some time: regrow pause {name} --reason WHY"
+            f"To stop Regrow there for some time: {pause}"
         )
-    confirmation.ask_at_terminal(f"Regrow will {mode} {name}.")
+    confirmation.about(account, place).ask_at_terminal(f"Regrow will {mode} {name}.")
     ec2 = account.client("ec2")
     set_tags(chosen, {MODE_TAG: mode}, ec2, autoscaling)
     click.echo(f"{name} has the tag {MODE_TAG}={mode} now.")
@@ -224,7 +234,7 @@ def refuse_if_machines_need_regrow(group: Group, account: Account) -> None:
     if CLUSTER_TAG in group.tags and not group.joins_by_itself:
         raise UserMustActError(
             f"Regrow decides who joins {group.name}. Without it, no new machine could join. "
-            f"Run first: regrow secure-joins {group.name} --undo"
+            f"Run first: {follow_up('regrow', 'secure-joins', group.name, '--undo')}"
         )
     ec2 = account.client("ec2")
     autoscaling = account.client("autoscaling")
@@ -246,7 +256,8 @@ def require_installed(group: Group) -> Group:
     from functions.domain.resources import CLUSTER_TAG
 
     if CLUSTER_TAG not in group.tags:
-        raise UserMustActError(f"Regrow does not know {group.name} yet. Run first: regrow install")
+        install = follow_up("regrow", "install")
+        raise UserMustActError(f"Regrow does not know {group.name} yet. Run first: {install}")
     return group
 
 
@@ -256,4 +267,4 @@ def group_named(cluster: str, groups: Sequence[Group], name: str) -> Group:
         if group.name == name:
             return group
     names = ", ".join(group.name for group in groups)
-    raise click.UsageError(f"{cluster} has no group {name!r}. It has: {names}.")
+    raise click.UsageError(f"{cluster} has no group {quoted(name)}. It has: {printable(names)}.")

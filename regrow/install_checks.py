@@ -20,6 +20,7 @@ from regrow.eks import CONFIG_MAP_ONLY, EksCluster
 from regrow.errors import NotReadError, aws_errors
 from regrow.existing import ExistingCluster
 from regrow.installation import Account
+from regrow.options import follow_up
 
 _OLDEST_KUBERNETES = (1, 30)
 """Admission policies, which limit the functions, are stable since this version."""
@@ -165,11 +166,12 @@ def _access(eks: EksCluster | None) -> Iterator[Check]:
     AWS does not allow a change back to CONFIG_MAP.
     """
     if eks and eks.authentication == CONFIG_MAP_ONLY:
-        command = f"aws eks update-cluster-config --name {eks.name}"
+        access = ("--access-config", "authenticationMode=API_AND_CONFIG_MAP")
+        command = follow_up("aws", "eks", "update-cluster-config", "--name", eks.name, *access)
         yield Check(
             "fail",
             f"the EKS cluster {eks.name} does not use access entries",
-            f"{command} --access-config authenticationMode=API_AND_CONFIG_MAP  (cannot be undone)",
+            f"{command}  (cannot be undone)",
         )
     elif eks:
         yield Check("ok", f"EKS cluster {eks.name}: the functions log in with their own roles")
@@ -181,7 +183,9 @@ def _outgoing_network(network: Network | None, api_url: str, ec2: Any) -> Iterat
     Functions in a VPC have no public address, so they do not work in public subnets. Outside of a
     VPC, they only reach a public API.
     """
-    other_subnets = "Name other subnets: regrow install --subnet-ids A,B --security-group-ids SG"
+    other_subnets = "Name other subnets: " + follow_up(
+        "regrow", "install", "--subnet-ids", "A,B", "--security-group-ids", "SG"
+    )
     if not network or not network.subnet_ids:
         if _is_private(api_url):
             text = f"the functions would run outside of a VPC, and not reach the API at {api_url}"
@@ -202,7 +206,7 @@ def _outgoing_network(network: Network | None, api_url: str, ec2: Any) -> Iterat
         if not _is_private(api_url):
             fix += (
                 f"\nIf everybody may reach the API at {api_url}, the functions can also run "
-                f"outside of a VPC: regrow install --subnet-ids {OUTSIDE_VPC}"
+                f"outside of a VPC: {follow_up('regrow', 'install', '--subnet-ids', OUTSIDE_VPC)}"
             )
         text = f"the functions would run in {subnet_ids} with {security_group_ids}"
         yield Check("fail", text, fix)

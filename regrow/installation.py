@@ -6,13 +6,15 @@ import json
 import os
 import re
 from collections import defaultdict
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
 import click
 
-from functions.domain.printable import printable
+from functions.domain.printable import printable, quoted
 from regrow.errors import NotReadError, UserMustActError, aws_errors
 
 _FUNCTION = re.compile(r"regrow-(?P<cluster>.+)-(?P<name>drill|read)")
@@ -49,18 +51,31 @@ class Account:
         """Return the region that boto3 has chosen, where the command names none."""
         return str(self.client("lambda").meta.region_name)
 
-    def export(self) -> None:
-        """Let programs that this process starts use the same account and region.
+    def identify(self) -> str:
+        """Return the account's id for a plan, with the profile that leads to it."""
+        try:
+            with aws_errors():
+                account = str(self.client("sts").get_caller_identity()["Account"])
+        except NotReadError as error:
+            # A dry run needs no login.
+            account = f"unknown: {error.message}"
+        return f"{account} (profile {self.profile})" if self.profile else account
 
-        This changes the process's own environment. With a profile, access keys are removed from it.
-        """
+    @contextmanager
+    def exported(self) -> Iterator[None]:
+        """Let `infra` and the kubeconfig's login program use the same account and region."""
+        wanted: dict[str, str | None] = {}
         if self.profile:
             # These variables would win over the profile.
-            for name in _OTHER_LOGINS:
-                os.environ.pop(name, None)
-            os.environ["AWS_PROFILE"] = self.profile
+            wanted |= dict.fromkeys(_OTHER_LOGINS) | {"AWS_PROFILE": self.profile}
         if self.region:
-            os.environ["AWS_DEFAULT_REGION"] = self.region
+            wanted["AWS_DEFAULT_REGION"] = self.region
+        before = {name: os.environ.get(name) for name in wanted}
+        _set_environment(wanted)
+        try:
+            yield
+        finally:
+            _set_environment(before)
 
     @cached_property
     def session(self) -> Any:
@@ -68,6 +83,14 @@ class Account:
         import boto3
 
         return boto3.Session(region_name=self.region, profile_name=self.profile)
+
+
+def _set_environment(values: Mapping[str, str | None]) -> None:
+    for name, value in values.items():
+        if value is None:
+            os.environ.pop(name, None)
+        else:
+            os.environ[name] = value
 
 
 @dataclass(frozen=True)
@@ -166,7 +189,7 @@ def _printable(value: Any) -> Any:
     if isinstance(value, list):
         return [_printable(item) for item in value]
     if isinstance(value, dict):
-        return {name: _printable(item) for name, item in value.items()}
+        return {printable(name): _printable(item) for name, item in value.items()}
     return value
 
 
@@ -208,7 +231,8 @@ def find_installation(account: Account, cluster: str | None) -> Installation | N
     if cluster and cluster not in installations:
         advice = f"It is installed for: {names}." if installations else _HOW_TO_READ
         raise UserMustActError(
-            f"Regrow is not installed for a cluster {cluster!r} in {account.region_name}. {advice}"
+            f"Regrow is not installed for a cluster {quoted(cluster)} in {account.region_name}. "
+            f"{advice}"
         )
     if cluster is None and len(installations) > 1:
         raise click.UsageError(

@@ -27,7 +27,7 @@ from regrow.deploying import (
 )
 from regrow.errors import NotReadError, UserMustActError
 from regrow.installation import Account, Installation, installed_clusters
-from regrow.options import Target, of_a_cluster, with_context
+from regrow.options import Target, follow_up, of_a_cluster, with_context
 
 if TYPE_CHECKING:
     from infra.deployment.chalice_project import Network
@@ -76,6 +76,7 @@ def install(
     from infra.deployment.alert_targets import AlertTargets
 
     api, cluster = connect_cluster(target, address=address)
+    confirmation = confirmation.about(target.account, cluster.place)
     refuse_loopback(cluster.api.url)
     mode = installed_mode(cluster.name, target.account)
     if renew:
@@ -252,10 +253,10 @@ def _install(
     first_group = cluster.groups[0].name
     click.echo(
         f"\nRegrow {does} {cluster.name}.\n"
-        "  To see what it sees now:         regrow status\n"
-        "  To see what it would have done:  regrow history\n"
-        f"  To let it act on one group:      regrow heal {first_group}\n"
-        "  To remove everything:            regrow uninstall"
+        f"  To see what it sees now:         {follow_up('regrow', 'status')}\n"
+        f"  To see what it would have done:  {follow_up('regrow', 'history')}\n"
+        f"  To let it act on one group:      {follow_up('regrow', 'heal', first_group)}\n"
+        f"  To remove everything:            {follow_up('regrow', 'uninstall')}"
     )
 
 
@@ -289,10 +290,11 @@ def _unreachable(problem: str, cluster: ExistingCluster) -> str:
         caller = ", ".join(cluster.network.security_group_ids)
         subnets = ", ".join(cluster.network.subnet_ids)
         place = f"in {subnets} with {caller}"
+    with_address = follow_up("regrow", "install", "--api", "HOST:PORT")
     return (
         f"Regrow is installed, but its functions cannot read {cluster.name}: {problem}\n"
         f"They run {place}, and use the API at {cluster.api.url}. The security group of the API "
         f"must allow its port from {caller}.\n"
-        "If the functions need another address: regrow install --api HOST:PORT\n"
-        "Then run `regrow install` again. It continues where it stopped."
+        f"If the functions need another address: {with_address}\n"
+        f"Then run `{follow_up('regrow', 'install')}` again. It continues where it stopped."
     )

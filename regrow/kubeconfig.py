@@ -1,63 +1,118 @@
-"""The Kubernetes API server that the user's own kubeconfig names."""
+"""The Kubernetes API server that the user's own kubeconfig names. See docs/kubeconfig.md.
+
+The `kubernetes` library does not read the files, because its rules differ from those of kubectl.
+With several files, it even chooses another cluster.
+"""
 
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass
-from pathlib import Path
+import posixpath
+from dataclasses import dataclass, field
 from typing import Any
+from urllib.parse import urlsplit
+
+import click
 
 from functions.clients.kubernetes import KubernetesClient
 from functions.clients.kubernetes_api import Credentials
+from functions.domain.printable import excerpt, printable, quoted
 from regrow.errors import UserMustActError
+from regrow.kubeconfig_files import (
+    NO_USER,
+    Fields,
+    KubeconfigError,
+    field_content,
+    kubeconfig_paths,
+    read_kubeconfig,
+)
 
 _TIMEOUT_S = (5.0, 15.0)
+_FALLBACKS = ("KUBERNETES_MASTER", "KUBERNETES_SERVICE_HOST")
+"""Without a cluster in the kubeconfig, kubectl tries these and then localhost:8080."""
 
 
 @dataclass(frozen=True)
 class Context:
-    """A context of the kubeconfig. `cluster` is the name that its cluster has in that file."""
+    """A context of the kubeconfig. `cluster` is its cluster's name there. Names are escaped."""
 
     name: str
     cluster: str
+    server: str
+    cluster_fields: Fields = field(repr=False)
+    user_fields: Fields = field(repr=False)
+
+    @property
+    def authority(self) -> bytes:
+        return field_content(self.cluster_fields, "certificate-authority")
 
 
 def find_context(name: str | None) -> Context:
-    """Return the named context, or the current context.
+    """Return the named context, or the current one. Raises UserMustActError.
 
-    Raises UserMustActError if the kubeconfig is missing, cannot be read, or lacks the context.
+    A command reads the files once. So `kubectl config use-context` in another terminal does not
+    move a running `status --wait` to another cluster.
     """
-    from kubernetes.config import ConfigException
-    from kubernetes.config.kube_config import KubeConfigMerger
-    from yaml import YAMLError
+    command = click.get_current_context(silent=True)
+    found: dict[str | None, Context] = command.meta.setdefault(__name__, {}) if command else {}
+    if name not in found:
+        found[name] = _read_context(name)
+    return found[name]
 
-    try:
-        merged = KubeConfigMerger(_file()).config
-    # A file that is one text, and no object, raises TypeError.
-    except (ConfigException, OSError, TypeError, YAMLError) as error:
-        raise UserMustActError(f"The kubeconfig cannot be used: {error}") from error
+
+def _read_context(name: str | None) -> Context:
+    paths = kubeconfig_paths()
+    merged = read_kubeconfig(paths)
+    where = printable(os.pathsep.join(paths))
+    unused = "".join(f" Regrow does not use {name}." for name in _FALLBACKS if os.environ.get(name))
     if merged is None:
         raise UserMustActError(
-            f"There is no kubeconfig at {_file()}. Set KUBECONFIG, or name a cluster where Regrow "
-            "is installed with --cluster."
+            f"There is no kubeconfig at {where}. Set KUBECONFIG, or name a cluster where Regrow "
+            f"is installed with --cluster.{unused}"
         )
-    contexts = {context.value["name"]: context.value for context in merged.value["contexts"]}
-    names = ", ".join(contexts)
-    chosen = name or merged.value.get("current-context")
+    if not merged.contexts:
+        raise KubeconfigError(f"{where} has no context.{unused}".removesuffix("."))
+    names = excerpt(", ".join(sorted(merged.contexts)), 2000)
+    chosen = name or merged.current_context
     if not chosen:
         raise UserMustActError(
             f"The kubeconfig has no current context. Name one with --context. It has: {names}."
         )
-    if chosen not in contexts:
-        raise UserMustActError(f"The kubeconfig has no context {chosen!r}. It has: {names}.")
-    cluster = contexts[chosen]["context"]["cluster"]
-    return Context(chosen, cluster)
+    if chosen not in merged.contexts:
+        raise UserMustActError(f"The kubeconfig has no context {quoted(chosen)}. It has: {names}.")
+    context = merged.contexts[chosen]
+    cluster = merged.clusters.get(context["cluster"])
+    if not cluster or not cluster["server"]:
+        raise KubeconfigError(f"it has no server for the cluster {quoted(context['cluster'])}")
+    user = merged.users.get(context["user"], NO_USER)
+    return Context(printable(chosen), printable(context["cluster"]), _url(cluster), cluster, user)
+
+
+def _url(cluster: Fields) -> str:
+    """Return the server's URL, with a scheme and without a slash at its end."""
+    server = cluster["server"]
+    has_scheme = "://" in server
+    try:
+        url = urlsplit(server if has_scheme else f"http://{server}")
+        is_url = url.scheme in ("http", "https") and url.hostname and url.port != 0
+    except ValueError:
+        is_url = False
+    if not is_url or not server.isprintable() or " " in server:
+        raise KubeconfigError("server must be a URL such as https://HOST:PORT")
+    if "@" in url.netloc or url.query or url.fragment:
+        raise KubeconfigError("server must not have a username, a query or a fragment")
+    path = posixpath.normpath("/" + url.path.lstrip("/")).rstrip("/")
+    tls_fields = ("certificate-authority", "certificate-authority-data", "insecure-skip-tls-verify")
+    if not has_scheme and (path or any(cluster[name] for name in tls_fields)):
+        raise KubeconfigError("server must begin with https://, or kubectl uses no TLS")
+    return f"{url.scheme}://{url.netloc}{path}"
 
 
 def connect(context: Context) -> KubernetesClient:
-    """Return a client with the user's own rights. Login programs run as with kubectl."""
+    """Return a client with the user's own rights."""
+    credentials = Credentials(context.server, b"", b"", b"")
     return KubernetesClient(
-        no_credentials, timeout_s=_TIMEOUT_S, connect=lambda _: api_client(context)
+        lambda: credentials, timeout_s=_TIMEOUT_S, connect=lambda _: api_client(context)
     )
 
 
@@ -67,20 +122,16 @@ def no_credentials() -> Credentials:
 
 
 def api_client(context: Context) -> Any:
-    """Return a connection of the Kubernetes client."""
-    from kubernetes import config
+    """Log in, and return a client of the `kubernetes` library."""
+    from kubernetes import client
 
-    try:
-        return config.new_client_from_config(_file(), context=context.name)
-    except config.ConfigException as error:
-        raise UserMustActError(f"The kubeconfig cannot be used: {error}") from error
+    from regrow.kubeconfig_transport import Transport
 
-
-def _file() -> str:
-    """Return the path of the kubeconfig.
-
-    The library reads KUBECONFIG only when it is imported, so this function reads the present value.
-    """
-    if path := os.environ.get("KUBECONFIG"):
-        return path
-    return str(Path("~/.kube/config").expanduser())
+    configuration = client.Configuration(host=context.server)
+    # The library has taken a proxy from the environment, and would fail on one with SOCKS.
+    configuration.proxy = None
+    api = client.ApiClient(configuration)
+    api.rest_client.pool_manager = Transport(
+        context.server, context.cluster_fields, context.user_fields
+    )
+    return api

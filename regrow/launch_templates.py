@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import json
 import re
-import shlex
 from base64 import b64decode, b64encode
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -22,6 +21,7 @@ from functions.clients.aws import error_code
 from functions.clients.ec2 import Ec2Client
 from functions.domain.facts import Absent
 from functions.domain.resources import VERSION_TAG
+from regrow.options import follow_up
 
 BOOT = "/opt/regrow/node/boot.py"
 """The path of Regrow's boot program on a machine."""
@@ -217,9 +217,9 @@ def image_problem(template: LaunchTemplate, kubernetes: str, ec2: Any) -> str | 
         version = tags.get(VERSION_TAG, "")
     minor = _MINOR.match(kubernetes)
     if not _VERSION.fullmatch(version):
-        return (
-            f"The image {image} does not say which Kubernetes it has:\n\n"
-            f"aws ec2 create-tags --resources {image} --tags Key={VERSION_TAG},Value=vX.Y.Z"
+        tag = f"Key={VERSION_TAG},Value=vX.Y.Z"
+        return f"The image {image} does not say which Kubernetes it has:\n\n" + follow_up(
+            "aws", "ec2", "create-tags", "--resources", image, "--tags", tag
         )
     if minor and not version.startswith(minor[0]):
         return f"The image {image} has Kubernetes {version}, and the API server has {kubernetes}."
@@ -247,8 +247,6 @@ def command_to_change(template: LaunchTemplate, data: dict[str, Any]) -> str:
     `data` comes from `wanted_data`. The new version is based on the version that the group uses
     now. The fields are quoted, so that the user can paste the command into a shell.
     """
-    fields = shlex.quote(json.dumps(data))
-    return (
-        f"aws ec2 create-launch-template-version --launch-template-id {template.id} "
-        f"--source-version {template.version} --launch-template-data {fields}"
-    )
+    source = ("--launch-template-id", template.id, "--source-version", str(template.version))
+    fields = ("--launch-template-data", json.dumps(data))
+    return follow_up("aws", "ec2", "create-launch-template-version", *source, *fields)

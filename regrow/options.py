@@ -10,11 +10,20 @@ from dataclasses import dataclass
 from typing import Any
 
 import click
+from click.core import ParameterSource
 
-from regrow.installation import Account, Installation, find_installation, require_installation
+from functions.domain.printable import command_line, quoted
+from regrow.installation import (
+    Account,
+    Installation,
+    find_installation,
+    installed_clusters,
+    require_installation,
+)
 from regrow.local import run_lab
 
 _MINUTES_PER_UNIT = {"": 1, "m": 1, "h": 60, "d": 1440}
+_CHANGE_THE_CLUSTER = ("install", "heal", "observe", "secure-joins", "uninstall")
 _WEEK_MINUTES = 10_080
 """A pause lasts a week at most, and the functions list the machines that ended in the last week."""
 
@@ -44,8 +53,18 @@ class Target:
         installation.
         """
         if self.context:
+            self._refuse_context_of_another_cluster()
             return None
         return find_installation(self.account, self.cluster)
+
+    def _refuse_context_of_another_cluster(self) -> None:
+        """Raise an error if --cluster names an installation, and --context another cluster."""
+        from regrow.deploying import connect_cluster
+
+        if self.context and self.cluster:
+            installed = installed_clusters(self.account).get(self.cluster)
+            if installed:
+                connect_cluster(self, installed=installed)
 
 
 def _run_in_local_cluster(_: click.Context, __: click.Parameter, wanted: bool) -> None:
@@ -72,17 +91,14 @@ _profile = click.option("--profile", help="The AWS profile.")
 
 
 def in_an_account(command: Callable[..., None]) -> Callable[..., None]:
-    """Add the options of an AWS account. The command gets an `Account`, also in its environment.
-
-    This is for commands that run code of `infra`, which reads only the environment.
-    """
+    """Add the options of an AWS account. The command gets an `Account`, also in its environment."""
 
     @functools.wraps(command)
     def with_account(region: str | None, profile: str | None, **others: Any) -> None:
         _refuse_empty({"region": region, "profile": profile, **others})
         account = Account(region, profile)
-        account.export()
-        command(account, **others)
+        with account.exported():
+            command(account, **others)
 
     return _region(_profile(_local(with_account)))
 
@@ -105,8 +121,8 @@ def of_a_cluster(command: Callable[..., None]) -> Callable[..., None]:
         account_options = {"region": region, "profile": profile}
         _refuse_empty({"cluster": cluster, "context": context, **account_options, **others})
         account = Account(region, profile)
-        target = Target(account, cluster, output, context)
-        command(target, **others)
+        with account.exported():
+            command(Target(account, cluster, output, context), **others)
 
     options = (
         _local,
@@ -129,20 +145,37 @@ with_context = click.option(
 """For commands that also read a cluster without an installation."""
 
 
+def follow_up(*words: str) -> str:
+    """Return a command of `regrow` or `aws` for copying, which acts on the same cluster.
+
+    It repeats the options with which the user has chosen the cluster in the running command.
+    """
+    names = ["region", "profile"]
+    if words[0] == "regrow":
+        names = ["cluster", *(["context"] if words[1] in _CHANGE_THE_CLUSTER else []), *names]
+    running = click.get_current_context(silent=True)
+    repeated = []
+    for name in names:
+        is_typed = running and running.get_parameter_source(name) is ParameterSource.COMMANDLINE
+        if running and is_typed and f"--{name}" not in words:
+            repeated += [f"--{name}", running.params[name]]
+    return command_line(*words, *repeated)
+
+
 def minutes_of(duration: str) -> int:
     """Return the minutes of a duration such as 90, 30m, 2h or 1d.
 
     A number without a unit means minutes. Raises BadParameter for any other form, and outside the
     range from one minute to one week.
     """
-    match = re.fullmatch(r"(\d+)([mhd]?)", duration)
+    match = re.fullmatch(r"(\d{1,9})([mhd]?)", duration)
     minutes = 0
     if match:
         number, unit = match.groups()
         minutes = int(number) * _MINUTES_PER_UNIT[unit]
     if not 1 <= minutes <= _WEEK_MINUTES:
         raise click.BadParameter(
-            f"{duration!r} is not a duration from 1m to 7d, such as 30m, 2h or 1d."
+            f"{quoted(duration)} is not a duration from 1m to 7d, such as 30m, 2h or 1d."
         )
     return minutes
 

@@ -25,7 +25,7 @@ from regrow.deploying import connect_cluster
 from regrow.errors import UserMustActError
 from regrow.healing import installed_group, require_installed
 from regrow.installation import Account
-from regrow.options import Target, of_a_cluster, with_context
+from regrow.options import Target, follow_up, of_a_cluster, with_context
 
 if TYPE_CHECKING:
     from functions.domain.resources import Group, Instance, InstanceId, Node
@@ -66,6 +66,7 @@ def secure_joins(
             "To undo --finish, run for each group: regrow secure-joins GROUP --undo"
         )
     api, cluster = connect_cluster(target, installed=target.installation())
+    confirmation = confirmation.about(target.account, cluster.place)
     if cluster.api.eks:
         raise click.UsageError("On EKS, AWS decides who joins.")
     if finish:
@@ -97,7 +98,8 @@ def _secure(
 
     is_healed = group.tags.get(MODE_TAG) == Mode.HEAL.value
     if not is_healed:
-        raise UserMustActError(f"Regrow only observes {group.name}. Run: regrow heal {group.name}")
+        heal = follow_up("regrow", "heal", group.name)
+        raise UserMustActError(f"Regrow only observes {group.name}. Run: {heal}")
     if not group.joins_by_itself:
         click.echo(f"Regrow already decides who joins {group.name}.")
         return
@@ -122,13 +124,13 @@ def _secure(
     click.echo(
         f"Regrow decides from now on who joins {group.name}. Replace its old machines whenever it "
         f"suits you.\n{reminder}"
-        f"\nTo undo: regrow secure-joins {group.name} --undo"
+        f"\nTo undo: {follow_up('regrow', 'secure-joins', group.name, '--undo')}"
     )
     member_ids = [member.id for member in group.members]
     instances = Ec2Client(ec2).listed(member_ids)
     nodes = as_user(api).nodes()
     if waiting := without_node(group, instances, nodes):
-        commands = "".join(f"\n  regrow replace {machine}" for machine in waiting)
+        commands = "".join(f"\n  {follow_up('regrow', 'replace', machine)}" for machine in waiting)
         click.echo(
             "\nThese machines have no Node yet. Regrow lets a machine in only in the first minutes "
             f"after its launch. Replace each one that does not join in 8 minutes:{commands}"
@@ -261,7 +263,7 @@ def _finish(
         names = ", ".join(unsecured)
         raise UserMustActError(
             f"Machines of {names} still join by themselves. "
-            f"Run first: regrow secure-joins {unsecured[0]}"
+            f"Run first: {follow_up('regrow', 'secure-joins', unsecured[0])}"
         )
     core = client.CoreV1Api(api)
     rbac = client.RbacAuthorizationV1Api(api)
@@ -283,7 +285,7 @@ def _finish(
     reminder = _in_code(f"remove the tag {JOINS_TAG}")
     click.echo(
         f"Only Regrow lets machines in now. {reminder}\n"
-        "To undo, run for each group: regrow secure-joins GROUP --undo"
+        f"To undo, run for each group: {follow_up('regrow', 'secure-joins', 'GROUP', '--undo')}"
     )
 
 

@@ -34,6 +34,7 @@ from regrow.errors import NotReadError, UserMustActError
 from regrow.group_tags import remove_hooks, set_tags
 from regrow.installation import Account, Installation
 from regrow.kubeconfig import no_credentials
+from regrow.options import follow_up
 
 _CLEANED_WITHIN_S = 600.0
 """Kubernetes detaches the volumes of a dead machine after six minutes at the latest."""
@@ -59,8 +60,9 @@ def await_cleanups(installation: Installation, groups: Collection[str]) -> None:
         names = ", ".join(machines)
         if time.monotonic() >= deadline:
             raise UserMustActError(
-                f"Regrow still cleans up after {names}. To see what it waits for: regrow history "
-                f"{machines[0]}. Run this command again later, or stop the clean-up with --now."
+                f"Regrow still cleans up after {names}. To see what it waits for: "
+                f"{follow_up('regrow', 'history', machines[0])}\n"
+                "Run this command again later, or stop the clean-up with --now."
             )
         if names != shown:
             click.echo(f"Regrow cleans up after {names}. This command waits for it.", err=True)

@@ -15,7 +15,7 @@ from regrow.deploying import connect_cluster, folder_to_build_in, is_on_existing
 from regrow.errors import UserMustActError
 from regrow.healing import refuse_if_machines_need_regrow, without_waiting
 from regrow.installation import Account, find_installation, installed_clusters
-from regrow.options import Target, of_a_cluster, with_context
+from regrow.options import Target, follow_up, of_a_cluster, with_context
 
 if TYPE_CHECKING:
     from functions.domain.resources import Group
@@ -38,6 +38,7 @@ def uninstall(target: Target, *, now: bool, confirmation: Confirmation) -> None:
     if not target.cluster:
         installed = find_installation(target.account, None)
     api, cluster = connect_cluster(target, installed=installed)
+    confirmation = confirmation.about(target.account, cluster.place)
     formation = target.account.client("cloudformation")
     cluster_stack = describe(formation, f"regrow-{cluster.name}-cluster")
     if cluster_stack:
@@ -48,7 +49,7 @@ def uninstall(target: Target, *, now: bool, confirmation: Confirmation) -> None:
     if present and not is_on_existing_cluster(present):
         raise UserMustActError(
             f"`regrow deploy` installed Regrow for {cluster.name}. To remove it: "
-            f"regrow deploy --cluster {cluster.name} --remove"
+            + follow_up("regrow", "deploy", "--cluster", cluster.name, "--remove")
         )
     for group in cluster.groups:
         refuse_if_machines_need_regrow(group, target.account)
@@ -98,7 +99,7 @@ def refuse_if_role_is_in_use(group: Group, cluster: ExistingCluster, account: Ac
     arn_ending = f"/{profile}"
     machines = [instance.id for instance in members if instance.profile.endswith(arn_ending)]
     if machines:
-        commands = "".join(f"\n  regrow replace {machine}" for machine in machines)
+        commands = "".join(f"\n  {follow_up('regrow', 'replace', machine)}" for machine in machines)
         raise UserMustActError(
             f"These machines of {group.name} would lose the role {profile}, which this command "
             f"deletes. Replace them first, or give them another instance profile:{commands}"
@@ -134,7 +135,6 @@ def _uninstall(cluster: ExistingCluster, api: Any, account: Account) -> None:
     name = cluster.name
     eks = cluster.api.eks
     progress = Progress()
-    account.export()
     build = folder_to_build_in(name)
     remove(name, session=account.session, build=build, progress=progress)
     restore_all_nodes(as_user(api))

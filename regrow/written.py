@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shlex
 import shutil
 from collections.abc import Mapping
 from pathlib import Path
@@ -12,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import yaml
 
+from functions.domain.printable import command_line
 from functions.domain.resources import CLUSTER_TAG, MODE_TAG
 from infra.deploy import CHECKOUT, Progress, cache, stack_name
 from infra.deployment.chalice_project import Network, Project, write_project
@@ -86,7 +86,7 @@ def _instructions(cluster: ExistingCluster, alarm_email: str) -> str:
     On EKS, it has no step about tokens, because the functions need none there.
     """
     name = cluster.name
-    stack = stack_name(name)
+    stack = command_line(stack_name(name))
     groups = ", ".join(f"`{group.name}`" for group in cluster.groups)
     deploy = (
         f"aws cloudformation deploy --stack-name {stack} --template-file packaged.json \\\n"
@@ -94,10 +94,10 @@ def _instructions(cluster: ExistingCluster, alarm_email: str) -> str:
     )
     if alarm_email:
         # For a stack that exists, a new default of the template does not count.
-        deploy += f" \\\n       --parameter-overrides AlarmEmail={shlex.quote(alarm_email)}"
-    tokens = (
-        f"4. Give the functions their first tokens: `regrow install --renew --cluster {name}`\n"
-    )
+        deploy += f" \\\n       --parameter-overrides AlarmEmail={command_line(alarm_email)}"
+    renew = command_line("regrow", "install", "--renew", "--cluster", name)
+    uninstall = command_line("regrow", "uninstall", "--cluster", name)
+    tokens = f"4. Give the functions their first tokens: `{renew}`\n"
     if cluster.api.eks:
         tokens = ""
     tags_for_observing = _tags(tags_of(name))
@@ -108,7 +108,7 @@ def _instructions(cluster: ExistingCluster, alarm_email: str) -> str:
 new version, write them again and repeat the steps.
 
 Did `regrow install` itself install Regrow before? Then first run
-`regrow uninstall --cluster {name}`, and delete the log groups `/aws/lambda/regrow-{name}-*`.
+`{uninstall}`, and delete the log groups `/aws/lambda/regrow-{name}-*`.
 
 ## Observe
 
@@ -139,7 +139,7 @@ Did `regrow install` itself install Regrow before? Then first run
 
 ## Remove
 
-1. Run `regrow uninstall --cluster {name}`. It also removes the stack, the hooks, the tags and the
+1. Run `{uninstall}`. It also removes the stack, the hooks, the tags and the
    rights in the cluster.
 2. Remove the same from your code.
 """

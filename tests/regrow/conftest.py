@@ -6,8 +6,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.integration.functions.answering import Server, answer_json, answering
+from tests.integration.functions.answering import Answer, Server, answer_json, answering
 from tests.regrow.installed import FUNCTIONS
+
+CALLER = b"""<GetCallerIdentityResponse><GetCallerIdentityResult><Account>123456789012</Account>
+</GetCallerIdentityResult></GetCallerIdentityResponse>"""
 
 
 @pytest.fixture(autouse=True)
@@ -23,4 +26,6 @@ def functions(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
     listed = {"Functions": [{"FunctionName": name} for name in names]}
     with answering(answer_json({}), at={FUNCTIONS: answer_json(listed)}) as server:
         monkeypatch.setenv("AWS_ENDPOINT_URL_LAMBDA", server.url)
-        yield server
+        with answering(Answer(200, CALLER, "text/xml")) as sts:
+            monkeypatch.setenv("AWS_ENDPOINT_URL_STS", sts.url)
+            yield server

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import io
 import json
+import re
+import shlex
 import zipfile
 
 import boto3
 import pytest
 
+from tests.integration.functions.answering import answer_json, answering
+from tests.regrow.installed import FUNCTIONS
 from tests.regrow.kubernetes_server import API, AUTHORITY
-from tests.regrow.test_without_installation import REGION, account, join_all
+from tests.regrow.test_without_installation import NOW, REGION, account, join_all
 
 __all__ = ["account"]
 OTHER = "https://10.9.9.9:6443"
@@ -108,3 +112,103 @@ def test_another_region_is_not_mistaken_for_a_cluster_without_machines(account):
     result = account.run("uninstall", "--yes", region="eu-west-1")
     assert result.exit_code == 3, result.output
     assert "EC2 knows no machine of prod in eu-west-1" in result.output
+
+
+def give_to_regrow(group, **tags):
+    tags = {"cluster": "prod", "role": "worker", "joins": "by-itself", **tags}
+    of_group = {
+        "ResourceId": group,
+        "ResourceType": "auto-scaling-group",
+        "PropagateAtLaunch": False,
+    }
+    boto3.client("autoscaling", REGION).create_or_update_tags(
+        Tags=[{**of_group, "Key": f"regrow:{key}", "Value": value} for key, value in tags.items()]
+    )
+
+
+def only_join(account, group):
+    account.objects.nodes.clear()
+    for instance in account.groups[group]:
+        account.objects.add_node(account.instances[instance], NOW)
+
+
+@pytest.mark.parametrize(
+    ("settings", "command"),
+    [
+        # Both clusters have the same private address, or --api hides the difference.
+        ({"REGROW_API_SERVER": API, "REGROW_API_CA": OTHERS_AUTHORITY}, "uninstall"),
+        (
+            {"REGROW_API_SERVER": OTHER, "REGROW_API_CA": OTHERS_AUTHORITY},
+            "install --renew --api 10.9.9.9:6443",
+        ),
+        # Both have the same authority.
+        ({"REGROW_API_SERVER": OTHER, "REGROW_API_CA": AUTHORITY}, "uninstall"),
+        # `regrow deploy` has made the functions, so they name no API server.
+        ({"REGROW_CLUSTER": "prod"}, "heal web --context anna@prod"),
+        ({"REGROW_CLUSTER": "prod"}, "observe web --context anna@prod"),
+        # Only the tags are left.
+        (None, "uninstall"),
+    ],
+)
+def test_groups_without_a_node_in_this_context_are_not_changed(account, settings, command):
+    if settings:
+        install_functions("prod", **settings)
+    give_to_regrow("web")
+    only_join(account, "batch")
+    result = account.run(*command.split(), "--dry-run")
+    assert result.exit_code == 3, result.output
+    assert "None of their machines is a Node in the context anna@prod" in result.output
+    only_join(account, "web")
+    assert account.run(*command.split(), "--dry-run").exit_code == 0
+
+
+def test_status_does_not_answer_for_another_cluster_than_the_named_one(account):
+    join_all(account)
+    install_functions("staging", REGROW_API_SERVER=OTHER, REGROW_API_CA=OTHERS_AUTHORITY)
+    install_functions("prod", REGROW_API_SERVER=API, REGROW_API_CA=AUTHORITY)
+    result = account.run("status", "--cluster", "staging", "--context", "anna@prod")
+    assert result.exit_code == 3, result.output
+    assert "functions for staging belong to another cluster" in result.output
+    assert account.run("status", "--cluster", "prod", "--context", "anna@prod").exit_code == 0
+
+
+@pytest.mark.parametrize(
+    "command",
+    ["install --renew", "heal web", "observe web", "secure-joins web --undo", "uninstall"],
+)
+def test_a_plan_shows_context_api_account_and_region(account, monkeypatch, command):
+    settings = {"REGROW_API_SERVER": API, "REGROW_API_CA": AUTHORITY}
+    give_to_regrow("web")
+    join_all(account)
+    # moto would run the functions in Docker.
+    at = {
+        FUNCTIONS: answer_json({"Functions": [{"FunctionName": "regrow-prod-read"}]}),
+        f"{FUNCTIONS}/regrow-prod-read/configuration": answer_json(
+            {"Environment": {"Variables": settings}}
+        ),
+    }
+    with answering(answer_json({}), at=at) as functions:
+        monkeypatch.setenv("AWS_ENDPOINT_URL_LAMBDA", functions.url)
+        result = account.run(*command.split(), "--dry-run")
+    assert result.exit_code == 0, result.output
+    place = (
+        r"context +anna@prod\nAPI +http://127.0.0.1:\d+\naccount +123456789012\nregion +us-east-1"
+    )
+    assert re.search(place, result.stdout)
+
+
+def test_a_printed_command_quotes_the_group_and_stays_with_the_cluster(account):
+    group = "web (spot) $(x)"
+    install_functions("prod", REGROW_API_SERVER=API, REGROW_API_CA=AUTHORITY)
+    boto3.client("autoscaling", REGION).create_auto_scaling_group(
+        AutoScalingGroupName=group,
+        MinSize=0,
+        MaxSize=0,
+        AvailabilityZones=[f"{REGION}a"],
+        LaunchTemplate={"LaunchTemplateName": "workers", "Version": "$Latest"},
+    )
+    give_to_regrow(group, joins="by-regrow")
+    chosen = ["--cluster", "prod", "--context", "anna@prod"]
+    result = account.run("uninstall", *chosen)
+    printed = shlex.split(result.output.partition("Run first: ")[2])
+    assert printed == ["regrow", "secure-joins", group, "--undo", *chosen, "--region", REGION]
