@@ -61,7 +61,7 @@ def create(
         return
     if confirmation.asks_at_terminal:
         plan = _as_text(_differences(file))
-        confirmation.ask(plan)
+        confirmation.about(account).ask(plan)
     build = _build_option(file.stem, build_dir)
     arguments = [str(file), "--output", output, *build]
     sys.exit(create_cluster(arguments))
@@ -189,7 +189,7 @@ def _remove(
     with deployment_errors():
         name = read_cluster_file(file, session_of_environment).name
     what = f"{name} in {account.region_name}, with all its machines"
-    confirmation.ask_for_name(name, what)
+    confirmation.about(account).ask_for_name(name, what)
     build = _build_option(file.stem, build_dir)
     arguments = [str(file), "--remove", *build]
     sys.exit(create_cluster(arguments))
@@ -213,10 +213,10 @@ def deploy(account: Account, options: tuple[str, ...], confirmation: Confirmatio
     chosen = parse(arguments)
     if chosen.remove:
         what = f"Regrow's functions, queues and table for {chosen.cluster}"
-        confirmation.ask_for_name(chosen.cluster, f"{what} in {account.region_name}")
+        confirmation.about(account).ask_for_name(chosen.cluster, f"{what} in {account.region_name}")
     elif confirmation.dry_run or confirmation.asks_at_terminal:
         plan = _deploy_plan(chosen, account.region_name)
-        confirmation.ask(plan)
+        confirmation.about(account).ask(plan)
     sys.exit(deploy_functions(arguments))
 
 

@@ -7,6 +7,7 @@ import re
 import sys
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from itertools import chain
 from typing import Any
 
 import click
@@ -154,12 +155,13 @@ def follow_up(*words: str) -> str:
     if words[0] == "regrow":
         names = ["cluster", *(["context"] if words[1] in _CHANGE_THE_CLUSTER else []), *names]
     running = click.get_current_context(silent=True)
-    repeated = []
-    for name in names:
-        is_typed = running and running.get_parameter_source(name) is ParameterSource.COMMANDLINE
-        if running and is_typed and f"--{name}" not in words:
-            repeated += [f"--{name}", running.params[name]]
-    return command_line(*words, *repeated)
+    if running is None:
+        return command_line(*words)
+    typed = [
+        name for name in names if running.get_parameter_source(name) is ParameterSource.COMMANDLINE
+    ]
+    options = [(f"--{name}", running.params[name]) for name in typed if f"--{name}" not in words]
+    return command_line(*words, *chain.from_iterable(options))
 
 
 def minutes_of(duration: str) -> int:

@@ -487,9 +487,12 @@ def _answered(what: str, error: Any) -> ApiError:
 def _unanswered(what: str, server: str, error: Exception) -> RetryableError:
     from urllib3 import exceptions as http
 
+    address = urlsplit(server).netloc
+    if not address and (pool := getattr(error, "pool", None)):
+        address = f"{pool.host}:{pool.port}"
+    at = f" at {address}" if address else ""
     if isinstance(error, http.MaxRetryError) and error.reason:
         error = error.reason
-    at = f" at {urlsplit(server).netloc}" if server else ""
     cause = error.args[0] if error.args else None
     if isinstance(cause, ssl.SSLCertVerificationError):
         problem = excerpt(cause.verify_message.rstrip("."), _LONGEST_MESSAGE)

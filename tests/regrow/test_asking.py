@@ -58,6 +58,7 @@ def test_the_plan_of_a_deployment_warns_of_lost_settings_and_keeps_the_webhook_s
     assert result.exit_code == 0, result.output
     assert "REGROW_TELL=all; all others return to their defaults" in result.stdout
     assert "only to those that you have named" in result.stdout
+    assert "account  123456789012\nregion   us-east-1\n" in result.stdout
     assert "SECRET" not in result.output
     assert functions.requests == []
 

@@ -32,6 +32,10 @@ def aws(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Server]:
         yield server
 
 
+def beyond_the_account_id(aws):
+    return [request for request in aws.requests if "GetCallerIdentity" not in str(request.body)]
+
+
 COMMANDS = (
     ("create", str(EXAMPLE)),
     ("create", str(EXAMPLE), "--dry-run"),
@@ -93,13 +97,13 @@ def test_nothing_is_removed_without_the_name(
     assert result.exit_code == 1, result.output
     assert "in eu-west-1" in result.output
     assert says in result.output
-    assert aws.requests == []
+    assert beyond_the_account_id(aws) == []
 
 
 @pytest.mark.parametrize("command", [("create", str(EXAMPLE)), ("deploy", "--cluster", "example")])
 def test_a_removal_begins_unasked_with_yes(aws: Server, command: tuple[str, ...]) -> None:
     CliRunner().invoke(main, [*command, "--remove", "--yes", "--region", "eu-west-1"])
-    assert aws.requests
+    assert beyond_the_account_id(aws)
 
 
 @pytest.mark.parametrize(
@@ -113,8 +117,8 @@ def test_a_removal_begins_unasked_with_yes(aws: Server, command: tuple[str, ...]
 def test_a_dry_run_of_a_removal_removes_nothing(aws, command):
     result = CliRunner().invoke(main, [*command, "--dry-run", "--yes", "--region", "eu-west-1"])
     assert result.exit_code == 0, result.output
-    assert result.stdout.startswith("This removes ")
-    assert aws.requests == []
+    assert "region   eu-west-1\n\nThis removes " in result.stdout
+    assert beyond_the_account_id(aws) == []
 
 
 def test_a_file_that_cannot_be_read_is_explained(tmp_path: Path) -> None:

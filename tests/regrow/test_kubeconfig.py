@@ -23,6 +23,7 @@ from lab.progress import Progress
 from regrow.cli import main
 from regrow.kubeconfig import connect, find_context
 from regrow.proxies import proxy_variable
+from tests.integration.functions.answering import closed_port
 from tests.regrow import kubeconfigs
 from tests.regrow.kubeconfigs import SECRET, one, program
 from tests.regrow.tls_servers import api_server, certificate, proxy, server_context, serving
@@ -169,6 +170,13 @@ def test_what_only_kubectl_accepts_is_refused_by_name(kubectl, user, name):
     assert case.outcome in said
 
 
+def test_a_server_that_does_not_answer_is_named(user):
+    address = f"127.0.0.1:{closed_port()}"
+    user.has(one("nobody", {"server": f"https://{address}"}))
+    expected = f"Error: Kubernetes does not answer at {address}: nothing listens on that port\n"
+    assert regrow() == expected
+
+
 def test_the_profile_reaches_the_login_program_from_the_first_token_on(user):
     user.has(one("staging", user=program(), AWS_PROFILE="other"))
     regrow("--profile", "team")
@@ -222,8 +230,8 @@ def test_no_proxy_has_the_rules_of_go(server, no_proxy, is_direct):
 
 def function_asks(user, authority, host="127.0.0.1"):
     """Return the error that a function gets from `prod`."""
-    pems = (authority.pem, ANNA.pem, ANNA.key)
-    credentials = Credentials(f"https://{host}:{user.ports['prod']}", *map(str.encode, pems))
+    pems = (authority.pem.encode(), ANNA.pem.encode(), ANNA.key.encode())
+    credentials = Credentials(f"https://{host}:{user.ports['prod']}", *pems)
     with pytest.raises(RetryableError) as failure:
         KubernetesApi(lambda: credentials).version()
     return str(failure.value)

@@ -109,7 +109,7 @@ def proxy(name, seen, port):
 
     class Handler(StreamRequestHandler):
         def handle(self):
-            target, login = self.socks() if self.rfile.peek(1)[:1] == b"\5" else self.connect()
+            target, login = self.socks() if self.rfile.read(1) == b"\5" else self.connect()
             seen.append({"server": name, "target": target, "login": login})
             with socket.create_connection(("127.0.0.1", port)) as server:
                 other = {server: self.connection, self.connection: server}
@@ -124,7 +124,7 @@ def proxy(name, seen, port):
 
         def socks(self):
             read = self.rfile.read
-            has_password = 2 in read(read(2)[1])
+            has_password = 2 in read(read(1)[0])
             self.wfile.write(b"\5\2" if has_password else b"\5\0")
             login = []
             if has_password:
