@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
 from lab.cluster import CONTROL_PLANES, WORKERS, Cluster
+from lab.drills.condition import report_a_condition
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import let_two_go, lose_one, lose_the_leader, lose_two_at_once
 from lab.drills.control_plane_joins import keep_a_voter_from_its_node, kill_the_joining
@@ -173,6 +174,13 @@ _ALL = (
         "its volume before EC2 reports it as terminated",
         cut_off_a_worker,
         storage=True,
+    ),
+    Kind(
+        "condition",
+        "a Ready worker reports a condition for which its group has a rule",
+        "its pods leave within their budget before Regrow reboots it, an alert and an event report "
+        "the reboot, and it takes pods again afterwards",
+        report_a_condition,
     ),
     Kind(
         "storm",

@@ -385,6 +385,8 @@ def _node_changes(before: SeenNode | None, after: SeenNode | None) -> Changes:
         before = SeenNode(
             after.name, after.uid, ready=False, out_of_service=False, unschedulable=False
         )
+    if before.boot_id and after.boot_id != before.boot_id:
+        yield "has a new boot id", "booted"
     if after.unschedulable and not before.unschedulable:
         yield "is cordoned", "cordoned"
     if after.excluded and not before.excluded:

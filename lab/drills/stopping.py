@@ -95,19 +95,9 @@ def judge_stopped(stopped: Stopped) -> tuple[Finding, ...]:
 
 def judge_restarted(restarted: Restarted) -> tuple[Finding, ...]:
     """Return findings that the machine works again as before."""
-    node = restarted.node
-    same = node is not None and node.uid == restarted.node_uid
     return (
-        Finding(
-            "it is the same Node, Ready, with no taint, cordon, mark or label left",
-            same and _is_clean(node),
-            _marks_of(node, restarted.node_uid),
-        ),
-        Finding(
-            "it takes pods again",
-            restarted.pods > 0,
-            f"{restarted.pods} of the workload's are Ready on it",
-        ),
+        judge_same_node(restarted.node, restarted.node_uid),
+        judge_takes_pods(restarted.pods),
         Finding(
             "it gets requests again",
             restarted.serves,
@@ -115,6 +105,21 @@ def judge_restarted(restarted: Restarted) -> tuple[Finding, ...]:
         ),
         judge_none("it was not replaced", restarted.launched, "nobody"),
     )
+
+
+def judge_same_node(node: SeenNode | None, uid: str) -> Finding:
+    """Return a finding that the Node still has this uid, and works as before."""
+    same = node is not None and node.uid == uid
+    return Finding(
+        "it is the same Node, Ready, with no taint, cordon, mark or label left",
+        same and _is_clean(node),
+        _marks_of(node, uid),
+    )
+
+
+def judge_takes_pods(count: int) -> Finding:
+    """`count` is the number of the workload's pods that are Ready on the machine."""
+    return Finding("it takes pods again", count > 0, f"{count} of the workload's are Ready on it")
 
 
 def _is_clean(node: SeenNode | None) -> bool:
@@ -185,7 +190,7 @@ def stop_and_start(drill: DrillContext) -> DrillResult:
             restarted = Restarted(
                 node=drill.witness.nodes.get(machine),
                 node_uid=before.node_uid,
-                pods=_ready_pods_on(drill, machine),
+                pods=ready_pods_on(drill, machine),
                 serves=machine in targets.machines(),
                 launched=tuple(drill.news.launched),
             )
@@ -209,7 +214,7 @@ def _judge_node(drill: DrillContext, before: Before) -> Finding:
     return Finding("it came back by itself", _is_clean(node), seen)
 
 
-def _ready_pods_on(drill: DrillContext, machine: str) -> int:
+def ready_pods_on(drill: DrillContext, machine: str) -> int:
     """Return how many pods of the workload are Ready on this machine."""
     pods = drill.witness.pods.values()
     count = 0

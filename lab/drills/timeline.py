@@ -50,6 +50,7 @@ MILESTONES = (
     "ran_out",
     "called_off",
     "started",
+    "booted",
     "uncordoned",
     "clean",
     # A new machine joins.

@@ -74,6 +74,7 @@ class SeenNode:
     unschedulable: bool
     excluded: bool = False
     marks: Mapping[str, str] = field(default_factory=dict, hash=False)
+    boot_id: str = ""
 
     @property
     def draining(self) -> bool:
@@ -364,6 +365,7 @@ def _node(raw: dict[str, Any]) -> SeenNode:
         unschedulable=spec.get("unschedulable", False),
         excluded=EXCLUDED in labels,
         marks=regrow_annotations,
+        boot_id=raw.get("status", {}).get("nodeInfo", {}).get("bootID", ""),
     )
 
 

@@ -206,6 +206,14 @@ def test_a_frozen_kubelet_is_started_again_and_nothing_else(scene: Scene) -> Non
 
 
 @pytest.mark.before_release
+def test_a_ready_node_with_a_listed_condition_is_drained_before_its_reboot(scene: Scene) -> None:
+    workers = scene.workers()
+    record = drill(scene, "condition")
+    assert_in_order(record, "cordoned", "evicted", "drained", "rebooted", "booted", "uncordoned")
+    assert scene.workers() == workers
+
+
+@pytest.mark.before_release
 def test_launches_that_never_join_are_given_up_until_the_fault_is_corrected(scene: Scene) -> None:
     before = settings_of(scene.cluster)
     record = drill(scene, "never-joins")
