@@ -35,6 +35,8 @@ _REASONS: Mapping[str, Mapping[str, str]] = {
         "elasticloadbalancing:DescribeTargetHealth": "check whether its requests still run",
         "elasticloadbalancing:DeregisterInstancesFromLoadBalancer": "stop new requests",
         "elasticloadbalancing:DescribeInstanceHealth": "check its requests",
+        "elasticloadbalancing:DescribeLoadBalancers": "find classic load balancers in its VPC",
+        "elasticloadbalancing:DescribeTargetGroups": "find target groups in its VPC",
         "lambda:InvokeFunction": "call `mint` or `approve`",
         "lambda:Invoke": "call `mint` or `approve`",
         "sns:Publish": "send an alert",
