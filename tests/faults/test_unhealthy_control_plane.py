@@ -286,7 +286,9 @@ def test_the_only_control_plane_is_never_rebooted_or_replaced_but_reported() -> 
     run_for(world, timedelta(hours=6))
     assert set(tried(world)) == {"restart"}
     assert world.effects == []
-    assert any(FIRST in text and "cannot be replaced now" in text for _, text in world.alerts)
+    assert any(
+        FIRST in text and "cannot be rebooted or replaced now" in text for _, text in world.alerts
+    )
 
 
 def test_neither_of_two_control_planes_is_rebooted_or_replaced() -> None:
@@ -295,7 +297,7 @@ def test_neither_of_two_control_planes_is_rebooted_or_replaced() -> None:
     run_for(world, timedelta(hours=1))
     assert set(tried(world)) == {"restart"}
     assert world.effects == []
-    assert any("cannot be replaced now" in text for _, text in world.alerts)
+    assert any("cannot be rebooted or replaced now" in text for _, text in world.alerts)
 
 
 def test_no_control_plane_is_rebooted_while_another_etcd_member_is_unhealthy() -> None:
@@ -307,7 +309,9 @@ def test_no_control_plane_is_rebooted_while_another_etcd_member_is_unhealthy() -
     run_for(world, timedelta(hours=1))
     assert set(tried(world)) == {"restart"}
     assert world.effects == []
-    assert any(SECOND in text and "cannot be replaced now" in text for _, text in world.alerts)
+    assert any(
+        SECOND in text and "cannot be rebooted or replaced now" in text for _, text in world.alerts
+    )
     world.etcd[third] = whole
     to_the_end(world)
     assert_whole(world)

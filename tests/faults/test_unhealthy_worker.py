@@ -60,12 +60,12 @@ def rungs(world: World, one: InstanceId = ONE) -> list[str]:
 
 
 def told(world: World) -> list[str]:
-    """Return the alerts, except those that a single failed call is enough to cause."""
-    return [alert for alert, _ in world.alerts if not any(part in alert for part in OF_ONE_FAILURE)]
+    """Return the alerts, except those that a single failed call is enough to cause.
 
-
-def reboot_alerts(world: World) -> set[str]:
-    return {f"rebooting {ONE}" for call in world.calls if call.method == "reboot"}
+    `assert_whole` checks the alert about a reboot.
+    """
+    left_out = (*OF_ONE_FAILURE, "rebooting")
+    return [alert for alert, _ in world.alerts if not any(part in alert for part in left_out)]
 
 
 def assert_whole(world: World, workers: int = 3) -> None:
@@ -88,6 +88,8 @@ def assert_whole(world: World, workers: int = 3) -> None:
     assert {one for one, _ in world.targets} >= ours
     assert set(Counter(rungs(world)).values()) <= {1, 2}
     assert rungs(world).count("replace") <= 1
+    if "reboot" in rungs(world):
+        assert f"Rebooting {ONE}" in dict(world.alerts_in_words)
 
 
 def assert_same_machine(world: World) -> None:
@@ -97,7 +99,7 @@ def assert_same_machine(world: World) -> None:
     assert REGROW_ANNOTATIONS.isdisjoint(world.nodes[ONE].annotations)
     assert {effect for effect in world.effects if effect[0] not in RUNGS} == set()
     assert "replace" not in rungs(world)
-    assert set(told(world)) == reboot_alerts(world)
+    assert told(world) == []
 
 
 def assert_replaced(world: World) -> None:
@@ -105,7 +107,7 @@ def assert_replaced(world: World) -> None:
     assert world.member(ONE) is None
     assert ONE not in world.nodes
     assert rungs(world).count("replace") == 1
-    assert set(told(world)) == {*REPLACED, *reboot_alerts(world)}
+    assert sorted(set(told(world))) == sorted(REPLACED)
     harm = [
         effect for effect in world.effects if effect[0] in ("fence", "delete node", "complete hook")
     ]
@@ -697,7 +699,7 @@ def test_no_machine_is_replaced_while_the_operator_has_suspended_a_group_process
     run_for(world, 30 * MINUTE)
     assert rungs(world) == ["reboot"]
     assert told(world) == [f"action-postponed {ONE}"]
-    assert "resume-processes" in world.alerts[0][1]
+    assert "resume-processes" in world.alerts[-1][1]
     world.groups[WORKERS] = replace(world.groups[WORKERS], **lifts)  # type: ignore[arg-type]
     world.alerts.clear()
     to_the_end(world)
