@@ -11,6 +11,8 @@ from botocore.exceptions import ClientError
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.aws import error_code
+from functions.domain.lifecycle_hooks import LAUNCH_HOOK as LAUNCH_HOOK
+from functions.domain.lifecycle_hooks import TERMINATE_HOOK as TERMINATE_HOOK
 from functions.domain.policy import Mode
 from functions.domain.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG
 from functions.domain.resources import (
@@ -27,15 +29,13 @@ from functions.domain.resources import (
 if TYPE_CHECKING:
     from regrow.installation import Account
 
-TERMINATE_HOOK = "regrow-terminate"
-LAUNCH_HOOK = "regrow-launch"
 HOOK_TIMEOUT_S = 300
 _TRANSITIONS = {TERMINATE_HOOK: Transition.TERMINATING, LAUNCH_HOOK: Transition.LAUNCHING}
 _OURS = (CLUSTER_TAG, ROLE_TAG, JOINS_TAG, MODE_TAG, REPAIR_SILENT_TAG, REPAIR_IMPAIRED_TAG)
 _OF_INSTANCES = (CLUSTER_TAG, ROLE_TAG, MODE_TAG)
 
 
-def tags_of(cluster: str) -> Mapping[str, str]:
+def tags_of(cluster: str) -> dict[str, str]:
     """Return the tags by which Regrow finds a group and its machines.
 
     They also say that the machines are workers and join by the user's own script.
@@ -55,7 +55,7 @@ def missing_tags(group: Group, cluster: str) -> Mapping[str, str]:
     return {key: value for key, value in tags.items() if key != JOINS_TAG}
 
 
-def tags_to_heal(*, repair: bool) -> Mapping[str, str]:
+def tags_to_heal(*, repair: bool) -> dict[str, str]:
     """Return the tags that let Regrow act on a group.
 
     With `repair`, Regrow also repairs unhealthy machines. Otherwise it only reports them.

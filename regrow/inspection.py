@@ -9,32 +9,36 @@ from __future__ import annotations
 
 import os
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
 from typing import Any
 
 from functions.admin.explain import explain_cluster, explain_machine
-from functions.admin.report import explained_report, overview_report
+from functions.admin.machine_names import find_machine
+from functions.admin.report import decision_report, explained_report, overview_report
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
 from functions.clients.kubernetes import KubernetesClient
 from functions.clients.load_balancing import LoadBalancingClient
+from functions.domain.alerts import Finding
 from functions.domain.facts import Absent, StoredState
 from functions.domain.node_matching import writes
 from functions.domain.policy import Mode, Policy
+from functions.domain.printable import quoted
+from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import (
     CLUSTER_TAG,
     ROLE_TAG,
     Group,
     Instance,
     InstanceId,
+    InstanceState,
     Node,
     Role,
-    instance_id,
 )
 from functions.errors import RetryableError
-from functions.reconcile.instance_pass import Decision, apply_guards
+from functions.reconcile.instance_pass import Decision, apply_guards, decide
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
 from regrow.errors import NotReadError, UserMustActError
@@ -43,6 +47,14 @@ from regrow.installation import Account
 
 _ETCD_LABEL = "node-role.kubernetes.io/etcd"
 """k3s and RKE2 give this label to their servers. Some of these only run etcd."""
+_MANAGED_BY_OTHERS = (
+    "eks:nodegroup-name",
+    "eks.amazonaws.com/nodegroup",
+    "eks.amazonaws.com/compute-type",
+    "karpenter.sh/nodepool",
+    "karpenter.sh/provisioner-name",
+)
+"""Tags and labels of machines that EKS or Karpenter manage. A label outlasts its instance."""
 _VPC_VARIABLE = "REGROW_VPC"
 
 
@@ -53,6 +65,7 @@ class Cluster:
     - `nodes` are only the workers' Nodes.
     - `control_planes` also has the servers that only run etcd.
     - `instances` also has the members of the `groups` that have no Node.
+    - `other_nodes` are those that `_as_installed` has left out.
     """
 
     name: str
@@ -60,6 +73,7 @@ class Cluster:
     control_planes: tuple[Node, ...]
     groups: tuple[Group, ...]
     instances: tuple[Instance, ...]
+    other_nodes: tuple[Node, ...] = ()
 
 
 def inspect(
@@ -68,26 +82,32 @@ def inspect(
     """Return the same answer as the installed function gives to `explain`.
 
     `name` is the cluster's name. Machines that need something are read in full, so their entries
-    also have `steps`. Control planes get no verdict. The answer only says whether their Nodes are
-    Ready.
+    also have `steps`. Control planes and machines that `regrow install` leaves out get no verdict.
+    The answer only says whether their Nodes are Ready.
     """
     cluster, ports = _open(name, kubernetes, account)
     settings = _settings(name)
     overview = explain_cluster(ports, settings, now=now)
     decisions = tuple(map(_as_if_it_healed, overview.decisions))
-    overview = replace(overview, decisions=decisions)
+    overview = replace(overview, decisions=decisions, alerts=_without_actions(overview.alerts))
     report = overview_report(overview, cluster=name, at=now)
     details: dict[str, dict[str, Any]] = {}
     for decision in overview.decisions:
         if decision.plan.has_side_effects:
             machine = decision.facts.instance_id
-            details[machine] = _explain(machine, ports, settings, now)
+            in_full = decide(ReconcileRequest(machine, "you asked"), ports, settings, now=now)
+            details[machine] = decision_report(_as_if_it_healed(in_full))
     machines = []
     for summary in report["machines"]:
         explained = details.get(summary["machine"])
         machines.append(_with_details(summary, explained))
     control_planes = [{"node": node.name, "ready": node.ready} for node in cluster.control_planes]
-    return report | {"machines": machines, "control_plane_nodes": control_planes}
+    others = [{"node": node.name, "ready": node.ready} for node in cluster.other_nodes]
+    return report | {
+        "machines": machines,
+        "control_plane_nodes": control_planes,
+        "other_nodes": others,
+    }
 
 
 def inspect_machine(
@@ -95,22 +115,20 @@ def inspect_machine(
 ) -> dict[str, Any]:
     """Return the same answer as the installed function gives to `explain` with this machine.
 
-    `name` is the cluster's name. Raises ValueError if `machine` is not an instance id.
+    `name` is the cluster's name. `machine` is an instance id, a Node's name or an address. Raises
+    PermanentError or RefusedError if it names no machine, or several.
     """
-    instance = instance_id(machine)
-    if instance is None:
-        raise ValueError(f"{machine!r} is not an instance id; one looks like i-0123456789abcdef0")
     _, ports = _open(name, kubernetes, account)
-    return _explain(instance, ports, _settings(name), now)
-
-
-def _explain(
-    machine: InstanceId, ports: Ports, settings: Settings, now: datetime
-) -> dict[str, Any]:
-    """Read one machine in full, and return what Regrow would do if it healed the cluster."""
-    explained = explain_machine(machine, ports, settings, now=now)
+    instance = find_machine(machine, ports, name, now=now, only_reads=True)
+    explained = explain_machine(instance, ports, _settings(name), now=now)
     decision = _as_if_it_healed(explained.decision)
-    return explained_report(replace(explained, decision=decision))
+    alerts = _without_actions(explained.alerts)
+    return explained_report(replace(explained, decision=decision, alerts=alerts))
+
+
+def _without_actions(alerts: Iterable[Finding]) -> tuple[Finding, ...]:
+    """Leave out that Regrow has stopped repairs. Each machine's refusal says that it would."""
+    return tuple(alert for alert in alerts if alert.message.alert != "repair-paused")
 
 
 def _as_if_it_healed(decision: Decision) -> Decision:
@@ -134,13 +152,57 @@ def _open(name: str, kubernetes: KubernetesClient, account: Account) -> tuple[Cl
     balancing = LoadBalancingClient(elbv2, elb)
     cluster = find_machines(name, kubernetes.nodes(), ec2, autoscaling)
     refuse_wrong_region(cluster, account)
+    cluster = _as_installed(cluster)
     ports = _ports(cluster, kubernetes, ec2, autoscaling, balancing)
     return cluster, ports
+
+
+def _as_installed(cluster: Cluster) -> Cluster:
+    """Keep only what `regrow install` tags: the user's own Auto Scaling groups.
+
+    A terminated instance may have lost the tag of its group. So it stays, unless a tag or a label
+    shows that it was another program's.
+    """
+    groups = tuple(group for group in cluster.groups if not _is_of_others(group.tags))
+    group_names = {group.name for group in groups}
+    labelled = {node.instance for node in cluster.nodes if _is_of_others(node.labels)}
+
+    def is_own(instance: Instance) -> bool:
+        if instance.group or instance.state is not InstanceState.TERMINATED:
+            return instance.group in group_names
+        return not _is_of_others(instance.tags) and instance.id not in labelled
+
+    own = {instance.id: instance for instance in cluster.instances if is_own(instance)}
+    others = {instance.id: instance for instance in cluster.instances if instance.id not in own}
+    other_addresses = {address for other in others.values() for address in other.node_addresses}
+
+    def is_other_node(node: Node) -> bool:
+        if node.instance in own:
+            return False
+        has_other_address = not node.instance and not other_addresses.isdisjoint(node.addresses)
+        return node.instance in others or has_other_address or _is_of_others(node.labels)
+
+    return replace(
+        cluster,
+        groups=groups,
+        instances=tuple(own.values()),
+        nodes=tuple(node for node in cluster.nodes if not is_other_node(node)),
+        other_nodes=tuple(filter(is_other_node, cluster.nodes)),
+    )
+
+
+def _is_of_others(marks: Mapping[str, str]) -> bool:
+    return any(key in marks for key in _MANAGED_BY_OTHERS)
 
 
 def refuse_wrong_region(cluster: Cluster, account: Account) -> None:
     """Raise an error if EC2 knows neither the machines of the Nodes nor their groups."""
     if cluster.nodes and not cluster.instances and not cluster.groups:
+        if all(node.provider_id and not node.instance for node in cluster.nodes):
+            raise NotReadError(
+                f"Regrow cannot read the providerID of any Node of {cluster.name}, such as "
+                f"{quoted(cluster.nodes[0].provider_id)}. It expects aws:///ZONE/INSTANCE_ID."
+            )
         raise NotReadError(
             f"EC2 knows no machine of {cluster.name} in {account.region_name}. "
             "Name another --region or --profile."
@@ -267,6 +329,7 @@ def _with_details(summary: dict[str, Any], details: dict[str, Any] | None) -> di
         "planned": planned,
         "reason": details["reason"],
         "refused": details["refused"],
+        "step_reasons": {step["step"]: step["reason"] for step in details["plan"]},
         "steps": details["plan"],
     }
 
@@ -287,7 +350,7 @@ def _ports(
     read_ec2: Any = _ReadOnly(
         ec2,
         "at_addresses scheduled_events all_scheduled_events spot_interruptions "
-        "failed_status_checks",
+        "failed_status_checks failed_ebs_checks listed",
         instances=lambda _: cluster.instances,
         instance=lambda machine: _tagged_instance(cluster, machine) or ec2.instance(machine),
     )
@@ -358,6 +421,8 @@ class _NoRecords:
         """Return a method that finds nothing if `name` is a known read. Refuse all other names."""
         if name in ("admission", "invitation"):
             return lambda *_: Absent()
+        if name in ("history", "first_seen"):
+            return lambda *_, **__: {}
         if name in ("flag_set_at", "stored_snapshot"):
             return lambda *_, **__: None
         if name in (
@@ -368,6 +433,7 @@ class _NoRecords:
             "breakers",
             "pauses",
             "invitations",
+            "active_alerts",
         ):
             return lambda **_: ()
         raise RetryableError(f"{name} needs an installation of Regrow")

@@ -7,10 +7,19 @@ caller prints the result. `regrow.words` translates the names of verdicts and st
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from textwrap import indent
 
 from functions.domain.alert_texts import sentence
 from regrow.output import NOT_INSTALLED, waits
-from regrow.words import STEP_WORDS, VERDICTS, Answer, is_over
+from regrow.words import (
+    REPORTS,
+    STEP_WORDS,
+    VERDICTS,
+    Answer,
+    alerts_to_print,
+    is_over,
+    report_text,
+)
 
 _MOST_PODS = 20
 """How many pods are listed below one step of a plan."""
@@ -27,24 +36,37 @@ def explanation(report: Answer, *, installed: bool) -> str:
     - `unknown` lists why facts about the machine could not be read.
     """
     state = VERDICTS[report["verdict"]]
-    changes = [step for step in report["plan"] if step["step"] in STEP_WORDS]
-    plan = _plan(report, changes, installed=installed)
-    heading = f"{report['machine']} is {state}: {report['reason']}"
-    lines = [heading, "", *plan]
-    lines += _obstacles(report, has_changes=bool(changes), installed=installed)
+    alerts = alerts_to_print(report)
+    if state == "healthy" and any(report["machine"] in alert["machines"] for alert in alerts):
+        state = "in service, but has an active alert"
+    changes = [step for step in report["plan"] if step["step"] in STEP_WORDS.keys() - REPORTS]
+    reports = [
+        report_text(step["step"], step["reason"], report["reason"])
+        for step in report["plan"]
+        if step["step"] in REPORTS
+    ]
+    acts = installed and not report.get("only_observed")
+    lines = [f"{report['machine']} is {state}: {report['reason']}", "", *reports]
+    if changes or not reports:
+        lines += _plan(report, changes, acts=acts)
+    lines += _obstacles(report, has_changes=bool(changes), acts=acts)
+    for alert in alerts:
+        lines += ["", f"Alert: {alert['subject']}", indent(alert["text"], "    ")]
     if not installed:
         lines += ["", f"{NOT_INSTALLED} Nothing was changed."]
     return "\n".join(lines)
 
 
-def _obstacles(report: Answer, *, has_changes: bool, installed: bool) -> list[str]:
+def _obstacles(report: Answer, *, has_changes: bool, acts: bool) -> list[str]:
     """Return the lines below the plan: why Regrow waits, until when, and what it does not know.
 
     A refusal takes the place of the last pass's wait. The list is empty if nothing is in the way.
     """
     lines = []
-    if refusal := report["refused"]:
-        regrow_waits = waits(installed=installed)
+    if report.get("only_observed"):
+        lines += ["", f"{report['refused']}, so it changes nothing."]
+    elif refusal := report["refused"]:
+        regrow_waits = waits(installed=acts)
         lines += ["", f"{regrow_waits}: {refusal}"]
     elif has_changes and (last_wait := report.get("waits_for")):
         # The wait of the last pass is over if the plan has no changes any more.
@@ -57,21 +79,23 @@ def _obstacles(report: Answer, *, has_changes: bool, installed: bool) -> list[st
     return lines
 
 
-def _plan(report: Answer, changes: Sequence[Answer], *, installed: bool) -> list[str]:
+def _plan(report: Answer, changes: Sequence[Answer], *, acts: bool) -> list[str]:
     """Return the lines about the changes of the plan, or one line on why it has none.
 
     `changes` are the steps of the plan that change more than Regrow's own records.
     """
     if changes:
-        heading = "Regrow will:" if installed else "Regrow would:"
+        heading = "Regrow will:" if acts else "Regrow would:"
         lines = [heading]
         for step in changes:
             lines += _step(step)
         return lines
     for step in report["plan"]:
         if step["step"] == "LookAgain":
-            regrow_waits = waits(installed=installed)
+            regrow_waits = waits(installed=acts)
             return [f"  {regrow_waits}: {step['reason']}"]
+    if alerts_to_print(report):
+        return ["  Regrow plans no step."]
     if is_over(report):
         return ["  There is nothing to do."]
     # Minutes may pass between two steps of a repair.

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import json
 import sys
+from dataclasses import dataclass
 from functools import partial
+from textwrap import indent
 
-from rich.console import Console, RenderableType
+from rich.console import Console, ConsoleOptions, RenderableType, RenderResult
+from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
+from functions.domain.printable import printable
 from regrow.words import VERDICTS
 
 NOT_INSTALLED = "Regrow is not installed here. Your own rights were used."
@@ -24,23 +28,41 @@ _console = partial(Console, highlight=False, markup=False, emoji=False)
 """Prints texts from a cluster as they are."""
 
 
+@dataclass(frozen=True)
+class _Escaped:
+    """Renders a text without its control characters. Its own colours are styles, so they stay."""
+
+    text: RenderableType
+
+    def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
+        for segment in console.render(self.text, options):
+            lines = map(printable, segment.text.split("\n"))
+            yield Segment("\n".join(lines), segment.style)
+
+
 def show(answer: object, text: RenderableType, output: str) -> None:
     """Print the answer as JSON, or the text that was made from it.
 
     On a terminal, the text fits the window. In a pipe, each row stays in one line and has no spaces
-    at its end.
+    at its end. Control characters are shown as escapes.
     """
     if output == "json":
         print(json.dumps(answer, indent=2, default=str))
         return
     if sys.stdout.isatty():
-        _console().print(text)
+        # The terminal itself wraps a plain text, so that its commands can be copied.
+        _console().print(_Escaped(text), soft_wrap=isinstance(text, str), crop=False)
         return
     console = _console(width=_WIDTH_OF_A_PIPE)
     with console.capture() as captured:
-        console.print(text)
+        console.print(_Escaped(text))
     lines = captured.get().splitlines()
     print("\n".join(line.rstrip() for line in lines))
+
+
+def indented(text: str) -> Text:
+    """Return lines below a heading. They are never broken, because they may end in a command."""
+    return Text(indent(text, "    "), overflow="ignore", no_wrap=True)
 
 
 def table(*columns: str) -> Table:

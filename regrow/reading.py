@@ -15,6 +15,7 @@ from typing import Any
 
 import click
 
+from functions.domain.printable import printable, quoted
 from regrow import PROJECT
 from regrow.errors import IN_TROUBLE, NotReadError, UserMustActError, aws_errors
 from regrow.options import Target, of_a_cluster, with_context
@@ -31,13 +32,13 @@ _READ_EVERY_S = 10
 )
 @click.option("--watch", is_flag=True, help=f"Read again every {_READ_EVERY_S} seconds.")
 def status(target: Target, *, wait: bool, watch: bool) -> None:
-    """Show whether the cluster is healthy, and each machine that is not.
+    """Show whether the cluster is healthy, each machine that is not, and each active alert.
 
     Without an installation of Regrow, the cluster is read with your own kubeconfig and AWS login.
     Nothing is changed.
 
-    Exit code: 0 healthy, 1 in trouble, 3 not read. Machines that join or leave as they should do
-    not count as trouble, for example when a group scales.
+    Exit code: 0 healthy, 1 in trouble, 3 not read. An alert counts as trouble while its cause
+    lasts. Machines that join or leave as they should do not, for example when a group scales.
     """
     from regrow import status_text
     from regrow.output import show
@@ -53,7 +54,7 @@ def status(target: Target, *, wait: bool, watch: bool) -> None:
             repeats = wait or watch
             if not repeats:
                 raise
-            click.echo(error.then("Trying again."), err=True)
+            click.echo(printable(error.then("Trying again.")), err=True)
             time.sleep(_READ_EVERY_S)
             continue
         if watch:
@@ -66,7 +67,7 @@ def status(target: Target, *, wait: bool, watch: bool) -> None:
             show(overview, text, target.output)
         else:
             summary = status_text.summary(overview)
-            click.echo(summary, err=True)
+            click.echo(printable(summary), err=True)
         if is_last_read:
             sys.exit(status_text.exit_code(overview))
         time.sleep(_READ_EVERY_S)
@@ -86,7 +87,7 @@ def machines(target: Target, group: str | None) -> None:
     if group is not None:
         members = [machine for machine in members if machine["group"] == group]
     if group and not members:
-        raise click.ClickException(f"No machine is in a group {group!r}.")
+        raise click.ClickException(f"No machine is in a group {quoted(group)}.")
     rows = status_text.machines(members, overview["open_cases"], installed=installed)
     show(members, rows, target.output)
     if not installed:
@@ -100,6 +101,7 @@ def machines(target: Target, group: str | None) -> None:
 def explain(target: Target, machine: str) -> None:
     """Show the facts about a machine, the plan, and what blocks it."""
     from regrow import machine_text
+    from regrow.history import refuse_unknown_machine
     from regrow.output import show
 
     installation = target.installation_or_none()
@@ -107,6 +109,7 @@ def explain(target: Target, machine: str) -> None:
         report = installation.read({"do": "explain", "machine": machine})
     else:
         report = _inspect(target, machine)
+    refuse_unknown_machine(report)
     text = machine_text.explanation(report, installed=installation is not None)
     show(report, text, target.output)
 
@@ -125,10 +128,10 @@ def etcd(target: Target) -> None:
     control_plane = overview["control_plane"]
     if control_plane is None:
         reason = overview["held"] or "Regrow manages no control plane of this cluster."
-        raise NotReadError(reason)
+        raise NotReadError(printable(reason))
     etcd_state = control_plane["etcd"]
     if "members" not in etcd_state:
-        raise NotReadError(f"etcd was not read: {etcd_state['reason']}")
+        raise NotReadError(f"etcd was not read: {printable(etcd_state['reason'])}")
     show(control_plane, etcd_text.members(control_plane), target.output)
     sys.exit(_etcd_exit_code(etcd_state))
 
@@ -160,7 +163,7 @@ def runbook(name: str | None) -> None:
         click.echo_via_pager(runbooks[name].read_text())
     else:
         names = ", ".join(runbooks)
-        raise click.ClickException(f"No run-book {name!r}. There are: {names}.")
+        raise click.ClickException(f"No run-book {quoted(name)}. There are: {names}.")
 
 
 def _read(target: Target) -> tuple[dict[str, Any], str, bool]:
@@ -185,7 +188,7 @@ def _inspect(target: Target, machine: str | None = None) -> dict[str, Any]:
     """
     from botocore.exceptions import BotoCoreError, ClientError
 
-    from functions.errors import ConfigurationError, RetryableError
+    from functions.errors import ConfigurationError, PermanentError, RefusedError, RetryableError
     from regrow.inspection import inspect, inspect_machine
     from regrow.kubeconfig import connect, find_context
 
@@ -200,6 +203,6 @@ def _inspect(target: Target, machine: str | None = None) -> dict[str, Any]:
         with aws_errors():
             if isinstance(error.__cause__, (BotoCoreError, ClientError)):
                 raise error.__cause__ from error
-        raise NotReadError(str(error)) from error
-    except ValueError as error:
+        raise NotReadError(printable(str(error))) from error
+    except (PermanentError, RefusedError) as error:
         raise click.UsageError(str(error)) from error

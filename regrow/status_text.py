@@ -8,6 +8,8 @@ names of some fields need a translation:
 - `then` says what Regrow waits for after these steps.
 - `refused` says why the steps must not run now.
 - `only_observed` is true if the reason is that Regrow only observes. Older functions leave it out.
+- `alerts` has the alerts whose cause lasts, and `groups` what Regrow does in each group. Older
+  functions leave both out, and also a machine's `waits_for` and `step_reasons`.
 """
 
 from __future__ import annotations
@@ -17,33 +19,45 @@ from collections.abc import Iterable, Iterator
 from datetime import datetime, timedelta
 
 from rich.console import Group, RenderableType
-from rich.padding import Padding
 from rich.table import Table
 from rich.text import Text
 
+from functions.domain.alert_texts import named
+from functions.domain.printable import command_line
 from regrow import etcd_text
 from regrow.errors import IN_TROUBLE, NOT_READ
-from regrow.output import NOT_INSTALLED, state_of, table, waits
-from regrow.words import FINE, ONLY_REBALANCING, VERDICTS, Answer, is_cleaned_up, plan_text
+from regrow.output import NOT_INSTALLED, indented, state_of, table, waits
+from regrow.words import (
+    FINE,
+    ONLY_REBALANCING,
+    REPORTS,
+    VERDICTS,
+    Answer,
+    alerts_to_print,
+    is_cleaned_up,
+    plan_text,
+    report_text,
+)
 
-_INDENTED = (0, 0, 0, 4)
-"""The padding of the lines below a machine's heading: top, right, bottom and left."""
 _SWEEP_OVERDUE = timedelta(minutes=5)
 """If the last sweep is older than this, the cluster counts as in trouble."""
+_BLOCKED_FOR = timedelta(minutes=1)
+"""A shorter drain that waits for a disruption budget is no trouble. That is the budget's job."""
+_EVICTION_REFUSED = "may not be evicted yet"
 
 
 def exit_code(overview: Answer) -> int:
     """Return 0 for a healthy cluster, IN_TROUBLE, or NOT_READ if its state is not known.
 
-    Trouble with etcd, a group or the sweeps comes first. Single machines count only if the cluster
-    could be read. Machines that join or leave do not count, because that happens at each change
-    of a group.
+    Trouble with etcd, a group or the sweeps comes first. Single machines and alerts count only if
+    the cluster could be read. Machines that join or leave do not count, because that happens at
+    each change of a group.
     """
     if _other_trouble(overview):
         return IN_TROUBLE
     if overview["held"]:
         return NOT_READ
-    if _count_in_trouble(overview):
+    if _count_in_trouble(overview) or _alerts(overview):
         return IN_TROUBLE
     if _unread(overview):
         return NOT_READ
@@ -62,8 +76,8 @@ def is_settled(overview: Answer) -> bool:
 def summary(overview: Answer) -> str:
     """Return the state of the cluster in a few words.
 
-    It names only the first that applies: machines in trouble, the worst problem of the cluster, or
-    machines that join or leave.
+    It names only the first that applies: machines in trouble, the worst problem of the cluster,
+    an alert, or machines that join or leave.
     """
     in_trouble = 0 if overview["held"] else _count_in_trouble(overview)
     if in_trouble == 1:
@@ -72,10 +86,23 @@ def summary(overview: Answer) -> str:
         return f"{in_trouble} machines need something"
     if problems := _cluster_problems(overview):
         return problems[0]
-    moving = len(_machines_to_show(overview))
+    if alerts := _alerts(overview):
+        others = f", and {len(alerts) - 1} more" if len(alerts) > 1 else ""
+        return f"{alerts[0]['subject']}{others}"
+    moving = _machines_to_show(overview)
+    if blocked := sum(map(_is_eviction_refused, moving)):
+        return f"{len(moving)} joining or leaving, {blocked} waiting to evict pods"
     if moving:
-        return f"no trouble, {moving} joining or leaving"
+        return f"no trouble, {len(moving)} joining or leaving"
+    if not_ready := _not_ready(overview.get("other_nodes", ())):
+        return f"Regrow's machines are healthy, other Nodes not Ready: {len(not_ready)}"
     return "healthy"
+
+
+def _alerts(overview: Answer) -> list[Answer]:
+    """Return the active alerts that the other lines of the status do not repeat."""
+    said = {"sweep-stopped", "etcd-status-unknown"} if _unread(overview) else {"sweep-stopped"}
+    return [alert for alert in alerts_to_print(overview) if alert["alert"] not in said]
 
 
 def _cluster_problems(overview: Answer) -> list[str]:
@@ -99,7 +126,7 @@ def _other_trouble(overview: Answer) -> list[str]:
     sweep_age = _sweep_age(overview)
     if sweep_age and sweep_age > _SWEEP_OVERDUE:
         log = f"/aws/lambda/regrow-{overview['cluster']}-sweep"
-        trouble.append(f"sweeps are overdue: aws logs tail {log}")
+        trouble.append(f"sweeps are overdue: {command_line('aws', 'logs', 'tail', log)}")
     return trouble
 
 
@@ -148,8 +175,8 @@ def status(overview: Answer, *, region: str, installed: bool) -> RenderableType:
 def _status(overview: Answer, region: str, installed: bool) -> Iterator[RenderableType]:
     """Yield the parts of `regrow status` from top to bottom. An empty text is a blank line.
 
-    The order is: heading, groups, problems of the cluster, single machines, pauses, and suspended
-    processes.
+    The order is: heading, groups, problems of the cluster, single machines, alerts, pauses, and
+    suspended processes.
     """
     yield _title(overview, region)
     if not installed:
@@ -158,12 +185,16 @@ def _status(overview: Answer, region: str, installed: bool) -> Iterator[Renderab
     knows_machines = not overview["held"]
     if knows_machines:
         yield ""
-        yield _groups(overview)
+        yield _groups(overview, installed)
     if problems := _cluster_problems(overview):
         yield ""
         yield from problems
     if knows_machines:
         yield from _machines_and_nodes(overview, installed)
+    for alert in _alerts(overview):
+        yield ""
+        yield Text(f"Alert: {alert['subject']}", style="bold")
+        yield indented(alert["text"])
     if overview["pauses"]:
         yield ""
         yield from map(_pause, overview["pauses"])
@@ -206,33 +237,47 @@ def _machines_and_nodes(overview: Answer, installed: bool) -> Iterator[Renderabl
         yield ""
         yield _heading(machine)
         for line in _details(machine, installed=installed):
-            yield Padding(line, _INDENTED, expand=False)
+            yield indented(line)
     for node in _control_planes_not_ready(overview):
         yield ""
         yield f"Control plane {node} is not Ready. Regrow leaves it to you."
+    if others := _not_ready(overview.get("other_nodes", ())):
+        yield ""
+        yield "These Nodes are not Ready. Regrow does not manage them:"
+        yield indented(named(others))
     for node in overview.get("nodes_without_machine", ()):
         yield ""
         yield f"Node {node} is not Ready, and no known machine belongs to it."
-        yield f"    If its machine is gone: kubectl delete node {node}"
+        yield indented(f"If its machine is gone: {command_line('kubectl', 'delete', 'node', node)}")
 
 
-def _groups(overview: Answer) -> Table:
+def _groups(overview: Answer, installed: bool) -> Table:
     """Return a table that counts the machines of each group by their state.
 
-    Control planes that Regrow does not manage get a last row. There, healthy means Ready.
+    Nodes that Regrow does not manage get the last rows. There, healthy means Ready.
     """
     verdicts_by_group = _verdicts_by_group(overview)
-    groups = table("GROUP", "MACHINES", "HEALTHY", "OTHERS")
-    for group, verdicts in sorted(verdicts_by_group.items()):
+    stages = {group["group"]: _stage(group) for group in overview.get("groups", ()) if installed}
+    groups = table("GROUP", "MACHINES", "HEALTHY", "OTHERS", *(["STAGE"] if stages else []))
+    for group in sorted(verdicts_by_group.keys() | stages.keys()):
+        verdicts = verdicts_by_group[group]
         total = verdicts.total()
         healthy = verdicts.pop("healthy", 0)
-        others_text = _counts_text(verdicts)
-        groups.add_row(group, str(total), str(healthy), others_text)
-    if nodes := overview.get("control_plane_nodes"):
-        total = len(nodes)
-        ready = sum(node["ready"] for node in nodes)
-        groups.add_row("control planes", str(total), str(ready), "not managed")
+        stage = [stages[group]] if group in stages else []
+        groups.add_row(group, str(total), str(healthy), _counts_text(verdicts), *stage)
+    for title, field in (("control planes", "control_plane_nodes"), ("other Nodes", "other_nodes")):
+        if nodes := overview.get(field):
+            ready = sum(node["ready"] for node in nodes)
+            groups.add_row(title, str(len(nodes)), str(ready), "not managed")
     return groups
+
+
+def _stage(group: Answer) -> str:
+    if not group["heals"]:
+        return "observed"
+    repair = "with repair" if group["repairs"] else "without repair"
+    joins = ", secure joins" if group["decides_joins"] else ""
+    return f"healed {repair}{joins}"
 
 
 def _verdicts_by_group(overview: Answer) -> dict[str, Counter[str]]:
@@ -243,9 +288,11 @@ def _verdicts_by_group(overview: Answer) -> dict[str, Counter[str]]:
     """
     counts: dict[str, Counter[str]] = defaultdict(Counter)
     present = _present(overview["machines"], overview["open_cases"])
+    with_alert = {machine for alert in _alerts(overview) for machine in alert["machines"]}
     for machine in present:
         group = machine["group"] or "no group"
-        counts[group][machine["verdict"]] += 1
+        has_alert = machine["verdict"] == "healthy" and machine["machine"] in with_alert
+        counts[group]["with an alert" if has_alert else machine["verdict"]] += 1
     return counts
 
 
@@ -253,7 +300,7 @@ def _counts_text(verdicts: Counter[str]) -> str:
     """Return the cell OTHERS: each count with its state in words, separated by commas."""
     texts = []
     for verdict, count in verdicts.items():
-        state = VERDICTS[verdict]
+        state = VERDICTS.get(verdict, verdict)
         texts.append(f"{count} {state}")
     return ", ".join(texts)
 
@@ -276,19 +323,39 @@ def _details(machine: Answer, *, installed: bool) -> Iterator[str]:
     yield machine["reason"]
     only_observed = machine.get("only_observed")
     acts = installed and not only_observed
-    plan = plan_text(machine["planned"], installed=installed)
+    reports = _reports(machine)
+    yield from reports
+    plan = _plan(machine, installed=installed)
     regrow_waits = waits(installed=acts)
     if plan:
         verb = "will" if acts else "would"
         yield f"Regrow {verb} {plan}."
+        if acts and _is_eviction_refused(machine):
+            yield f"Regrow waits: {machine['waits_for']}"
     elif machine["then"]:
         yield f"{regrow_waits}: {machine['then']}"
-    elif machine["verdict"] == "dead":
+    elif machine["verdict"] == "dead" and not reports:
         yield f"It is cleaned up. {regrow_waits} until its group is complete."
     if only_observed:
         yield f"{machine['refused']}, so it changes nothing."
     elif machine["refused"]:
         yield f"But not now: {machine['refused']}"
+
+
+def _reports(machine: Answer) -> list[str]:
+    reasons = machine.get("step_reasons", {})
+    steps = [step for step in machine["planned"] if step in REPORTS]
+    return [report_text(step, reasons.get(step), machine["reason"]) for step in steps]
+
+
+def _plan(machine: Answer, *, installed: bool) -> str:
+    actions = [step for step in machine["planned"] if step not in REPORTS]
+    return plan_text(actions, installed=installed)
+
+
+def _is_eviction_refused(machine: Answer) -> bool:
+    """Return whether pods are left whose eviction a budget or a webhook has refused last time."""
+    return "Evict" in machine["planned"] and _EVICTION_REFUSED in (machine.get("waits_for") or "")
 
 
 def _pause(pause: Answer) -> str:
@@ -331,7 +398,9 @@ def _next_step(machine: Answer, *, installed: bool) -> str:
         return "only observe"
     if machine["refused"]:
         return f"wait: {machine['refused']}"
-    plan = plan_text(machine["planned"], installed=installed)
+    plan = _plan(machine, installed=installed)
+    if not plan and _reports(machine):
+        return "leave it to you"
     return plan or machine["then"] or ""
 
 
@@ -341,33 +410,41 @@ def _count_in_trouble(overview: Answer) -> int:
     control_planes = _control_planes_not_ready(overview)
     count = len(nodes_without_machine) + len(control_planes)
     for machine in _machines_to_show(overview):
-        if _is_in_trouble(machine):
+        if _is_in_trouble(machine, datetime.fromisoformat(overview["at"])):
             count += 1
     return count
 
 
-def _is_in_trouble(machine: Answer) -> bool:
+def _is_in_trouble(machine: Answer, now: datetime) -> bool:
     """Return whether the machine is not well, or cannot join or leave as it should.
 
-    It must be one of `_machines_to_show`. A healthy machine would count as trouble here.
+    A healthy machine is in trouble if a step for it is refused, such as its return to service.
     """
-    is_moving = machine["verdict"] in ("arriving", "leaving")
+    is_moving = machine["verdict"] in {"arriving", "leaving", *FINE}
     if not is_moving:
         return True
-    is_blocked = bool(machine["refused"]) and not machine.get("only_observed")
-    return is_blocked or "GiveUpLaunch" in machine["planned"]
+    if _is_eviction_refused(machine) and (since := machine["draining_since"]):
+        return _must_wait(machine) or now - datetime.fromisoformat(since) >= _BLOCKED_FOR
+    return _must_wait(machine) or "GiveUpLaunch" in machine["planned"]
 
 
 def _control_planes_not_ready(overview: Answer) -> list[str]:
     """Return the Nodes of control planes that the operator manages and that are not Ready."""
-    nodes = overview.get("control_plane_nodes", ())
+    return _not_ready(overview.get("control_plane_nodes", ()))
+
+
+def _not_ready(nodes: Iterable[Answer]) -> list[str]:
     return [node["node"] for node in nodes if not node["ready"]]
 
 
 def _machines_to_show(overview: Answer) -> list[Answer]:
     """Return the machines that are in trouble, join or leave."""
     present = _present(overview["machines"], overview["open_cases"])
-    return [machine for machine in present if machine["verdict"] not in FINE]
+    return [machine for machine in present if machine["verdict"] not in FINE or _must_wait(machine)]
+
+
+def _must_wait(machine: Answer) -> bool:
+    return bool(machine["refused"]) and not machine.get("only_observed")
 
 
 def _present(machines: Iterable[Answer], open_cases: Iterable[Answer]) -> list[Answer]:

@@ -30,6 +30,35 @@ ONLY_REBALANCING = ["AZRebalance"]
 """Regrow always suspends this process for control planes, so `status` does not show it."""
 _JOINING = frozenset({"Mint", "Revoke", "Approve"})
 """Steps for machines that join with a token of Regrow."""
+REPORTS: Mapping[str, str] = {
+    "TellDoubt": "Regrow does not repair it",
+    "GiveUpLaunch": "Its launch has failed",
+    "Release": "The time for its drain is over",
+    "TellUnreplaced": "Nothing replaces it",
+}
+"""What has happened, for each step that only sends an alert.
+
+Such a step stays in the plan after its alert. So `status` and `explain` must not promise it.
+"""
+_SAID_BY_A_MACHINE = frozenset({"action-postponed", "conflicting-data", "repair-exhausted"})
+
+
+def alerts_to_print(answer: Answer) -> list[Answer]:
+    """Return the active alerts that say more than the lines about their machines.
+
+    Older functions report none.
+    """
+    alerts = answer.get("alerts", ())
+    return [alert for alert in alerts if alert["alert"] not in _SAID_BY_A_MACHINE]
+
+
+def report_text(step: str, step_reason: str | None, known_reason: str) -> str:
+    """Return what one of the REPORTS is about, without repeating `known_reason`."""
+    news = (step_reason or "").removeprefix(known_reason).lstrip(". ")
+    if not news:
+        return f"{REPORTS[step]}."
+    separator = ". " if news[0].isupper() else ": "
+    return f"{REPORTS[step]}{separator}{news}"
 
 
 def is_over(explained: Answer) -> bool:

@@ -1,17 +1,20 @@
 """Explain what Regrow would do about one machine, or about each machine, without doing it.
 
 For one machine, Regrow reads everything that a pass reads. For the whole cluster, it reads lists,
-but no pods and volumes. So a plan then shows which steps are due, but not their progress.
+and only the first drains in full. So other plans show which steps are due, but not their progress.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
+from typing import Any
 
+from functions.admin.active_alerts import active_alerts
 from functions.domain import pause_settings, quorum
+from functions.domain.alerts import Finding
 from functions.domain.assess import Verdict, VerdictKind, assess
 from functions.domain.control_plane import ControlPlaneState
 from functions.domain.etcd import Etcd
@@ -26,14 +29,17 @@ from functions.domain.facts import (
     used_slots,
 )
 from functions.domain.interruptions import effective_notice
+from functions.domain.policy import Policy
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import PAUSE_ANNOTATION, InstanceId, Node, Role
+from functions.reconcile.api_outage import explain_outage
 from functions.reconcile.cluster_snapshot import (
     ClusterSnapshot,
     cluster_health_of,
     control_planes,
     facts_of,
     read_cluster,
+    with_memory,
 )
 from functions.reconcile.control_plane_pass import decide_control_plane
 from functions.reconcile.guards import Refusal
@@ -47,7 +53,8 @@ from functions.reconcile.sweep import LAST_SWEEP
 from functions.reconcile.sweep_rules import sweep_blocker
 from functions.settings import Settings
 
-_NOT_READ = Unknown("pods are read only for a single machine")
+# A drain is read in full, which takes about ten calls.
+_MAX_DRAINS_READ = 10
 
 
 @dataclass(frozen=True)
@@ -59,6 +66,7 @@ class Explanation:
 
     decision: Decision
     control_plane: ControlPlaneState | None = None
+    alerts: tuple[Finding, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -67,7 +75,8 @@ class Overview:
 
     `blocker` says why Regrow does nothing at all. `pauses` has all current pauses from the table,
     tags and annotations. `invalid_pauses` has the invalid tags and annotations. `last_sweep` is
-    None if the table has none.
+    None if the table has none. `last_passes` has the last entry in the history of each machine
+    that is being drained.
     """
 
     cluster: ClusterSnapshot
@@ -78,32 +87,50 @@ class Overview:
     invalid_pauses: tuple[pause_settings.PauseSetting, ...]
     in_flight: frozenset[InstanceId]
     last_sweep: datetime | None
+    alerts: tuple[Finding, ...]
+    last_passes: Mapping[InstanceId, Mapping[str, Any]]
+    policy: Policy
 
 
 def explain_machine(
     machine: InstanceId, ports: Ports, settings: Settings, *, now: datetime
 ) -> Explanation:
-    """Return what a pass would do about one machine now.
+    """Return what a pass would do about one machine now, and the active alerts that concern it.
 
     A control plane is read a second time, together with etcd and all other control planes. If they
     cannot be read, the decision gets a refusal that says why.
     """
-    request = ReconcileRequest(machine, "you asked")
-    decision = decide(request, ports, settings, now=now)
-    if not decision.verdict.is_control_plane:
-        return Explanation(decision)
-    cluster = read_or_unknown(lambda: read_cluster(ports, settings.cluster, now=now))
+    decision = decide(ReconcileRequest(machine, "you asked"), ports, settings, now=now)
+    is_control_plane = decision.verdict.is_control_plane
+    cluster = read_or_unknown(lambda: _read_cluster(ports, settings, now))
     if isinstance(cluster, Unknown):
-        return Explanation(replace(decision, refusal=_unknown(cluster)))
-    view = read_or_unknown(lambda: _read_control_planes(cluster, ports, now))
-    fleet = ManagedGroups(cluster.groups, ec2_knows_others=True)
-    notice = facts_of(machine, cluster, settings.cluster, now, fleet).announced
-    facts = read_facts(
-        machine, settings.cluster, ports, now=now, notice=notice, queue=Role.CONTROL_PLANE
-    )
-    decision = _decide_control_plane(facts, view, ports, settings)
-    state = None if isinstance(view, Unknown) else view.state
-    return Explanation(decision, state)
+        refusal = _unknown(cluster) if is_control_plane else decision.refusal
+        return Explanation(replace(decision, refusal=refusal))
+    state = None
+    if is_control_plane:
+        view = read_or_unknown(lambda: _read_control_planes(cluster, ports, now))
+        fleet = ManagedGroups(cluster.groups, ec2_knows_others=True)
+        notice = facts_of(machine, cluster, settings.cluster, now, fleet).announced
+        facts = read_facts(
+            machine, settings.cluster, ports, now=now, notice=notice, queue=Role.CONTROL_PLANE
+        )
+        decision = _decide_control_plane(facts, view, ports, settings)
+        state = None if isinstance(view, Unknown) else view.state
+    alerts = active_alerts(cluster, [decision], state, None, ports, settings, now=now)
+    group = cluster.group_of.get(machine)
+    names = {machine, decision.facts.node.name if isinstance(decision.facts.node, Node) else None}
+    # An alert without machines concerns its group, or else the whole cluster.
+    own = [
+        alert
+        for alert in alerts
+        if names.intersection(alert.machines)
+        or (not alert.machines and alert.message.attributes.group in ("", group))
+    ]
+    return Explanation(decision, state, tuple(own))
+
+
+def _read_cluster(ports: Ports, settings: Settings, now: datetime) -> ClusterSnapshot:
+    return with_memory(read_cluster(ports, settings.cluster, now=now), ports, now=now)
 
 
 def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overview:
@@ -114,8 +141,8 @@ def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overv
     If the sweep would stop on this snapshot, each machine is undecided, with that reason and an
     empty plan.
     """
-    cluster = read_cluster(ports, settings.cluster, now=now)
-    blocker = sweep_blocker(cluster)
+    cluster = _read_cluster(ports, settings, now)
+    blocker = explain_outage(cluster, ports, settings) or sweep_blocker(cluster)
     control_plane_ids = frozenset(control_planes(cluster))
     view = None
     if control_plane_ids:
@@ -136,17 +163,31 @@ def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overv
             decisions.append(_decide_control_plane(facts, view, ports, settings))
         else:
             decisions.append(_decide_worker(facts, ports, settings))
+    last_passes = {}
+    draining = [n for n, each in enumerate(decisions) if _is_drained(each.verdict, each.facts)]
+    for number in draining[:_MAX_DRAINS_READ]:
+        facts = decisions[number].facts
+        if facts.instance_id not in control_plane_ids:
+            request = ReconcileRequest(facts.instance_id, "you asked", notice=facts.announced)
+            decisions[number] = decide(request, ports, settings, now=now)
+        history = read_or_unknown(partial(ports.store.history, facts.instance_id))
+        if not isinstance(history, Unknown) and history:
+            last_passes[facts.instance_id] = history[-1]
+    state = view.state if isinstance(view, _ControlPlaneView) else None
     return Overview(
         cluster=cluster,
         decisions=tuple(decisions),
         blocker=blocker,
-        control_plane=view.state if isinstance(view, _ControlPlaneView) else None,
+        control_plane=state,
         pauses=pauses,
         invalid_pauses=pause_settings.invalid_pauses(
             cluster.groups, cluster.instances.values(), cluster.nodes, now
         ),
         in_flight=used_slots(cluster.cases.values()),
         last_sweep=last_sweep if isinstance(last_sweep, datetime) else None,
+        alerts=active_alerts(cluster, decisions, state, blocker, ports, settings, now=now),
+        last_passes=last_passes,
+        policy=settings.policy,
     )
 
 
@@ -228,15 +269,20 @@ def _facts(
         yield replace(facts, notice=effective_notice(facts, settings.policy))
 
 
+def _is_drained(verdict: Verdict, facts: Facts) -> bool:
+    return verdict.kind is VerdictKind.LEAVING or facts.draining_for_reboot_since is not None
+
+
 def _decide_worker(facts: Facts, ports: Ports, settings: Settings) -> Decision:
     """Return the decision about one worker in the overview.
 
-    The pods of a leaving machine count as unread, so that the plan does not take it for empty.
+    The pods of a machine in a drain count as unread, so that the plan does not take it for empty.
     """
     verdict = assess(facts, mode=settings.policy.mode)
     facts_for_plan = facts
-    if verdict.kind is VerdictKind.LEAVING:
-        facts_for_plan = replace(facts, pods=_NOT_READ)
+    if _is_drained(verdict, facts):
+        unread = Unknown(f"to see its pods: regrow explain {facts.instance_id}")
+        facts_for_plan = replace(facts, pods=unread)
     elif verdict.kind is VerdictKind.JOINING:
         # The join deadline of each machine is stored separately, so the lists do not have it.
         stored = read_or_unknown(

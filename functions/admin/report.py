@@ -9,9 +9,12 @@ from typing import Any
 from functions.admin.dead_letters import InspectedLetter
 from functions.admin.explain import Explanation, Overview
 from functions.admin.shown import to_json_data
+from functions.domain.alerts import Finding
 from functions.domain.assess import missing_capacity
 from functions.domain.facts import UNTIL_CORRECTED, Pause, Unknown
-from functions.domain.resources import Group, Node
+from functions.domain.policy import Policy
+from functions.domain.repair_policy import repair_policy_of
+from functions.domain.resources import Group, Node, instance_id
 from functions.reconcile.instance_pass import Decision
 from functions.reconcile.plan import Requeue
 
@@ -49,10 +52,9 @@ def explained_report(
     show that, so it comes from the history.
     """
     report = decision_report(explained.decision)
-    last_pass = history[-1] if history else {}
-    is_same_wait = bool(report["plan"]) and last_pass.get("verdict") == report["verdict"]
-    last_wait = last_pass.get("then") or None
-    report["waits_for"] = last_wait if is_same_wait else None
+    report["waits_for"] = _last_wait(explained.decision, history[-1] if history else {})
+    report["only_observed"] = _is_only_observed(explained.decision)
+    report["alerts"] = [_alert(finding) for finding in explained.alerts]
     if explained.control_plane:
         report["control_plane"] = to_json_data(explained.control_plane)
     return report
@@ -64,8 +66,11 @@ def overview_report(overview: Overview, *, cluster: str, at: datetime) -> dict[s
     - `held`: why Regrow does nothing at all, or None.
     - `in_flight`: the dead workers that use a slot for their clean-up.
     - `control_plane_nodes`: the Nodes of control planes that the operator manages.
+    - `other_nodes`: the Nodes of workers that Regrow does not manage.
     - `pauses`: the current pauses. It is None if the table could not be read.
     - `suspended`: the groups that have suspended processes.
+    - `alerts`: the alerts whose cause lasts.
+    - `groups`: what Regrow does in each group.
     """
     snapshot = overview.cluster
     every_join = [join for joins in snapshot.joins.values() for join in joins]
@@ -79,7 +84,12 @@ def overview_report(overview: Overview, *, cluster: str, at: datetime) -> dict[s
         "at": at.isoformat(),
         "last_sweep": to_json_data(overview.last_sweep),
         "held": overview.blocker,
-        "machines": [_summary(decision) for decision in overview.decisions],
+        "machines": [
+            _summary(decision, overview.last_passes.get(decision.facts.instance_id, {}))
+            for decision in overview.decisions
+        ],
+        "alerts": [_alert(finding) for finding in overview.alerts],
+        "groups": [_stage(group, overview.policy) for group in snapshot.groups],
         "open_cases": [to_json_data(case) for case in snapshot.cases.values()],
         "joining": [to_json_data(join) for join in joins],
         "in_flight": sorted(overview.in_flight),
@@ -91,6 +101,9 @@ def overview_report(overview: Overview, *, cluster: str, at: datetime) -> dict[s
         "control_plane_nodes": [
             {"node": node.name, "ready": node.ready} for node in snapshot.others_control_planes
         ],
+        "other_nodes": [
+            {"node": node.name, "ready": node.ready} for node in snapshot.others_workers
+        ],
         "pauses": pauses,
         "pauses_not_understood": [
             {"of": setting.subject, "source": setting.source, "wrong": setting.error}
@@ -101,10 +114,44 @@ def overview_report(overview: Overview, *, cluster: str, at: datetime) -> dict[s
     }
 
 
-def _summary(decision: Decision) -> dict[str, Any]:
+def _alert(finding: Finding) -> dict[str, Any]:
+    """The fields have the names of the alert's attributes in SNS."""
+    message = finding.message
+    return {
+        "alert": message.alert,
+        "severity": message.attributes.severity.value,
+        "subject": message.subject,
+        "text": message.text,
+        "group": message.attributes.group or None,
+        "machines": [name for name in finding.machines if instance_id(name)],
+    }
+
+
+def _stage(group: Group, policy: Policy) -> dict[str, Any]:
+    heals = policy.mode.acts_on(group)
+    repair = repair_policy_of(group, policy.repair)
+    return {
+        "group": group.name,
+        "heals": heals,
+        "repairs": heals and bool(repair.silent or repair.impaired),
+        "decides_joins": heals and not group.joins_by_itself,
+    }
+
+
+def _last_wait(decision: Decision, last_pass: Mapping[str, Any]) -> str | None:
+    is_same_wait = decision.plan.steps and last_pass.get("verdict") == decision.verdict.kind.value
+    return (last_pass.get("then") or None) if is_same_wait else None
+
+
+def _is_only_observed(decision: Decision) -> bool:
+    return bool(decision.refusal and decision.refusal.observed)
+
+
+def _summary(decision: Decision, last_pass: Mapping[str, Any]) -> dict[str, Any]:
     """Return the most important facts about one machine.
 
     `planned` has the names of the steps that are due. `then` says what Regrow waits for afterwards.
+    `step_reasons` has the reason of each planned step. `waits_for` is as in `explained_report`.
     """
     verdict = decision.verdict
     group = verdict.group
@@ -123,7 +170,10 @@ def _summary(decision: Decision) -> dict[str, Any]:
         "planned": planned,
         "then": waits[0] if waits else None,
         "refused": refusal.reason if refusal else None,
-        "only_observed": bool(refusal and refusal.observed),
+        "only_observed": _is_only_observed(decision),
+        "step_reasons": {step.NAME: step.reason for step in steps if step.NAME in planned},
+        "waits_for": _last_wait(decision, last_pass),
+        "draining_since": to_json_data(decision.facts.draining_since),
     }
 
 

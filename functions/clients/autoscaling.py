@@ -11,6 +11,7 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code, read_pages, read_tags, translate_errors
+from functions.domain.lifecycle_hooks import LifecycleHook
 from functions.domain.resources import (
     API_TARGET_GROUP_TAG,
     CLUSTER_TAG,
@@ -106,6 +107,22 @@ class AutoScalingClient:
             )
         return True
 
+    def own_hooks(self, group: str) -> tuple[LifecycleHook, ...]:
+        """Return the group's lifecycle hooks that Regrow completes."""
+        with translate_errors("Auto Scaling", "DescribeLifecycleHooks"):
+            answer = self._client.describe_lifecycle_hooks(AutoScalingGroupName=group)
+        return tuple(
+            LifecycleHook(
+                hook["LifecycleHookName"],
+                Transition(hook["LifecycleTransition"]),
+                # These are the defaults of PutLifecycleHook.
+                hook.get("HeartbeatTimeout", 3600),
+                abandons=hook.get("DefaultResult", "ABANDON") == "ABANDON",
+            )
+            for hook in answer["LifecycleHooks"]
+            if hook["LifecycleHookName"].startswith(OWN_HOOK_PREFIX)
+        )
+
     def is_refreshing(self, group: str) -> bool:
         """Return whether an instance refresh of the group is running."""
         with translate_errors("Auto Scaling", "DescribeInstanceRefreshes"):
@@ -173,18 +190,10 @@ class AutoScalingClient:
         states = self._lifecycle_states(instance, group)
         if states.isdisjoint(WAIT_STATES[transition]):
             return []
-        transitions = [possible.value for possible in Transition if states & WAIT_STATES[possible]]
-        with translate_errors("Auto Scaling", "DescribeLifecycleHooks"):
-            answer = self._client.describe_lifecycle_hooks(AutoScalingGroupName=group)
-        names = [
-            hook["LifecycleHookName"]
-            for hook in answer["LifecycleHooks"]
-            if hook["LifecycleTransition"] in transitions
-        ]
         return [
-            {"AutoScalingGroupName": group, "LifecycleHookName": name, "InstanceId": instance}
-            for name in names
-            if name.startswith(OWN_HOOK_PREFIX)
+            {"AutoScalingGroupName": group, "LifecycleHookName": hook.name, "InstanceId": instance}
+            for hook in self.own_hooks(group)
+            if states & WAIT_STATES[hook.transition]
         ]
 
     def _lifecycle_states(self, instance: InstanceId, group: str) -> set[str]:

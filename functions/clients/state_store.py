@@ -23,6 +23,8 @@ Its key is (`pk`, `sk`). These are the items:
     brake             SCOPE           an open circuit breaker, because too many are unhealthy
     observed          INSTANCE#TIME   what Regrow would have done in a group that it only observes
     said              KEY             when something last happened, such as an alert
+    said              active#KEY#FOR  an alert whose cause recurs, for `regrow status`
+    said              first-seen      when the sweep first saw each problem that Nodes report now
     aside             KIND#MACHINE    an alert that waits to be sent together with others
     history#INSTANCE  TIME            what a pass did and why
 
@@ -43,8 +45,10 @@ from typing import Any
 
 from functions.clients.table import Condition, Item, Table, to_item
 from functions.clients.table_items import (
+    active_alert_of,
     admission_attributes,
     admission_of,
+    alert_attributes,
     approval_attributes,
     approval_of,
     breaker_of,
@@ -64,7 +68,7 @@ from functions.clients.table_items import (
     repair_record_of,
     without_none,
 )
-from functions.domain.alerts import PendingAlert
+from functions.domain.alerts import AlertMessage, PendingAlert, Recurrence
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.etcd import RunningSnapshot, Snapshot, StoredSnapshot
 from functions.domain.facts import (
@@ -621,20 +625,44 @@ class StateStore:
 
     def save_pending_alert(self, alert: PendingAlert, *, at: datetime) -> None:
         """Store an alert, so that the sweep can send it together with others."""
-        about = alert.about
         self._table.put(
             {
                 "pk": "aside",
                 "sk": alert.key,
-                "subject": alert.subject,
-                "text": alert.text,
-                "kind": about.kind.value,
-                "machine": about.machine,
-                "group": about.group,
-                "critical": int(about.critical),
+                **alert_attributes(alert.subject, alert.text, alert.about),
                 "expires_at": epoch_seconds(at + PENDING_ALERTS_KEPT),
             }
         )
+
+    def save_active_alert(
+        self, message: AlertMessage, recurrence: Recurrence, *, at: datetime
+    ) -> None:
+        self._table.put(
+            {
+                **flag(f"active#{message.key}#{recurrence.subject}", at, recurrence.within),
+                **alert_attributes(message.subject, message.text, message.attributes),
+                "alert_key": message.key,
+                "recurs_for": recurrence.subject,
+                "repeat_after_s": round(message.repeat_after.total_seconds()),
+            }
+        )
+
+    def active_alerts(self, *, now: datetime) -> tuple[AlertMessage, ...]:
+        items = self._table.query("said", "active#")
+        return tuple(active_alert_of(item) for item in items if not has_expired(item, now))
+
+    def save_first_seen(
+        self, times: Mapping[str, datetime], *, now: datetime, within: timedelta
+    ) -> None:
+        seconds = {key: epoch_seconds(at) for key, at in times.items()}
+        self._table.put({**flag("first-seen", now, within), "times": json.dumps(seconds)})
+
+    def first_seen(self, *, now: datetime) -> Mapping[str, datetime]:
+        item = self._table.get("said", "first-seen")
+        if item is None or has_expired(item, now):
+            return {}
+        seconds = json.loads(item["times"])
+        return {key: datetime.fromtimestamp(at, UTC) for key, at in seconds.items()}
 
     def pending_alerts(self) -> tuple[PendingAlert, ...]:
         """Return the alerts that wait for the sweep to send them."""

@@ -13,7 +13,13 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 
 from functions.clients.table import Item
-from functions.domain.alerts import AlertAttributes, AlertKind, PendingAlert
+from functions.domain.alerts import (
+    AlertAttributes,
+    AlertKind,
+    AlertMessage,
+    PendingAlert,
+    Recurrence,
+)
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.facts import Case, FailedLaunch, InstanceRecord, Pause, Phase
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord, JoinState
@@ -66,6 +72,27 @@ def pause_of(item: Item) -> Pause:
 def breaker_of(item: Item) -> CircuitBreaker:
     """Read a circuit breaker. Its sort key is its scope."""
     return CircuitBreaker(item["sk"], item["reason"], _time(item, "until"))
+
+
+def alert_attributes(subject: str, text: str, about: AlertAttributes) -> Item:
+    return {
+        "subject": subject,
+        "text": text,
+        "kind": about.kind.value,
+        "machine": about.machine,
+        "group": about.group,
+        "critical": int(about.critical),
+    }
+
+
+def active_alert_of(item: Item) -> AlertMessage:
+    alert = pending_alert_of(item)
+    within = timedelta(seconds=item["expires_at"] - epoch_seconds(_time(item, "at")))
+    repeat_after = timedelta(seconds=item["repeat_after_s"])
+    recurrence = Recurrence(item["recurs_for"], within)
+    return AlertMessage(
+        item["alert_key"], alert.subject, alert.text, repeat_after, alert.about, recurrence
+    )
 
 
 def pending_alert_of(item: Item) -> PendingAlert:

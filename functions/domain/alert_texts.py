@@ -6,22 +6,30 @@ command that shows more. A command always stands at the end of a line, so that i
 These functions only build an `AlertMessage` and send nothing. Its key decides which alerts count as
 repeats. For example, `launch-failed#INSTANCE` is sent for each instance, but `snapshot-failed` only
 once for the cluster. `HOUR` or `DAY` is the time after which the same key is sent again.
+
+`regrow status` must show an alert while its cause lasts. So either `admin/active_alerts.py` finds
+the cause again, or the message has a `Recurrence`.
 """
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime, timedelta
 
 from functions.domain.alerts import (
+    ANY_CONTROL_PLANE,
+    ANY_MACHINE,
     CRITICAL,
     WARNING,
     AlertAttributes,
     AlertKind,
     AlertMessage,
+    Recurrence,
 )
 from functions.domain.drain_policy import DrainRemedy
+from functions.domain.printable import command_line, excerpt, printable
 from functions.domain.resources import (
     API_TARGET_GROUP_TAG,
     CLUSTER_TAG,
@@ -31,6 +39,7 @@ from functions.domain.resources import (
     Role,
     instance_id,
 )
+from functions.errors import KUBERNETES_REFUSES
 
 DAY = timedelta(days=1)
 HOUR = timedelta(hours=1)
@@ -51,6 +60,20 @@ _COMMAND_AT_END = re.compile(r": (?:aws|kubeadm|kubectl|regrow) .*$")
 _STEP_NAME = re.compile(r"^(?:[A-Z][A-Za-z]+ (?:failed|is refused)|refused|unknown): ")
 
 
+def set_group_tags(group: str, tags: Mapping[str, str]) -> str:
+    """Return the command that gives these tags to a group and to its new machines.
+
+    The tags are JSON, because the AWS CLI's short form cannot hold every name of a group.
+    """
+    of_group = {"ResourceId": group, "ResourceType": "auto-scaling-group"}
+    entries = [
+        {**of_group, "Key": key, "Value": value, "PropagateAtLaunch": True}
+        for key, value in tags.items()
+    ]
+    as_json = json.dumps(entries, separators=(",", ":"))
+    return command_line("aws", "autoscaling", "create-or-update-tags", "--tags", as_json)
+
+
 def sentence(text: str) -> str:
     """Return the text with what must stand between it and the next sentence.
 
@@ -66,7 +89,7 @@ def sentence(text: str) -> str:
 
 def named(texts: Sequence[str]) -> str:
     """Return the first texts, one in each line, and the number of the others."""
-    lines = list(texts[:_MAX_LISTED])
+    lines = [printable(text) for text in texts[:_MAX_LISTED]]
     if len(texts) > _MAX_LISTED:
         omitted = len(texts) - _MAX_LISTED
         lines.append(f"and {omitted} more")
@@ -155,12 +178,12 @@ def volumes_attached(node: str, volumes: Sequence[str], deadline: timedelta) -> 
         f"{', '.join(volumes)}. Regrow keeps the Node until they are detached, and checks every "
         "minute. Check the external-attacher of your CSI driver.\n"
         "If EC2 shows the volumes as detached, run: "
-        f"kubectl delete volumeattachment {' '.join(volumes)}"
+        f"{command_line('kubectl', 'delete', 'volumeattachment', *volumes)}"
     )
     subject = f"Volumes of {node} are still attached"
     about = AlertAttributes(machine=node)
     key = f"volumes-attached#{node}"
-    return AlertMessage(key, subject, text, DAY, about)
+    return AlertMessage(key, subject, text, DAY, about, Recurrence(node))
 
 
 def action_postponed(
@@ -215,7 +238,7 @@ def keeps_failing(
     )
     about = AlertAttributes(AlertKind.FAILED, instance, group)
     key = f"keeps-failing#{action}"
-    return AlertMessage(key, subject, text, HOUR, about)
+    return AlertMessage(key, subject, text, HOUR, about, Recurrence(instance))
 
 
 def conflicting_data(instance: InstanceId, group: str, reason: str) -> AlertMessage:
@@ -327,7 +350,7 @@ def heartbeat_failed(group: str, error: str) -> AlertMessage:
     about = AlertAttributes(AlertKind.FAILED, group=group)
     subject = f"Cannot extend the lifecycle hooks of {group}"
     key = f"heartbeat-failed#{group}"
-    return AlertMessage(key, subject, text, DAY, about)
+    return AlertMessage(key, subject, text, DAY, about, Recurrence(ANY_MACHINE))
 
 
 def load_balancer_failed(
@@ -349,7 +372,9 @@ def load_balancer_failed(
         f"{action} the instance by hand."
     )
     key = f"{action}-failed#{instance}#{load_balancer}"
-    return AlertMessage(key, subject, text, DAY, AlertAttributes(machine=instance))
+    return AlertMessage(
+        key, subject, text, DAY, AlertAttributes(machine=instance), Recurrence(instance)
+    )
 
 
 # Alerts about repairs of unhealthy machines
@@ -423,13 +448,15 @@ def node_condition(condition: str, machines: Sequence[str], tag: str) -> AlertMe
 
     `tag` is the tag of a group in which the operator can list the condition to get it repaired.
     """
+    name = excerpt(condition)
     text = (
-        f"These Nodes report the condition {condition}:\n{named(machines)}\n"
+        f"These Nodes report the condition {name}:\n{named(machines)}\n"
         "Regrow does not act on this condition. Check these Nodes. If Regrow "
-        f"should repair such Nodes, add {condition} to the tag {tag} of their group."
+        f"should repair such Nodes, add {name} to the tag {tag} of their group. The tag "
+        f"regrow:condition:{name} gives the condition its own wait and steps."
     )
     nodes = "Nodes" if len(machines) > 1 else "Node"
-    subject = f"{condition} is reported by {len(machines)} {nodes}"
+    subject = f"{name} is reported by {len(machines)} {nodes}"
     return AlertMessage(f"node-condition#{condition}", subject, text, DAY)
 
 
@@ -489,7 +516,7 @@ def join_refused(instance: InstanceId, reason: str) -> AlertMessage:
     about = AlertAttributes(AlertKind.REFUSED, instance)
     subject = f"{instance} is not allowed to join"
     key = f"join-refused#{instance}"
-    return AlertMessage(key, subject, text, DAY, about)
+    return AlertMessage(key, subject, text, DAY, about, Recurrence(instance))
 
 
 def approve_failed(error: str) -> AlertMessage:
@@ -500,7 +527,14 @@ def approve_failed(error: str) -> AlertMessage:
         "CloudWatch Logs."
     )
     about = AlertAttributes(AlertKind.FAILED)
-    return AlertMessage("approve-failed", "Cannot approve certificate requests", text, DAY, about)
+    return AlertMessage(
+        "approve-failed",
+        "Cannot approve certificate requests",
+        text,
+        DAY,
+        about,
+        Recurrence(ANY_MACHINE),
+    )
 
 
 def launch_failed(
@@ -542,7 +576,7 @@ def launches_suspended(
         "No new machine starts until then. The alerts about these machines have their boot logs, "
         "which usually show the cause.\n"
         "To resume earlier, run: aws autoscaling resume-processes --scaling-processes Launch "
-        f"--auto-scaling-group-name {group}"
+        f"{command_line('--auto-scaling-group-name', group)}"
     )
     about = AlertAttributes(AlertKind.FAILED, group=group)
     subject = f"Launches of {group} suspended"
@@ -646,7 +680,7 @@ def etcd_change_blocked(change: str, reason: str) -> AlertMessage:
     subject = f"etcd membership change blocked: {change}"[:99]
     about = AlertAttributes(AlertKind.REFUSED)
     key = f"etcd-change-blocked#{change}"
-    return AlertMessage(key, subject, text, HOUR, about)
+    return AlertMessage(key, subject, text, HOUR, about, Recurrence(ANY_CONTROL_PLANE))
 
 
 def snapshot_failed(error: str, reason: str, bucket: str) -> AlertMessage:
@@ -658,7 +692,9 @@ def snapshot_failed(error: str, reason: str, bucket: str) -> AlertMessage:
         f"bucket {bucket}.\nWhat you can do: regrow runbook etcd"
     )
     about = AlertAttributes(AlertKind.FAILED)
-    return AlertMessage("snapshot-failed", "etcd snapshot failed", text, HOUR, about)
+    # Regrow tries a snapshot only when it checks etcd, every half hour.
+    recurrence = Recurrence(ANY_CONTROL_PLANE, timedelta(minutes=35))
+    return AlertMessage("snapshot-failed", "etcd snapshot failed", text, HOUR, about, recurrence)
 
 
 # Alerts about what the sweep cannot read or understand
@@ -672,9 +708,11 @@ def sweep_stopped(cluster: str, reason: str, *, unread: bool) -> AlertMessage:
     if unread:
         consequence = (
             "Regrow starts no new clean-up and no repair. It goes on with open cases, and extends "
-            "lifecycle hooks. It tries again every minute. Restore access to the service that the "
-            "error names.\nIf Kubernetes refuses the functions: regrow runbook credentials"
+            "lifecycle hooks. It tries again every minute. Restore the service that the error "
+            "names, or Regrow's access to it."
         )
+        if KUBERNETES_REFUSES in reason or "kubeconfig" in reason:
+            consequence += "\nIf Kubernetes refuses the functions: regrow runbook credentials"
     else:
         consequence = (
             "Regrow does nothing until EC2 knows one of them. Check the region and the account of "
@@ -711,18 +749,12 @@ def tags_lost(
     if set_by_install:
         commands = (
             "To set them again, run: regrow install\n"
-            f"If Regrow healed the group, then run: regrow heal {group}\n"
-            f"If it decided who joins, then run: regrow secure-joins {group}"
+            f"If Regrow healed the group, then run: {command_line('regrow', 'heal', group)}\n"
+            f"If it decided who joins, then run: {command_line('regrow', 'secure-joins', group)}"
         )
     else:
-        of_group = f"ResourceId={group},ResourceType=auto-scaling-group"
-        names = [name for name in (CLUSTER_TAG, ROLE_TAG, MODE_TAG) if name in tags]
-        arguments = " ".join(
-            f"{of_group},Key={name},Value={tags[name]},PropagateAtLaunch=true" for name in names
-        )
-        commands = (
-            f"To set them again, run: aws autoscaling create-or-update-tags --tags {arguments}"
-        )
+        lost = {name: tags[name] for name in (CLUSTER_TAG, ROLE_TAG, MODE_TAG) if name in tags}
+        commands = f"To set them again, run: {set_group_tags(group, lost)}"
         if tags.get(ROLE_TAG) == Role.CONTROL_PLANE.value:
             commands += (
                 f"\nIf the group has also lost the tag {API_TARGET_GROUP_TAG}, set it to the "
@@ -739,6 +771,25 @@ def tags_lost(
     subject = f"Regrow no longer manages {group}"
     key = f"tags-lost#{group}"
     return AlertMessage(key, subject, text, DAY, about)
+
+
+def group_setup(
+    group: str,
+    part: str,
+    problems: Sequence[str],
+    commands: Sequence[str],
+    recurrence: Recurrence | None = None,
+) -> AlertMessage:
+    """Return the alert for a group whose `part`, such as its tags, is not as Regrow set it up."""
+    lines = [
+        *problems,
+        f"If code such as Terraform makes the group, correct its {part} there, too.",
+        *(f"To restore this, run: {command}" for command in dict.fromkeys(commands)),
+    ]
+    subject = f"The {part} of {group} are not as Regrow needs them"
+    about = AlertAttributes(group=group)
+    key = f"group-setup#{group}#{part}"
+    return AlertMessage(key, subject, "\n".join(lines), DAY, about, recurrence)
 
 
 def node_leases_unreadable(cluster: str, error: str) -> AlertMessage:

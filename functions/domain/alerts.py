@@ -6,6 +6,12 @@ from dataclasses import dataclass
 from datetime import timedelta
 from enum import Enum
 
+MUST_LAST = timedelta(seconds=30)
+# Most failures are over by then.
+FAILING_FOR = timedelta(minutes=5)
+ANY_MACHINE = ""
+ANY_CONTROL_PLANE = "control planes"
+
 
 class AlertKind(Enum):
     """The kind of event that an alert reports. Subscribers can filter by it."""
@@ -55,6 +61,20 @@ CRITICAL = AlertAttributes(critical=True)
 
 
 @dataclass(frozen=True)
+class Recurrence:
+    """Marks an alert whose lasting cause `regrow status` cannot find itself, such as a denied call.
+
+    The table keeps such an alert each time that its cause is seen. The cause is over if it is not
+    seen again `within` this time, or as soon as nothing is left to do for the `subject`. That is a
+    machine, a Node, a group, ANY_CONTROL_PLANE or ANY_MACHINE.
+    """
+
+    subject: str
+    # The sweep requests a pass each minute.
+    within: timedelta = timedelta(minutes=3)
+
+
+@dataclass(frozen=True)
 class AlertMessage:
     """An alert. Regrow does not repeat it within `repeat_after`.
 
@@ -67,11 +87,24 @@ class AlertMessage:
     text: str
     repeat_after: timedelta
     attributes: AlertAttributes = WARNING
+    recurrence: Recurrence | None = None
 
     @property
     def alert(self) -> str:
         """Return the alert's name, such as `stuck` for the key `stuck#GROUP#STATE`."""
         return self.key.partition("#")[0]
+
+
+@dataclass(frozen=True)
+class Finding:
+    """A problem that exists now, and the machines that it concerns.
+
+    `regrow status` shows it at once. Its alert is sent only if it is still there after `must_last`.
+    """
+
+    message: AlertMessage
+    machines: tuple[str, ...] = ()
+    must_last: timedelta = timedelta(0)
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,8 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from functools import cached_property
+from functools import cached_property, partial
+from hashlib import sha256
 from itertools import chain
 from typing import TypeVar
 
@@ -32,13 +33,14 @@ from functions.domain.facts import (
     Unknown,
     read_or_unknown,
 )
-from functions.domain.health import find_problem
+from functions.domain.health import find_problem, problem_conditions
 from functions.domain.interruptions import workers_that_can_take_pods
 from functions.domain.join_records import Invitation, JoinRecord
 from functions.domain.node_matching import match_nodes
 from functions.domain.notice import Cause, Notice, ScheduledEvent
 from functions.domain.repair_policy import FailedStatusCheck, RepairRecord
 from functions.domain.resources import (
+    LAUNCH_PROCESS,
     RUNNING_STATES,
     Group,
     GroupInstance,
@@ -56,6 +58,11 @@ _Item = TypeVar("_Item")
 _Record = TypeVar("_Record", Case, InstanceRecord, RepairRecord, Invitation)
 # DescribeInstanceStatus accepts this many instance ids in one call (EC2 API reference).
 _MAX_IDS_PER_CALL = 100
+SHUTTING_DOWN = "shutting down"
+_ENDING = (InstanceState.STOPPING, InstanceState.SHUTTING_DOWN)
+# The sightings share one item of the table, and root on a machine can invent conditions.
+_MAX_SIGHTINGS = 1000
+_MAX_SIGHTINGS_EACH = 10
 
 
 @dataclass(frozen=True)
@@ -98,10 +105,14 @@ class ClusterSnapshot:
     nodes_without_machine: tuple[str, ...] = ()
     # Nodes of control planes that the operator manages.
     others_control_planes: tuple[Node, ...] = ()
+    # Nodes of other workers that Regrow does not manage, such as those of Karpenter.
+    others_workers: tuple[Node, ...] = ()
     # Why a required part could not be read. That part is empty here.
     read_error: str | None = None
-    # True if the Nodes could not be read.
-    kubernetes_unreadable: bool = False
+    # Why the Nodes could not be read.
+    kubernetes_error: str | None = None
+    # When the sweep first saw each of the `sightings`. Only `with_memory` reads this.
+    first_seen: Mapping[str, datetime] = field(default_factory=dict)
     # False if an optional part could not be read, such as the Spot interruptions.
     is_complete: bool = True
 
@@ -114,6 +125,29 @@ class ClusterSnapshot:
         """
         found = {*self.group_of, *self.nodes, *self.instances, *self.cases, *self.joining}
         return tuple(sorted(found))
+
+    @property
+    def kubernetes_unreadable(self) -> bool:
+        return self.kubernetes_error is not None
+
+    @cached_property
+    def unhealthy(self) -> frozenset[InstanceId]:
+        return frozenset(health.instance for health in self.instance_health if health.is_unhealthy)
+
+    @cached_property
+    def sightings(self) -> tuple[str, ...]:
+        """Return the problems whose start only a Node tells, each as a `sighting`.
+
+        An agent may reset such a time, and root on the machine may write any.
+        """
+        found = []
+        for machine, node in sorted(self.nodes.items()):
+            problems = [condition.type for condition in problem_conditions(node)]
+            instance = self.instances.get(machine)
+            if instance and instance.state in _ENDING:
+                problems.insert(0, SHUTTING_DOWN)
+            found += [sighting(machine, problem) for problem in problems[:_MAX_SIGHTINGS_EACH]]
+        return tuple(found[:_MAX_SIGHTINGS])
 
     @cached_property
     def joining(self) -> frozenset[InstanceId]:
@@ -222,14 +256,15 @@ def read_cluster(ports: Ports, cluster: str, *, now: datetime) -> ClusterSnapsho
         static_pods=reading_static_pods.result(),
         read_error=next(iter(read_errors), None),
         is_complete=is_complete,
-        kubernetes_unreadable=isinstance(nodes, Unknown),
+        kubernetes_error=nodes.reason if isinstance(nodes, Unknown) else None,
     )
     managed = _without_untagged(snapshot, ports)
-    left_out = (node for machine, node in snapshot.nodes.items() if machine not in managed)
+    left_out = [node for machine, node in snapshot.nodes.items() if machine not in managed]
     snapshot = replace(
         snapshot,
         nodes=managed,
         others_control_planes=tuple(node for node in left_out if node.control_plane),
+        others_workers=tuple(node for node in left_out if not node.control_plane),
     )
     health = instance_health_of(snapshot, now)
     return replace(
@@ -238,6 +273,36 @@ def read_cluster(ports: Ports, cluster: str, *, now: datetime) -> ClusterSnapsho
         failed_status_checks=_failed_status_checks(health, ports),
         invitations=_invitations(snapshot, ports, cluster),
     )
+
+
+def sighting(machine: InstanceId, problem: str) -> str:
+    """Return a short key for one problem of one machine."""
+    return sha256(f"{machine} {problem}".encode(errors="replace")).hexdigest()[:12]
+
+
+def suspension_key(group: str) -> str:
+    """Return the key of the flag whose time is the end of Regrow's suspension of launches."""
+    return f"launch-suspended-until#{group}"
+
+
+def with_memory(cluster: ClusterSnapshot, ports: Ports, *, now: datetime) -> ClusterSnapshot:
+    """Add the times that Regrow keeps itself, because others may change them on Nodes and groups.
+
+    A quiet cluster needs no call. If the table does not answer, the Nodes and the tags count alone.
+    """
+    groups = []
+    for group in cluster.groups:
+        until: datetime | Unknown | None = group.launch_suspended_until
+        if until is None and LAUNCH_PROCESS in group.suspended_processes:
+            read = partial(ports.store.flag_set_at, suspension_key(group.name), now=now)
+            until = read_or_unknown(read)
+        known_until = None if isinstance(until, Unknown) else until
+        groups.append(replace(group, launch_suspended_until=known_until))
+    stored = read_or_unknown(lambda: ports.store.first_seen(now=now) if cluster.sightings else {})
+    first_seen = {}
+    if not isinstance(stored, Unknown):
+        first_seen = {key: stored.get(key, now) for key in cluster.sightings}
+    return replace(cluster, groups=tuple(groups), first_seen=first_seen)
 
 
 def _or_empty(part: tuple[_Item, ...] | Unknown) -> tuple[_Item, ...]:

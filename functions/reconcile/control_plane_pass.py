@@ -20,10 +20,11 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Literal
 
-from functions.domain import alert_texts, quorum
+from functions.domain import quorum
+from functions.domain.alerts import MUST_LAST, Finding
 from functions.domain.assess import Verdict, VerdictKind, assess
 from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import Etcd, EtcdMember, StoredSnapshot
+from functions.domain.etcd import Etcd
 from functions.domain.facts import (
     Absent,
     Facts,
@@ -45,6 +46,12 @@ from functions.reconcile.cluster_snapshot import (
     facts_of,
     read_cluster,
 )
+from functions.reconcile.control_plane_findings import (
+    answering_voters,
+    not_serving,
+    quorum_lost,
+    status_unknown,
+)
 from functions.reconcile.execute import PassResult, execute
 from functions.reconcile.instance_pass import (
     MAX_ATTEMPTS,
@@ -54,7 +61,7 @@ from functions.reconcile.instance_pass import (
     record_pass,
     retry,
 )
-from functions.reconcile.notify import FAILING_FOR, MUST_LAST, notify, notify_if_lasting
+from functions.reconcile.notify import notify_if_lasting, notify_of
 from functions.reconcile.observe import read_facts
 from functions.reconcile.observe_etcd import (
     ControlPlaneProbe,
@@ -95,7 +102,6 @@ _CHANGE_NOTHING_FOR_OTHERS = (
     TakeSnapshot,
 )  # fmt: skip
 _HOUR = timedelta(hours=1)
-_QUORUM_LOST_FOR = timedelta(seconds=10)
 # While the quorum is lost, a pass sees this every few seconds.
 _QUORUM_BACK_AFTER = timedelta(minutes=2)
 
@@ -169,39 +175,23 @@ def _heal(
     most_urgent_first = decisions(cluster, state, ports, settings, now=now)
     in_turn = _rotate(most_urgent_first, request.attempts)
     outcomes += _run_in_order(in_turn, request, ports, settings, clock)
-    if alert := _alert_unhealthy(cluster, state, ports, settings, now=now):
-        outcomes.append(alert)
+    if finding := not_serving(cluster, state, settings.cluster):
+        outcomes.append(_alert_not_serving(finding, ports, now=now))
     return outcomes
 
 
-def _alert_unhealthy(
-    cluster: ClusterSnapshot,
-    state: ControlPlaneState,
-    ports: Ports,
-    settings: Settings,
-    *,
-    now: datetime,
-) -> PassResult | None:
-    """Send an alert if running control planes do not serve etcd or the API.
+def _alert_not_serving(finding: Finding, ports: Ports, *, now: datetime) -> PassResult:
+    """Send the alert if the problem has lasted, and say when to check again.
 
-    Only the first kind of problem is reported. The order is: an unhealthy etcd member, a machine
-    without a member, a machine without API requests. None means that there is no such problem.
+    Regrow never terminates a running machine because of such a problem.
     """
-    running = [
-        instance.id
-        for instance in cluster.instances.values()
-        if instance.state is InstanceState.RUNNING
-    ]
-    if members := state.unhealthy_members(running):
-        return _alert_unhealthy_members(members, state, ports, settings, now=now)
-    nodes = {machine: cluster.nodes[machine] for machine in running if machine in cluster.nodes}
-    staying = [machine for machine, node in nodes.items() if not node.has_regrow_marks]
-    if without_member := state.instances_without_member(staying):
-        return _alert_missing_member(without_member, ports, now=now)
-    ready = [machine for machine in staying if nodes[machine].ready]
-    if without_requests := state.unhealthy_targets(ready):
-        return _alert_unhealthy_target(without_requests, ports, now=now)
-    return None
+    is_new = notify_of(ports, finding, now=now)
+    problem = finding.message.subject
+    ports.log.info("etcd_ill", reason=finding.message.text)
+    after = 2 * MUST_LAST if is_new else None
+    if finding.must_last > MUST_LAST:
+        after = finding.must_last
+    return PassResult((), after, f"Regrow checks again whether this lasts: {problem}")
 
 
 def _unknown(reason: object) -> PassResult:
@@ -510,23 +500,13 @@ def _alert_quorum_lost(
 
     Nothing can be changed without a quorum, and no automatic repair is safe.
 
-    The alert waits until the loss has lasted for _QUORUM_LOST_FOR. It names the newest snapshot.
     The result counts as a failed pass, so that it is retried.
     """
-    answering = [voter.name or voter.id for voter in etcd.voters if voter.responds]
-    silent = [str(voter) for voter in etcd.voters if not voter.responds]
-    answering_names = ", ".join(answering)
-    status = f"{len(answering)} of {len(etcd.voters)} voters answer ({answering_names})"
-    newest = read_or_unknown(ports.store.stored_snapshot)
-    bucket = f"s3://{settings.snapshot_bucket}"
-    snapshot = f"Snapshots are in {bucket}."
-    if isinstance(newest, StoredSnapshot):
-        snapshot = f"The newest snapshot is {bucket}/{newest.key} of {newest.at:%FT%TZ}."
-    silent_names = "; ".join(silent)
-    message = alert_texts.etcd_quorum_lost(settings.cluster, status, silent_names, snapshot)
-    # A busy control plane may answer late once.
+    finding = quorum_lost(etcd, read_or_unknown(ports.store.stored_snapshot), settings)
+    message = finding.message
+    status = answering_voters(etcd)
     is_new = notify_if_lasting(
-        ports, message, now=now, lasting=_QUORUM_LOST_FOR, recurs_within=_QUORUM_BACK_AFTER
+        ports, message, now=now, lasting=finding.must_last, recurs_within=_QUORUM_BACK_AFTER
     )
     if is_new:
         # The quorum was back since the last alert, so the operator must hear of this loss too.
@@ -536,81 +516,6 @@ def _alert_quorum_lost(
     ports.log.info("quorum_lost", reason=status)
     ports.log.count("quorum_lost")
     return PassResult((), LATER, f"etcd has lost its quorum: {status}", failed=True)
-
-
-def _alert_unhealthy_members(
-    unhealthy: tuple[EtcdMember, ...],
-    state: ControlPlaneState,
-    ports: Ports,
-    settings: Settings,
-    *,
-    now: datetime,
-) -> PassResult:
-    """Send an alert about unhealthy members of etcd.
-
-    Regrow never terminates a running machine because of its etcd member.
-
-    The alert waits until the problem has lasted for MUST_LAST. So a new problem orders another
-    pass. The alert is urgent if a member has an alarm, or if no further voter may fail.
-    """
-    voters = state.etcd.voters if isinstance(state.etcd, Etcd) else ()
-    answering = sum(voter.responds for voter in voters)
-    spare = answering - quorum.quorum_size(len(voters))
-    may_fail = f"{spare} more may fail" if spare else "none may fail"
-    alarms = sorted({alarm for member in unhealthy for alarm in member.alarms})
-    ids = [member.id for member in unhealthy]
-    problems = "; ".join(_problem_of(member, state) for member in unhealthy)
-    problem_key = "+".join([*ids, *alarms])
-    status = f"{answering} of {len(voters)} voters answer: {may_fail}"
-    message = alert_texts.etcd_unhealthy(
-        settings.cluster,
-        problems,
-        problem_key,
-        status,
-        urgent=bool(alarms) or not spare,
-        full="NOSPACE" in alarms,
-    )
-    is_new = notify_if_lasting(ports, message, now=now)
-    ports.log.info("etcd_ill", reason=problems)
-    after = 2 * MUST_LAST if is_new else None
-    return PassResult((), after, f"Regrow checks again whether this lasts: {problems}")
-
-
-def _problem_of(member: EtcdMember, state: ControlPlaneState) -> str:
-    """Describe what is wrong with a member: its alarms, or else that it does not answer."""
-    if member.alarms:
-        alarms = ", ".join(member.alarms)
-        return f"{member} has raised {alarms}"
-    own_links = (link for link in state.known_links if link.member.id == member.id)
-    link = next(own_links)
-    reason = "its instance is running" if link.instance else link.reason
-    return f"{member} does not answer, and {reason}"
-
-
-def _alert_missing_member(
-    machines: tuple[InstanceId, ...], ports: Ports, *, now: datetime
-) -> PassResult:
-    """Send an alert about control planes that have no etcd member.
-
-    They count as joined, so no other machine takes their place.
-    """
-    names = ", ".join(machines)
-    is_new = notify_if_lasting(ports, alert_texts.etcd_member_missing(machines), now=now)
-    after = 2 * MUST_LAST if is_new else None
-    return PassResult((), after, f"Regrow checks again whether {names} has no member of etcd")
-
-
-def _alert_unhealthy_target(
-    machines: tuple[InstanceId, ...], ports: Ports, *, now: datetime
-) -> PassResult:
-    """Send an alert if control planes get no API requests for FAILING_FOR.
-
-    An API server that only restarts is healthy again within minutes.
-    """
-    names = ", ".join(machines)
-    message = alert_texts.api_server_unreachable(machines)
-    notify_if_lasting(ports, message, now=now, lasting=FAILING_FOR, recurs_within=3 * FAILING_FOR)
-    return PassResult((), FAILING_FOR, f"Regrow checks again whether {names} gets no requests")
 
 
 def _alert_unknown(
@@ -623,10 +528,7 @@ def _alert_unknown(
 ) -> PassResult:
     """Send an alert after several passes in a row that could not read the state of etcd."""
     if request.attempts >= MAX_ATTEMPTS:
-        unread = isinstance(state.etcd, Unknown)
-        reason = str(state.unknown_reason)
-        message = alert_texts.etcd_status_unknown(settings.cluster, reason, unread=unread)
-        notify(ports, message, now=now)
+        notify_of(ports, status_unknown(state, settings.cluster), now=now)
     ports.log.count("etcd_unknown")
     return _unknown(state.unknown_reason)
 

@@ -2,14 +2,18 @@
 
 If many machines cause the same kind of alert, the first few alerts are sent one by one. The others
 are stored. The next sweep sends them in one message (`send_pending_alerts`).
+
+An alert with a `Recurrence` is also kept for `regrow status`, each time that its cause is seen.
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
+from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.alerts import AlertAttributes, AlertMessage, PendingAlert
+from functions.domain.alerts import FAILING_FOR as FAILING_FOR
+from functions.domain.alerts import MUST_LAST, AlertAttributes, AlertMessage, Finding, PendingAlert
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.ports import Ports
@@ -20,14 +24,26 @@ ALERT_WINDOW = timedelta(minutes=5)
 _NAMED = 50
 # Characters of each stored alert. Only texts with a boot log or a long error have more.
 _TEXT_KEPT = 700
-MUST_LAST = timedelta(seconds=30)
-# Most failures are over by then.
-FAILING_FOR = timedelta(minutes=5)
+_ACTIVE_TEXT_KEPT = 3000
 # A problem that does not recur within this time is over. The sweep orders a pass for each
 # machine every minute, unless very many machines are dead.
 RECURS_WITHIN = timedelta(minutes=5)
 # The timeout of the function. If a pass crashes, SQS delivers its message again after this time.
 PASS_TIMEOUT = timedelta(seconds=30)
+
+
+def notify_of(ports: Ports, finding: Finding, *, now: datetime) -> bool:
+    """Send the alert of a finding once it has lasted. Return whether to check again later."""
+    message = finding.message
+    if not finding.must_last:
+        notify(ports, message, now=now)
+        return False
+    recurs_within = max(RECURS_WITHIN, 3 * finding.must_last)
+    if message.recurrence:
+        recurs_within = message.recurrence.within
+    return notify_if_lasting(
+        ports, message, now=now, lasting=finding.must_last, recurs_within=recurs_within
+    )
 
 
 def notify_if_lasting(
@@ -59,6 +75,8 @@ def notify_if_lasting(
             return True
         ports.store.set_flag(seen_flag, now=now, within=recurs_within)
         has_lasted = ports.store.acquire_once(lasts_flag, now=now, within=lasting)
+        if not has_lasted and message.recurrence and ports.store.flag_set_at(message.key, now=now):
+            _keep_active(ports, message, now=now)
     except (RetryableError, ConfigurationError) as error:
         ports.log.info(
             "alert_failed", subject=message.subject, text=message.text, reason=str(error)
@@ -112,6 +130,7 @@ def notify_or_raise(ports: Ports, message: AlertMessage, *, now: datetime) -> bo
     after MAX_SINGLE_ALERTS alerts of its kind within ALERT_WINDOW. Errors of the table and of the
     sending are raised.
     """
+    _keep_active(ports, message, now=now)
     crash_timeout = min(PASS_TIMEOUT, message.repeat_after)
     if not ports.store.acquire_once(message.key, now=now, within=crash_timeout):
         return False
@@ -132,14 +151,25 @@ def notify_or_raise(ports: Ports, message: AlertMessage, *, now: datetime) -> bo
     return True
 
 
-def _shortened(text: str) -> str:
+def _keep_active(ports: Ports, message: AlertMessage, *, now: datetime) -> None:
+    """Keep the alert for `regrow status`. A failure must not stop the alert itself."""
+    if message.recurrence is None:
+        return
+    shortened = replace(message, text=_shortened(message.text, _ACTIVE_TEXT_KEPT))
+    try:
+        ports.store.save_active_alert(shortened, message.recurrence, at=now)
+    except (RetryableError, ConfigurationError) as error:
+        ports.log.info("record_failed", subject=message.subject, reason=str(error))
+
+
+def _shortened(text: str, length: int = _TEXT_KEPT) -> str:
     """Return the first lines of a long text, so that no command loses its end.
 
-    If even the first line is longer than _TEXT_KEPT, it is cut and ends with an ellipsis.
+    If even the first line is longer than `length`, it is cut and ends with an ellipsis.
     """
-    if len(text) <= _TEXT_KEPT:
+    if len(text) <= length:
         return text
-    beginning = text[:_TEXT_KEPT]
+    beginning = text[:length]
     whole_lines = beginning.rpartition("\n")[0]
     return whole_lines or f"{beginning} …"
 

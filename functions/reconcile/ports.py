@@ -17,7 +17,14 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Protocol
 
-from functions.domain.alerts import WARNING, AlertAttributes, NodeEvent, PendingAlert
+from functions.domain.alerts import (
+    WARNING,
+    AlertAttributes,
+    AlertMessage,
+    NodeEvent,
+    PendingAlert,
+    Recurrence,
+)
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.etcd import (
     Etcd,
@@ -29,6 +36,7 @@ from functions.domain.etcd import (
 )
 from functions.domain.facts import Absent, Case, FailedLaunch, InstanceRecord, Pause, StoredState
 from functions.domain.join_records import Admission, Invitation, JoinRecord
+from functions.domain.lifecycle_hooks import LifecycleHook
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
 from functions.domain.repair_policy import FailedStatusCheck, RepairRecord
@@ -128,6 +136,9 @@ class AutoScaling(Protocol):
 
         Return False if the instance is not in service.
         """
+
+    def own_hooks(self, group: str) -> tuple[LifecycleHook, ...]:
+        """Return the group's lifecycle hooks that Regrow completes."""
 
     def is_refreshing(self, group: str) -> bool:
         """Return whether an instance refresh of the group is running."""
@@ -394,6 +405,22 @@ class Table(Protocol):
 
     def save_pending_alert(self, alert: PendingAlert, *, at: datetime) -> None:
         """Store an alert, so that the sweep can send it together with others."""
+
+    def save_active_alert(
+        self, message: AlertMessage, recurrence: Recurrence, *, at: datetime
+    ) -> None:
+        """Keep an alert whose cause was seen at this time, until it should have recurred."""
+
+    def active_alerts(self, *, now: datetime) -> tuple[AlertMessage, ...]:
+        """Return the kept alerts, each with its `recurrence`."""
+
+    def save_first_seen(
+        self, times: Mapping[str, datetime], *, now: datetime, within: timedelta
+    ) -> None:
+        """Replace the times at which the sweep first saw each current problem."""
+
+    def first_seen(self, *, now: datetime) -> Mapping[str, datetime]:
+        """Return what was last saved, or nothing if its time is over."""
 
     def pending_alerts(self) -> tuple[PendingAlert, ...]:
         """Return the alerts that wait for the sweep to send them."""

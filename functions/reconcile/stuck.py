@@ -26,6 +26,7 @@ from functions.domain.resources import (
     InstanceState,
     Node,
 )
+from functions.reconcile.cluster_snapshot import SHUTTING_DOWN, ClusterSnapshot, sighting
 
 STUCK_AFTER = timedelta(hours=1)
 
@@ -43,9 +44,16 @@ class Stuck:
     machines: tuple[InstanceId, ...]
     reason: str | None
 
+    @property
+    def key(self) -> str:
+        """Return the key of its alert."""
+        return f"stuck#{self.group}#{self.description}"
+
 
 def find_stuck(
-    assessed: Iterable[tuple[Facts, Verdict]], ready: Mapping[InstanceId, bool]
+    assessed: Iterable[tuple[Facts, Verdict]],
+    ready: Mapping[InstanceId, bool],
+    cluster: ClusterSnapshot,
 ) -> tuple[Stuck, ...]:
     """Return one entry for each group and cause.
 
@@ -56,7 +64,7 @@ def find_stuck(
     first_reason: dict[tuple[str, str], str | None] = {}
     for facts, verdict in assessed:
         group = verdict.group.name if verdict.group else facts.instance_id
-        for description, reason in _long_waits(facts, verdict, ready):
+        for description, reason in _long_waits(facts, verdict, ready, cluster):
             machines[group, description].append(facts.instance_id)
             first_reason.setdefault((group, description), reason)
     stuck: list[Stuck] = []
@@ -67,7 +75,10 @@ def find_stuck(
 
 
 def _long_waits(
-    facts: Facts, verdict: Verdict, ready: Mapping[InstanceId, bool]
+    facts: Facts,
+    verdict: Verdict,
+    ready: Mapping[InstanceId, bool],
+    cluster: ClusterSnapshot,
 ) -> Iterator[tuple[str, str | None]]:
     """Yield a description of each long wait, and its reason if that is known.
 
@@ -78,7 +89,11 @@ def _long_waits(
         yield from _wait_of_case(facts.case, facts, verdict, ready)
     drain_began = facts.draining_since or facts.observed_at
     drained_for = facts.observed_at - drain_began
-    if facts.is_stopping and min(_not_ready_for(facts), drained_for) >= STUCK_AFTER:
+    seen_since = cluster.first_seen.get(
+        sighting(facts.instance_id, SHUTTING_DOWN), facts.observed_at
+    )
+    stopping_for = max(facts.observed_at - seen_since, min(_not_ready_for(facts), drained_for))
+    if facts.is_stopping and stopping_for >= STUCK_AFTER:
         yield "have been shutting down for an hour", _by_force(facts)
     member = verdict.member
     if member and member.retained:

@@ -9,40 +9,40 @@ The sweep reads paged lists, so its cost grows with their pages and not with eac
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from functools import partial
 
 from functions.domain import alert_texts, pause_settings
+from functions.domain.alerts import Finding
 from functions.domain.circuit_breaker import CircuitBreaker, leases_unreadable
 from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.health import agent_silent_since, problem_conditions
 from functions.domain.policy import Mode
-from functions.domain.repair_policy import CONDITIONS_TAG
 from functions.domain.requests import QueuedRequest
-from functions.domain.resources import (
-    LAUNCH_PROCESS,
-    STANDALONE,
-    Group,
-    InstanceId,
-    InstanceState,
-)
+from functions.domain.resources import LAUNCH_PROCESS, Group, InstanceId
 from functions.errors import ConfigurationError, RetryableError
-from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes, read_cluster
+from functions.reconcile.api_outage import explain_outage
+from functions.reconcile.cluster_snapshot import (
+    ClusterSnapshot,
+    read_cluster,
+    suspension_key,
+    with_memory,
+)
+from functions.reconcile.findings import breaker_finding, cluster_findings, stuck_findings
+from functions.reconcile.group_setup import groups_to_check, hook_finding
 from functions.reconcile.instance_pass import ALERT_EVERY
 from functions.reconcile.metrics import publish_metrics
 from functions.reconcile.notify import (
     PASS_TIMEOUT,
-    notify,
-    notify_if_lasting,
+    notify_of,
     notify_or_raise,
     send_pending_alerts,
     within_rate_limit,
 )
 from functions.reconcile.observing import end_observations
 from functions.reconcile.ports import Ports
+from functions.reconcile.steps.joining import remember_suspension
 from functions.reconcile.steps.node import remove_overdue_finalizers
-from functions.reconcile.stuck import Stuck
 from functions.reconcile.sweep_rules import SweepResult, find_work
 from functions.settings import Settings
 
@@ -51,15 +51,15 @@ from functions.settings import Settings
 _SOON_AGAIN = timedelta(minutes=4)
 # Regrow first tags a group, then suspends its launches within this time.
 _SUSPENDED_WITHIN = timedelta(minutes=1)
-# A problem must last this long before an alert, because pressure on a Node comes and goes.
-_REPORTED_FOR = timedelta(minutes=5)
+# One sweep may fail without restarting the time of a problem.
+_FIRST_SEEN_KEPT = timedelta(seconds=150)
+# Root on a machine can invent conditions.
 _MAX_CONDITION_KINDS = 20
 # The store keeps the time of the last sweep under this name.
 LAST_SWEEP = "last-sweep"
 _LAST_SWEEP_KEPT = timedelta(days=30)
 # The history of the whole cluster is stored under this name.
 CLUSTER_HISTORY = InstanceId("cluster")
-_MAX_INVALID_PAUSES = 10
 
 
 def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult:
@@ -72,7 +72,7 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
     resumes suspended launches, lets `approve` decide pending certificate requests, and publishes
     the metrics.
     """
-    cluster = read_cluster(ports, settings.cluster, now=now)
+    cluster = with_memory(read_cluster(ports, settings.cluster, now=now), ports, now=now)
     found = find_work(
         cluster, settings.cluster, settings.policy, max_in_flight=settings.max_in_flight, now=now
     )
@@ -89,12 +89,15 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
     if isinstance(cluster.lease_renewals, Unknown):
         # If the table does not answer, no machine is repaired anyway. So ignore the failure.
         read_or_unknown(lambda: ports.store.save_open_breaker(leases_unreadable(now)))
-    _alert_unreadable(cluster, ports, settings, now=now)
-    _alert_conditions(cluster, ports, settings, now=now)
-    _alert_volumes(cluster, ports, now=now)
-    _alert_silent_agents(cluster, ports, now=now)
-    _alert_stuck(found.stuck, ports, now=now)
-    _alert_lost_tags(cluster, settings, ports, now=now)
+        if not cluster.read_error:
+            ports.log.count("leases_unread")
+    _remember_sightings(cluster, ports, now=now)
+    _alert(
+        cluster_findings(cluster, failed_volume_checks(ports), settings, now=now), ports, now=now
+    )
+    # The history is read only for an alert that is due.
+    due = [entry for entry in found.stuck if not _was_sent(entry.key, ports, now=now)]
+    _alert(stuck_findings(due, partial(last_wait, ports=ports)), ports, now=now)
     mode = settings.policy.mode
     healed = tuple(group for group in cluster.groups if mode.acts_on(group))
     # A group may have been suspended before its tag said `observe`. In the other modes, Regrow has
@@ -111,7 +114,7 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
     observes = mode is not Mode.HEAL or has_observed_group
     if observes and not found.stopped_reason:
         end_observations(found.workers_needing_pass, ports.store, now=now)
-    _alert_invalid_pauses(cluster, ports, now=now)
+    _check_hooks(healed, ports, settings, now=now)
     send_pending_alerts(ports, now=now)
     ports.log.info(
         "sweep",
@@ -125,7 +128,8 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
         ports.log.count("sweep_held")
     publish_metrics(cluster, ports, now=now, in_cluster=mode is not Mode.OBSERVE)
     if found.stopped_reason:
-        _alert_stopped(found.stopped_reason, found, ports, settings, now=now)
+        reason = explain_outage(cluster, ports, settings) or found.stopped_reason
+        _alert_stopped(reason, found, ports, settings, now=now)
     read_or_unknown(lambda: ports.store.set_flag(LAST_SWEEP, now=now, within=_LAST_SWEEP_KEPT))
     # Count the sweep last. If the alert above fails, the alarm for missing sweeps notifies the
     # operator.
@@ -167,13 +171,7 @@ def _open_breakers(
             if ports.store.acquire_once(_key_of(breaker), now=now, within=PASS_TIMEOUT):
                 new.append(breaker)
         if new:
-            scopes = [breaker.scope for breaker in new]
-            reasons = [
-                f"{breaker.scope}: {breaker.reason}; repairs continue when {breaker.closes_when}"
-                for breaker in new
-            ]
-            text = ". ".join(reasons)
-            message = alert_texts.repair_paused(settings.cluster, scopes, text)
+            message = breaker_finding(new, settings.cluster).message
             ports.alerts.send(message.alert, message.subject, message.text, message.attributes)
             _record_breakers(new, ports, now=now)
         for breaker in new:
@@ -202,57 +200,53 @@ def _key_of(breaker: CircuitBreaker) -> str:
     return f"action-postponed#brake {breaker.scope}"
 
 
-def _alert_unreadable(
-    cluster: ClusterSnapshot, ports: Ports, settings: Settings, *, now: datetime
-) -> None:
-    """Send an alert if scheduled events or Node leases cannot be read.
-
-    Without leases, Regrow finds no unhealthy machine. The rest of the sweep does not need them.
-    """
-    if isinstance(cluster.scheduled, Unknown) and not cluster.read_error:
-        reason = cluster.scheduled.reason
-        message = alert_texts.maintenance_events_unreadable(settings.cluster, reason)
-        notify_if_lasting(ports, message, now=now)
-    if isinstance(cluster.lease_renewals, Unknown) and not cluster.read_error:
-        reason = cluster.lease_renewals.reason
-        message = alert_texts.node_leases_unreadable(settings.cluster, reason)
-        notify_if_lasting(ports, message, now=now)
-        ports.log.count("leases_unread")
+def _remember_sightings(cluster: ClusterSnapshot, ports: Ports, *, now: datetime) -> None:
+    if not cluster.first_seen:
+        return
+    try:
+        ports.store.save_first_seen(cluster.first_seen, now=now, within=_FIRST_SEEN_KEPT)
+    except (RetryableError, ConfigurationError) as error:
+        ports.log.info("record_failed", machine=CLUSTER_HISTORY, reason=str(error))
 
 
-def _alert_conditions(
-    cluster: ClusterSnapshot, ports: Ports, settings: Settings, *, now: datetime
-) -> None:
-    """Send one alert a day for each kind of problem condition that Nodes report.
-
-    The number of kinds is limited, because root on a machine can invent them.
-
-    A condition counts after it has lasted for _REPORTED_FOR. Conditions whose reason is in
-    `settings.custom_limits` are left out.
-    """
-    lasting: defaultdict[str, list[str]] = defaultdict(list)
-    for machine, node in sorted(cluster.nodes.items()):
-        for condition in problem_conditions(node):
-            if condition.reason in settings.custom_limits:
+def _alert(findings: Iterable[Finding], ports: Ports, *, now: datetime) -> None:
+    may_name_condition = True
+    for finding in findings:
+        if finding.message.alert == "node-condition":
+            if not may_name_condition or _was_sent(finding.message.key, ports, now=now):
                 continue
-            if condition.since and now - condition.since >= _REPORTED_FOR:
-                report = f"{machine} since {condition.since:%FT%TZ}: {condition.message}"
-                lasting[condition.type].append(report)
-    for kind, reports in sorted(lasting.items()):
-        if _was_sent(f"node-condition#{kind}", ports, now=now):
-            continue
-        may_send = partial(
-            within_rate_limit,
-            "a kind of condition",
-            _MAX_CONDITION_KINDS,
-            ports,
-            now=now,
-            within=timedelta(days=1),
-        )
-        if read_or_unknown(may_send) is not True:
-            return
-        message = alert_texts.node_condition(kind, reports, CONDITIONS_TAG)
-        notify(ports, message, now=now)
+            take_turn = partial(
+                within_rate_limit,
+                "a kind of condition",
+                _MAX_CONDITION_KINDS,
+                ports,
+                now=now,
+                within=timedelta(days=1),
+            )
+            may_name_condition = read_or_unknown(take_turn) is True
+            if not may_name_condition:
+                continue
+        notify_of(ports, finding, now=now)
+
+
+def _check_hooks(
+    healed: tuple[Group, ...], ports: Ports, settings: Settings, *, now: datetime
+) -> None:
+    for group in groups_to_check(healed, now):
+        hooks = read_or_unknown(partial(ports.autoscaling.own_hooks, group.name))
+        if isinstance(hooks, Unknown):
+            ports.log.info("hooks_unread", group=group.name, reason=hooks.reason)
+        elif finding := hook_finding(group, hooks, settings):
+            notify_of(ports, finding, now=now)
+
+
+def failed_volume_checks(ports: Ports) -> Mapping[InstanceId, datetime | None]:
+    """Return since when machines cannot reach a volume, or nothing if EC2 does not answer."""
+    failed_checks = read_or_unknown(ports.ec2.failed_ebs_checks)
+    if isinstance(failed_checks, Unknown):
+        ports.log.info("volumes_unread", reason=failed_checks.reason)
+        return {}
+    return failed_checks
 
 
 def _was_sent(alert_key: str, ports: Ports, *, now: datetime) -> bool:
@@ -261,86 +255,7 @@ def _was_sent(alert_key: str, ports: Ports, *, now: datetime) -> bool:
     return isinstance(sent_at, datetime)
 
 
-def _alert_volumes(cluster: ClusterSnapshot, ports: Ports, *, now: datetime) -> None:
-    """Send an alert about each machine that cannot reach an EBS volume.
-
-    The kubelet may go on although a disk hangs. Auto Scaling only uses the other two status checks
-    of EC2. If the checks cannot be read, the next sweep tries again.
-    """
-    failed_checks = read_or_unknown(ports.ec2.failed_ebs_checks)
-    if isinstance(failed_checks, Unknown):
-        ports.log.info("volumes_unread", reason=failed_checks.reason)
-        return
-    control_plane_ids = frozenset(control_planes(cluster))
-    for machine, since in sorted(failed_checks.items()):
-        has_lasted = since is None or now - since >= _REPORTED_FOR
-        if machine in cluster.instances and has_lasted:
-            group = cluster.group_of.get(machine, STANDALONE)
-            message = alert_texts.volume_unreachable(
-                machine, group, since, is_control_plane=machine in control_plane_ids
-            )
-            notify(ports, message, now=now)
-
-
-def _alert_silent_agents(cluster: ClusterSnapshot, ports: Ports, *, now: datetime) -> None:
-    """Send an alert about machines whose agent is silent, although their kubelet reports.
-
-    The last report of a dead agent stays on its Node. So its age is compared with the kubelet's
-    last report. The alert waits a while, because kubelets may report first after an outage of the
-    API.
-    """
-    silent: defaultdict[str, list[str]] = defaultdict(list)
-    for machine, node in sorted(cluster.nodes.items()):
-        if since := agent_silent_since(node):
-            group = cluster.group_of.get(machine, STANDALONE)
-            report = f"{machine} since {since:%FT%TZ}"
-            silent[group].append(report)
-    for group, machines in sorted(silent.items()):
-        message = alert_texts.agents_silent(group, machines)
-        notify_if_lasting(ports, message, now=now)
-
-
-def _alert_lost_tags(
-    cluster: ClusterSnapshot, settings: Settings, ports: Ports, *, now: datetime
-) -> None:
-    """Send an alert about groups that have lost the cluster's tag.
-
-    Terraform and other tools remove tags that they do not know, but only from the group. The
-    instances still have the tag.
-    """
-    managed = {group.name for group in cluster.groups}
-    lost: defaultdict[str, list[InstanceId]] = defaultdict(list)
-    for machine, instance in sorted(cluster.instances.items()):
-        is_running = instance.state is InstanceState.RUNNING
-        if is_running and instance.group and instance.group not in managed:
-            lost[instance.group].append(machine)
-    for group, machines in sorted(lost.items()):
-        first_instance = cluster.instances[machines[0]]
-        message = alert_texts.tags_lost(
-            settings.cluster,
-            group,
-            machines,
-            first_instance.tags,
-            set_by_install=bool(settings.api_server),
-        )
-        notify_if_lasting(ports, message, now=now)
-
-
-def _alert_stuck(stuck: tuple[Stuck, ...], ports: Ports, *, now: datetime) -> None:
-    """Send an alert about stuck machines, with the reason.
-
-    The reason may be in their history, which is read only if an alert is due.
-    """
-    for entry in stuck:
-        alert_key = f"stuck#{entry.group}#{entry.description}"
-        if _was_sent(alert_key, ports, now=now):
-            continue
-        reason = entry.reason or _last_wait(entry.machines[0], ports)
-        message = alert_texts.stuck(entry.group, entry.description, entry.machines, reason)
-        notify(ports, message, now=now)
-
-
-def _last_wait(machine: InstanceId, ports: Ports) -> str:
+def last_wait(machine: InstanceId, ports: Ports) -> str:
     """Return the last thing that a pass for this machine waited for, according to its history.
 
     If the history cannot be read, return why.
@@ -377,29 +292,16 @@ def _resume_launches(
             tag_pauses = pause_settings.pauses_from_tags((group,), (), now)
             pauses = (*stored_pauses, *tag_pauses)
             if is_suspended and any(pause.applies_to(subjects, now) for pause in pauses):
+                remember_suspension(group.name, until, ports, now=now)
                 continue
             ports.store.reset_failed_launches(group.name)
             ports.autoscaling.resume_launch(group.name)
+            ports.store.clear_flag(suspension_key(group.name))
         except (RetryableError, ConfigurationError) as error:
             ports.log.info("resume_failed", group=group.name, reason=str(error))
             ports.log.count("resume_failed")
         else:
             ports.log.info("launch_resumed", group=group.name)
-
-
-def _alert_invalid_pauses(cluster: ClusterSnapshot, ports: Ports, *, now: datetime) -> None:
-    """Send alerts about pause tags and annotations that are not valid.
-
-    Their number is limited, because a machine can write anything on its own Node.
-    """
-    invalid = pause_settings.invalid_pauses(
-        cluster.groups, cluster.instances.values(), cluster.nodes, now
-    )
-    for setting in invalid[:_MAX_INVALID_PAUSES]:
-        message = alert_texts.invalid_pause(
-            setting.subject, setting.source, str(setting.error), holds=bool(setting.pause)
-        )
-        notify(ports, message, now=now)
 
 
 def _approve_pending(ports: Ports) -> None:

@@ -106,7 +106,7 @@ def find_work(
         tuple(requests),
         new_records,
         open_breakers=opened,
-        stuck=find_stuck(assessed, nodes_ready),
+        stuck=find_stuck(assessed, nodes_ready, cluster),
         workers_needing_pass=frozenset(facts.instance_id for facts, _, _ in needing_pass),
     )
 

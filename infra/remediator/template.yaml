@@ -283,10 +283,10 @@ Resources:
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
-              # These calls show whether a hook holds a machine. Describe calls do not support
+              # This call shows whether a hook holds a machine. Describe calls do not support
               # resource-level permissions.
               - Effect: Allow
-                Action: [autoscaling:DescribeAutoScalingInstances, autoscaling:DescribeLifecycleHooks]
+                Action: autoscaling:DescribeAutoScalingInstances
                 Resource: "*"
               # A pass for control planes covers all of them and has no single event. So it asks EC2
               # for Spot interruptions.
@@ -894,6 +894,7 @@ Resources:
               - ec2:DescribeInstanceStatus
               - autoscaling:DescribeAutoScalingGroups
               - autoscaling:DescribeWarmPool
+              - autoscaling:DescribeLifecycleHooks
             Resource: "*"
 
   # These functions read which load balancers a leaving machine still serves, and whether its group

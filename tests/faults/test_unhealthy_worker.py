@@ -186,7 +186,7 @@ READS = frozenset({
     "repair_records",
     "breakers", "failed_status_checks",
     "is_refreshing", "failed_ebs_checks", "etcd", "admission",
-    "snapshot_begun", "flag_set_at",
+    "snapshot_begun", "flag_set_at", "own_hooks", "first_seen",
 })  # fmt: skip
 
 

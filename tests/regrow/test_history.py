@@ -50,12 +50,6 @@ def pass_minutes(world, minutes):
 
 def settled_cluster():
     world = a_cluster(3, control_planes=3)
-
-    def add_time(call):
-        if call.method == "write_history":
-            world.history[-1][1]["at"] = world.now.isoformat()
-
-    world.after = add_time
     pass_minutes(world, 1)
     return world
 

@@ -160,11 +160,11 @@ def test_without_an_installation_no_command_claims_that_regrow_acts(account: Acc
         assert "Regrow waits" not in shown
 
 
-def test_a_machine_that_is_no_instance_id_is_a_usage_error(account: Account) -> None:
+def test_a_name_that_no_machine_has_is_a_usage_error(account: Account) -> None:
     join_all(account)
     result = account.run("explain", "web-1")
     assert result.exit_code == 2
-    assert "'web-1' is not an instance id; one looks like i-0123456789abcdef0" in result.output
+    assert "'web-1'" in result.output
 
 
 def test_without_a_kubeconfig_the_command_says_what_to_do(
@@ -237,3 +237,41 @@ def test_the_node_of_a_forgotten_machine_is_shown(account: Account) -> None:
     assert result.exit_code == 1, result.output
     assert "Node ip-10-0-0-99 is not Ready, and no known machine belongs to it." in result.output
     assert "kubectl delete node ip-10-0-0-99" in result.output
+
+
+def test_machines_that_install_leaves_out_get_no_promise(account: Account) -> None:
+    tag = {"ResourceId": "batch", "ResourceType": "auto-scaling-group", "Value": "system"}
+    boto3.client("autoscaling", REGION).create_or_update_tags(
+        Tags=[{**tag, "Key": "eks:nodegroup-name", "PropagateAtLaunch": True}]
+    )
+    silent = account.groups["batch"][0]
+    for machine, instance in account.instances.items():
+        silent_for = timedelta(minutes=12 if machine == silent else 0)
+        account.objects.add_node(instance, NOW, silent_for=silent_for)
+    result = account.run("status")
+    assert "Regrow would" not in result.output
+    rows = [line.split() for line in result.output.splitlines()]
+    assert ["web", "3", "3"] in rows
+    assert ["other", "Nodes", "3", "2", "not", "managed"] in rows
+    assert account.run("explain", silent).output.startswith(f"{silent} is not managed")
+
+
+def test_explain_takes_the_name_of_a_node_and_refuses_an_unknown_id(account: Account) -> None:
+    join_all(account)
+    machine = account.groups["web"][0]
+    name = account.objects.nodes[list(account.instances).index(machine)]["metadata"]["name"]
+    assert account.run("explain", name).output.startswith(f"{machine} is healthy")
+    unknown = account.run("explain", "i-0123456789abcdef0")
+    assert unknown.exit_code == 1
+    assert "nothing to do" not in unknown.output
+
+
+def test_a_lasting_condition_is_trouble_without_an_installation(account: Account) -> None:
+    join_all(account)
+    since = f"{NOW - timedelta(minutes=6):%FT%TZ}"
+    deadlock = {"type": "KernelDeadlock", "status": "True", "lastTransitionTime": since}
+    worker = list(account.instances).index(account.groups["web"][0])
+    account.objects.nodes[worker]["status"]["conditions"].append(deadlock)
+    result = account.run("status")
+    assert result.exit_code == 1
+    assert "Alert: KernelDeadlock is reported by 1 Node" in result.output

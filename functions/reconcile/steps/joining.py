@@ -8,6 +8,7 @@ from functions.domain import alert_texts
 from functions.domain.facts import FailedLaunch
 from functions.domain.resources import STANDALONE, InstanceId, Role, Transition
 from functions.errors import ConfigurationError, RetryableError
+from functions.reconcile.cluster_snapshot import suspension_key
 from functions.reconcile.notify import FAILING_FOR, notify, notify_if_lasting
 from functions.reconcile.plan import (
     LATER,
@@ -156,7 +157,17 @@ def suspend_launch(
     if not ports.autoscaling.holds(step.instance, step.group, Transition.LAUNCHING):
         return Unchanged()
     until = at + lasting
+    remember_suspension(step.group, until, ports, now=at)
     ports.autoscaling.suspend_launch(step.group, step.reason, until=until)
     message = alert_texts.launches_suspended(step.group, step.reason, until, lasting)
     notify(ports, message, now=at)
     return None
+
+
+def remember_suspension(group: str, until: datetime, ports: Ports, *, now: datetime) -> None:
+    """Keep the end of a suspension in the table, because Terraform may remove its tag.
+
+    The record expires a day after its use, so that it cannot end the operator's suspension.
+    """
+    kept_for = max(now, until) + _DAY - until
+    ports.store.set_flag(suspension_key(group), now=until, within=kept_for)

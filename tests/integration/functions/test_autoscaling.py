@@ -90,3 +90,17 @@ def test_the_pause_tag_of_a_group_is_read_unchanged(clients: Clients) -> None:
     text = "2026-11-21T18:00:00Z the racks are moved"
     clients("autoscaling").create_or_update_tags(Tags=[tag | {"Key": PAUSE_TAG, "Value": text}])
     assert [group.tags.get(PAUSE_TAG) for group in edge.groups(CLUSTER)] == [text]
+
+
+def test_only_the_hooks_of_regrow_are_read_with_their_settings(clients):
+    a_group(clients, name="web")
+    for name in ("regrow-terminate", "of-the-user"):
+        clients("autoscaling").put_lifecycle_hook(
+            AutoScalingGroupName="web",
+            LifecycleHookName=name,
+            LifecycleTransition=Transition.TERMINATING.value,
+            HeartbeatTimeout=45,
+            DefaultResult="CONTINUE",
+        )
+    (hook,) = AutoScalingClient(clients("autoscaling")).own_hooks("web")
+    assert (hook.name, hook.heartbeat_timeout_s, hook.abandons) == ("regrow-terminate", 45, False)

@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 from functions.clients.state_store import StateStore
+from functions.domain import alert_texts
 from functions.domain.alerts import AlertAttributes, AlertKind, PendingAlert
 from functions.domain.etcd import RunningSnapshot, Snapshot, StoredSnapshot
 from functions.domain.facts import Absent, Case, FailedLaunch, Phase
@@ -504,3 +505,19 @@ def test_a_flag_counts_as_acquired_even_if_the_first_answer_was_lost(
     unlucky = StateStore(Loses(clients("dynamodb")), table="regrow-drill")
     assert unlucky.acquire_once("x", now=NOW, within=timedelta(hours=1))
     assert not table.acquire_once("x", now=NOW, within=timedelta(hours=1))
+
+
+def test_an_active_alert_is_read_as_it_was_kept_until_it_should_have_recurred(table):
+    message = alert_texts.join_refused(ONE, "its image is too old")
+    assert message.recurrence
+    table.set_flag(message.key, now=NOW, within=timedelta(days=1))
+    table.save_active_alert(message, message.recurrence, at=NOW)
+    assert table.active_alerts(now=NOW) == (message,)
+    assert table.active_alerts(now=NOW + message.recurrence.within) == ()
+
+
+def test_the_times_of_first_sightings_are_kept_for_a_while(table):
+    times = {"a": NOW - timedelta(hours=1), "b": NOW}
+    table.save_first_seen(times, now=NOW, within=timedelta(minutes=2))
+    assert table.first_seen(now=NOW) == times
+    assert table.first_seen(now=NOW + timedelta(minutes=2)) == {}

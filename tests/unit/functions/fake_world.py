@@ -14,12 +14,13 @@ from threading import RLock
 from typing import Any
 
 from functions.admin.dead_letters import DeadLetter
-from functions.domain.alerts import AlertAttributes, PendingAlert
+from functions.domain.alerts import AlertAttributes, AlertMessage, PendingAlert
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.etcd import EtcdMember, RunningSnapshot
 from functions.domain.facts import Case, FailedLaunch, InstanceRecord, Pause
 from functions.domain.health import problem_conditions
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
+from functions.domain.lifecycle_hooks import LifecycleHook
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
 from functions.domain.repair_policy import RepairAction, RepairRecord
@@ -193,6 +194,14 @@ class World:
     alerts_in_words: list[tuple[str, str]] = field(default_factory=list)
     # The Node name and the reason of each Kubernetes event.
     events: list[tuple[str, str]] = field(default_factory=list)
+    # The alerts whose cause recurs, each with its expiry time.
+    active_alerts: dict[tuple[str, str], tuple[AlertMessage, datetime]] = field(
+        default_factory=dict
+    )
+    first_seen: dict[str, datetime] = field(default_factory=dict)
+    first_seen_until: datetime = NOW
+    # Groups without an entry have the hooks that `regrow create` gives them.
+    hooks: dict[str, tuple[LifecycleHook, ...]] = field(default_factory=dict)
     aside: list[PendingAlert] = field(default_factory=list)
     told: list[tuple[str, dict[str, object]]] = field(default_factory=list)
     calls: list[Call] = field(default_factory=list)

@@ -15,7 +15,14 @@ from typing import Any
 
 from functions.admin.dead_letters import DeadLetter
 from functions.admin.ports import AdminPorts
-from functions.domain.alerts import WARNING, AlertAttributes, NodeEvent, PendingAlert
+from functions.domain.alerts import (
+    WARNING,
+    AlertAttributes,
+    AlertMessage,
+    NodeEvent,
+    PendingAlert,
+    Recurrence,
+)
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.etcd import (
     COMPONENTS,
@@ -39,6 +46,7 @@ from functions.domain.facts import (
 )
 from functions.domain.health import LEASE_TIMEOUT
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord, JoinState
+from functions.domain.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK, LifecycleHook
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
 from functions.domain.repair_policy import (
@@ -336,6 +344,15 @@ class FakeAutoScaling(_Edge):
                 found, members=tuple(held if one.id == instance else one for one in found.members)
             )
             return True
+
+    def own_hooks(self, group: str) -> tuple[LifecycleHook, ...]:
+        with self.call("own_hooks") as world:
+            is_control_plane = world.groups[group].role is Role.CONTROL_PLANE
+            usual = (
+                LifecycleHook(LAUNCH_HOOK, Transition.LAUNCHING, 600, abandons=True),
+                LifecycleHook(TERMINATE_HOOK, Transition.TERMINATING, 600, is_control_plane),
+            )
+            return world.hooks.get(group, usual)
 
     def is_refreshing(self, group: str) -> bool:
         with self.call("is_refreshing") as world:
@@ -922,7 +939,7 @@ class FakeTable(_Edge):
 
     def write_history(self, instance: InstanceId, at: datetime, entry: dict[str, object]) -> None:
         with self.call("write_history") as world:
-            world.history.append((instance, entry))
+            world.history.append((instance, {"at": at.isoformat(), **entry}))
 
     def pause(self, pause: Pause) -> None:
         with self.call("pause") as world:
@@ -947,6 +964,26 @@ class FakeTable(_Edge):
     def save_pending_alert(self, aside: PendingAlert, *, at: datetime) -> None:
         with self.call("save_pending_alert") as world:
             world.aside = [*(one for one in world.aside if one.key != aside.key), aside]
+
+    def save_active_alert(
+        self, message: AlertMessage, recurrence: Recurrence, *, at: datetime
+    ) -> None:
+        with self.call("save_active_alert") as world:
+            world.active_alerts[message.key, recurrence.subject] = (message, at + recurrence.within)
+
+    def active_alerts(self, *, now: datetime) -> tuple[AlertMessage, ...]:
+        with self.call("active_alerts") as world:
+            return tuple(message for message, until in world.active_alerts.values() if until > now)
+
+    def save_first_seen(
+        self, times: Mapping[str, datetime], *, now: datetime, within: timedelta
+    ) -> None:
+        with self.call("save_first_seen") as world:
+            world.first_seen, world.first_seen_until = dict(times), now + within
+
+    def first_seen(self, *, now: datetime) -> Mapping[str, datetime]:
+        with self.call("first_seen") as world:
+            return dict(world.first_seen) if world.first_seen_until > now else {}
 
     def pending_alerts(self) -> tuple[PendingAlert, ...]:
         with self.call("pending_alerts") as world:

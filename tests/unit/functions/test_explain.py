@@ -67,6 +67,7 @@ READS = {
         "breakers",
     ),
     *("failed_status_checks", "is_refreshing", "history"),
+    *("failed_ebs_checks", "own_hooks", "active_alerts", "first_seen"),
 }
 
 
@@ -153,6 +154,9 @@ def test_a_healthy_cluster_is_explained_with_one_entry_for_each_machine(three: W
         "then": None,
         "refused": None,
         "only_observed": False,
+        "step_reasons": {},
+        "waits_for": None,
+        "draining_since": None,
     }
     assert (
         said["held"],
@@ -196,7 +200,7 @@ def test_each_machine_has_the_steps_that_are_due_and_why_they_are_refused() -> N
     assert shown[ONE] == ("dead", ["OpenCase", "Fence"])
     assert shown[TWO] == ("dead", ["OpenCase", "Fence"])
     assert shown[THREE] == ("leaving", ["Heartbeat", "Cordon"])
-    assert shown[four] == ("leaving", ["Cordon"])
+    assert shown[four] == ("leaving", ["Cordon", "LeaveLoadBalancers"])
     assert shown[machine(0x100)] == ("arriving", ["Heartbeat", "KeepAdmitted"])
     assert shown[SECOND] == ("dead", ["OpenCase", "LeaveLoadBalancers"])
     assert (
@@ -218,7 +222,7 @@ def test_a_draining_machine_is_not_described_as_drained() -> None:
     run_for(world, timedelta(minutes=3))
     line = lines(explain(world))[ONE]
     assert "CompleteHook" not in line["planned"]
-    assert line["then"] == "pods are read only for a single machine"
+    assert line["then"] == "2 pods (default/web-1-0, default/web-1-1) are not gone yet"
 
 
 def test_a_drain_that_makes_no_progress_names_the_disruption_budget() -> None:

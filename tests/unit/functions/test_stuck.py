@@ -380,10 +380,10 @@ def test_a_group_that_has_lost_its_tag_is_reported_once_a_day():
         (
             "",
             "aws autoscaling create-or-update-tags --tags"
-            f" ResourceId={WORKERS},ResourceType=auto-scaling-group"
-            f",Key=regrow:cluster,Value={CLUSTER},PropagateAtLaunch=true"
-            f" ResourceId={WORKERS},ResourceType=auto-scaling-group"
-            ",Key=regrow:role,Value=worker,PropagateAtLaunch=true",
+            f""" '[{{"ResourceId":"{WORKERS}","ResourceType":"auto-scaling-group","""
+            f""""Key":"regrow:cluster","Value":"{CLUSTER}","PropagateAtLaunch":true}},"""
+            f"""{{"ResourceId":"{WORKERS}","ResourceType":"auto-scaling-group","""
+            """"Key":"regrow:role","Value":"worker","PropagateAtLaunch":true}]'""",
         ),
     ],
     ids=["an existing cluster", "a cluster of regrow create"],

@@ -1,0 +1,174 @@
+"""Collect the alerts whose cause lasts, for `regrow status` and `regrow explain`.
+
+Most causes are found again, by the functions that the sweep and the passes use. A cause that only
+a call reveals, such as a missing permission, comes from the table. See `Recurrence`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence, Set
+from datetime import datetime
+from functools import partial
+
+from functions.domain import alert_texts, quorum
+from functions.domain.alerts import ANY_CONTROL_PLANE, ANY_MACHINE, AlertMessage, Finding
+from functions.domain.assess import VerdictKind
+from functions.domain.control_plane import ControlPlaneState
+from functions.domain.etcd import Etcd
+from functions.domain.facts import Unknown, read_or_unknown
+from functions.reconcile import control_plane_findings
+from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
+from functions.reconcile.findings import (
+    breaker_finding,
+    cluster_findings,
+    stuck_findings,
+    suspension_findings,
+)
+from functions.reconcile.group_setup import hook_finding
+from functions.reconcile.instance_pass import Decision
+from functions.reconcile.plan import AlertUnrepairable
+from functions.reconcile.plans.control_plane import plan_snapshot
+from functions.reconcile.ports import Ports
+from functions.reconcile.sweep import failed_volume_checks, last_wait
+from functions.reconcile.sweep_rules import find_work
+from functions.settings import Settings
+
+# `status --watch` reads every 10 s. For further groups, the sweep's last check counts.
+_MAX_HOOK_READS = 20
+
+
+def active_alerts(
+    cluster: ClusterSnapshot,
+    decisions: Sequence[Decision],
+    state: ControlPlaneState | None,
+    blocker: str | None,
+    ports: Ports,
+    settings: Settings,
+    *,
+    now: datetime,
+) -> tuple[Finding, ...]:
+    """Return each alert that Regrow has sent or will send if its cause stays, critical ones first.
+
+    `blocker` says why the sweep stops, if it does.
+    """
+    stored = read_or_unknown(lambda: ports.store.active_alerts(now=now))
+    recurring = () if isinstance(stored, Unknown) else stored
+    hook_findings, unchecked_groups = _check_hooks(cluster, recurring, ports, settings)
+    unfinished = unchecked_groups | _unfinished(cluster, decisions, state, settings)
+    found = [
+        *_of_sweep(cluster, blocker, ports, settings, now),
+        *hook_findings,
+        *_of_control_planes(cluster, state, ports, settings),
+        *(finding for decision in decisions for finding in _of_decision(decision)),
+        *_still_recurring(recurring, unfinished),
+    ]
+    by_key: dict[str, Finding] = {}
+    for finding in found:
+        first = by_key.get(finding.message.key, finding)
+        machines = tuple(dict.fromkeys((*first.machines, *finding.machines)))
+        by_key[finding.message.key] = Finding(first.message, machines)
+    return tuple(sorted(by_key.values(), key=lambda each: not each.message.attributes.critical))
+
+
+def _of_sweep(
+    cluster: ClusterSnapshot, blocker: str | None, ports: Ports, settings: Settings, now: datetime
+) -> Iterator[Finding]:
+    work = find_work(cluster, settings.cluster, settings.policy, now=now)
+    if blocker:
+        yield Finding(alert_texts.sweep_stopped(settings.cluster, blocker, unread=work.unread))
+    if work.open_breakers:
+        yield breaker_finding(work.open_breakers, settings.cluster)
+    yield from cluster_findings(cluster, failed_volume_checks(ports), settings, now=now)
+    yield from stuck_findings(work.stuck, partial(last_wait, ports=ports))
+    yield from suspension_findings(cluster, settings)
+
+
+def _check_hooks(
+    cluster: ClusterSnapshot, stored: Sequence[AlertMessage], ports: Ports, settings: Settings
+) -> tuple[list[Finding], set[str]]:
+    """Return the findings about hooks, and the healed groups whose hooks were not read.
+
+    Groups with a stored alert are read first, so that `status` shows their repair at once.
+    """
+    suspects = {message.attributes.group for message in stored}
+    healed = [group for group in cluster.groups if settings.policy.mode.acts_on(group)]
+    chosen = sorted(healed, key=lambda group: group.name not in suspects)[:_MAX_HOOK_READS]
+    reads = [partial(ports.autoscaling.own_hooks, group.name) for group in chosen]
+    with ports.thread_pool(2) as pool:
+        answers = [pool.submit(read_or_unknown, read) for read in reads]
+    findings = []
+    unchecked = {group.name for group in healed}
+    for group, answer in zip(chosen, answers, strict=True):
+        hooks = answer.result()
+        if not isinstance(hooks, Unknown):
+            unchecked.remove(group.name)
+            if finding := hook_finding(group, hooks, settings):
+                findings.append(finding)
+    return findings, unchecked
+
+
+def _of_control_planes(
+    cluster: ClusterSnapshot, state: ControlPlaneState | None, ports: Ports, settings: Settings
+) -> Iterator[Finding]:
+    if state is None:
+        return
+    if isinstance(state.etcd, Etcd) and quorum.is_lost(state.etcd):
+        newest = read_or_unknown(ports.store.stored_snapshot)
+        yield control_plane_findings.quorum_lost(state.etcd, newest, settings)
+    elif not cluster.read_error:
+        if state.unknown_reason:
+            yield control_plane_findings.status_unknown(state, settings.cluster)
+        if finding := control_plane_findings.not_serving(cluster, state, settings.cluster):
+            yield finding
+
+
+def _of_decision(decision: Decision) -> Iterator[Finding]:
+    """Yield the alerts that a pass sends about its decision."""
+    machine, verdict, refusal = decision.facts.instance_id, decision.verdict, decision.refusal
+    if refusal and refusal.observed:
+        return
+    group = verdict.group.name if verdict.group else ""
+    if verdict.has_conflicting_data:
+        yield Finding(alert_texts.conflicting_data(machine, group, verdict.reason), (machine,))
+    if refusal:
+        message = alert_texts.action_postponed(
+            machine,
+            group,
+            verdict.kind.name.lower(),
+            verdict.reason,
+            refusal.reason,
+            refusal.continues_when,
+            refusal.shared_cause,
+        )
+        yield Finding(message, (machine,))
+    for step in decision.plan.steps:
+        if isinstance(step, AlertUnrepairable):
+            yield Finding(alert_texts.repair_exhausted(machine, step.reason), (machine,))
+
+
+def _unfinished(
+    cluster: ClusterSnapshot,
+    decisions: Sequence[Decision],
+    state: ControlPlaneState | None,
+    settings: Settings,
+) -> set[str]:
+    """Return for whom passes still run: machines, their Nodes' names, and the control planes."""
+    subjects: set[str] = set()
+    for decision in decisions:
+        facts, verdict = decision.facts, decision.verdict
+        if decision.plan.steps or facts.case or verdict.kind is VerdictKind.UNDECIDED:
+            subjects |= {ANY_MACHINE, facts.instance_id}
+            if facts.case and facts.case.node_name:
+                subjects.add(facts.case.node_name)
+    if subjects.intersection(control_planes(cluster)):
+        subjects.add(ANY_CONTROL_PLANE)
+    if state and (state.orphan_members or plan_snapshot(state, settings.snapshot_every).steps):
+        subjects.add(ANY_CONTROL_PLANE)
+    return subjects
+
+
+def _still_recurring(stored: Sequence[AlertMessage], unfinished: Set[str]) -> Iterator[Finding]:
+    for message in stored:
+        if message.recurrence and message.recurrence.subject in unfinished:
+            machine = message.attributes.machine
+            yield Finding(message, (machine,) if machine else ())

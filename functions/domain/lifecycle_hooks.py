@@ -1,0 +1,20 @@
+"""Regrow's own lifecycle hooks on an Auto Scaling group."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from functions.domain.resources import Transition
+
+TERMINATE_HOOK = "regrow-terminate"
+LAUNCH_HOOK = "regrow-launch"
+
+
+@dataclass(frozen=True)
+class LifecycleHook:
+    """`abandons` means that the default result is ABANDON, and not CONTINUE."""
+
+    name: str
+    transition: Transition
+    heartbeat_timeout_s: int
+    abandons: bool

@@ -1,0 +1,60 @@
+"""Say what EC2 knows about the control planes while the Kubernetes API does not answer."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from ipaddress import ip_address
+from urllib.parse import urlsplit
+
+from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.resources import Instance, InstanceState
+from functions.errors import KUBERNETES_SILENT
+from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
+from functions.reconcile.ports import Ports
+from functions.settings import Settings
+
+
+def explain_outage(cluster: ClusterSnapshot, ports: Ports, settings: Settings) -> str | None:
+    """Return one sentence with the error and the state of the machines behind the API.
+
+    Return None if Kubernetes has answered, or if Regrow does not know these machines.
+    """
+    error = cluster.kubernetes_error
+    if error is None or not error.startswith(KUBERNETES_SILENT):
+        return None
+    machines = [
+        cluster.instances[id_] for id_ in control_planes(cluster) if id_ in cluster.instances
+    ]
+    if machines:
+        return f"{error}, and EC2 says: {_states(machines, ports)}"
+    address = _address(settings.api_server)
+    if address is None:
+        return None
+    found = read_or_unknown(lambda: ports.ec2.at_addresses([address]))
+    if isinstance(found, Unknown):
+        return None
+    # Other VPCs may use the same address.
+    vpcs = {instance.vpc for instance in cluster.instances.values()}
+    hosts = [instance for instance in found if instance.vpc in vpcs]
+    states = _states(hosts, ports) if hosts else f"no instance has the address {address}"
+    return f"{error}, and EC2 says: {states}"
+
+
+def _address(url: str) -> str | None:
+    try:
+        return str(ip_address(urlsplit(url).hostname or ""))
+    except ValueError:
+        return None
+
+
+def _states(machines: Sequence[Instance], ports: Ports) -> str:
+    running = [machine.id for machine in machines if machine.state is InstanceState.RUNNING]
+    checks = read_or_unknown(lambda: ports.ec2.failed_status_checks(running) if running else {})
+    states = []
+    for machine in machines:
+        state = f"control plane {machine.id} is {machine.state.value}"
+        if machine.id in running and not isinstance(checks, Unknown):
+            failed = " and ".join(failure.check for failure in checks.get(machine.id, ()))
+            state += f", but fails its {failed} status check" if failed else ", and no check fails"
+        states.append(state)
+    return "; ".join(states)

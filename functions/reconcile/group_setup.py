@@ -1,0 +1,187 @@
+"""Find groups that have lost tags or lifecycle hooks which Regrow needs. Pure.
+
+Tools such as Terraform remove what they do not know, and replace a group without it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from datetime import datetime, timedelta
+from zlib import crc32
+
+from functions.domain import alert_texts
+from functions.domain.alerts import MUST_LAST, Finding, Recurrence
+from functions.domain.condition_rules import rule_errors
+from functions.domain.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK, LifecycleHook
+from functions.domain.policy import Mode
+from functions.domain.printable import command_line
+from functions.domain.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG, repair_policy_of
+from functions.domain.resources import (
+    API_TARGET_GROUP_TAG,
+    JOINS_TAG,
+    MODE_TAG,
+    ROLE_TAG,
+    Group,
+    Role,
+    Transition,
+)
+from functions.reconcile.cluster_snapshot import ClusterSnapshot
+from functions.settings import Settings
+
+# Each check is one call for one group, and all users of an account share Auto Scaling's rate limit.
+HOOKS_CHECKED_EVERY_MIN = 15
+_NEXT_CHECK = timedelta(minutes=HOOKS_CHECKED_EVERY_MIN + 5)
+# If an event is lost, the first heartbeat follows the next sweep. The templates accept no less.
+_SHORTEST_TIMEOUT_S = 120
+
+
+def groups_to_check(groups: Sequence[Group], now: datetime) -> Iterator[Group]:
+    """Yield the groups whose hooks this minute's sweep checks. Their names spread them evenly."""
+    for group in groups:
+        if (crc32(group.name.encode()) + now.minute) % HOOKS_CHECKED_EVERY_MIN == 0:
+            yield group
+
+
+def hook_finding(
+    group: Group, hooks: Sequence[LifecycleHook], settings: Settings
+) -> Finding | None:
+    """Compare Regrow's own hooks of a group that it heals with those that the group needs.
+
+    The alert waits for the next check, because CloudFormation creates the hook after the group.
+    """
+    problems: list[str] = []
+    commands: list[str] = []
+    for wanted in _wanted_hooks(group, settings):
+        present = [hook for hook in hooks if hook.transition is wanted.transition]
+        if not present:
+            problems.append(_consequence_of_missing(wanted))
+            commands.append(_restore_command(group, wanted, settings))
+    for hook in hooks:
+        if hook.heartbeat_timeout_s < _SHORTEST_TIMEOUT_S:
+            problems.append(
+                f"The lifecycle hook {hook.name} times out after {hook.heartbeat_timeout_s} s, "
+                "which may be before Regrow's first heartbeat."
+            )
+            commands.append(_put_hook(group, hook.name, "--heartbeat-timeout", "600"))
+        if _must_abandon(group, hook.transition, settings) and not hook.abandons:
+            problems.append(
+                f"The lifecycle hook {hook.name} has the default result CONTINUE, so a machine "
+                "goes on without Regrow when the hook times out."
+            )
+            commands.append(_put_hook(group, hook.name, "--default-result", "ABANDON"))
+    if not problems:
+        return None
+    recurrence = Recurrence(group.name, _NEXT_CHECK)
+    message = alert_texts.group_setup(group.name, "lifecycle hooks", problems, commands, recurrence)
+    return Finding(message, must_last=MUST_LAST)
+
+
+def tag_findings(cluster: ClusterSnapshot, settings: Settings) -> Iterator[Finding]:
+    for group in cluster.groups:
+        found = list(_tag_problems(group, cluster, settings))
+        if found:
+            problems = [problem for problem, _ in found]
+            commands = [command for _, command in found if command]
+            message = alert_texts.group_setup(group.name, "tags", problems, commands)
+            yield Finding(message, must_last=MUST_LAST)
+
+
+def _tag_problems(
+    group: Group, cluster: ClusterSnapshot, settings: Settings
+) -> Iterator[tuple[str, str]]:
+    """Yield each problem with the command that ends it, or with an empty text."""
+    known = [member.id for member in group.members if member.id in cluster.instances]
+    instances = [cluster.instances[machine] for machine in known]
+    roles = {instance.role for instance in instances if instance.role}
+    if group.role is None and len(roles) == 1:
+        yield (
+            f"The tag {ROLE_TAG} is missing or not valid, but the group's machines have it.",
+            alert_texts.set_group_tags(group.name, {ROLE_TAG: roles.pop().value}),
+        )
+    mode = settings.policy.mode
+    heals = mode.acts_on(group)
+    lost_mode = Mode.OBSERVE.value if heals else Mode.HEAL.value
+    had_other_mode = any(instance.tags.get(MODE_TAG) == lost_mode for instance in instances)
+    if MODE_TAG not in group.tags and had_other_mode and mode is not Mode.OBSERVE:
+        now_does = "acts on" if heals else "only observes"
+        yield (
+            f"The tag {MODE_TAG}={lost_mode} is missing, so Regrow {now_does} the group.",
+            command_line("regrow", "observe", group.name) if heals else _heal(group),
+        )
+    if not heals:
+        return
+    missing = [tag for tag in (REPAIR_SILENT_TAG, REPAIR_IMPAIRED_TAG) if tag not in group.tags]
+    if missing and _is_from_install(group, settings):
+        yield (
+            f"Without {' and '.join(missing)}, Regrow's settings decide whether it reboots and "
+            "replaces unhealthy machines. By default it does. To keep that, add --repair below.",
+            _heal(group),
+        )
+    if settings.eks_cluster and JOINS_TAG not in group.tags:
+        yield (
+            f"The tag {JOINS_TAG} is missing, so Regrow tries to give new machines join tokens.",
+            alert_texts.set_group_tags(group.name, {JOINS_TAG: "by-itself"}),
+        )
+    if group.role is Role.CONTROL_PLANE and not group.load_balancers:
+        yield (
+            f"The tag {API_TARGET_GROUP_TAG} is missing, so new control planes get no API "
+            "requests. Set it to the ARN of the API's target group.",
+            "",
+        )
+    for error in repair_policy_of(group, settings.policy.repair).errors:
+        yield f"Regrow repairs no machine there, because {error}.", ""
+    for error in rule_errors(group.tags):
+        yield f"Regrow does not repair a condition, because {error}.", ""
+
+
+def _is_from_install(group: Group, settings: Settings) -> bool:
+    return bool(settings.api_server or settings.eks_cluster) or JOINS_TAG in group.tags
+
+
+def _wanted_hooks(group: Group, settings: Settings) -> Iterator[LifecycleHook]:
+    """After `regrow install`, the launch hook is a choice of the user."""
+    ends = Transition.TERMINATING
+    yield LifecycleHook(TERMINATE_HOOK, ends, 600, _must_abandon(group, ends, settings))
+    if not _is_from_install(group, settings):
+        timeout_s = 1800 if group.role is Role.CONTROL_PLANE else 600
+        yield LifecycleHook(LAUNCH_HOOK, Transition.LAUNCHING, timeout_s, abandons=True)
+
+
+def _must_abandon(group: Group, transition: Transition, settings: Settings) -> bool:
+    if _is_from_install(group, settings):
+        return False
+    return transition is Transition.LAUNCHING or group.role is Role.CONTROL_PLANE
+
+
+def _consequence_of_missing(hook: LifecycleHook) -> str:
+    consequence = "new machines go into service before they have joined"
+    if hook.transition is Transition.TERMINATING:
+        consequence = "Auto Scaling terminates machines without a drain"
+    return f"The lifecycle hook {hook.name} is missing, so {consequence}."
+
+
+def _restore_command(group: Group, hook: LifecycleHook, settings: Settings) -> str:
+    """`regrow create` would not add the hook, because CloudFormation sees no change."""
+    if _is_from_install(group, settings):
+        return _heal(group)
+    return _put_hook(
+        group,
+        hook.name,
+        *("--lifecycle-transition", hook.transition.value),
+        *("--heartbeat-timeout", str(hook.heartbeat_timeout_s)),
+        *("--default-result", "ABANDON" if hook.abandons else "CONTINUE"),
+    )
+
+
+def _put_hook(group: Group, name: str, *options: str) -> str:
+    return command_line(
+        *("aws", "autoscaling", "put-lifecycle-hook"),
+        *("--auto-scaling-group-name", group.name, "--lifecycle-hook-name", name),
+        *options,
+    )
+
+
+def _heal(group: Group) -> str:
+    """Return `regrow heal`, with --repair if the group has that, because it would be lost."""
+    repairs = group.tags.get(REPAIR_SILENT_TAG, "none") != "none"
+    return command_line("regrow", "heal", group.name, *(["--repair"] if repairs else []))

@@ -1,0 +1,284 @@
+"""While the cause of an alert lasts, `regrow status` shows it. Afterwards it does not."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from datetime import timedelta
+
+import pytest
+
+from functions.admin.commands import handle
+from functions.domain.repair_policy import REPAIR_SILENT_TAG
+from functions.domain.resources import PAUSE_ANNOTATION, Condition
+from functions.errors import ConfigurationError
+from regrow import machine_text, status_text
+from regrow.output import show
+from tests.faults.driving import Drive
+from tests.unit.functions.builders import NOW, ONE, SETTINGS, TWO, WORKERS, machine, pause
+from tests.unit.functions.fakes import ALERT_NAMES, desk_of
+from tests.unit.functions.worlds import a_cluster, kill, launch, let_go, listed_as, schedule
+
+MINUTE = timedelta(minutes=1)
+FIRST, SECOND, THIRD = (machine(number) for number in (0xC1, 0xC2, 0xC3))
+NEW = machine(0x50)
+
+PAST_EVENTS = {
+    "certificate-in-use",
+    "cleanup-finished",
+    "cleanup-started",
+    "drain-cancelled",
+    "drain-started",
+    "drain-timed-out",
+    "launch-failed",
+    "not-replaced",
+    "rebooting",
+    "replacing",
+    # Regrow tries a restart once, and goes on with the next repair step.
+    "restart-denied",
+}
+
+
+@dataclass(frozen=True)
+class Scenario:
+    """`cause` changes the world, and returns what ends the cause.
+
+    `words` must stand in the status. By default, they are the alert's subject.
+    """
+
+    cause: Callable[..., Callable[[], object]]
+    machine: str | None = None
+    words: str | None = None
+    exit_code: int = 1
+    control_planes: int = 1
+
+
+def run(world, minutes):
+    Drive(world, SETTINGS, next_sweep=world.now).run(minutes * MINUTE)
+
+
+def denied(method, prepare=lambda _: None):
+    def cause(world):
+        def deny(call):
+            if call.method == method:
+                raise ConfigurationError(f"{method} is denied")
+
+        prepare(world)
+        usual, world.before = world.before, deny
+        return lambda: setattr(world, "before", usual)
+
+    return cause
+
+
+def entry(field, key, value):
+    """Return a cause that sets one entry of the world. `value` gets the present entry."""
+
+    def cause(world):
+        entries = getattr(world, field)
+        before = entries.get(key)
+        entries[key] = value(before)
+        return lambda: entries.pop(key) if before is None else entries.update({key: before})
+
+    return cause
+
+
+def after(prepare, cause):
+    def both(world):
+        prepare(world)
+        return cause(world)
+
+    return both
+
+
+def conditions(*reported):
+    return entry("nodes", ONE, lambda node: replace(node, conditions=reported))
+
+
+def silent_members(*names):
+    def cause(world):
+        before = dict(world.etcd)
+        for id_, member in before.items():
+            world.etcd[id_] = replace(member, responds=member.name not in names)
+        return lambda: world.etcd.update(before)
+
+    return cause
+
+
+def without_etcd_member(world):
+    (member,) = (member for member in world.etcd.values() if member.name == SECOND)
+    del world.etcd[member.id]
+    return lambda: world.etcd.update({member.id: member})
+
+
+def shut_off(world):
+    world.shut_off.add(SECOND)
+    return world.shut_off.clear
+
+
+def silent_kubelets(*machines):
+    def cause(world):
+        world.silent |= dict.fromkeys(machines, world.now)
+        return world.silent.clear
+
+    return cause
+
+
+def volume_stays(world):
+    kill(world, ONE)
+    usual, world.after = world.after, lambda _: world.attachments.update({"csi-stuck": ONE})
+    return lambda: setattr(world, "after", usual)
+
+
+def launches_fail(world):
+    world.mute |= {machine(number) for number in range(0x100, 0x120)}
+    kill(world, ONE)
+    return lambda: world.groups.update(
+        {WORKERS: replace(world.groups[WORKERS], suspended_processes=frozenset())}
+    )
+
+
+def retained(world):
+    listed_as(world, ONE, "Terminating:Retained")
+    return lambda: listed_as(world, ONE, "InService")
+
+
+def long_drain(world):
+    world.budgeted.add("web-1-0")
+    let_go(world, ONE)
+
+
+def cancelled_drain(world):
+    schedule(world, ONE, NOW + 30 * MINUTE)
+    run(world, 2)
+    schedule(world, ONE, NOW + 30 * MINUTE, "[Canceled] ")
+
+
+def without_repair(world):
+    world.groups[WORKERS] = replace(world.groups[WORKERS], tags={REPAIR_SILENT_TAG: "none"})
+
+
+def dies(world):
+    kill(world, ONE)
+
+
+def launched(world):
+    launch(world, NEW)
+
+
+OTHER_MACHINE = f"aws:///us-east-1a/{machine(0x700)}"
+SCENARIOS = {
+    "action-postponed": Scenario(
+        after(dies, entry("pauses", ONE, lambda _: pause(ONE))), ONE, "is paused until"
+    ),
+    "agents-silent": Scenario(
+        conditions(
+            Condition("Ready", "True", heartbeat_at=NOW),
+            Condition("DiskAlmostFull", "False", heartbeat_at=NOW - 20 * MINUTE),
+        ),
+        ONE,
+    ),
+    "api-server-unreachable": Scenario(shut_off, SECOND, control_planes=3),
+    "approve-failed": Scenario(denied("approve", launched), NEW),
+    "conflicting-data": Scenario(
+        entry("nodes", ONE, lambda node: replace(node, provider_id=OTHER_MACHINE)), ONE, "undecided"
+    ),
+    "deregister-failed": Scenario(denied("deregister", long_drain), ONE),
+    "etcd-change-blocked": Scenario(
+        after(lambda world: listed_as(world, FIRST, "Terminating:Wait"), silent_members(THIRD)),
+        FIRST,
+        control_planes=3,
+    ),
+    "etcd-member-missing": Scenario(without_etcd_member, SECOND, control_planes=3),
+    "etcd-quorum-lost": Scenario(silent_members(SECOND, THIRD), FIRST, control_planes=3),
+    "etcd-status-unknown": Scenario(denied("etcd"), FIRST, "etcd is denied", exit_code=3),
+    "etcd-unhealthy": Scenario(silent_members(THIRD), THIRD, control_planes=3),
+    "group-setup": Scenario(entry("hooks", WORKERS, lambda _: ()), ONE),
+    "heartbeat-failed": Scenario(denied("heartbeat", long_drain), ONE),
+    "invalid-pause": Scenario(
+        entry("nodes", ONE, lambda node: replace(node, annotations={PAUSE_ANNOTATION: "soon"})), ONE
+    ),
+    "join-refused": Scenario(after(launched, entry("refused", NEW, lambda _: "old image")), NEW),
+    "keeps-failing": Scenario(denied("fence", dies), ONE),
+    "launches-suspended": Scenario(launches_fail, TWO),
+    "maintenance-events-unreadable": Scenario(denied("all_scheduled_events"), ONE),
+    "node-condition": Scenario(conditions(Condition("KernelDeadlock", "True", since=NOW)), ONE),
+    "node-leases-unreadable": Scenario(denied("lease_renewals"), ONE),
+    "register-failed": Scenario(denied("register", cancelled_drain), ONE),
+    "repair-exhausted": Scenario(
+        after(without_repair, silent_kubelets(ONE)), ONE, "Regrow does not repair it"
+    ),
+    "repair-paused": Scenario(silent_kubelets(*map(machine, range(1, 4))), ONE),
+    "snapshot-failed": Scenario(denied("start_snapshot", lambda world: world.snapshots.clear())),
+    "stuck": Scenario(retained, ONE),
+    "sweep-stopped": Scenario(denied("cases"), None, "cases is denied", exit_code=3),
+    "tags-lost": Scenario(entry("groups", WORKERS, lambda group: replace(group, cluster="")), ONE),
+    "volume-unreachable": Scenario(entry("without_volumes", ONE, lambda _: NOW), ONE),
+    "volumes-attached": Scenario(volume_stays, ONE),
+}
+
+
+def explained(world, **request):
+    return handle({"do": "explain", **request}, desk_of(world), SETTINGS, now=world.now)
+
+
+def names(answer):
+    return {alert["alert"] for alert in answer["alerts"]}
+
+
+def subjects_sent(world, name):
+    sent = zip(world.alerts, world.alerts_in_words, strict=True)
+    return [subject for (alert, _), (subject, _) in sent if alert.split()[0] == name]
+
+
+def printed(capsys, text):
+    show(None, text, "text")
+    return capsys.readouterr().out
+
+
+# The fake of SNS refuses an alert that the table in the docs lacks. Its heading is "alert".
+@pytest.mark.parametrize("name", sorted(ALERT_NAMES - PAST_EVENTS - {"alert"}))
+def test_status_and_explain_show_an_alert_while_its_cause_lasts(name, capsys):
+    assert name in SCENARIOS, "add a scenario, or list the alert as a past event"
+    scenario = SCENARIOS[name]
+    world = a_cluster(3, volumes=False, control_planes=scenario.control_planes)
+    assert status_text.is_settled(explained(world))
+    end_cause = scenario.cause(world)
+    while not subjects_sent(world, name):
+        assert world.now < NOW + 45 * MINUTE, f"only these were sent: {world.alerts}"
+        run(world, 1)
+
+    for minutes in (0, 1, 1):
+        run(world, minutes)
+        overview = explained(world)
+        assert name in names(overview)
+        assert status_text.exit_code(overview) == scenario.exit_code
+        assert not status_text.is_settled(overview)
+    words = scenario.words or subjects_sent(world, name)[0]
+    assert words in printed(capsys, status_text.status(overview, region="here", installed=True))
+    if scenario.machine:
+        report = explained(world, machine=scenario.machine)
+        assert name in names(report)
+        assert words in machine_text.explanation(report, installed=True)
+
+    end_cause()
+    # Regrow tries a snapshot every half hour.
+    deadline = world.now + (35 if name == "snapshot-failed" else 6) * MINUTE
+    while name in names(explained(world)):
+        assert world.now < deadline, "the cause has ended"
+        run(world, 1)
+
+
+def test_a_failing_call_leaves_the_status_as_soon_as_its_machine_is_cleaned_up():
+    world = a_cluster(3, volumes=False)
+    end_cause = denied("fence", dies)(world)
+    run(world, 7)
+    assert "keeps-failing" in names(explained(world))
+    end_cause()
+    run(world, 2)
+    assert any(until > world.now for _, until in world.active_alerts.values())
+    assert status_text.is_settled(explained(world))
+
+
+def test_an_alert_about_one_machine_is_not_shown_for_another():
+    world = a_cluster(3, volumes=False)
+    conditions(Condition("KernelDeadlock", "True", since=NOW - 6 * MINUTE))(world)
+    assert names(explained(world, machine=ONE)) == {"node-condition"}
+    assert names(explained(world, machine=TWO)) == set()

@@ -1,0 +1,218 @@
+"""`regrow status` and `regrow explain` say what is true, and promise only what Regrow will do."""
+
+import io
+from contextlib import redirect_stdout
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+from rich.console import Group
+
+from functions.admin.commands import handle
+from functions.domain.policy import Mode
+from functions.domain.resources import Condition, InstanceState
+from functions.errors import KUBERNETES_REFUSES, KUBERNETES_SILENT, RetryableError
+from regrow import machine_text, status_text
+from regrow.group_tags import tags_of, tags_to_heal
+from regrow.output import indented, show, table
+from regrow.words import REPORTS, STEP_WORDS
+from tests.faults.driving import run_for
+from tests.unit.functions.builders import (
+    CLUSTER,
+    NOW,
+    ONE,
+    SETTINGS,
+    WORKERS,
+    instance,
+    machine,
+    node,
+)
+from tests.unit.functions.fakes import desk_of
+from tests.unit.functions.worlds import CONTROL_PLANE, a_cluster, add_group, kill, let_go
+
+MINUTE = timedelta(minutes=1)
+OBSERVING = replace(SETTINGS, policy=replace(SETTINGS.policy, mode=Mode.OBSERVE))
+SILENCE = f"{KUBERNETES_SILENT} at 10.77.0.9:6443: the connection timed out"
+
+
+def explained(world, settings=SETTINGS, **request):
+    return handle({"do": "explain", **request}, desk_of(world), settings, now=world.now)
+
+
+@pytest.fixture
+def status(capsys):
+    def printed(overview):
+        show(overview, status_text.status(overview, region="here", installed=True), "text")
+        return capsys.readouterr().out
+
+    return printed
+
+
+def tag(world, group, tags):
+    world.groups[group] = replace(world.groups[group], tags=tags)
+
+
+def test_a_budget_that_blocks_a_drain_is_named_and_becomes_trouble_after_a_minute(status):
+    world = a_cluster(3, volumes=False)
+    world.budgeted.add("web-1-0")
+    let_go(world, ONE)
+    run_for(world, timedelta(seconds=20))
+    overview = explained(world)
+    assert "default/web-1-0: the budget allows none" in status(overview)
+    assert "no trouble" not in status(overview)
+    assert status_text.exit_code(overview) == 0
+    run_for(world, MINUTE)
+    assert status_text.exit_code(explained(world)) == 1
+
+
+def test_a_machine_that_regrow_may_not_repair_gets_no_promise_of_a_report(status):
+    world = a_cluster(3, volumes=False)
+    tag(world, WORKERS, tags_of(CLUSTER) | tags_to_heal(repair=False))
+    world.silent[ONE] = NOW
+    run_for(world, 5 * MINUTE)
+    ((_, alert),) = world.alerts
+    explanation = machine_text.explanation(explained(world, machine=ONE), installed=True)
+    for text in (status(explained(world)), explanation):
+        assert "Regrow will" not in text
+        assert "Regrow does not repair it" in text
+        assert alert.splitlines()[-1] in text
+
+
+def test_each_step_that_only_reports_has_words_for_what_has_happened():
+    reporting = {step for step, words in STEP_WORDS.items() if words.startswith("report ")}
+    assert reporting == REPORTS.keys()
+
+
+def test_the_answer_of_older_functions_is_still_shown(status):
+    world = a_cluster(3, volumes=False)
+    tag(world, WORKERS, tags_of(CLUSTER) | tags_to_heal(repair=False))
+    world.silent[ONE] = NOW - 10 * MINUTE
+    overview = explained(world)
+    for field in ("alerts", "groups", "other_nodes"):
+        del overview[field]
+    for summary in overview["machines"]:
+        for field in ("step_reasons", "waits_for", "draining_since"):
+            del summary[field]
+    assert "Regrow does not repair it." in status(overview)
+    assert status_text.exit_code(overview) == 1
+
+
+def test_each_group_has_its_stage_even_without_machines(status):
+    world = a_cluster(1, volumes=False)
+    stages = {
+        "a": (tags_of(CLUSTER) | {"regrow:mode": "observe"}, "observed"),
+        "b": (tags_of(CLUSTER) | tags_to_heal(repair=False), "healed without repair"),
+        "c": (tags_of(CLUSTER) | tags_to_heal(repair=True), "healed with repair"),
+        "d": ({}, "healed with repair, secure joins"),
+    }
+    for name, (tags, _) in stages.items():
+        add_group(world, name, 0)
+        tag(world, name, tags)
+    rows = [" ".join(line.split()) for line in status(explained(world)).splitlines()]
+    for name, (_, stage) in stages.items():
+        assert f"{name} 0 0 {stage}" in rows
+
+
+def test_explain_promises_nothing_in_an_observed_group():
+    world = a_cluster(3, volumes=False)
+    kill(world, ONE)
+    text = machine_text.explanation(explained(world, OBSERVING, machine=ONE), installed=True)
+    assert "Regrow would:" in text
+    assert f"Regrow only observes {WORKERS}, so it changes nothing." in text
+    assert "Regrow will:" in machine_text.explanation(explained(world, machine=ONE), installed=True)
+
+
+def test_a_node_that_regrow_does_not_manage_is_counted_apart(status):
+    world = a_cluster(2, volumes=False)
+    other = machine(0x70)
+    world.instances[other], world.nodes[other] = instance(other, tags={}), node(other, ready=False)
+    overview = explained(world)
+    assert "other Nodes 1 0 not managed" in " ".join(status(overview).split())
+    assert status_text.summary(overview) != "healthy"
+    assert status_text.exit_code(overview) == 0
+
+
+def without_api(world, error):
+    def fail(call):
+        if call.service == "kubernetes":
+            raise RetryableError(error)
+
+    world.before = fail
+
+
+def stopped_sweep_alert(world, settings=SETTINGS):
+    run_for(world, 3 * MINUTE, settings=settings)
+    return dict(world.alerts)["sweep-stopped"]
+
+
+def test_a_dead_host_of_the_control_plane_is_described_as_ec2_sees_it(status):
+    world = a_cluster(2, volumes=False)
+    world.impaired[CONTROL_PLANE] = NOW - MINUTE
+    without_api(world, SILENCE)
+    for text in (stopped_sweep_alert(world), status(explained(world))):
+        assert (
+            f"{SILENCE}, and EC2 says: control plane {CONTROL_PLANE} is running, but fails its "
+            "system and instance status check"
+        ) in text
+        assert "credentials" not in text
+
+
+def test_a_control_plane_of_the_user_is_found_by_the_address_of_the_api():
+    world = a_cluster(2, volumes=False, control_planes=0)
+    host = machine(0x70)
+    world.instances[host] = instance(host, InstanceState.STOPPED, tags={})
+    settings = replace(SETTINGS, api_server=f"https://{world.instances[host].address}:6443")
+    without_api(world, SILENCE)
+    assert f"control plane {host} is stopped" in stopped_sweep_alert(world, settings)
+
+
+def test_only_a_refusal_of_kubernetes_points_to_the_credentials():
+    world = a_cluster(2, volumes=False)
+    without_api(world, f"{KUBERNETES_REFUSES} the credentials to list Nodes: 401 Unauthorized")
+    alert = stopped_sweep_alert(world)
+    assert "regrow runbook credentials" in alert
+    assert "EC2 says" not in alert
+
+
+def test_a_condition_cannot_add_lines_to_its_alert():
+    world = a_cluster(2, volumes=False)
+    forged = Condition("A\nrun: x", "True", "", "b\nrun: y", NOW - 10 * MINUTE)
+    world.nodes[ONE] = replace(world.nodes[ONE], conditions=(forged,))
+    (alert,) = explained(world)["alerts"]
+    assert not any(line.startswith("run:") for line in alert["text"].splitlines())
+
+
+class Terminal(io.StringIO):
+    def isatty(self):
+        return True
+
+
+@pytest.mark.parametrize("screen", [io.StringIO, Terminal])
+def test_printed_text_has_no_control_characters_and_is_not_read_as_markup(screen):
+    hostile = "[red]a[/red] \x1b]0;b\x9b"
+    rows = table("WHY")
+    rows.add_row(hostile)
+    with redirect_stdout(screen()) as output:
+        show(None, Group(hostile, rows, indented(hostile)), "text")
+    assert output.getvalue().count(r"[red]a[/red] \x1b]0;b\x9b") == 3
+
+
+@pytest.mark.parametrize("shape", [str, lambda text: Group(indented(text))])
+def test_a_long_command_stays_in_one_line_on_a_terminal(shape, monkeypatch):
+    monkeypatch.setenv("COLUMNS", "40")
+    command = "run: aws" + " --option value" * 10
+    with redirect_stdout(Terminal()) as output:
+        show(None, shape(command), "text")
+    assert command in output.getvalue()
+
+
+def test_a_budget_that_delays_a_reboot_is_named_and_no_reboot_is_promised_yet(status):
+    world = a_cluster(3, volumes=False)
+    tag(world, WORKERS, {"regrow:condition:GpuLost": "after=0 reboot"})
+    world.budgeted.add("web-1-0")
+    lost = Condition("GpuLost", "True", since=NOW, heartbeat_at=NOW)
+    world.nodes[ONE] = replace(world.nodes[ONE], conditions=(lost,))
+    run_for(world, 2 * MINUTE)
+    text = status(explained(world))
+    assert "Regrow will evict its pods." in text
+    assert "default/web-1-0: the budget allows none" in text
