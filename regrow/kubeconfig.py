@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import os
 import posixpath
+import shutil
+import subprocess
 from dataclasses import dataclass, field
 from typing import Any
 from urllib.parse import urlsplit
@@ -132,6 +134,20 @@ def api_client(context: Context) -> Any:
     configuration.proxy = None
     api = client.ApiClient(configuration)
     api.rest_client.pool_manager = Transport(
-        context.server, context.cluster_fields, context.user_fields
+        context.server, context.cluster_fields, lambda: _user_of(context)
     )
     return api
+
+
+def _user_of(context: Context) -> Fields:
+    """Let kubectl renew an expired id-token, because the kubeconfig must keep the new tokens."""
+    from regrow.kubeconfig_login import needs_new_id_token
+
+    user = context.user_fields
+    if not needs_new_id_token(user) or not shutil.which("kubectl"):
+        return user
+    if needs_new_id_token(_read_context(context.name).user_fields):
+        command = ["kubectl", "version", f"--context={context.name}", "--request-timeout=15s"]
+        subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False)
+    renewed = _read_context(context.name)
+    return renewed.user_fields if renewed.server == context.server else user

@@ -79,6 +79,11 @@ def log_in(user: Fields, cluster: Fields) -> Login:
         authorization = f"Basic {base64.b64encode(pair.encode()).decode()}"
     elif provider:
         token = provider["config"].get("id-token", "")
+        if needs_new_id_token(user):
+            raise KubeconfigError(
+                "the id-token of auth-provider oidc has expired or is not valid, and kubectl has "
+                "not renewed it. To see why, run kubectl version"
+            )
         authorization, ends_s = _bearer(token), _end_of_id_token(token)
     if authorization or certificate:
         return Login(authorization, certificate, key, ends_s)
@@ -112,18 +117,22 @@ def _token_of_file(user: Fields) -> str:
     return token
 
 
+def needs_new_id_token(user: Fields) -> bool:
+    provider = user["auth-provider"]
+    if not provider or provider["name"] != "oidc":
+        return False
+    return _end_of_id_token(provider["config"].get("id-token", "")) < time.time()
+
+
 def _end_of_id_token(token: str) -> float:
-    """Regrow does not renew the token, because it would have to rewrite the user's kubeconfig."""
-    advice = "so run any kubectl command that reaches the cluster to renew it"
+    """A token that cannot be read counts as expired."""
     try:
         _, claims, _ = token.split(".")
-        expiry = json.loads(base64.urlsafe_b64decode(claims + "=="))["exp"]
-        ends_s = float(expiry) - _ID_TOKEN_MARGIN_S
+        return (
+            float(json.loads(base64.urlsafe_b64decode(claims + "=="))["exp"]) - _ID_TOKEN_MARGIN_S
+        )
     except (ValueError, KeyError, TypeError):
-        raise KubeconfigError(f"auth-provider oidc has no valid id-token, {advice}") from None
-    if ends_s < time.time():
-        raise KubeconfigError(f"the id-token of auth-provider oidc has expired, {advice}")
-    return ends_s
+        return 0
 
 
 def _check_program(user: Fields) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import ssl
 import time
+from collections.abc import Callable
 from threading import Lock
 from typing import Any
 from urllib.parse import unquote, urlsplit
@@ -32,11 +33,11 @@ class Transport:
     It follows no redirect, so that the answer comes from the server that a plan shows.
     """
 
-    def __init__(self, server: str, cluster: Fields, user: Fields) -> None:
+    def __init__(self, server: str, cluster: Fields, user: Callable[[], Fields]) -> None:
         self._server = server
         self._cluster = cluster
         self._user = user
-        self._impersonation = impersonation(user)
+        self._impersonation = impersonation(user())
         self._proxy = _proxy(server, cluster)
         self._lock = Lock()
         self._was_refused = False
@@ -66,7 +67,7 @@ class Transport:
         # kubectl sends no credentials over plain HTTP, which is how `kubectl proxy` is used.
         self._login = Login()
         if self._server.startswith("https:"):
-            self._login = log_in(self._user, self._cluster)
+            self._login = log_in(self._user(), self._cluster)
             options["ssl_context"] = _tls(self._cluster, self._login)
             options["server_hostname"] = self._cluster["tls-server-name"] or None
         self._pools = _pools(self._proxy, options)

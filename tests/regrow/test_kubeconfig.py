@@ -8,6 +8,7 @@ import os
 import subprocess
 from contextlib import ExitStack
 from dataclasses import dataclass
+from http.server import BaseHTTPRequestHandler
 from pathlib import Path
 from string import Template
 
@@ -247,3 +248,31 @@ def test_functions_still_check_the_chain_and_the_name(user):
     assert "is not trusted" in function_asks(user, STRANGER)
     assert "is not trusted: Hostname mismatch" in function_asks(user, AUTHORITY, "localhost")
     assert not user.received()
+
+
+def test_an_expired_id_token_is_renewed_and_kept_in_the_kubeconfig(kubectl, user):
+    new_token = kubeconfigs.oidc(4_000_000_000)["auth-provider"]["config"]["id-token"]
+
+    class Issuer(BaseHTTPRequestHandler):
+        def do_GET(self):
+            self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            endpoint = {"token_endpoint": f"http://{self.headers['Host']}/token"}
+            tokens = {"access_token": "a", "id_token": new_token, "refresh_token": "second"}
+            self.send_response(200)
+            self.send_header("Content-Type", "application/json")
+            self.end_headers()
+            self.wfile.write(json.dumps(endpoint | tokens).encode())
+
+        do_POST = do_GET  # noqa: N815
+
+        def log_message(self, *_): ...
+
+    with serving(Issuer) as port:
+        expired = kubeconfigs.oidc(1)
+        issuer = {"idp-issuer-url": f"http://127.0.0.1:{port}", "refresh-token": "first"}
+        expired["auth-provider"]["config"] |= issuer
+        user.has(one("staging", user=expired))
+        (user.home / "bin/kubectl").symlink_to(kubectl)
+        regrow()
+    assert [seen["authorization"] for seen in user.received()] == [f"Bearer {new_token}"] * 2
+    assert "refresh-token: second" in (user.home / ".kube/config").read_text()
