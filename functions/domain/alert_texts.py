@@ -407,10 +407,15 @@ def restart_denied(error: str) -> AlertMessage:
     return AlertMessage("restart-denied", "Cannot restart services through SSM", text, DAY, about)
 
 
-def rebooting(instance: InstanceId, group: str, reason: str, since: datetime) -> AlertMessage:
+def rebooting(
+    instance: InstanceId, group: str, reason: str, since: datetime, *, is_drained: bool
+) -> AlertMessage:
     """Return the alert that Regrow reboots a machine, which is unhealthy since that time."""
+    action = "reboots it without a drain, because its kubelet does not answer"
+    if is_drained:
+        action = "has drained its Node, reboots it now, and uncordons it when it is healthy"
     text = (
-        f"{instance} is unhealthy: {reason}. Regrow reboots it. If that does not help, you get "
+        f"{instance} is unhealthy: {reason}. Regrow {action}. If that does not help, you get "
         f"another alert. {_NOTHING_TO_DO}"
     )
     about = AlertAttributes(AlertKind.WARNING, instance, group)

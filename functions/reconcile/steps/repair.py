@@ -51,12 +51,15 @@ def reboot(step: RebootInstance, ports: Ports, *, at: datetime, max_in_flight: i
 
     Raises RefusedError before the reboot if every slot is in use.
     """
-    machine = step.record.instance
+    record = step.record
+    machine = record.instance
     reserve_slot(machine, ports, at, max_in_flight)
-    message = alert_texts.rebooting(machine, step.record.group, step.reason, step.record.since)
+    message = alert_texts.rebooting(
+        machine, record.group, step.reason, record.since, is_drained=bool(record.reboot)
+    )
     notify(ports, message, now=at)
     ports.ec2.reboot(machine)
-    _record_attempt(step.record, RepairAction.REBOOT, ports, at)
+    _record_attempt(record, RepairAction.REBOOT, ports, at)
 
 
 def replace(
