@@ -16,6 +16,7 @@ from functions.domain.assess import VerdictKind
 from functions.domain.control_plane import ControlPlaneState
 from functions.domain.etcd import Etcd
 from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.requests import ALL_CONTROL_PLANES
 from functions.reconcile import control_plane_findings
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
 from functions.reconcile.findings import (
@@ -160,10 +161,12 @@ def _unfinished(
             subjects |= {ANY_MACHINE, facts.instance_id}
             if facts.case and facts.case.node_name:
                 subjects.add(facts.case.node_name)
-    if subjects.intersection(control_planes(cluster)):
-        subjects.add(ANY_CONTROL_PLANE)
-    if state and (state.orphan_members or plan_snapshot(state, settings.snapshot_every).steps):
-        subjects.add(ANY_CONTROL_PLANE)
+    has_etcd_work = state and (
+        state.orphan_members or plan_snapshot(state, settings.snapshot_every).steps
+    )
+    if has_etcd_work or subjects.intersection(control_planes(cluster)):
+        # A step for no single machine fails under the name of the pass.
+        subjects |= {ANY_CONTROL_PLANE, ALL_CONTROL_PLANES}
     return subjects
 
 

@@ -116,7 +116,8 @@ def explain_machine(
         )
         decision = _decide_control_plane(facts, view, ports, settings)
         state = None if isinstance(view, Unknown) else view.state
-    alerts = active_alerts(cluster, [decision], state, None, ports, settings, now=now)
+    blocker = _blocker(cluster, ports, settings)
+    alerts = active_alerts(cluster, [decision], state, blocker, ports, settings, now=now)
     group = cluster.group_of.get(machine)
     names = {machine, decision.facts.node.name if isinstance(decision.facts.node, Node) else None}
     # An alert without machines concerns its group, or else the whole cluster.
@@ -133,6 +134,10 @@ def _read_cluster(ports: Ports, settings: Settings, now: datetime) -> ClusterSna
     return with_memory(read_cluster(ports, settings.cluster, now=now), ports, now=now)
 
 
+def _blocker(cluster: ClusterSnapshot, ports: Ports, settings: Settings) -> str | None:
+    return explain_outage(cluster, ports, settings) or sweep_blocker(cluster)
+
+
 def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overview:
     """Explain each machine of the cluster.
 
@@ -142,7 +147,7 @@ def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overv
     empty plan.
     """
     cluster = _read_cluster(ports, settings, now)
-    blocker = explain_outage(cluster, ports, settings) or sweep_blocker(cluster)
+    blocker = _blocker(cluster, ports, settings)
     control_plane_ids = frozenset(control_planes(cluster))
     view = None
     if control_plane_ids:

@@ -8,12 +8,14 @@ import pytest
 
 from functions.admin.commands import handle
 from functions.domain.repair_policy import REPAIR_SILENT_TAG
+from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.resources import PAUSE_ANNOTATION, Condition
 from functions.errors import ConfigurationError
 from regrow import machine_text, status_text
 from regrow.output import show
 from tests.faults.driving import Drive
 from tests.unit.functions.builders import NOW, ONE, SETTINGS, TWO, WORKERS, machine, pause
+from tests.unit.functions.etcds import etcd_member
 from tests.unit.functions.fakes import ALERT_NAMES, desk_of
 from tests.unit.functions.worlds import a_cluster, kill, launch, let_go, listed_as, schedule
 
@@ -45,7 +47,7 @@ class Scenario:
     """
 
     cause: Callable[..., Callable[[], object]]
-    machine: str | None = None
+    machine: str
     words: str | None = None
     exit_code: int = 1
     control_planes: int = 1
@@ -206,9 +208,11 @@ SCENARIOS = {
         after(without_repair, silent_kubelets(ONE)), ONE, "Regrow does not repair it"
     ),
     "repair-paused": Scenario(silent_kubelets(*map(machine, range(1, 4))), ONE),
-    "snapshot-failed": Scenario(denied("start_snapshot", lambda world: world.snapshots.clear())),
+    "snapshot-failed": Scenario(
+        denied("start_snapshot", lambda world: world.snapshots.clear()), FIRST
+    ),
     "stuck": Scenario(retained, ONE),
-    "sweep-stopped": Scenario(denied("cases"), None, "cases is denied", exit_code=3),
+    "sweep-stopped": Scenario(denied("cases"), ONE, "cases is denied", exit_code=3),
     "tags-lost": Scenario(entry("groups", WORKERS, lambda group: replace(group, cluster="")), ONE),
     "volume-unreachable": Scenario(entry("without_volumes", ONE, lambda _: NOW), ONE),
     "volumes-attached": Scenario(volume_stays, ONE),
@@ -253,10 +257,9 @@ def test_status_and_explain_show_an_alert_while_its_cause_lasts(name, capsys):
         assert not status_text.is_settled(overview)
     words = scenario.words or subjects_sent(world, name)[0]
     assert words in printed(capsys, status_text.status(overview, region="here", installed=True))
-    if scenario.machine:
-        report = explained(world, machine=scenario.machine)
-        assert name in names(report)
-        assert words in machine_text.explanation(report, installed=True)
+    report = explained(world, machine=scenario.machine)
+    assert name in names(report)
+    assert words in machine_text.explanation(report, installed=True)
 
     end_cause()
     # Regrow tries a snapshot every half hour.
@@ -275,6 +278,18 @@ def test_a_failing_call_leaves_the_status_as_soon_as_its_machine_is_cleaned_up()
     run(world, 2)
     assert any(until > world.now for _, until in world.active_alerts.values())
     assert status_text.is_settled(explained(world))
+
+
+def test_a_failing_step_for_no_single_machine_is_shown():
+    world = a_cluster(2, volumes=False, control_planes=3)
+    orphan = etcd_member(0x99, name="of-nobody")
+    world.etcd[orphan.id] = orphan
+    denied("remove_member")(world)
+    for _ in range(7):
+        world.passes.append(ReconcileRequest(ALL_CONTROL_PLANES, "an event"))
+        run(world, 1)
+    assert subjects_sent(world, "keeps-failing")
+    assert "keeps-failing" in names(explained(world))
 
 
 def test_an_alert_about_one_machine_is_not_shown_for_another():
