@@ -7,7 +7,7 @@ import io
 import json
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from datetime import timedelta
 from pathlib import Path
@@ -15,7 +15,7 @@ from types import SimpleNamespace
 from typing import Any
 from uuid import uuid4
 
-from tests.released.kubernetes_api import Json, KubernetesApi, moment, served
+from tests.released.kubernetes_api import Json, KubernetesApi, served
 from tests.released.placeholders import moved
 
 CLUSTER = "drill"
@@ -99,6 +99,20 @@ class Account:
             )
         return machines
 
+    def create_functions(self, *names: str) -> None:
+        """Let Lambda list these functions with their settings, because `regrow` looks for them."""
+        import boto3
+
+        role = boto3.client("iam").create_role(RoleName="any", AssumeRolePolicyDocument="{}")
+        settings = {name: os.environ[name] for name in os.environ if name.startswith("REGROW_")}
+        for name in names:
+            boto3.client("lambda").create_function(
+                FunctionName=f"regrow-{CLUSTER}-{name}",
+                Role=role["Role"]["Arn"],
+                Code={"ZipFile": b"app.py runs in this process"},
+                Environment={"Variables": settings},
+            )
+
     def launch_alone(self) -> str:
         """Launch a worker outside any group, and return its id."""
         tags = [{"Key": key, "Value": value} for key, value in tags_of("worker").items()]
@@ -113,27 +127,7 @@ class Account:
     def create_node(self, machine: str, role: str, silent_for_s: float = 0) -> None:
         """Create the Node of an instance, its lease and the static pods of a control plane."""
         address = moto_instance(machine).private_ip
-        heard_at = moment(-silent_for_s)
-        ready = {
-            "type": "Ready",
-            "status": "Unknown" if silent_for_s else "True",
-            "lastHeartbeatTime": heard_at,
-            "lastTransitionTime": heard_at,
-        }
-        labels = {"node-role.kubernetes.io/control-plane": ""} if role == "control-plane" else {}
-        self.api.put(
-            f"/api/v1/nodes/{machine}",
-            {
-                "metadata": {"labels": labels, "annotations": {}},
-                "spec": {"providerID": f"aws:///{REGION}a/{machine}"},
-                "status": {
-                    "addresses": [{"type": "InternalIP", "address": address}],
-                    "conditions": [ready],
-                },
-            },
-        )
-        leases = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
-        self.api.put(f"{leases}/{machine}", {"spec": {"renewTime": heard_at}})
+        self.api.put_node(machine, address, role, silent_for_s)
         if role == "control-plane":
             self._create_static_pods(machine, address)
 
@@ -249,7 +243,7 @@ class Account:
             ("ca_data", "client_certificate_data", "client_key_data"), ""
         )
         kubeconfig = {"server": url, **no_certificates}
-        for identity in ("remediate", "mint", "approve"):
+        for identity in ("remediate", "read", "mint", "approve"):
             name = f"/regrow/{CLUSTER}/kubeconfig/{identity}"
             self.clients["ssm"].put_parameter(
                 Name=name, Type="SecureString", Value=json.dumps(kubeconfig)
@@ -360,25 +354,42 @@ def load_app() -> Any:
     return module
 
 
+def isolated_environment() -> dict[str, str]:
+    """Return the variables of this process, with a test's login in place of the user's."""
+    own = ("AWS_", "REGROW_")
+    kept = {name: value for name, value in os.environ.items() if not name.startswith(own)}
+    return kept | {
+        "AWS_ACCESS_KEY_ID": "testing",
+        "AWS_SECRET_ACCESS_KEY": "testing",
+        "AWS_DEFAULT_REGION": REGION,
+        "AWS_CONFIG_FILE": os.devnull,
+        "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
+        "AWS_EC2_METADATA_DISABLED": "true",
+        # Loading moto's default images takes seconds.
+        "MOTO_EC2_LOAD_DEFAULT_AMIS": "false",
+    }
+
+
+@contextmanager
+def environment(variables: Mapping[str, str]) -> Iterator[None]:
+    """Give this process exactly these variables for a while."""
+    before = dict(os.environ)
+    os.environ.clear()
+    os.environ.update(variables)
+    try:
+        yield
+    finally:
+        os.environ.clear()
+        os.environ.update(before)
+
+
 @contextmanager
 def account() -> Iterator[Account]:
     """Yield an in-process account, and restore the environment afterwards."""
     from moto import mock_aws
 
-    before = dict(os.environ)
-    for name in [name for name in os.environ if name.startswith(("AWS_", "REGROW_"))]:
-        del os.environ[name]
-    os.environ.update(
-        AWS_ACCESS_KEY_ID="testing", AWS_SECRET_ACCESS_KEY="testing", AWS_DEFAULT_REGION=REGION
-    )
-    # Loading moto's default images takes seconds.
-    os.environ["MOTO_EC2_LOAD_DEFAULT_AMIS"] = "false"
-    try:
-        with mock_aws(), served(api := KubernetesApi()) as url:
-            yield Account(api, url)
-    finally:
-        os.environ.clear()
-        os.environ.update(before)
+    with environment(isolated_environment()), mock_aws(), served(api := KubernetesApi()) as url:
+        yield Account(api, url)
 
 
 def inbox_event(body: str) -> Json:

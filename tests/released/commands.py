@@ -7,17 +7,20 @@ Only `--help` is run. Commands without options would act, so they are only looke
 from __future__ import annotations
 
 import importlib.util
-import inspect
 import json
+import pkgutil
 import re
 import runpy
 import sys
+import tomllib
 import warnings
 from collections.abc import Iterator
 from contextlib import redirect_stdout, suppress
 from io import StringIO
 from pathlib import Path
 from typing import Any
+
+import click
 
 WITH_OPTIONS = ("infra.create", "infra.deploy", "infra.local", "bench", "node.identities")
 WITHOUT_OPTIONS = (
@@ -26,8 +29,8 @@ WITHOUT_OPTIONS = (
     "infra.local.host.probe",
     "infra.local.building.build",
 )
+SINCE_REGROW = ("lab.building.build", "lab.host.probe")
 ON_MACHINES = ("boot.py", "prepare.py", "watch.py", "etcd.py", "services.py")
-FUNCTIONS = {"infra.create": ("create", "remove"), "infra.deploy": ("deploy",)}
 
 OPTION = re.compile(r"(?P<name>--[a-z-]+)(?: (?P<value>\{[^}]*\}|[^\s\]]\S*))?")
 CHOICES = re.compile(r"\{([^}]*)\}")
@@ -36,7 +39,7 @@ ACTION = re.compile(r"^  ([a-z-]+(?: [A-Z_]+)*)", re.MULTILINE)
 
 
 def commands() -> dict[str, Any]:
-    """Return the options and parameters of each command, keyed by what its user types."""
+    """Return the options of each command, keyed by what its user types."""
     found: dict[str, Any] = {}
     for module in WITH_OPTIONS:
         found |= dict(options_of(f"python -m {module}", []))
@@ -44,11 +47,51 @@ def commands() -> dict[str, Any]:
         found |= dict(options_of(program, []))
     for module in WITHOUT_OPTIONS:
         command = f"python -m {module.removesuffix('.__main__')}"
-        found[command] = {"exists": importlib.util.find_spec(module) is not None}
-    for module, names in FUNCTIONS.items():
-        for name in names:
-            found[f"{module}.{name}"] = parameters_of(module, name)
+        found[command] = {"exists": exists(module)}
+    if Path("regrow").is_dir():
+        found |= dict(options_of("python -m lab", [])) | regrow_commands()
+        found |= {f"python -m {name}": {"exists": exists(name)} for name in SINCE_REGROW}
     return found | {"make": read_makefile(Path("Makefile").read_text())}
+
+
+def exists(module: str) -> bool:
+    return importlib.util.find_spec(module) is not None
+
+
+def regrow_commands() -> dict[str, Any]:
+    """Return the options and arguments of each `regrow` command, and what the package installs."""
+    project = tomllib.loads(Path("pyproject.toml").read_text())["project"]
+    programs = {name: pkgutil.resolve_name(entry) for name, entry in project["scripts"].items()}
+    main = programs["regrow"]
+    package = {
+        "commands": [name for name, program in programs.items() if program is main],
+        "extras": list(project["optional-dependencies"]),
+    }
+    found = {f"regrow {name}": taken_by(command) for name, command in main.commands.items()}
+    return found | {"regrow": taken_by(main), f"pip install {project['name']}": package}
+
+
+def taken_by(command: click.Command) -> dict[str, Any]:
+    """Return what a command of click takes. An argument is known only by its place."""
+    arguments = [one for one in command.params if isinstance(one, click.Argument)]
+    named: dict[str, click.Parameter] = {
+        f"argument {place}": one for place, one in enumerate(arguments, 1)
+    }
+    for option in command.params:
+        if option not in arguments:
+            named |= dict.fromkeys([*option.opts, *option.secondary_opts], option)
+    options = {}
+    for name, parameter in named.items():
+        about = parameter.to_info_dict()
+        variables = about["envvar"] or []
+        facts = {
+            "takes a value": not about.get("is_flag"),
+            "choices": list(about["type"].get("choices", ())),
+            "variables": [variables] if isinstance(variables, str) else list(variables),
+            "default": about["default"],
+        }
+        options[name] = {key: fact for key, fact in facts.items() if fact not in ([], None)}
+    return {"options": options, "required": [name for name in named if named[name].required]}
 
 
 def options_of(command: str, subcommand: list[str]) -> Iterator[tuple[str, Any]]:
@@ -101,20 +144,12 @@ def read_help(text: str) -> dict[str, Any]:
 def read_makefile(text: str) -> dict[str, Any]:
     """Return the targets that `make help` lists, and the variables that its user may set."""
     defaults = dict(re.findall(r"^(\w+) \?= *(.*)$", text, re.MULTILINE))
-    fixed = {"MAKE", "MAKEFILE_LIST", *re.findall(r"^(\w+) :=", text, re.MULTILINE)}
-    variables = sorted(set(re.findall(r"\$\(([A-Z_]+)\)", text)) - fixed)
+    fixed = {"HOME", "MAKE", "MAKEFILE_LIST", *re.findall(r"^(\w+) :=", text, re.MULTILINE)}
+    used = re.findall(r"\$\(([A-Z_]+)\)", text) + re.findall(r"^export (\w+)$", text, re.MULTILINE)
+    variables = sorted(set(used) - fixed)
     return {
         "targets": re.findall(r"^([a-z0-9_-]+):.*## ", text, re.MULTILINE),
         "variables": {name: defaults.get(name, "") for name in variables},
-    }
-
-
-def parameters_of(module: str, name: str) -> dict[str, str]:
-    """Return the parameters of a function, each marked as `required` or `optional`."""
-    signature = inspect.signature(getattr(importlib.import_module(module), name))
-    return {
-        parameter.name: "required" if parameter.default is parameter.empty else "optional"
-        for parameter in signature.parameters.values()
     }
 
 

@@ -1,6 +1,6 @@
 """Record the data that the functions write: items, messages, marks on Nodes, alerts and metrics.
 
-`python -m tests.released.data FILE` prints how the functions interpret the stored items in FILE.
+`python -m tests.released.data COMMIT/stored.json…` prints how the functions interpret those items.
 """
 
 from __future__ import annotations
@@ -143,4 +143,5 @@ def fields(value: Any, path: str = "") -> Iterator[str]:
 
 
 if __name__ == "__main__":
-    print(json.dumps(understood(json.loads(Path(sys.argv[1]).read_text()))))
+    files = {file.parent.name: json.loads(file.read_text()) for file in map(Path, sys.argv[1:])}
+    print(json.dumps({release: understood(content) for release, content in files.items()}))

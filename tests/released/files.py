@@ -17,6 +17,14 @@ from tests.released.account import load_app
 from tests.released.kubernetes_api import Json
 
 TOPIC = "arn:aws:sns:us-east-1:123456789012:regrow-drill"
+OPENED = (
+    "infra/cluster/example.toml",
+    "infra/*/template.yaml",
+    "infra/kubernetes/**/*.yaml",
+    "events/*.json",
+    "docs/runbooks/*",
+    "docs/promises.md",
+)
 OF_PARAMETERS = ("Type", "Default", "AllowedValues")
 
 
@@ -127,6 +135,11 @@ def stacks_of(text: str) -> Json:
     limits = {limit.name: f"{limit.bound:g} in {limit.minutes} min" for limit in read.limits}
     told = read.listeners.parameters()
     return {**{name: getattr(read, name) for name in names}, "limits": limits, "tell": told}
+
+
+def paths() -> Json:
+    """Return the files that users run, copy or open."""
+    return {pattern: sorted(map(str, Path().glob(pattern))) for pattern in OPENED}
 
 
 def rights() -> Json:

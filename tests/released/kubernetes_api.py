@@ -9,11 +9,26 @@ from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from functools import reduce
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from ssl import SSLContext
 from threading import Thread
 from typing import Any
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import parse_qsl, unquote, urlsplit
 
 Json = dict[str, Any]
+KINDS = {
+    "": {"Namespace": False, "ConfigMap": True, "ServiceAccount": True},
+    "admissionregistration.k8s.io": {
+        "ValidatingAdmissionPolicy": False,
+        "ValidatingAdmissionPolicyBinding": False,
+    },
+    "rbac.authorization.k8s.io": {
+        "ClusterRole": False,
+        "ClusterRoleBinding": False,
+        "Role": True,
+        "RoleBinding": True,
+    },
+}
+"""The kinds that discovery lists, by API group, and whether each is namespaced."""
 
 
 class KubernetesApi:
@@ -41,12 +56,41 @@ class KubernetesApi:
             usual["namespace"] = path.split("/namespaces/")[1].split("/")[0]
         self.objects[path] = {**content, "metadata": usual | content.get("metadata", {})}
 
+    def put_node(self, machine: str, address: str, role: str, silent_for_s: float = 0) -> None:
+        """Store the Node of an instance, and its lease."""
+        heard_at = moment(-silent_for_s)
+        ready = {
+            "type": "Ready",
+            "status": "Unknown" if silent_for_s else "True",
+            "lastHeartbeatTime": heard_at,
+            "lastTransitionTime": heard_at,
+        }
+        labels = {"node-role.kubernetes.io/control-plane": ""} if role == "control-plane" else {}
+        self.put(
+            f"/api/v1/nodes/{machine}",
+            {
+                "metadata": {"labels": labels, "annotations": {}},
+                "spec": {"providerID": f"aws:///us-east-1a/{machine}"},
+                "status": {
+                    "addresses": [{"type": "InternalIP", "address": address}],
+                    "conditions": [ready],
+                },
+            },
+        )
+        leases = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
+        self.put(f"{leases}/{machine}", {"spec": {"renewTime": heard_at}})
+
     def answer(self, method: str, url: str, body: Any) -> tuple[int, Json]:
         """Return the status and the object with which the API server answers."""
-        path, query = urlsplit(url).path, dict(parse_qsl(urlsplit(url).query))
+        path, query = unquote(urlsplit(url).path), dict(parse_qsl(urlsplit(url).query))
         match = self._PATH.fullmatch(path)
         if match is None:
-            return 200, {"gitVersion": "v1.36.3"}
+            return 200, discovered(path.rstrip("/"))
+        if match["part"] == "token":
+            status = {"token": "secret", "expirationTimestamp": moment(30 * 86_400)}
+            return 201, body | {"metadata": {}, "status": status}
+        if match["kind"] == "selfsubjectaccessreviews":
+            return 201, body | {"status": {"allowed": True}}
         if method != "GET":
             self.changes.append((method, path, body))
         if match["kind"] == "subjectaccessreviews":
@@ -59,6 +103,9 @@ class KubernetesApi:
         if match["name"] is None:
             return 200, {"metadata": {}, "items": self._listed(match, query)}
         path = path.removesuffix(f"/{match['part']}")
+        if method == "PATCH" and "fieldManager" in query and "kind" in body:
+            # Server-side apply also creates objects.
+            self.put(path, body)
         if path not in self.objects:
             details = {"name": match["name"], "kind": match["kind"]}
             return 404, {"kind": "Status", "reason": "NotFound", "code": 404, "details": details}
@@ -78,6 +125,31 @@ class KubernetesApi:
         return [content for content in found if value_at(content, field) == value]
 
 
+def discovered(path: str) -> Json:
+    """Return the groups of the API, the resources of one group, or the server's version."""
+    if path == "/apis":
+        groups = []
+        for name in filter(None, KINDS):
+            version = {"groupVersion": f"{name}/v1", "version": "v1"}
+            groups.append({"name": name, "versions": [version], "preferredVersion": version})
+        return {"kind": "APIGroupList", "groups": groups}
+    if path.endswith("/v1"):
+        group = "" if path == "/api/v1" else path.split("/")[2]
+        resources = [
+            {
+                "name": f"{kind.lower()}s".replace("ys", "ies"),
+                "singularName": kind.lower(),
+                "kind": kind,
+                "namespaced": namespaced,
+                "verbs": ["get", "patch", "delete"],
+            }
+            for kind, namespaced in KINDS[group].items()
+        ]
+        return {"kind": "APIResourceList", "resources": resources}
+    of_build = ("buildDate", "compiler", "gitCommit", "gitTreeState", "goVersion", "platform")
+    return dict.fromkeys(of_build, "") | {"gitVersion": "v1.36.3", "major": "1", "minor": "36"}
+
+
 def value_at(content: Json, field: str) -> Any:
     """Return the value of a field such as `spec.nodeName`, None when there is no such field."""
     return reduce(lambda part, name: part.get(name, {}), field.split("."), content) or None
@@ -92,11 +164,12 @@ def merged(before: Any, patch: Any) -> Any:
 
 
 @contextmanager
-def served(api: KubernetesApi) -> Iterator[str]:
-    """Serve the API on a free local port and yield its URL."""
+def served(api: KubernetesApi, tls: SSLContext | None = None) -> Iterator[str]:
+    """Serve the API on a free local port and yield its URL. A certificate must name localhost."""
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
+        disable_nagle_algorithm = True
 
         def _answer(self) -> None:
             sent = self.rfile.read(int(self.headers.get("Content-Length") or 0))
@@ -116,10 +189,12 @@ def served(api: KubernetesApi) -> Iterator[str]:
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     server.daemon_threads = True
+    if tls:
+        server.socket = tls.wrap_socket(server.socket, server_side=True)
     thread = Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01})
     thread.start()
     try:
-        yield f"http://127.0.0.1:{server.server_address[1]}"
+        yield f"{'https://localhost' if tls else 'http://127.0.0.1'}:{server.server_port}"
     finally:
         server.shutdown()
         thread.join()

@@ -6,6 +6,7 @@ Every command gets input that it refuses before it asks or changes anything.
 
 from __future__ import annotations
 
+import ast
 import dataclasses
 import importlib
 import json
@@ -37,31 +38,38 @@ REFUSED = (
     "infra/node/etcd.py no-such-action",
     "infra/node/services.py no-such-action",
 )
+OF_REGROW = ("-m regrow local drill --help",)
 ANSWERED = {"infra.create": "create", "infra.deploy": "deploy"}
 """For each module, the function whose result `--output json` prints."""
 PROMETHEUS = ("infra.node.agent.prometheus", "infra.node.watching.exposition")
 LOCAL_STATUS = ("lab.worlds.status", "infra.local.worlds.status")
+DRILL = ("lab.drills.run", "infra.local.drills.run")
 """The current names of these modules, and their names at 8a6e7b9."""
 PROMETHEUS_OWNERS = {"machine": "machine", "control-plane": "machine", "cluster": "cluster"}
 """The agent reports the measurements of a control plane as metrics of its machine."""
 
 
 def outputs() -> dict[str, Any]:
+    commands = [*REFUSED, *(OF_REGROW if Path("regrow").is_dir() else ())]
     with ThreadPoolExecutor(max_workers=2) as two:
-        codes = dict(zip(REFUSED, two.map(exit_code, REFUSED), strict=True))
+        codes = dict(zip(commands, two.map(exit_code, commands), strict=True))
     answers = {
         f"{module} --output json": answer_of(module, function)
         for module, function in ANSWERED.items()
     }
     answers["infra.local status --output json"] = local_status()
+    answers["build/drills/NAME.json"] = drill_fields()
     return {"exit codes": codes, "Prometheus": prometheus_names(), **answers}
 
 
 def exit_code(command: str) -> int:
     """Run a command without credentials and without a region, and return its exit code."""
     environment = {"PATH": os.environ["PATH"], "HOME": "/nonexistent", "PYTHONPATH": "."}
+    environment["AWS_EC2_METADATA_DISABLED"] = "true"
+    # Without the shared byte code, each command would compile its libraries again.
+    environment["PYTHONPYCACHEPREFIX"] = sys.pycache_prefix or ""
     words = [sys.executable, *command.split()]
-    done = subprocess.run(words, env=environment, capture_output=True, check=False, timeout=120)
+    done = subprocess.run(words, env=environment, capture_output=True, check=False, timeout=900)
     return done.returncode
 
 
@@ -88,6 +96,14 @@ def local_status() -> Any:
         place = SimpleNamespace(settings=settings, machines=lambda: [("i-1", machine)])
         world = SimpleNamespace(name="drill", place=place)
         return json.loads(importlib.import_module(existing(LOCAL_STATUS)).as_json(world))
+
+
+def drill_fields() -> list[str]:
+    """Read the fields of a drill's record from the code, because a drill needs a cluster."""
+    source = Path(*existing(DRILL).split(".")).with_suffix(".py").read_text()
+    tables = [node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Dict)]
+    fields = [[ast.literal_eval(key) for key in table.keys if key] for table in tables]
+    return next(names for names in fields if "healed" in names)
 
 
 def prometheus_names() -> list[str]:

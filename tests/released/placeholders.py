@@ -46,6 +46,7 @@ TEXTS = frozenset(
         "text",
         "then",
         "title",
+        "waits_for",
         "wrong",
     }
 )

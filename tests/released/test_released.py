@@ -6,7 +6,9 @@ A difference names the item that a user would miss. Correct the product, not the
 
 from __future__ import annotations
 
+import inspect
 import json
+import pkgutil
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import chdir
@@ -17,28 +19,30 @@ import pytest
 
 from tests.released import record
 from tests.released.data import written
-from tests.released.files import rights, stacks_of, templates
+from tests.released.files import paths, rights, stacks_of, templates
 from tests.released.kubernetes_api import Json
+from tests.released.python_api import classes, described
+from tests.released.record import RELEASES, is_set, recorded, recorded_by
 from tests.released.settings import documented, setting
 from tests.released.story import Story, story
+from tests.released.terminal import operated
 from tests.released.words import source
 
-RELEASED = Path(__file__).with_name("8a6e7b9")
 CHECKOUT = Path(__file__).parents[2]
-
-
-def recorded(name: str) -> Any:
-    return json.loads((RELEASED / f"{name}.json").read_text())
+PROGRAM = record.FOLDER / "8a6e7b9" / "program.py"
 
 
 @pytest.fixture(scope="module", autouse=True)
 def beside() -> Iterator[dict[str, Future[Json]]]:
     """Start the slow recordings that need their own process. They run beside the other tests."""
-    with chdir(CHECKOUT), ThreadPoolExecutor(max_workers=1) as other:
+    stored = [str(record.FOLDER / release / "stored.json") for release in RELEASES]
+    with chdir(CHECKOUT), ThreadPoolExecutor() as other:
         yield {
+            "installed": other.submit(record.printed_in_copy, "installing"),
+            "created": other.submit(record.printed_in_copy, "creating", str(PROGRAM)),
             "commands": other.submit(record.printed_by, "commands"),
             "outputs": other.submit(record.printed_by, "outputs"),
-            "understood": other.submit(record.printed_by, "data", str(RELEASED / "stored.json")),
+            "understood": other.submit(record.printed_by, "data", *stored),
         }
 
 
@@ -63,7 +67,7 @@ def differences(before: Any, now: Any, item: str) -> Iterator[str]:
             else:
                 yield f"{item} > {name} is missing"
     elif isinstance(before, list) and isinstance(now, list):
-        if all(isinstance(value, str) for value in before):
+        if is_set(before):
             yield from (f"{item} lacks {value!r}" for value in before if value not in now)
         elif len(before) != len(now):
             yield f"{item} has {len(now)} entries instead of {len(before)}"
@@ -84,6 +88,16 @@ def test_the_answer_to_each_documented_payload_keeps_its_fields(payload: str) ->
 @pytest.mark.usefixtures("played")
 def test_each_event_brings_the_same_messages() -> None:
     check(recorded("answers")["inbox"], record.answers()["inbox"], "events")
+
+
+@pytest.fixture(scope="module")
+def typed() -> Json:
+    return operated()
+
+
+@pytest.mark.parametrize("line", recorded("operated"))
+def test_commands_for_daily_use_keep_their_exit_codes_and_json(line: str, typed: Json) -> None:
+    check(recorded("operated")[line], typed.get(line), line)
 
 
 @pytest.mark.parametrize("command", recorded("commands"))
@@ -124,10 +138,11 @@ def test_everything_that_was_written_is_still_written(kind: str) -> None:
     )
 
 
+@pytest.mark.parametrize("release", RELEASES)
 def test_stored_items_and_queued_messages_are_understood_as_before(
-    beside: dict[str, Future[Json]],
+    release: str, beside: dict[str, Future[Json]]
 ) -> None:
-    check(recorded("understood"), beside["understood"].result(), "stored")
+    check(recorded_by(release, "understood"), beside["understood"].result()[release], "stored")
 
 
 def test_every_object_in_the_cluster_keeps_its_name_its_subjects_and_its_rights() -> None:
@@ -156,6 +171,43 @@ def test_names_that_other_programs_read_are_still_in_use() -> None:
     assert not lost, f"nothing uses these names: {lost}"
 
 
-def test_a_cluster_file_still_describes_the_same_cluster() -> None:
-    before = recorded("cluster_file")
+@pytest.mark.parametrize("name", recorded("python"))
+def test_each_name_that_programs_import_works_as_before(name: str) -> None:
+    thing = pkgutil.resolve_name(name)
+    before, now = recorded("python")[name], described(thing)
+    check(before, now, name)
+    assert set(now.get("required", ())) <= set(before.get("required", ())), "more is required"
+    assert not inspect.isclass(thing) or thing in classes(), "the functions use another class"
+
+
+def test_files_that_users_open_stay_where_they_were() -> None:
+    check(recorded("paths"), paths(), "files")
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_a_cluster_file_still_describes_the_same_cluster(release: str) -> None:
+    before = recorded_by(release, "cluster_file")
     check(before["gives"], stacks_of(before["text"]), "cluster file")
+
+
+@pytest.mark.parametrize("line", recorded("installed"))
+def test_commands_that_install_store_and_remove_the_same(
+    line: str, beside: dict[str, Future[Json]]
+) -> None:
+    check(recorded("installed")[line], beside["installed"].result()[line], line)
+
+
+@pytest.mark.parametrize("line", recorded("created"))
+def test_commands_for_a_whole_cluster_keep_their_exit_codes_and_json(
+    line: str, beside: dict[str, Future[Json]]
+) -> None:
+    check(recorded("created")[line], beside["created"].result()["commands"][line], line)
+
+
+def test_a_program_for_the_first_release_creates_deploys_and_removes(
+    beside: dict[str, Future[Json]],
+) -> None:
+    """program.json is what the program printed with 8a6e7b9 on its path."""
+    before, now = recorded("program"), json.loads(beside["created"].result()["programs"][0])
+    check(before, now, "program")
+    assert now["stacks after create.remove"] == before["stacks after create.remove"]

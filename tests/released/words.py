@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.released.kubernetes_api import Json
 
-FOLDERS = ("functions", "infra")
+FOLDERS = ("functions", "infra", "regrow")
 NAME = re.compile(
     r"(?:/etc|/var/lib|/opt)/regrow[\w./-]*|/?regrow[-_.:/][\w.:/-]*\w|REGROW_[A-Z_]+|kubeadm:[\w-]+"
 )
