@@ -111,7 +111,7 @@ def _tag_problems(
     if not heals:
         return
     missing = [tag for tag in (REPAIR_SILENT_TAG, REPAIR_IMPAIRED_TAG) if tag not in group.tags]
-    if missing and _is_from_install(group, settings):
+    if missing and MODE_TAG in group.tags and _is_from_install(group, settings):
         yield (
             f"Without {' and '.join(missing)}, Regrow's settings decide whether it reboots and "
             "replaces unhealthy machines. By default it does. To keep that, add --repair below.",
@@ -135,20 +135,24 @@ def _tag_problems(
 
 
 def _is_from_install(group: Group, settings: Settings) -> bool:
-    return bool(settings.api_server or settings.eks_cluster) or JOINS_TAG in group.tags
+    heals_by_group = settings.policy.mode is Mode.BY_GROUP and JOINS_TAG in group.tags
+    return bool(settings.api_server or settings.eks_cluster) or heals_by_group
+
+
+def _has_optional_launch_hook(group: Group, settings: Settings) -> bool:
+    return _is_from_install(group, settings) or JOINS_TAG in group.tags
 
 
 def _wanted_hooks(group: Group, settings: Settings) -> Iterator[LifecycleHook]:
-    """After `regrow install`, the launch hook is a choice of the user."""
     ends = Transition.TERMINATING
     yield LifecycleHook(TERMINATE_HOOK, ends, 600, _must_abandon(group, ends, settings))
-    if not _is_from_install(group, settings):
+    if not _has_optional_launch_hook(group, settings):
         timeout_s = 1800 if group.role is Role.CONTROL_PLANE else 600
         yield LifecycleHook(LAUNCH_HOOK, Transition.LAUNCHING, timeout_s, abandons=True)
 
 
 def _must_abandon(group: Group, transition: Transition, settings: Settings) -> bool:
-    if _is_from_install(group, settings):
+    if _has_optional_launch_hook(group, settings):
         return False
     return transition is Transition.LAUNCHING or group.role is Role.CONTROL_PLANE
 

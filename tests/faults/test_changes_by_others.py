@@ -212,3 +212,10 @@ def test_a_mistake_in_a_repair_tag_is_shown_before_any_fault(tag):
     change_group(world, tags={tag: "rebot"})
     (text,) = shown(world)
     assert f"{tag} has the invalid value 'rebot'" in text
+
+
+def test_a_group_that_heal_never_set_up_needs_no_repair_tags():
+    world = a_cluster(2, volumes=False)
+    change_group(world, tags=tags_of(CLUSTER))
+    world.hooks[WORKERS] = (TERMINATES,)
+    assert shown(world) == []

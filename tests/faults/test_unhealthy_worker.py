@@ -729,9 +729,9 @@ def test_with_an_unreadable_tag_nothing_is_tried_and_the_operator_learns_once_a_
     world.silent[ONE] = world.now
     run_for(world, timedelta(hours=3))
     assert world.effects == []
-    ((alert, text),) = world.alerts
-    assert alert == f"repair-exhausted {ONE}"
-    assert f"tag {REPAIR_SILENT_TAG} has the invalid value 'reboot restart'; it must be" in text
+    assert [alert for alert, _ in world.alerts] == ["group-setup", f"repair-exhausted {ONE}"]
+    for _, text in world.alerts:
+        assert f"tag {REPAIR_SILENT_TAG} has the invalid value 'reboot restart'; it must be" in text
     world.groups[WORKERS] = replace(world.groups[WORKERS], tags={})
     world.alerts.clear()
     to_the_end(world)
