@@ -275,3 +275,12 @@ def test_a_lasting_condition_is_trouble_without_an_installation(account: Account
     result = account.run("status")
     assert result.exit_code == 1
     assert "Alert: KernelDeadlock is reported by 1 Node" in result.output
+
+
+def test_provider_ids_that_cannot_be_read_are_not_blamed_on_the_region(account: Account) -> None:
+    join_all(account)
+    for node in account.objects.nodes:
+        node["spec"]["providerID"] = "k3s://somewhere"
+    result = account.run("status", region="eu-west-1")
+    assert result.exit_code == 3
+    assert "cannot read the providerID of any Node of prod, such as 'k3s://" in result.output
