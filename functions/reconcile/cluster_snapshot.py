@@ -107,6 +107,8 @@ class ClusterSnapshot:
     others_control_planes: tuple[Node, ...] = ()
     # Nodes of other workers that Regrow does not manage, such as those of Karpenter.
     others_workers: tuple[Node, ...] = ()
+    # Nodes whose providerID names no instance in a form that Regrow can read.
+    unreadable_nodes: tuple[Node, ...] = ()
     # Why a required part could not be read. That part is empty here.
     read_error: str | None = None
     # Why the Nodes could not be read.
@@ -245,6 +247,9 @@ def read_cluster(ports: Ports, cluster: str, *, now: datetime) -> ClusterSnapsho
         instances={instance.id: instance for instance in every_instance},
         nodes=matched,
         nodes_without_machine=tuple(node.name for node in unmatched if not node.ready),
+        unreadable_nodes=tuple(
+            node for node in unmatched if node.provider_id and not node.instance
+        ),
         cases=_by_instance(cases),
         records=_by_instance(records),
         joins=_group_by_instance(_or_empty(joins)),

@@ -18,6 +18,8 @@ from datetime import timedelta
 
 from functions.domain.assess import Verdict, VerdictKind, missing_readiness
 from functions.domain.facts import Absent, Case, Facts, Phase
+from functions.domain.node_matching import may_hide
+from functions.domain.printable import quoted
 from functions.domain.resources import (
     LAUNCH_PROCESS,
     Group,
@@ -102,10 +104,7 @@ def _long_waits(
             "only you may terminate them. Read first: regrow runbook etcd",
         )
     if _never_joined(facts, verdict):
-        yield (
-            "are in service, but never joined the cluster",
-            "Auto Scaling calls them healthy, so you have to replace them",
-        )
+        yield _without_node(facts, cluster)
     if verdict.kind is not VerdictKind.UNDECIDED or member is None:
         return
     is_managed = verdict.retry_may_help or verdict.has_conflicting_data or verdict.is_control_plane
@@ -113,6 +112,20 @@ def _long_waits(
         yield "are in a lifecycle state that Regrow does not act on", verdict.reason
     elif member.waits_in_any_hook and not is_managed:
         yield "wait in a lifecycle hook, and Regrow does not manage them", verdict.reason
+
+
+def _without_node(facts: Facts, cluster: ClusterSnapshot) -> tuple[str, str]:
+    for node in cluster.unreadable_nodes:
+        if isinstance(facts.instance, Instance) and may_hide(node, facts.instance):
+            return (
+                "have a Node whose providerID Regrow cannot read",
+                f"the Node {node.name} has {quoted(node.provider_id)} instead of "
+                "aws:///ZONE/INSTANCE_ID, so Regrow cannot drain or repair its machine",
+            )
+    return (
+        "are in service, but never joined the cluster",
+        "Auto Scaling calls them healthy, so you have to replace them",
+    )
 
 
 def _by_force(facts: Facts) -> str:

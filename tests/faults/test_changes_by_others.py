@@ -18,7 +18,7 @@ from functions.reconcile.sweep import run_sweep
 from regrow.group_tags import tags_of, tags_to_heal
 from tests.unit.functions.builders import CLUSTER, NOW, ONE, SETTINGS, WORKERS, machine, pause
 from tests.unit.functions.fakes import desk_of, outside_of
-from tests.unit.functions.worlds import a_cluster, add_group, launch
+from tests.unit.functions.worlds import a_cluster, add_group, launch, name_after_address
 
 MINUTE = timedelta(minutes=1)
 BY_GROUP = replace(SETTINGS, policy=replace(SETTINGS.policy, mode=Mode.BY_GROUP))
@@ -219,3 +219,11 @@ def test_a_group_that_heal_never_set_up_needs_no_repair_tags():
     change_group(world, tags=tags_of(CLUSTER))
     world.hooks[WORKERS] = (TERMINATES,)
     assert shown(world) == []
+
+
+def test_a_machine_with_an_unreadable_provider_id_is_not_said_to_have_never_joined():
+    world = a_cluster(2, volumes=False)
+    name_after_address(world, ONE, provider_id="other://one")
+    (text,) = shown(world)
+    assert "providerID" in text
+    assert "never joined" not in text

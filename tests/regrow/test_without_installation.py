@@ -280,7 +280,7 @@ def test_a_lasting_condition_is_trouble_without_an_installation(account: Account
 def test_provider_ids_that_cannot_be_read_are_not_blamed_on_the_region(account: Account) -> None:
     join_all(account)
     for node in account.objects.nodes:
-        node["spec"]["providerID"] = "k3s://somewhere"
+        node["spec"]["providerID"] = "other://somewhere"
     result = account.run("status", region="eu-west-1")
     assert result.exit_code == 3
-    assert "cannot read the providerID of any Node of prod, such as 'k3s://" in result.output
+    assert "cannot read the providerID of any Node of prod, such as 'other://" in result.output
