@@ -130,6 +130,8 @@ def _terminate(
     group = preview["group"]
     typed = request.get("machine", machine)
     named = machine if machine in typed else f"{machine} ({excerpt(typed)})"
+    if warning := preview.get("warning"):
+        manner = f"without a drain, because {warning}"
     confirmation.ask(f"This terminates {named} of {group} {manner}.")
     follows_case = wait or html is not None
     after = ""

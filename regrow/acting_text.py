@@ -17,7 +17,11 @@ _TERMINATIONS = {
 
 def terminated(answer: Answer) -> str:
     tense = "would" if "would" in answer else "did"
-    return _TERMINATIONS[tense, answer[tense]].format(f"{answer['machine']} of {answer['group']}")
+    machine = f"{answer['machine']} of {answer['group']}"
+    if warning := answer.get("warning"):
+        terminates = "would terminate" if tense == "would" else "now terminates"
+        return f"Auto Scaling {terminates} {machine} without a drain, because {warning}."
+    return _TERMINATIONS[tense, answer[tense]].format(machine)
 
 
 def paused(answer: Answer, cluster: str) -> str:

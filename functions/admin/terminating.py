@@ -17,6 +17,7 @@ from functions.domain.policy import Mode
 from functions.domain.printable import command_line, printable
 from functions.domain.resources import Group, InstanceId, Role
 from functions.errors import RefusedError
+from functions.reconcile.cluster_snapshot import has_terminate_hook
 from functions.reconcile.guards import suspended_blocker
 from functions.reconcile.observe import read_facts, readiness
 from functions.settings import Settings
@@ -89,6 +90,9 @@ def replace_machine(
         raise RefusedError(f"{blocker.reason}. {continues}")
     _refuse_if_paused(machine, group, admin, settings, now)
     answer = {"group": group.name, "machine": machine, "how": "drained, then terminated"}
+    if not has_terminate_hook(group, admin.ports):
+        answer["how"] = "terminated without a drain"
+        answer["warning"] = f"{group.name} lacks Regrow's terminate hook"
     if dry_run:
         return {"would": "replace", **answer}
     if not admin.ports.autoscaling.terminate_for_replacement(machine, group.name):

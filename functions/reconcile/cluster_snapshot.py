@@ -49,6 +49,7 @@ from functions.domain.resources import (
     InstanceState,
     Node,
     Role,
+    Transition,
 )
 from functions.errors import RetryableError
 from functions.reconcile.ports import Ports
@@ -461,7 +462,14 @@ def cluster_health_of(
         open_breakers=(*opened, *cluster.breakers),
         repair_records=tuple(cluster.repair_records.values()),
         instance_refresh_running=refreshing,
+        has_terminate_hook=group is None or has_terminate_hook(group, ports),
     )
+
+
+def has_terminate_hook(group: Group, ports: Ports) -> bool:
+    """Without this hook, Auto Scaling terminates a machine before Regrow can drain it."""
+    hooks = ports.autoscaling.own_hooks(group.name)
+    return any(hook.transition is Transition.TERMINATING for hook in hooks)
 
 
 def facts_of(

@@ -251,6 +251,7 @@ def _replacement_blocker(
 
     - No group lists the machine, or the group has suspended a process that is needed.
     - An instance refresh of the group is running.
+    - The kubelet answers, but no hook would hold the machine for a drain.
     - The machine is a worker that is protected from scale-in.
     - The group has reached its limit of replacements within an hour.
     - The group would lack more machines than its limit allows.
@@ -263,6 +264,9 @@ def _replacement_blocker(
         return blocker
     if health.instance_refresh_running:
         return Refusal(f"an instance refresh of {group.name} is running", None, "the refresh ends")
+    if verdict.problem and verdict.problem.condition and not health.has_terminate_hook:
+        reason = f"{group.name} lacks Regrow's terminate hook, so nothing would drain the machine"
+        return Refusal(reason, None, "the hook is back; `regrow status` has the command for that")
     if member.scale_in_protected and group.role is Role.WORKER:
         return Refusal(
             "it is protected from scale-in",

@@ -158,6 +158,15 @@ def test_the_only_worker_is_not_drained(workers, steps):
     assert faulty.alerts == ["rebooting" if steps else "repair-exhausted"]
 
 
+def test_a_ready_node_is_not_replaced_while_no_hook_would_hold_it_for_a_drain():
+    faulty = Faulty({f"regrow:condition:{GPU}": "after=0 replace"})
+    faulty.world.hooks[WORKERS] = ()
+    assert faulty.run(3) == []
+    assert "lacks Regrow's terminate hook" in dict(faulty.world.alerts)[f"action-postponed {ONE}"]
+    del faulty.world.hooks[WORKERS]
+    assert "replace" in faulty.run(2)
+
+
 def test_drains_for_reboots_need_a_slot():
     faulty = Faulty(workers=15)
     world = faulty.world

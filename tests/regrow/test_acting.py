@@ -77,3 +77,14 @@ def test_dead_letters_end_with_the_next_step(functions):
     ]
     assert "To return 1 to the queue: regrow dead-letters put-back" in run("dead-letters").output
     assert "Regrow has returned 1 of 2 events." in run("dead-letters", "put-back").output
+
+
+@pytest.mark.parametrize("has_hook", [True, False])
+def test_replace_promises_a_drain_only_if_the_group_has_its_hook(functions, has_hook):
+    world = a_cluster()
+    if not has_hook:
+        world.hooks[WORKERS] = ()
+    answered(functions, world, do="replace", machine=ONE, dry_run=True)
+    said = run("replace", ONE, "--dry-run").output
+    assert ("would drain" in said) is has_hook
+    assert ("without a drain, because drill-worker lacks" in said) is not has_hook
