@@ -11,6 +11,7 @@ from botocore.exceptions import ClientError
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.aws import error_code
+from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG
 from functions.domain.lifecycle_hooks import LAUNCH_HOOK as LAUNCH_HOOK
 from functions.domain.lifecycle_hooks import TERMINATE_HOOK as TERMINATE_HOOK
 from functions.domain.policy import Mode
@@ -31,7 +32,15 @@ if TYPE_CHECKING:
 
 HOOK_TIMEOUT_S = 300
 _TRANSITIONS = {TERMINATE_HOOK: Transition.TERMINATING, LAUNCH_HOOK: Transition.LAUNCHING}
-_OURS = (CLUSTER_TAG, ROLE_TAG, JOINS_TAG, MODE_TAG, REPAIR_SILENT_TAG, REPAIR_IMPAIRED_TAG)
+_OURS = (
+    CLUSTER_TAG,
+    ROLE_TAG,
+    JOINS_TAG,
+    MODE_TAG,
+    REPAIR_SILENT_TAG,
+    REPAIR_IMPAIRED_TAG,
+    HOLD_LAUNCHES_TAG,
+)
 _OF_INSTANCES = (CLUSTER_TAG, ROLE_TAG, MODE_TAG)
 
 
@@ -55,7 +64,7 @@ def missing_tags(group: Group, cluster: str) -> Mapping[str, str]:
     return {key: value for key, value in tags.items() if key != JOINS_TAG}
 
 
-def tags_to_heal(*, repair: bool) -> dict[str, str]:
+def tags_to_heal(*, repair: bool, hold_launches: bool = False) -> dict[str, str]:
     """Return the tags that let Regrow act on a group.
 
     With `repair`, Regrow also repairs unhealthy machines. Otherwise it only reports them.
@@ -65,6 +74,7 @@ def tags_to_heal(*, repair: bool) -> dict[str, str]:
         MODE_TAG: Mode.HEAL.value,
         REPAIR_SILENT_TAG: "reboot=420 replace" if repair else "none",
         REPAIR_IMPAIRED_TAG: "replace" if repair else "none",
+        **({HOLD_LAUNCHES_TAG: "yes"} if hold_launches else {}),
     }
 
 
@@ -192,6 +202,8 @@ def remove_hooks(group: Group, autoscaling: Any) -> None:
 
     New machines go into service first. AWS would abandon their launches when it deletes the hook.
     """
+    if HOLD_LAUNCHES_TAG in group.tags:
+        autoscaling.delete_tags(Tags=[_of_group(group, HOLD_LAUNCHES_TAG)])
     client = AutoScalingClient(autoscaling)
     for member in read_again(group, autoscaling).members:
         if not member.in_service:

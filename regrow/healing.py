@@ -87,7 +87,7 @@ def heal(
     put_hook(chosen, autoscaling)
     progress.say(f"hook regrow-terminate on {group}")
     tag_load_balancers(chosen, target.account)
-    tags = tags_to_heal(repair=repair)
+    tags = tags_to_heal(repair=repair, hold_launches=hold_launches)
     ec2 = target.account.client("ec2")
     set_tags(chosen, tags, ec2, autoscaling)
     progress.say("tags")
@@ -102,7 +102,7 @@ def _heal_plan(group: str, *, repair: bool, hold_launches: bool) -> str:
     """Return the plan that `heal` shows before it asks."""
     from regrow.group_tags import tags_as_text, tags_to_heal
 
-    tags = tags_as_text(tags_to_heal(repair=repair))
+    tags = tags_as_text(tags_to_heal(repair=repair, hold_launches=hold_launches))
     unhealthy = "report unhealthy machines (with --repair it also reboots and replaces them)"
     if repair:
         unhealthy = "reboot unhealthy machines, and replace them if that does not help"

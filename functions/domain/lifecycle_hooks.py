@@ -8,6 +8,8 @@ from functions.domain.resources import Transition
 
 TERMINATE_HOOK = "regrow-terminate"
 LAUNCH_HOOK = "regrow-launch"
+# `heal --hold-launches` sets this tag, so that the sweep notices when the launch hook is lost.
+HOLD_LAUNCHES_TAG = "regrow:hold-launches"
 
 
 @dataclass(frozen=True)

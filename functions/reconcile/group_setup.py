@@ -12,7 +12,12 @@ from zlib import crc32
 from functions.domain import alert_texts
 from functions.domain.alerts import MUST_LAST, Finding, Recurrence
 from functions.domain.condition_rules import rule_errors
-from functions.domain.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK, LifecycleHook
+from functions.domain.lifecycle_hooks import (
+    HOLD_LAUNCHES_TAG,
+    LAUNCH_HOOK,
+    TERMINATE_HOOK,
+    LifecycleHook,
+)
 from functions.domain.policy import Mode
 from functions.domain.printable import command_line
 from functions.domain.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG, repair_policy_of
@@ -146,7 +151,7 @@ def _has_optional_launch_hook(group: Group, settings: Settings) -> bool:
 def _wanted_hooks(group: Group, settings: Settings) -> Iterator[LifecycleHook]:
     ends = Transition.TERMINATING
     yield LifecycleHook(TERMINATE_HOOK, ends, 600, _must_abandon(group, ends, settings))
-    if not _has_optional_launch_hook(group, settings):
+    if HOLD_LAUNCHES_TAG in group.tags or not _has_optional_launch_hook(group, settings):
         timeout_s = 1800 if group.role is Role.CONTROL_PLANE else 600
         yield LifecycleHook(LAUNCH_HOOK, Transition.LAUNCHING, timeout_s, abandons=True)
 
@@ -186,6 +191,7 @@ def _put_hook(group: Group, name: str, *options: str) -> str:
 
 
 def _heal(group: Group) -> str:
-    """Return `regrow heal`, with --repair if the group has that, because it would be lost."""
+    """Return `regrow heal`, with the options that the group has, because they would be lost."""
     repairs = group.tags.get(REPAIR_SILENT_TAG, "none") != "none"
-    return command_line("regrow", "heal", group.name, *(["--repair"] if repairs else []))
+    options = {"--repair": repairs, "--hold-launches": HOLD_LAUNCHES_TAG in group.tags}
+    return command_line("regrow", "heal", group.name, *(name for name in options if options[name]))

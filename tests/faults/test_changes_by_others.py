@@ -86,6 +86,15 @@ def test_a_changed_hook_of_a_created_group_is_shown(hooks, advice):
     assert advice in text
 
 
+def test_a_lost_launch_hook_is_shown_if_the_group_holds_launches():
+    world = healed()
+    change_group(world, tags=tags_of(CLUSTER) | tags_to_heal(repair=False, hold_launches=True))
+    (text,) = shown(world, BY_GROUP)
+    assert text.endswith(f"run: regrow heal {WORKERS} --hold-launches")
+    world.hooks[WORKERS] = (TERMINATES, LAUNCHES)
+    assert shown(world, BY_GROUP) == []
+
+
 def test_an_observed_group_needs_no_hook():
     world = healed()
     change_group(world, tags=tags_of(CLUSTER) | {MODE_TAG: "observe"})

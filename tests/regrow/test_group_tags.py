@@ -7,13 +7,17 @@ import pytest
 from botocore.stub import Stubber
 from moto import mock_aws
 
+from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG
 from functions.domain.resources import CLUSTER_TAG, JOINS_TAG
 from regrow.group_tags import (
     missing_tags,
+    read_again,
+    remove_hooks,
     remove_tags,
     set_tags,
     tag_load_balancers,
     tags_of,
+    tags_to_heal,
     untag_load_balancers,
 )
 from regrow.installation import Account
@@ -119,3 +123,13 @@ def test_a_deleted_load_balancer_does_not_stop_the_removal():
     account.expected["elb"].add_response("remove_tags", {})
     untag_load_balancers(group(classic_load_balancers=("gone", "b")), account)
     account.expected["elb"].assert_no_pending_responses()
+
+
+def test_the_tag_about_held_launches_goes_with_the_hooks(stale):
+    tags = tags_of("prod") | tags_to_heal(repair=False, hold_launches=True)
+    held = set_tags(
+        group(name=stale.name, cluster="prod"), tags, client("ec2"), client("autoscaling")
+    )
+    assert HOLD_LAUNCHES_TAG in held.tags
+    remove_hooks(held, client("autoscaling"))
+    assert read_again(held, client("autoscaling")).tags.keys() == tags.keys() - {HOLD_LAUNCHES_TAG}
