@@ -60,14 +60,15 @@ def created(image: str) -> Json:
     return terminal.seen
 
 
-def output_of(program: str, image: str) -> str:
+def output_of(program: str, image: str) -> Json:
     """Run a user's program. It gets a folder with no more than `--project-dir` asks for."""
     source = Path("source").resolve()
     shutil.copytree("functions", source / "functions")
     for file in ("app.py", "requirements.txt"):
         shutil.copy(file, source)
     command = [sys.executable, "-P", program, image, str(source)]
-    return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False).stdout
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    return {"exit code": done.returncode, "stdout": done.stdout, "stderr": done.stderr}
 
 
 if __name__ == "__main__":

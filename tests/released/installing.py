@@ -177,7 +177,8 @@ def on_existing_cluster(site: Site, terminal: Terminal) -> None:
     writing = terminal.type(f"{install} --write FOLDER")
     writing["files"] = written(Path(terminal.names["FOLDER"]))
     change(f"{install} --yes")
-    for line in ("install --renew", "status -o json", "secure-joins web --yes", "heal web"):
+    # The exit code of `status` would depend on how long the installation took.
+    for line in ("install --renew", "machines -o json", "secure-joins web --yes", "heal web"):
         terminal.type(line, "while observing")
     change("heal web --yes")
     change("heal web --repair --hold-launches --yes")

@@ -157,11 +157,11 @@ def look(terminal: Terminal) -> None:
         "runbook no-such-runbook",
     ):
         terminal.type(line)
-    terminal.type("status", "with another REGROW_CLUSTER", REGROW_CLUSTER="other")
-    terminal.type("status", "without REGROW_CLUSTER", REGROW_CLUSTER=None)
-    terminal.type("status", "with both variables for the region", AWS_REGION="eu-west-1")
-    terminal.type("status", "with AWS_REGION", AWS_DEFAULT_REGION=None, AWS_REGION=REGION)
-    terminal.type("status", "without a region", AWS_DEFAULT_REGION=None)
+    terminal.type("machines", "with another REGROW_CLUSTER", REGROW_CLUSTER="other")
+    terminal.type("machines", "without REGROW_CLUSTER", REGROW_CLUSTER=None)
+    terminal.type("machines", "with both variables for the region", AWS_REGION="eu-west-1")
+    terminal.type("machines", "with AWS_REGION", AWS_DEFAULT_REGION=None, AWS_REGION=REGION)
+    terminal.type("machines", "without a region", AWS_DEFAULT_REGION=None)
     with on_each_call("ListFunctions", press_ctrl_c):
         terminal.type("status --watch", "interrupted")
 

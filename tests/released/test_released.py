@@ -208,6 +208,8 @@ def test_a_program_for_the_first_release_creates_deploys_and_removes(
     beside: dict[str, Future[Json]],
 ) -> None:
     """program.json is what the program printed with 8a6e7b9 on its path."""
-    before, now = recorded("program"), json.loads(beside["created"].result()["programs"][0])
+    (run,) = beside["created"].result()["programs"]
+    assert run["exit code"] == 0, run["stderr"]
+    before, now = recorded("program"), json.loads(run["stdout"])
     check(before, now, "program")
     assert now["stacks after create.remove"] == before["stacks after create.remove"]
