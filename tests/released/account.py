@@ -99,6 +99,18 @@ class Account:
             )
         return machines
 
+    def add_hooks(self, role: str) -> None:
+        """Give a group the hooks that its stack would give it."""
+        for name, transition in (("launch", "LAUNCHING"), ("terminate", "TERMINATING")):
+            continues = (role, name) == ("worker", "terminate")
+            self.clients["autoscaling"].put_lifecycle_hook(
+                AutoScalingGroupName=f"{CLUSTER}-{role}",
+                LifecycleHookName=f"regrow-{name}",
+                LifecycleTransition=f"autoscaling:EC2_INSTANCE_{transition}",
+                HeartbeatTimeout=1800,
+                DefaultResult="CONTINUE" if continues else "ABANDON",
+            )
+
     def create_functions(self, *names: str) -> None:
         """Let Lambda list these functions with their settings, because `regrow` looks for them."""
         import boto3

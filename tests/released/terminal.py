@@ -112,6 +112,8 @@ def operated() -> Json:
     with account() as aws, TemporaryDirectory() as folder, redirect_stdout(io.StringIO()):
         workers = aws.create_group("worker", 4)
         (control_plane,) = aws.create_group("control-plane", 1)
+        aws.add_hooks("worker")
+        aws.add_hooks("control-plane")
         aws.invoke("sweep", sample("sweep"))
         aws.reconcile("control-plane")
         terminal = Terminal(

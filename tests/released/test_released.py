@@ -82,6 +82,10 @@ def differences(before: Any, now: Any, item: str) -> Iterator[str]:
 @pytest.mark.parametrize("payload", recorded("answers")["drill"])
 def test_the_answer_to_each_documented_payload_keeps_its_fields(payload: str) -> None:
     before, now = recorded("answers")["drill"][payload], record.answers()["drill"][payload]
+    if payload == "explain-cluster of a broken cluster":
+        # A corrected result: the overview did not read drains, so it missed what holds them up.
+        (leaving,) = (one for one in before["machines"] if one["verdict"] == "leaving")
+        leaving["refused"] = "<text>"
     check(before, now, payload)
 
 
