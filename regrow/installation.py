@@ -189,7 +189,11 @@ def _printable(value: Any) -> Any:
     if isinstance(value, list):
         return [_printable(item) for item in value]
     if isinstance(value, dict):
-        return {printable(name): _printable(item) for name, item in value.items()}
+        escaped = {printable(name): _printable(item) for name, item in value.items()}
+        if value.keys() >= {"subject", "text"}:
+            # An alert has lines of its own, so that each command can be copied.
+            escaped["text"] = "\n".join(map(printable, value["text"].split("\n")))
+        return escaped
     return value
 
 

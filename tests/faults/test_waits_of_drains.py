@@ -81,6 +81,14 @@ def test_pods_that_a_broken_runtime_cannot_end_do_not_hold_the_replacement():
     assert "REGROW_" not in alert_about_pods(world)
 
 
+def test_a_slow_shutdown_of_a_dead_host_causes_no_alert():
+    world = with_pod(is_terminating=True, deletion_deadline=NOW)
+    world.silent[ONE] = NOW
+    world.instances[ONE] = replace(world.instances[ONE], state=InstanceState.SHUTTING_DOWN)
+    assert "cordon" in seconds(world, 3)
+    assert world.alerts == []
+
+
 def test_budgets_hold_the_reboot_of_a_node_that_is_not_ready_for_two_minutes():
     world = with_pod()
     world.budgeted.add("web")

@@ -546,3 +546,12 @@ def test_etcd_says_why_the_time_of_the_last_snapshot_is_unknown(functions):
     seen["control_plane"]["snapshot_at"] = {"reason": "DynamoDB does not answer"}
     functions.answers[:] = [answer_json(seen)]
     assert "last snapshot: unknown (DynamoDB does not answer)" in run("etcd").output
+
+
+def test_the_command_of_an_alert_stands_in_a_line_of_its_own(functions):
+    world = a_cluster()
+    world.hooks[WORKERS] = ()
+    answered(functions, world, do="explain")
+    output = run("status").output
+    assert "\\n" not in output
+    assert any("put-lifecycle-hook" in line for line in output.splitlines())

@@ -197,7 +197,8 @@ def _running_drain(
         return None
     schedule = drain_schedule(verdict, since, policy.drain, facts.observed_at)
     drain_policy = replace(policy.drain, disk_stays=verdict.comes_back)
-    if facts.is_being_replaced or not node.ready:
+    holds_machine = verdict.waits_in_hook(Transition.TERMINATING) and not facts.is_stopping
+    if holds_machine and (facts.is_being_replaced or not node.ready):
         drain_policy = with_stuck_pod_timeout(drain_policy)
     return RunningDrain(node, since, schedule, verdict, facts, drain_policy)
 
