@@ -62,10 +62,15 @@ def rungs(world: World, one: InstanceId = ONE) -> list[str]:
 def told(world: World) -> list[str]:
     """Return the alerts, except those that a single failed call is enough to cause.
 
-    `assert_whole` checks the alert about a reboot.
+    `assert_reboot_was_told` checks the alert about a reboot.
     """
     left_out = (*OF_ONE_FAILURE, "rebooting")
     return [alert for alert, _ in world.alerts if not any(part in alert for part in left_out)]
+
+
+def assert_reboot_was_told(world: World) -> None:
+    if "reboot" in rungs(world):
+        assert f"Rebooting {ONE}" in dict(world.alerts_in_words)
 
 
 def assert_whole(world: World, workers: int = 3) -> None:
@@ -88,8 +93,6 @@ def assert_whole(world: World, workers: int = 3) -> None:
     assert {one for one, _ in world.targets} >= ours
     assert set(Counter(rungs(world)).values()) <= {1, 2}
     assert rungs(world).count("replace") <= 1
-    if "reboot" in rungs(world):
-        assert f"Rebooting {ONE}" in dict(world.alerts_in_words)
 
 
 def assert_same_machine(world: World) -> None:
@@ -100,6 +103,7 @@ def assert_same_machine(world: World) -> None:
     assert {effect for effect in world.effects if effect[0] not in RUNGS} == set()
     assert "replace" not in rungs(world)
     assert told(world) == []
+    assert_reboot_was_told(world)
 
 
 def assert_replaced(world: World) -> None:
@@ -108,6 +112,7 @@ def assert_replaced(world: World) -> None:
     assert ONE not in world.nodes
     assert rungs(world).count("replace") == 1
     assert sorted(set(told(world))) == sorted(REPLACED)
+    assert_reboot_was_told(world)
     harm = [
         effect for effect in world.effects if effect[0] in ("fence", "delete node", "complete hook")
     ]

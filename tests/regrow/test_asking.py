@@ -8,6 +8,7 @@ import json
 import pytest
 
 from regrow.cli import main
+from tests.integration.functions.answering import answer_json
 from tests.regrow.installed import invoked, run
 from tests.unit.functions.builders import ONE
 
@@ -18,6 +19,16 @@ PLANS = [
     (("admit", ONE), f"check {ONE}, and give it a token"),
     (("dead-letters", "put-back"), "will return to its queue"),
 ]
+DONE = answer_json(
+    {
+        "of": "web",
+        "machine": ONE,
+        "until": "2026-11-21T14:00:00+00:00",
+        "reason": "disk",
+        "put_back": [],
+        "left": [],
+    }
+)
 
 
 class Terminal(io.BytesIO):
@@ -41,6 +52,7 @@ def test_a_dry_run_shows_the_plan_and_sends_nothing_even_with_yes(functions, com
 @pytest.mark.parametrize(("command", "plan"), PLANS)
 @pytest.mark.parametrize(("typed", "acts"), [(b"y\n", True), (b"n\n", False), (b"\n", False)])
 def test_at_a_terminal_only_a_yes_lets_the_command_act(functions, command, plan, typed, acts):
+    functions.answers[:] = [DONE]
     result = run(*command, input=Terminal(typed))
     assert "Cluster prod: " in result.stderr
     assert plan in result.stderr
@@ -48,6 +60,7 @@ def test_at_a_terminal_only_a_yes_lets_the_command_act(functions, command, plan,
 
 
 def test_a_script_pauses_without_a_question(functions):
+    functions.answers[:] = [DONE]
     assert run("pause", "--reason", "upgrade").exit_code == 0
     assert invoked(functions) == ["regrow-prod-drill"]
 

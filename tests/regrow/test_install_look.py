@@ -14,7 +14,7 @@ def test_a_worker_that_never_got_a_node_is_not_healthy(account):
     result = account.run("status")
     assert result.exit_code == 1, result.output
     assert f"{missing}  joining  no Node  web" in result.output
-    assert "Regrow would report the failed launch." in result.output
+    assert "Its launch has failed: it joins by itself, and has no Node" in result.output
 
 
 def test_repairs_are_shown_although_nothing_is_installed(account):

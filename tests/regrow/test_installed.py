@@ -321,11 +321,8 @@ def test_a_lost_quorum_comes_first_and_names_its_run_book(functions: Server) -> 
     result = run("status")
     assert result.exit_code == 1, result.output
     assert "etcd quorum lost: regrow runbook etcd" in result.output.splitlines()[0]
-    assert (
-        "Regrow takes no action: some facts could not be read: Kubernetes does not answer"
-        in result.output
-    )
-    assert "i-" not in result.output.replace("etcd: i-", "")
+    assert "Regrow takes no action: Kubernetes does not answer, and EC2 says: " in result.output
+    assert not any(line.startswith("i-") for line in result.output.splitlines())
     result = run("etcd")
     assert result.exit_code == 1, result.output
     assert "etcd quorum lost: regrow runbook etcd" in result.output

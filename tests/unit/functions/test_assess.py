@@ -358,7 +358,7 @@ VERDICTS: dict[str, tuple[Facts, VerdictKind, str]] = {
     "its Node is another provider's": (
         facts(instance=TERMINATED, node=node(provider_id="kind://drill/one")),
         VerdictKind.UNDECIDED,
-        "not this instance",
+        "cannot read the providerID kind://drill/one",
     ),
     "no providerID, other addresses": (
         facts(instance=STOPPED, node=node(provider_id="", addresses=("10.77.1.9",))),

@@ -19,7 +19,13 @@ from functions.domain.notice import (
 from tests.unit.functions.builders import NOW
 
 MOMENTS = st.datetimes(datetime(2000, 1, 1), datetime(2999, 12, 31), timezones=st.just(UTC))  # noqa: DTZ001 - hypothesis
-NOTICES = st.builds(Notice, st.sampled_from(Cause), st.text(max_size=64), MOMENTS, MOMENTS)
+NOTICES = st.builds(
+    Notice,
+    st.sampled_from(Cause),
+    st.text(st.characters(exclude_categories=["C", "Z"]), max_size=64),
+    MOMENTS,
+    MOMENTS,
+)
 
 
 @given(NOTICES)
@@ -85,3 +91,8 @@ def test_a_notice_is_in_effect_from_its_announcement_until_it_is_pointless(
 )
 def test_a_scheduled_event_is_over_when_ec2_says_so(description: str, over: bool) -> None:
     assert ScheduledEvent("instance-reboot", NOW, description).is_over is over
+
+
+def test_control_characters_in_a_notice_on_a_node_are_escaped():
+    written = Notice(Cause.SPOT, "stop\x1b[2J", NOW, NOW).to_json()
+    assert Notice.from_json(written) == Notice(Cause.SPOT, r"stop\x1b[2J", NOW, NOW)
