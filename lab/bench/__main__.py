@@ -14,18 +14,20 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from lab import cluster as local_cluster
+from lab import plain
 from lab.bench import Figures, commands, measure, memory, month
 from lab.bench.agent import look_after
 from lab.bench.calls import CASES, count_cases
 from lab.bench.control_plane import lose_some
 from lab.bench.drain import drain
+from lab.bench.outages import OUTAGES, outages
 from lab.bench.simulations import search_for_trouble, simulate
-from lab.bench.unhealthy import repairs
-from lab.bench.volume import volume, volume_alone, volume_beside_cloud_controller
-from lab.building.modules import build_storage_driver
+from lab.bench.volume import slow_shutdowns, volume, volume_alone
+from lab.building.modules import CLOUD_CONTROLLER, build_storage_driver, compiled
 from lab.cluster import Cluster
 from lab.drills.kinds import KINDS
 from lab.drills.run import run
+from lab.paths import WorldError
 from lab.progress import Progress
 from lab.worlds.world import World
 
@@ -45,7 +47,11 @@ def main() -> int:
     arguments = _parser().parse_args()
     for part, take_part in PARTS.items():
         if getattr(arguments, part):
-            write(part, take_part(arguments))
+            try:
+                write(part, take_part(arguments))
+            except WorldError as error:
+                print(f"error: {error}", file=sys.stderr)
+                return 1
             return 0
     if arguments.preset is None:
         take_all(arguments)
@@ -70,15 +76,23 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--drain", action="store_true", help="take the drain's figures only")
     parser.add_argument("--volume", action="store_true", help="take the volume's figures only")
     parser.add_argument(
+        "--slow-shutdown",
+        action="store_true",
+        help="move a volume after 90 s in shutting-down, beside AWS's cloud controller",
+    )
+    parser.add_argument(
+        "--outages", action="store_true", help="measure how long pods are down, with all defaults"
+    )
+    parser.add_argument(
+        "--outage", action="append", choices=OUTAGES, help="with --outages: only this one"
+    )
+    parser.add_argument(
         "--calls", action="store_true", help="count calls, price a month, and write docs/calls.md"
     )
     parser.add_argument("--memory", action="store_true", help="take the memory's figures only")
     parser.add_argument("--storm", action="store_true", help="take the storm's figures only")
     parser.add_argument(
         "--control-plane", action="store_true", help="take the figures of lost control planes only"
-    )
-    parser.add_argument(
-        "--unhealthy", action="store_true", help="take the figures of unhealthy workers only"
     )
     parser.add_argument(
         "--agent", action="store_true", help="take the figures of machines' own agents only"
@@ -147,11 +161,27 @@ def take_volume(arguments: argparse.Namespace) -> Figures:
         figures = _about_run()
         figures["with_regrow"] = volume(cluster, arguments.drills, progress.say)
         if arguments.alone:
-            figures["beside_cloud_controller"] = volume_beside_cloud_controller(
-                cluster, arguments.drills, progress
-            )
             figures["alone"] = volume_alone(cluster, progress)
         return figures
+
+
+def take_slow_shutdown(arguments: argparse.Namespace) -> Figures:
+    """Measure how fast a volume moves if AWS's cloud controller deletes the Node at once."""
+    # A world cannot download the modules of these programs.
+    build_storage_driver(Progress())
+    compiled(CLOUD_CONTROLLER, Progress())
+    with _world("bench-shutdown", "aws", arguments.world) as (cluster, progress):
+        return _about_run() | slow_shutdowns(cluster, arguments.drills, progress)
+
+
+def take_outages(arguments: argparse.Namespace) -> Figures:
+    """Measure outages in a new cluster of plain kubeadm. `--world` has no effect here."""
+    progress = Progress()
+    cluster = plain.up("bench-outages", delays="aws", workers=2, progress=progress)
+    try:
+        return _about_run() | outages(cluster, arguments.outage or OUTAGES, progress.say)
+    finally:
+        cluster.world.down()
 
 
 def take_calls(arguments: argparse.Namespace) -> Figures:
@@ -195,14 +225,6 @@ def take_control_plane(arguments: argparse.Namespace) -> Figures:
         return _about_run() | lose_some(cluster, arguments.rounds, progress.say)
 
 
-def take_unhealthy(arguments: argparse.Namespace) -> Figures:
-    """Measure how fast Regrow repairs unhealthy workers. Two of the drills use a volume."""
-    if not arguments.world:
-        build_storage_driver(Progress())
-    with _world("bench-unhealthy", "instant", arguments.world) as (cluster, progress):
-        return _about_run() | repairs(cluster, progress.say)
-
-
 def take_agent(arguments: argparse.Namespace) -> Figures:
     """Measure how fast the agent on a machine repairs or reports faults."""
     with _world("bench-agent", "instant", arguments.world) as (cluster, progress):
@@ -228,11 +250,12 @@ def take_simulations(arguments: argparse.Namespace) -> Figures:
 PARTS: dict[str, Callable[[argparse.Namespace], Figures]] = {
     "drain": take_drain,
     "volume": take_volume,
+    "slow_shutdown": take_slow_shutdown,
+    "outages": take_outages,
     "calls": take_calls,
     "memory": take_memory,
     "storm": take_storm,
     "control_plane": take_control_plane,
-    "unhealthy": take_unhealthy,
     "agent": take_agent,
     "commands": take_commands,
     "simulations": take_simulations,

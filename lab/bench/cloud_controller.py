@@ -27,10 +27,13 @@ class CloudController:
     log: Path
 
     def deleted(self) -> tuple[str, ...]:
-        """Return the names of the Nodes that it has deleted."""
+        """Return the names of the Nodes that it has deleted, or has begun to delete.
+
+        It repeats its request for as long as a finalizer keeps the Node.
+        """
         lines = self.log.read_text().splitlines()
         deletions = [line for line in lines if _DELETES in line]
-        return tuple(line.partition(_DELETES)[2] for line in deletions)
+        return tuple(dict.fromkeys(line.partition(_DELETES)[2] for line in deletions))
 
 
 @contextmanager

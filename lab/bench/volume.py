@@ -5,18 +5,30 @@ The measurement runs with Regrow and without it.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
 from lab.bench import Figures, Say
 from lab.bench.cloud_controller import cloud_controller
 from lab.bench.measure import medians
 from lab.cluster import Cluster, wait_for, wait_until_ready
 from lab.drills.kinds import KINDS
 from lab.drills.run import run
+from lab.drills.volume import lose_a_volumes_machine
 from lab.drills.volume_unhealed import Unhealed, delete_the_node_first, without_regrow
 from lab.drills.witness import Witness
+from lab.paths import WorldError
 from lab.progress import Progress
 
 FIGURES = ("dead_to_attached_elsewhere_s", "detached_to_attached_elsewhere_s", "not_written_s")
 
+SHUTTING_DOWN_S = 90.0
+ATTACHED_WITHIN_S = 15.0
+"""After a slow shutdown, the limit from `terminated` until another machine has the volume."""
+
+_AFTER_TERMINATED = "terminated_to_attached_elsewhere_s"
 _NODE_DELETED_WITHIN_S = 180.0
 
 
@@ -32,12 +44,48 @@ def volume(cluster: Cluster, count: int, say: Say) -> Figures:
     return {**medians(runs, FIGURES), "runs": runs}
 
 
-def volume_beside_cloud_controller(cluster: Cluster, count: int, progress: Progress) -> Figures:
-    """Run the same drills while AWS's cloud controller runs, which also deletes Nodes."""
+def slow_shutdowns(cluster: Cluster, count: int, progress: Progress) -> Figures:
+    """Run `count` drills with a slow shutdown, beside AWS's cloud controller.
+
+    The kubelet is dead from the start. So the Node is not Ready long before EC2 says `terminated`,
+    and the cloud controller deletes it at its next round.
+
+    Raise WorldError after the first drill that breaks a promise or misses `ATTACHED_WITHIN_S`.
+    """
+    play = partial(lose_a_volumes_machine, shutting_down_s=SHUTTING_DOWN_S)
+    kind = replace(KINDS["volume"], play=play)
+    runs = []
     with cloud_controller(cluster, progress) as controller:
-        figures = volume(cluster, count, progress.say)
-        deleted_nodes = controller.deleted()
-        return {**figures, "nodes_deleted_by_cloud_controller": len(deleted_nodes)}
+        for number in range(1, count + 1):
+            record = run(cluster, kind, progress.say)
+            if faults := faults_of_slow_shutdown(record):
+                raise WorldError(f"Drill {number} of {count} failed: {'; '.join(faults)}.")
+            figures = {
+                "shutting_down_s": record["milestones"]["terminated"],
+                _AFTER_TERMINATED: record[_AFTER_TERMINATED],
+                "deleted_by_cloud_controller": record["machine"] in controller.deleted(),
+            }
+            runs.append(figures)
+            progress.say(f"slow shutdown {number} of {count}: {figures}")
+    slowest_s = max(figures[_AFTER_TERMINATED] for figures in runs)
+    return {**medians(runs, [_AFTER_TERMINATED]), "slowest_s": slowest_s, "runs": runs}
+
+
+def faults_of_slow_shutdown(record: Mapping[str, Any]) -> list[str]:
+    """Return what went wrong in the drill with this record."""
+    faults = [
+        f"not kept: {finding['promise']} ({finding['seen']})"
+        for finding in record["findings"]
+        if not finding["kept"]
+    ]
+    took_s = record[_AFTER_TERMINATED]
+    if took_s is None or took_s > ATTACHED_WITHIN_S:
+        seen = "never" if took_s is None else f"{took_s} s"
+        faults.append(
+            f"the volume was not attached elsewhere within {ATTACHED_WITHIN_S:.0f} s of "
+            f"`terminated` ({seen})"
+        )
+    return faults
 
 
 def volume_alone(cluster: Cluster, progress: Progress) -> Figures:

@@ -12,6 +12,7 @@ from itertools import groupby, pairwise
 from lab.drills.actions import before_kill, invoke_drill
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.findings import Before, Finding, judge_none
+from lab.drills.operating import host_ends_slowly
 from lab.drills.timeline import Timeline
 from lab.drills.volume_setup import APP, VOLUME, Line, ledger, storage_driver, writer_of
 from lab.drills.witness import Change, SeenAttachment, SeenNode
@@ -69,11 +70,13 @@ class VolumeMoves:
         self.timeline.add(change.at, "volume", what, milestone="attached_elsewhere")
 
 
-def lose_a_volumes_machine(drill: DrillContext) -> DrillResult:
+def lose_a_volumes_machine(drill: DrillContext, *, shutting_down_s: float = 0.0) -> DrillResult:
     """Terminate the machine on which the pod with the volume runs.
 
     The drill installs the storage driver and the StatefulSet, and removes both at the end. It waits
     until the cluster has healed and a new pod continues to write to the volume.
+
+    The machine dies at once, but EC2 says `terminated` only after `shutting_down_s` or later.
     """
     cluster = drill.cluster
     with storage_driver(cluster), ledger(cluster) as volume:
@@ -86,6 +89,7 @@ def lose_a_volumes_machine(drill: DrillContext) -> DrillResult:
         drill.show(
             f"killing {victim}, whose pod {VOLUME} has written {line_count} lines into its volume"
         )
+        host_ends_slowly(cluster, victim, shutting_down_s)
         invoke_drill(cluster, {"do": "drill", "machine": victim})
 
         def judge_all() -> tuple[Finding, ...]:
@@ -122,6 +126,7 @@ def _figures(timeline: Timeline, lines: Sequence[Line]) -> dict[str, float | Non
     reached = timeline.milestone_seconds()
     return {
         "dead_to_attached_elsewhere_s": reached.get("attached_elsewhere"),
+        "terminated_to_attached_elsewhere_s": timeline.between("terminated", "attached_elsewhere"),
         "detached_to_attached_elsewhere_s": timeline.between("detached", "attached_elsewhere"),
         "not_written_s": silence_s(lines),
         "killed_to_closed_s": reached.get("closed"),

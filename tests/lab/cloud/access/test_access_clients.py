@@ -225,6 +225,10 @@ CALLS: dict[str, tuple[set[str], Call]] = {
         {"remediate", "drill"},
         lambda edges: edges.autoscaling.heartbeat(edges.machine, WORKERS, Transition.TERMINATING),
     ),
+    "see the hooks of a group": (
+        {"remediate", "sweep", "drill", "read"},
+        lambda edges: edges.autoscaling.own_hooks(WORKERS),
+    ),
     "take a machine out of a target group": (
         {"remediate"},
         lambda edges: deregister(edges),
@@ -241,6 +245,10 @@ CALLS: dict[str, tuple[set[str], Call]] = {
         lambda edges: edges.load_balancing.targets(
             edges.machine, (edges.account.outputs["ApiTargetGroupArn"],)
         ),
+    ),
+    "search a VPC for its targets": (
+        {"remediate", "drill", "read"},
+        lambda edges: list(edges.load_balancing.targets_in_vpc(edges.machine, "vpc-0", besides=())),
     ),
     "suspend launches": (
         {"remediate"},

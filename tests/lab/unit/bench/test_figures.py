@@ -42,26 +42,21 @@ ON_PAGE_OF_FIGURES = [
         f"| `{function}` | <instant/cold_start_s/{function}>"
         for function in FIGURES["instant"]["cold_start_s"]
     ),
+    "is terminated | `regrow heal` | <outages/terminated/pods_ready_s> |",
+    "| `regrow heal --repair` | <outages/dead-host-repair/pods_ready_s> |",
+    "| the same | `regrow heal` | <outages/dead-host/pods_ready_s> |",
+    "had the volume <slow_shutdown/terminated_to_attached_elsewhere_s> s after `terminated`,"
+    " and <slow_shutdown/slowest_s> s at the latest",
     "Auto Scaling needs <aws/drills/median_s/launched> s",
     "Kubernetes alone needs <instant/kubernetes_alone_s> s",
     "| with Regrow | <volume/with_regrow/dead_to_attached_elsewhere_s> |",
     "by hand | <volume/alone/node_deleted_first/dead_to_attached_elsewhere_s> |",
     "deletes the Node | <volume/alone/left_to_kubernetes/dead_to_attached_elsewhere_s> |",
     "<volume/alone/left_to_kubernetes/node_deleted_s> s after its death",
-    "elsewhere after <volume/beside_cloud_controller/dead_to_attached_elsewhere_s> s",
     "--force` | <drain/median_s/kubectl> |",
     "| two passes of Regrow | <drain/median_s/regrow> |",
     "| median | <storm/runs/0/warned_to_cordoned_p50_s> |",
     "| 99 of 100 | <storm/runs/0/warned_to_cordoned_p99_s> |",
-    "hangs | <unhealthy/frozen/milestones_s/noticed> | <unhealthy/frozen/milestones_s/restarted>,",
-    "| the host dies | <unhealthy/host-dies/milestones_s/noticed>"
-    " | <unhealthy/host-dies/milestones_s/replaced>, replacement"
-    " | <unhealthy/host-dies/milestones_s/pods_ready>"
-    " | <unhealthy/host-dies/milestones_s/closed> |",
-    "| the network is cut | <unhealthy/cut-off/milestones_s/noticed>"
-    " | restart, reboot, then replacement at <unhealthy/cut-off/milestones_s/replaced>"
-    " | <unhealthy/cut-off/milestones_s/pods_ready>"
-    " | <unhealthy/cut-off/milestones_s/closed> |",
     "hanging kubelet after <agent/kubelet_hangs_to_mended_s> s",
     "container runtime after <agent/runtime_hangs_to_mended_s> s",
     "wrong clock after <agent/clock_wrong_to_reported_s> s",
@@ -72,8 +67,6 @@ ON_PAGE_OF_FIGURES = [
     "| sweep on a busy host, in <memory/sweep, again/s> s | <memory/sweep, again/mib> |",
     "with 110 pods | <memory/pass, dead, 110 pods/mib> |",
     "for a replacement | <memory/pass, awaiting the replacement/mib> |",
-    "<calls/month/usd/2 pollers, x86/in all> USD on x86",
-    "<calls/month/usd/2 pollers, arm/in all> USD on arm64",
 ]
 TEXTS = [
     *(("lab/bench/README.md", text) for text in ON_PAGE_OF_FIGURES),
