@@ -57,7 +57,27 @@ def test_a_dead_host_is_released_without_a_wait_for_budgets_or_requests_and_with
     world.silent[ONE] = world.impaired[ONE] = NOW
     at = seconds(world, 5)
     assert at["complete hook"] - at["replace"] <= 12
+    steps = [what for what, _ in world.effects]
+    assert steps.index("delete pod") < steps.index("complete hook")
     assert "REGROW_" not in alert_about_pods(world)
+
+
+@pytest.mark.parametrize("is_silent", [True, False])
+def test_a_budget_holds_no_pod_of_a_silent_instance_that_shuts_down(is_silent):
+    world = with_pod()
+    world.budgeted.add("web")
+    if is_silent:
+        world.silent[ONE] = NOW
+    world.instances[ONE] = replace(world.instances[ONE], state=InstanceState.SHUTTING_DOWN)
+    assert ("delete pod" in seconds(world, 1)) is is_silent
+
+
+def test_a_budget_still_counts_on_a_silent_machine_that_only_has_maintenance():
+    world = with_pod()
+    world.budgeted.add("web")
+    world.silent[ONE] = NOW
+    schedule(world, ONE, NOW + timedelta(minutes=30))
+    assert set(seconds(world, 5)) == {"cordon", "deregister"}
 
 
 @pytest.mark.parametrize(("checks_fail", "waits_s"), [(True, 40), (False, 180)])

@@ -127,6 +127,9 @@ def next_drain_steps(drain: RunningDrain, policy: Policy) -> tuple[Step, ...]:
     """
     facts = drain.facts
     is_silent = _has_gone_silent(drain, policy)
+    if _ends_unreachable(drain, is_silent=is_silent):
+        # A budget protects running pods. It would only keep their successors from starting.
+        drain = replace(drain, policy=replace(drain.policy, evict=False))
     wait_reason = None if is_silent else open_requests(facts, drain.schedule)
     if wait_reason:
         due = drain.plan_eviction().out_of_time
@@ -155,6 +158,15 @@ def _has_gone_silent(drain: RunningDrain, policy: Policy) -> bool:
     is_impaired = problem is not None and problem.symptom is Symptom.IMPAIRED
     repair = repair_policy_of(drain.verdict.group, policy.repair)
     return silent_for >= repair.silent_after or is_impaired or facts.is_being_replaced
+
+
+def _ends_unreachable(drain: RunningDrain, *, is_silent: bool) -> bool:
+    """Return whether the machine is being ended while no kubelet answers for its pods."""
+    if drain.facts.is_stopping:
+        readiness = drain.node.readiness
+        return readiness is not None and readiness.status == "Unknown"
+    member = drain.verdict.member
+    return is_silent and member is not None and member.terminating
 
 
 def with_stuck_pod_timeout(policy: DrainPolicy) -> DrainPolicy:
@@ -237,8 +249,8 @@ def _remedy(drain: RunningDrain, last_try: EvictionPlan) -> DrainRemedy | None:
 def _silent_drain_steps(drain: RunningDrain) -> tuple[Step, ...]:
     """Return the next steps for a machine whose kubelet is silent.
 
-    Its pods are evicted, so that new ones start elsewhere. The drain does not wait for them,
-    because no kubelet ends them.
+    Its pods are evicted or deleted, so that new ones start elsewhere. The drain does not wait for
+    them, because no kubelet ends them.
 
     If the terminate hook holds the machine, the remaining pods are reported at once, and the
     machine may end. Otherwise the drain goes on.

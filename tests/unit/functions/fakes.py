@@ -689,8 +689,10 @@ class FakeKubernetes(_Edge):
             with self.call("delete_pod") as world:
                 # A new pod with the same name has another UID, so it does not match.
                 if pod in world.pods:
-                    machine = world.machine_of(world.pods.pop(pod)) if grace_s == 0 else None
-                    world.pods.pop(pod, None)
+                    where = world.pods.pop(pod)
+                    machine = world.machine_of(where) if grace_s == 0 else None
+                    if grace_s != 0 and world.kubelet_of(where) in world.silent:
+                        world.pods[replace(pod, is_terminating=True)] = where
                     world.did("delete pod", pod.uid, machine=machine)
 
     def evict(self, pods: Iterable[Pod], *, grace_s: int | None = None) -> tuple[BlockedPod, ...]:

@@ -375,8 +375,9 @@ def test_pods_that_are_terminating_count_as_remaining_until_they_are_stuck() -> 
     hasty = Policy(drain=DrainPolicy(grace_s=30, stuck_pod_timeout=MINUTE))
     slow = replace(WEB, is_terminating=True, deletion_deadline=NOW + 10 * MINUTE)
     stuck = replace(DB, is_terminating=True, deletion_deadline=NOW - 2 * MINUTE)
-    for seen in (held_for(MINUTE, slow), held_for(HOUR, slow), unheard(180, slow)):
+    for seen in (held_for(MINUTE, slow), held_for(HOUR, slow)):
         assert one(EvictPods, seen, hasty).pods == (slow,)
+    assert one(DeleteRemainingPods, unheard(180, slow), hasty).pods == (slow,)
     for seen in (held_for(MINUTE, stuck), unheard(180, stuck)):
         assert "default/db-0" in one(AlertDrainTimedOut, seen, hasty).reason
 
@@ -399,9 +400,9 @@ def unheard(seconds: float, *pods: Pod, **changes: Any) -> Facts:
     return replace(gone, **seen | changes)
 
 
-def test_pods_of_a_silent_kubelet_are_evicted_without_waiting_for_them() -> None:
-    evict, release, hook, request = plan_of(unheard(180, WEB, DB), IN_ORDER)
-    assert evict == EvictPods(ONE, (WEB, DB), "Auto Scaling: Terminating:Wait", None)
+def test_pods_of_a_silent_kubelet_are_deleted_without_waiting_for_them() -> None:
+    delete, release, hook, request = plan_of(unheard(180, WEB, DB), IN_ORDER)
+    assert delete == DeleteRemainingPods(ONE, (WEB, DB), "Auto Scaling: Terminating:Wait")
     said = (
         "its kubelet has been silent for 3 min, and 2 pods (default/web-0, default/db-0) are "
         "not gone"
@@ -421,8 +422,8 @@ def test_a_short_silence_changes_nothing_and_the_group_defines_how_long_that_is(
 
 def test_a_silent_machine_does_not_wait_for_open_requests() -> None:
     ending = (Target(TARGET_GROUP, draining=True),)
-    assert EvictPods in kinds(unheard(180, WEB, targets=ending))
-    assert EvictPods not in kinds(unheard(179, WEB, targets=ending))
+    assert DeleteRemainingPods in kinds(unheard(180, WEB, targets=ending))
+    assert not {DeleteRemainingPods, EvictPods} & set(kinds(unheard(179, WEB, targets=ending)))
 
 
 def test_a_silent_machine_without_pods_is_released_like_any_other() -> None:
@@ -431,8 +432,8 @@ def test_a_silent_machine_without_pods_is_released_like_any_other() -> None:
 
 
 def test_a_silent_machine_without_a_lifecycle_hook_is_checked_again() -> None:
-    evict, request = plan_of(unheard(180, WEB, fleet=GOING))
-    assert isinstance(evict, EvictPods)
+    delete, request = plan_of(unheard(180, WEB, fleet=GOING))
+    assert isinstance(delete, DeleteRemainingPods)
     assert isinstance(request, Requeue)
     assert (request.after, "silent for 3 min" in request.reason) == (SLOW_REQUEUE, True)
 
