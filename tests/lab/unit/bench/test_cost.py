@@ -108,3 +108,4 @@ def test_the_manual_has_one_total_that_follows_from_the_limits_and_the_prices():
     assert f"| {alarms} alarms | {alarms * prices()['fixed']['alarm']['usd']:.2f} |" in shown
     parts = re.findall(r"^\| [^|]+ \| (\d+\.\d\d) \|$", shown, re.MULTILINE)
     assert f"| **total** | **{sum(map(float, parts)):.2f}** |" in shown
+    assert f"about {sum(map(float, parts)):.0f} USD a month" in (CHECKOUT / "README.md").read_text()

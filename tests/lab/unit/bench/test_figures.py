@@ -70,7 +70,12 @@ ON_PAGE_OF_FIGURES = [
 ]
 TEXTS = [
     *(("lab/bench/README.md", text) for text in ON_PAGE_OF_FIGURES),
-    ("README.md", "elsewhere after <instant/drills/median_s/pods_ready> seconds"),
+    ("README.md", "an instance is terminated | <outages/terminated/pods_ready_s> s"),
+    (
+        "README.md",
+        "`running` | <outages/dead-host/pods_ready_s> s | "
+        "<outages/dead-host-repair/pods_ready_s> s",
+    ),
     (
         "docs/promises.md",
         "1 alert after <simulations/zone falls silent/alert_after_threshold_s> s",
