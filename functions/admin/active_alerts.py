@@ -132,16 +132,7 @@ def _of_decision(decision: Decision) -> Iterator[Finding]:
     if verdict.has_conflicting_data:
         yield Finding(alert_texts.conflicting_data(machine, group, verdict.reason), (machine,))
     if refusal:
-        message = alert_texts.action_postponed(
-            machine,
-            group,
-            verdict.kind.name.lower(),
-            verdict.reason,
-            refusal.reason,
-            refusal.continues_when,
-            refusal.shared_cause,
-        )
-        yield Finding(message, (machine,))
+        yield Finding(refusal.alert(machine, verdict), (machine,))
     for step in decision.plan.steps:
         if isinstance(step, AlertUnrepairable):
             yield Finding(alert_texts.repair_exhausted(machine, step.reason), (machine,))

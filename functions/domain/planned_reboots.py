@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from functions.domain.facts import Facts
+from functions.domain.health import kubelet_silent_for
 from functions.domain.repair_policy import HealthProblem, RepairAction, RepairRecord, began_at
 from functions.domain.resources import METAL_BOOTS_WITHIN, Instance, Node
 
@@ -33,7 +34,8 @@ def longer_wait(
     The action None is the alert that no step is left.
     """
     began = began_at(problem, record)
-    if _is_worked_on(facts.node, min(began, record.since) + _BEGIN_KNOWN_WITHIN):
+    failed_at = began if problem.condition else facts.observed_at - kubelet_silent_for(facts)
+    if _is_worked_on(facts.node, failed_at + _BEGIN_KNOWN_WITHIN):
         return _wait(
             began + PLANNED_WORK_ENDS_WITHIN,
             "someone may be working on it, because its Node was cordoned or in maintenance before",

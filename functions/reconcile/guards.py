@@ -8,14 +8,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from functions.domain.alert_texts import sentence
-from functions.domain.alerts import NodeEvent
+from functions.domain.alert_texts import action_postponed, sentence
+from functions.domain.alerts import AlertMessage, NodeEvent
 from functions.domain.assess import Verdict, VerdictKind
 from functions.domain.circuit_breaker import LEASES_SCOPE, ClusterHealth
 from functions.domain.facts import UNTIL_CORRECTED, Facts, ManagedGroups, StoredState, Unknown
 from functions.domain.interruptions import early_drain_blocker
 from functions.domain.pause_settings import pauses_of
 from functions.domain.policy import Mode, Policy
+from functions.domain.printable import command_line
 from functions.domain.repair_policy import (
     RepairAction,
     RepairPolicy,
@@ -49,6 +50,17 @@ class Refusal:
     shared_cause: str | None = None
     is_transient: bool = False
     observed: bool = False
+
+    def alert(self, machine: InstanceId, verdict: Verdict) -> AlertMessage:
+        return action_postponed(
+            machine,
+            verdict.group.name if verdict.group else "",
+            verdict.kind.name.lower(),
+            verdict.reason,
+            self.reason,
+            self.continues_when,
+            self.shared_cause,
+        )
 
     def node_event(self) -> NodeEvent:
         continues = sentence(f"It continues when {self.continues_when or 'you act'}").rstrip()
@@ -112,7 +124,7 @@ def _mode_blocker(verdict: Verdict, facts: Facts, policy: Policy) -> Refusal | N
     for group in groups:
         if not policy.mode.acts_on(group):
             name = group.name
-            advice = f"you run: regrow heal {name}"
+            advice = f"you run: {command_line('regrow', 'heal', name)}"
             return Refusal(f"Regrow only observes {name}", None, advice, observed=True)
     if not groups and not policy.mode.acts_on(None):
         advice = "you remove what is left of it"
@@ -320,13 +332,12 @@ def suspended_blocker(group: Group) -> Refusal | None:
     if not suspended:
         return None
     # Without their names, all processes would resume. AZRebalance could then end a voter of etcd.
-    processes = " ".join(suspended)
-    resume = (
-        f"you run: aws autoscaling resume-processes --auto-scaling-group-name {group.name} "
-        f"--scaling-processes {processes}"
+    resume = command_line(
+        *("aws", "autoscaling", "resume-processes", "--auto-scaling-group-name", group.name),
+        *("--scaling-processes", *suspended),
     )
     listed = ", ".join(suspended)
-    return Refusal(f"{listed} of {group.name} is suspended", None, resume)
+    return Refusal(f"{listed} of {group.name} is suspended", None, f"you run: {resume}")
 
 
 def _is_being_repaired(record: RepairRecord, repair: RepairPolicy, facts: Facts) -> bool:

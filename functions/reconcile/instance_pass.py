@@ -375,15 +375,7 @@ def _record(
         ports.store.set_flag(wait_key, now=now, within=_WAIT_WRITTEN_EVERY)
     if refusal is None:
         return False
-    message = alert_texts.action_postponed(
-        request.instance,
-        group,
-        verdict.kind.name.lower(),
-        verdict.reason,
-        refusal.reason,
-        refusal.continues_when,
-        refusal.shared_cause,
-    )
+    message = refusal.alert(request.instance, verdict)
     if refusal.is_transient:
         notify_if_lasting(ports, message, now=now)
         return False

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.resources import UNSCHEDULABLE_TAINT, Taint
+from functions.domain.resources import UNSCHEDULABLE_TAINT, Condition, Taint
 from tests.faults.driving import run_for
 from tests.unit.functions.builders import NOW, ONE, WORKERS, machine
 from tests.unit.functions.worlds import a_cluster, launch
@@ -61,6 +61,18 @@ def test_other_machines_are_repaired_after_the_usual_wait(prepare, checks_fail):
     world = gone_silent(prepare, checks_fail)
     run_for(world, 6 * MINUTE)
     assert repairs(world) == ["replace" if checks_fail else "reboot"]
+
+
+def test_an_operator_who_cordons_and_reboots_an_unhealthy_machine_is_not_interrupted():
+    world = a_cluster(5, pods_each=0, volumes=False)
+    down = Condition("Ready", "False", "KubeletNotReady", "PLEG is not healthy", NOW)
+    world.nodes[ONE] = replace(world.nodes[ONE], ready=False, conditions=(down,))
+    run_for(world, 2 * MINUTE)
+    assert ONE in world.repair_records
+    cordoned(world.now)(world)
+    world.silent[ONE] = world.now
+    run_for(world, 20 * MINUTE)
+    assert repairs(world) == []
 
 
 def test_regrows_own_reboot_of_a_metal_machine_gets_half_an_hour_too():

@@ -1,7 +1,7 @@
 """Plan the repair of an unhealthy machine: one repair step after another, with waits between them.
 
-The table keeps the attempts until the machine has been healthy for FORGET_ATTEMPTS_AFTER. So a
-machine that fails again continues with the next step.
+The table keeps the attempts for a while after the machine is healthy again. So a machine that fails
+again continues with the next step.
 """
 
 from __future__ import annotations

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any
@@ -27,7 +28,7 @@ from functions.domain.facts import (
 )
 from functions.domain.interruptions import workers_that_can_take_pods
 from functions.domain.notice import Cause, Notice, ScheduledEvent
-from functions.domain.policy import Policy
+from functions.domain.policy import Mode, Policy
 from functions.domain.repair_policy import (
     REPAIR_SILENT_TAG,
     RepairAction,
@@ -43,7 +44,7 @@ from functions.domain.resources import (
     InstanceState,
     Role,
 )
-from functions.reconcile.guards import Refusal, guard
+from functions.reconcile.guards import Refusal, guard, suspended_blocker
 from functions.reconcile.plan import LATER, CompleteLifecycleAction, Plan, TakeSnapshot
 from functions.reconcile.planner import make_plan
 from tests.unit.functions.builders import (
@@ -691,3 +692,16 @@ def test_a_pause_by_an_invalid_tag_says_that_only_a_correction_ends_it():
     refused = refusal(facts(instance=DEAD, stored=memory(pauses=(invalid,))))
     assert refused is not None
     assert refused.continues_when == "you correct or remove the tag"
+
+
+def test_commands_in_refusals_survive_any_name_of_a_group():
+    name = "web (spot) $(x)"
+    odd = group(member(ONE), name=name, suspended_processes=frozenset({"Launch"}))
+    seen = facts(instance=instance(ONE, InstanceState.TERMINATED), fleet=fleet(odd))
+    verdict, observing = assess(seen), Policy(mode=Mode.OBSERVE)
+    observed = guard(
+        make_plan(verdict, seen, observing), verdict, seen, max_in_flight=2, policy=observing
+    )
+    for refusal in (observed, suspended_blocker(odd)):
+        assert refusal
+        assert name in shlex.split(refusal.continues_when)
