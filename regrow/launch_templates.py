@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 from base64 import b64decode, b64encode
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -171,7 +172,9 @@ def wanted_data(cluster: str, group: str, endpoint: str) -> dict[str, Any]:
 
     `endpoint` is the HOST:PORT of the API server. The result has the form of `LaunchTemplateData`.
     """
-    options = f"--cluster {cluster} --role worker --endpoint {endpoint} --group {group}"
+    options = shlex.join(
+        ["--cluster", cluster, "--role", "worker", "--endpoint", endpoint, "--group", group]
+    )
     script = f"#!/bin/sh\nexec systemd-run --no-block --collect python3 {BOOT} {options}\n"
     user_data = b64encode(script.encode()).decode()
     return {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import shlex
-from base64 import b64encode
+from base64 import b64decode, b64encode
 from typing import Any
 
 import boto3
@@ -138,3 +138,9 @@ def references(value):
     elif isinstance(value, list):
         for inside in value:
             yield from references(inside)
+
+
+def test_the_user_data_passes_on_any_name_of_a_group_as_one_word():
+    name = "web (spot) $(x)"
+    script = b64decode(wanted_data("prod", name, "api:6443")["UserData"]).decode()
+    assert shlex.split(script.splitlines()[1])[-2:] == ["--group", name]
