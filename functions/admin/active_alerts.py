@@ -25,7 +25,7 @@ from functions.reconcile.findings import (
     stuck_findings,
     suspension_findings,
 )
-from functions.reconcile.group_setup import hook_finding
+from functions.reconcile.group_checks import check_group
 from functions.reconcile.instance_pass import Decision
 from functions.reconcile.plan import AlertUnrepairable
 from functions.reconcile.plans.control_plane import plan_snapshot
@@ -35,7 +35,7 @@ from functions.reconcile.sweep_rules import find_work
 from functions.settings import Settings
 
 # `status --watch` reads every 10 s. For further groups, the sweep's last check counts.
-_MAX_HOOK_READS = 20
+_MAX_GROUPS_READ = 20
 
 
 def active_alerts(
@@ -54,11 +54,11 @@ def active_alerts(
     """
     stored = read_or_unknown(lambda: ports.store.active_alerts(now=now))
     recurring = () if isinstance(stored, Unknown) else stored
-    hook_findings, unchecked_groups = _check_hooks(cluster, recurring, ports, settings)
+    group_findings, unchecked_groups = _check_groups(cluster, recurring, ports, settings)
     unfinished = unchecked_groups | _unfinished(cluster, decisions, state, settings)
     found = [
         *_of_sweep(cluster, blocker, ports, settings, now),
-        *hook_findings,
+        *group_findings,
         *_of_control_planes(cluster, state, ports, settings),
         *(finding for decision in decisions for finding in _of_decision(decision)),
         *_still_recurring(recurring, unfinished),
@@ -84,27 +84,25 @@ def _of_sweep(
     yield from suspension_findings(cluster, settings)
 
 
-def _check_hooks(
+def _check_groups(
     cluster: ClusterSnapshot, stored: Sequence[AlertMessage], ports: Ports, settings: Settings
 ) -> tuple[list[Finding], set[str]]:
-    """Return the findings about hooks, and the healed groups whose hooks were not read.
+    """Return the findings about hooks and load balancers, and the groups not read in full.
 
     Groups with a stored alert are read first, so that `status` shows their repair at once.
     """
     suspects = {message.attributes.group for message in stored}
     healed = [group for group in cluster.groups if settings.policy.mode.acts_on(group)]
-    chosen = sorted(healed, key=lambda group: group.name not in suspects)[:_MAX_HOOK_READS]
-    reads = [partial(ports.autoscaling.own_hooks, group.name) for group in chosen]
+    chosen = sorted(healed, key=lambda group: group.name not in suspects)[:_MAX_GROUPS_READ]
     with ports.thread_pool(2) as pool:
-        answers = [pool.submit(read_or_unknown, read) for read in reads]
+        answers = [pool.submit(check_group, group, ports, settings) for group in chosen]
     findings = []
     unchecked = {group.name for group in healed}
     for group, answer in zip(chosen, answers, strict=True):
-        hooks = answer.result()
-        if not isinstance(hooks, Unknown):
+        results = answer.result()
+        findings += [result for result in results if isinstance(result, Finding)]
+        if not any(isinstance(result, Unknown) for result in results):
             unchecked.remove(group.name)
-            if finding := hook_finding(group, hooks, settings):
-                findings.append(finding)
     return findings, unchecked
 
 

@@ -74,6 +74,18 @@ class LoadBalancingClient:
             classic = list(pages.search("LoadBalancerDescriptions"))
         yield from (one["LoadBalancerName"] for one in classic if one.get("VPCId") == vpc)
 
+    def tags(self, load_balancer: str) -> dict[str, str] | None:
+        """Return its tags, or None if it is gone. A call for several would fail with one gone."""
+        with translate_errors("Elastic Load Balancing", "DescribeTags"), _is_success(_DELETED):
+            if _is_classic(load_balancer):
+                answer = self._classic.describe_tags(LoadBalancerNames=[load_balancer])
+            else:
+                answer = self._client.describe_tags(ResourceArns=[load_balancer])
+            descriptions = answer["TagDescriptions"]
+            tags = [tag for description in descriptions for tag in description.get("Tags", ())]
+            return {tag["Key"]: tag.get("Value", "") for tag in tags}
+        return None
+
     def register(self, instance: InstanceId, load_balancer: str) -> None:
         """Register the instance.
 

@@ -5,7 +5,7 @@ Tools such as Terraform remove what they do not know, and replace a group withou
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from zlib import crc32
 
@@ -23,6 +23,7 @@ from functions.domain.printable import command_line
 from functions.domain.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG, repair_policy_of
 from functions.domain.resources import (
     API_TARGET_GROUP_TAG,
+    CLUSTER_TAG,
     JOINS_TAG,
     MODE_TAG,
     ROLE_TAG,
@@ -78,6 +79,32 @@ def hook_finding(
         return None
     recurrence = Recurrence(group.name, _NEXT_CHECK)
     message = alert_texts.group_setup(group.name, "lifecycle hooks", problems, commands, recurrence)
+    return Finding(message, must_last=MUST_LAST)
+
+
+def tagged_load_balancers(group: Group, settings: Settings) -> tuple[str, ...]:
+    """Return the load balancers that `regrow heal` tags for this group."""
+    if not _is_from_install(group, settings):
+        return ()
+    return (*group.target_groups, *group.classic_load_balancers)
+
+
+def load_balancer_finding(
+    group: Group, tags: Mapping[str, Mapping[str, str] | None], settings: Settings
+) -> Finding | None:
+    """Check the tags of each load balancer. They are None for one that has been deleted."""
+    problems = [
+        f"{name} lacks the tag {CLUSTER_TAG}={settings.cluster}, so Regrow may not deregister "
+        "machines from it before a drain."
+        for name, found in tags.items()
+        if found is not None and found.get(CLUSTER_TAG) != settings.cluster
+    ]
+    if not problems:
+        return None
+    recurrence = Recurrence(group.name, _NEXT_CHECK)
+    message = alert_texts.group_setup(
+        group.name, "load balancers", problems, [_heal(group)], recurrence
+    )
     return Finding(message, must_last=MUST_LAST)
 
 

@@ -180,6 +180,9 @@ class LoadBalancing(Protocol):
     ) -> Iterator[Target]:
         """Yield where the instance is a target in this VPC. Each load balancer costs a call."""
 
+    def tags(self, load_balancer: str) -> Mapping[str, str] | None:
+        """Return the tags of the load balancer, or None if it is gone."""
+
     def register(self, instance: InstanceId, load_balancer: str) -> None:
         """Register the instance with the load balancer.
 

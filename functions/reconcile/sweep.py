@@ -29,7 +29,8 @@ from functions.reconcile.cluster_snapshot import (
     with_memory,
 )
 from functions.reconcile.findings import breaker_finding, cluster_findings, stuck_findings
-from functions.reconcile.group_setup import groups_to_check, hook_finding
+from functions.reconcile.group_checks import check_group
+from functions.reconcile.group_setup import groups_to_check
 from functions.reconcile.instance_pass import ALERT_EVERY
 from functions.reconcile.metrics import publish_metrics
 from functions.reconcile.notify import (
@@ -114,7 +115,7 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
     observes = mode is not Mode.HEAL or has_observed_group
     if observes and not found.stopped_reason:
         end_observations(found.workers_needing_pass, ports.store, now=now)
-    _check_hooks(healed, ports, settings, now=now)
+    _check_groups(healed, ports, settings, now=now)
     send_pending_alerts(ports, now=now)
     ports.log.info(
         "sweep",
@@ -229,15 +230,15 @@ def _alert(findings: Iterable[Finding], ports: Ports, *, now: datetime) -> None:
         notify_of(ports, finding, now=now)
 
 
-def _check_hooks(
+def _check_groups(
     healed: tuple[Group, ...], ports: Ports, settings: Settings, *, now: datetime
 ) -> None:
     for group in groups_to_check(healed, now):
-        hooks = read_or_unknown(partial(ports.autoscaling.own_hooks, group.name))
-        if isinstance(hooks, Unknown):
-            ports.log.info("hooks_unread", group=group.name, reason=hooks.reason)
-        elif finding := hook_finding(group, hooks, settings):
-            notify_of(ports, finding, now=now)
+        for found in check_group(group, ports, settings):
+            if isinstance(found, Unknown):
+                ports.log.info("group_setup_unread", group=group.name, reason=found.reason)
+            else:
+                notify_of(ports, found, now=now)
 
 
 def failed_volume_checks(ports: Ports) -> Mapping[InstanceId, datetime | None]:

@@ -916,6 +916,19 @@ Resources:
               - autoscaling:DescribeInstanceRefreshes
             Resource: "*"
 
+  # These functions check that load balancers still have the tag that `regrow heal` has set.
+  LoadBalancerTags:
+    Type: AWS::IAM::Policy
+    Properties:
+      PolicyName: load-balancer-tags
+      Roles: [!Ref SweepRole, !Ref DrillRole, !Ref ReadRole]
+      PolicyDocument:
+        Version: "2012-10-17"
+        Statement:
+          - Effect: Allow
+            Action: elasticloadbalancing:DescribeTags
+            Resource: "*"
+
   # These functions explain control planes. They read etcd's members and announced Spot
   # interruptions. The document changes nothing.
   ReadEtcdMembers:

@@ -95,6 +95,22 @@ def test_a_lost_launch_hook_is_shown_if_the_group_holds_launches():
     assert shown(world, BY_GROUP) == []
 
 
+@pytest.mark.parametrize("tags", [{}, {"regrow:cluster": "another"}])
+def test_a_load_balancer_that_lost_its_tag_causes_one_alert_with_the_command(tags):
+    world = healed(repair=True)
+    change_group(world, classic_load_balancers=("web", "deleted"))
+    world.load_balancer_tags["deleted"] = None
+    assert shown(world, BY_GROUP) == []
+    world.load_balancer_tags["web"] = tags
+    sweep(world, 50, BY_GROUP)
+    (text,) = alerts(world, "group-setup")
+    assert text.startswith("web lacks the tag regrow:cluster=")
+    assert text.endswith(f"run: regrow heal {WORKERS} --repair")
+    assert shown(world, BY_GROUP) == [text]
+    del world.load_balancer_tags["web"]
+    assert shown(world, BY_GROUP) == []
+
+
 def test_an_observed_group_needs_no_hook():
     world = healed()
     change_group(world, tags=tags_of(CLUSTER) | {MODE_TAG: "observe"})

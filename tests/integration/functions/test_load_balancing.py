@@ -87,6 +87,17 @@ def test_only_the_given_instance_is_deregistered_and_repeating_it_succeeds(
     assert in_classic(clients) == {other}
 
 
+def test_tags_are_read_and_a_deleted_load_balancer_has_none(clients, edge, balanced):
+    target_group, _ = balanced
+    assert [edge.tags(target_group), edge.tags(CLASSIC)] == [{}, {}]
+    tags = [{"Key": "regrow:cluster", "Value": "prod"}]
+    clients("elbv2").add_tags(ResourceArns=[target_group], Tags=tags)
+    clients("elb").add_tags(LoadBalancerNames=[CLASSIC], Tags=tags)
+    assert edge.tags(target_group) == edge.tags(CLASSIC) == {"regrow:cluster": "prod"}
+    clients("elb").delete_load_balancer(LoadBalancerName=CLASSIC)
+    assert edge.tags(CLASSIC) is None
+
+
 def test_a_deregistered_machine_is_registered_again_and_repeating_it_succeeds(
     clients: Clients, edge: LoadBalancingClient, balanced: tuple[str, list[InstanceId]]
 ) -> None:

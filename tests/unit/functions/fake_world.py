@@ -202,6 +202,7 @@ class World:
     first_seen_until: datetime = NOW
     # Groups without an entry have the hooks that `regrow create` gives them.
     hooks: dict[str, tuple[LifecycleHook, ...]] = field(default_factory=dict)
+    load_balancer_tags: dict[str, dict[str, str] | None] = field(default_factory=dict)
     aside: list[PendingAlert] = field(default_factory=list)
     told: list[tuple[str, dict[str, object]]] = field(default_factory=list)
     calls: list[Call] = field(default_factory=list)

@@ -522,6 +522,10 @@ class FakeLoadBalancing(_Edge):
             known = {of for _, of in (*world.targets, *world.requests_end)}
         yield from self.targets(instance, sorted(known - set(besides)))
 
+    def tags(self, load_balancer):
+        with self.call("tags") as world:
+            return world.load_balancer_tags.get(load_balancer, {"regrow:cluster": CLUSTER})
+
     def register(self, instance: InstanceId, load_balancer: str) -> None:
         with self.call("register") as world:
             if (instance, load_balancer) not in world.targets:

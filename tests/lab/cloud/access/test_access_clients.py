@@ -246,6 +246,10 @@ CALLS: dict[str, tuple[set[str], Call]] = {
             edges.machine, (edges.account.outputs["ApiTargetGroupArn"],)
         ),
     ),
+    "read the tags of a load balancer": (
+        {"sweep", "drill", "read"},
+        lambda edges: edges.load_balancing.tags(edges.account.outputs["ApiTargetGroupArn"]),
+    ),
     "search a VPC for its targets": (
         {"remediate", "drill", "read"},
         lambda edges: list(edges.load_balancing.targets_in_vpc(edges.machine, "vpc-0", besides=())),
