@@ -26,7 +26,7 @@ from tests.unit.functions.worlds import CONTROL_PLANES, a_cluster, kill, launch,
 FIRST, SECOND, THIRD = (machine(number) for number in (0xC1, 0xC2, 0xC3))
 MINUTE = timedelta(minutes=1)
 REPAIRS = ("restart", "reboot", "terminate_for_replacement")
-OF_ONE_FAILURE = ("sweep-stopped", "register-failed")
+OF_ONE_FAILURE = ("sweep-stopped", "register-failed", "restart-denied")
 
 
 def a_plane(control_planes: int = 3) -> World:
