@@ -22,6 +22,9 @@ from lab.progress import Progress
 RELEASED = "8a6e7b9"
 """The commit of the oldest version from which an upgrade is supported."""
 
+# Going back takes these rights away before it replaces the code. A sweep in between skips a check.
+_NEWER_READS = ("autoscaling:DescribeLifecycleHooks", "elasticloadbalancing:DescribeTags")
+
 
 def upgrade(drill: DrillContext) -> DrillResult:
     """Begin with the released version, upgrade, and go back, each time with an open case.
@@ -68,7 +71,7 @@ def upgrade(drill: DrillContext) -> DrillResult:
     # Later drills use the programs of this version on each machine.
     drill.show(f"replacing {newest}, which has the released version's image")
     setup.replace(cluster, drill.witness, newest, within_s=drill.healed_within_s)
-    return DrillResult(victim, (*findings, keeps_its_image))
+    return DrillResult(victim, (*findings, keeps_its_image), may_be_denied=_NEWER_READS)
 
 
 def released_checkout() -> Path:
