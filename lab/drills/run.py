@@ -14,7 +14,7 @@ from dataclasses import asdict
 from datetime import UTC, datetime
 from typing import Any
 
-from lab.cluster import Cluster
+from lab.cluster import Cluster, wait_for
 from lab.drills.actions import invoke_drill, prepare_workload
 from lab.drills.alerts import Subscriber
 from lab.drills.context import DrillContext
@@ -57,6 +57,7 @@ def run(
     try:
         with kind.groundwork(cluster, witness):
             prepare_workload(cluster, witness)
+            wait_for("the first lists of the cluster's objects", witness.has_listed)
             timeline = Timeline(show)
             event_log = cluster.world.place.log / "events.log"
             news = News(event_log, cluster.query, witness, timeline)

@@ -190,6 +190,7 @@ class Witness:
     _requests: dict[str, SeenRequest] = field(default_factory=dict)
     _requests_ever: dict[str, SeenRequest] = field(default_factory=dict)
     _attachments: dict[str, SeenAttachment] = field(default_factory=dict)
+    _listed: set[str] = field(default_factory=set)
     _lock: threading.Lock = field(default_factory=threading.Lock)
     _stop: threading.Event = field(default_factory=threading.Event)
 
@@ -214,6 +215,10 @@ class Witness:
     def stop(self) -> None:
         """Report nothing more. The watches themselves end at their next event."""
         self._stop.set()
+
+    def has_listed(self) -> bool:
+        """Return whether each of the four lists has arrived. Until then, old objects seem new."""
+        return len(self._listed) == 4
 
     @property
     def nodes(self) -> Mapping[str, SeenNode]:
@@ -299,6 +304,7 @@ class Witness:
         states = [read(raw) for raw in raw_objects]
         states_by_key = {key(state): state for state in states}
         self._replace(known, states_by_key)
+        self._listed.add(list_objects.__name__)
         version = listed.metadata.resource_version
         while not self._stop.is_set():
             events = watch.Watch(_AS_IT_IS_SENT).stream(
