@@ -22,6 +22,7 @@ from lab.bench.control_plane import lose_some
 from lab.bench.drain import drain
 from lab.bench.outages import OUTAGES, outages
 from lab.bench.simulations import search_for_trouble, simulate
+from lab.bench.unhealthy import repairs
 from lab.bench.volume import slow_shutdowns, volume, volume_alone
 from lab.building.modules import CLOUD_CONTROLLER, build_storage_driver, compiled
 from lab.cluster import Cluster
@@ -93,6 +94,9 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--storm", action="store_true", help="take the storm's figures only")
     parser.add_argument(
         "--control-plane", action="store_true", help="take the figures of lost control planes only"
+    )
+    parser.add_argument(
+        "--unhealthy", action="store_true", help="time each repair step, with shortened waits"
     )
     parser.add_argument(
         "--agent", action="store_true", help="take the figures of machines' own agents only"
@@ -225,6 +229,14 @@ def take_control_plane(arguments: argparse.Namespace) -> Figures:
         return _about_run() | lose_some(cluster, arguments.rounds, progress.say)
 
 
+def take_unhealthy(arguments: argparse.Namespace) -> Figures:
+    """Measure how fast Regrow repairs unhealthy workers. Two of the drills use a volume."""
+    if not arguments.world:
+        build_storage_driver(Progress())
+    with _world("bench-unhealthy", "instant", arguments.world) as (cluster, progress):
+        return _about_run() | repairs(cluster, progress.say)
+
+
 def take_agent(arguments: argparse.Namespace) -> Figures:
     """Measure how fast the agent on a machine repairs or reports faults."""
     with _world("bench-agent", "instant", arguments.world) as (cluster, progress):
@@ -256,6 +268,7 @@ PARTS: dict[str, Callable[[argparse.Namespace], Figures]] = {
     "memory": take_memory,
     "storm": take_storm,
     "control_plane": take_control_plane,
+    "unhealthy": take_unhealthy,
     "agent": take_agent,
     "commands": take_commands,
     "simulations": take_simulations,
