@@ -106,6 +106,11 @@ class Installation:
     functions: frozenset[str]
 
     @cached_property
+    def _reader(self) -> Any:
+        """One client for all reads. Python ignores Ctrl-C while it cleans up a discarded client."""
+        return self.account.client("lambda")
+
+    @cached_property
     def configuration(self) -> dict[str, Any]:
         """One function's Lambda configuration. All functions have the same settings and network."""
         any_name = min(self.functions)
@@ -137,13 +142,15 @@ class Installation:
         first one has already done its work.
         """
         try:
-            return self._invoke("drill", request, attempts=1)
+            return self._invoke("drill", request, only_once=True)
         except (UserMustActError, _NoIdentityError):
             raise
         except NotReadError as error:
             raise NotReadError(error.then("It may have been done all the same.")) from error
 
-    def _invoke(self, name: str, request: dict[str, Any], *, attempts: int = 2) -> dict[str, Any]:
+    def _invoke(
+        self, name: str, request: dict[str, Any], *, only_once: bool = False
+    ) -> dict[str, Any]:
         """Return the answer of the function with this short name, or raise its error.
 
         - ClickException: the function refused the request, or does not know it.
@@ -153,7 +160,7 @@ class Installation:
         """
         function = f"regrow-{self.cluster}-{name}"
         with aws_errors():
-            client = self.account.client("lambda", attempts=attempts)
+            client = self.account.client("lambda", attempts=1) if only_once else self._reader
             payload = json.dumps(request).encode()
             response = client.invoke(FunctionName=function, Payload=payload)
             body = response["Payload"].read()

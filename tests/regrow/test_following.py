@@ -108,7 +108,7 @@ def test_an_interrupted_wait_says_that_regrow_continues(functions: Server) -> No
             time.sleep(0.05)
         running.send_signal(signal.SIGINT)
         _, said = running.communicate(timeout=60)
-    assert running.returncode == 130
+    assert running.returncode == 130, said
     assert f"To see the rest: regrow history {ONE} --wait" in said
     assert "Traceback" not in said
 
