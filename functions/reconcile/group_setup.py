@@ -34,7 +34,7 @@ from functions.domain.resources import (
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.settings import Settings
 
-# Each check is one call for one group, and all users of an account share Auto Scaling's rate limit.
+# Each check costs calls for one group, and all users of an account share AWS's rate limits.
 HOOKS_CHECKED_EVERY_MIN = 15
 _NEXT_CHECK = timedelta(minutes=HOOKS_CHECKED_EVERY_MIN + 5)
 # If an event is lost, the first heartbeat follows the next sweep. The templates accept no less.
@@ -42,7 +42,7 @@ _SHORTEST_TIMEOUT_S = 120
 
 
 def groups_to_check(groups: Sequence[Group], now: datetime) -> Iterator[Group]:
-    """Yield the groups whose hooks this minute's sweep checks. Their names spread them evenly."""
+    """Yield the groups that this minute's sweep checks in full. Their names spread them evenly."""
     for group in groups:
         if (crc32(group.name.encode()) + now.minute) % HOOKS_CHECKED_EVERY_MIN == 0:
             yield group
@@ -75,11 +75,7 @@ def hook_finding(
                 "goes on without Regrow when the hook times out."
             )
             commands.append(_put_hook(group, hook.name, "--default-result", "ABANDON"))
-    if not problems:
-        return None
-    recurrence = Recurrence(group.name, _NEXT_CHECK)
-    message = alert_texts.group_setup(group.name, "lifecycle hooks", problems, commands, recurrence)
-    return Finding(message, must_last=MUST_LAST)
+    return _finding(group, "lifecycle hooks", problems, commands)
 
 
 def tagged_load_balancers(group: Group, settings: Settings) -> tuple[str, ...]:
@@ -94,17 +90,21 @@ def load_balancer_finding(
 ) -> Finding | None:
     """Check the tags of each load balancer. They are None for one that has been deleted."""
     problems = [
-        f"{name} lacks the tag {CLUSTER_TAG}={settings.cluster}, so Regrow may not deregister "
-        "machines from it before a drain."
+        f"{name} lacks the tag {CLUSTER_TAG}={settings.cluster}, so Regrow has no permission "
+        "to deregister machines from it before a drain."
         for name, found in tags.items()
         if found is not None and found.get(CLUSTER_TAG) != settings.cluster
     ]
+    return _finding(group, "load balancers", problems, [_heal(group)])
+
+
+def _finding(
+    group: Group, part: str, problems: Sequence[str], commands: Sequence[str]
+) -> Finding | None:
     if not problems:
         return None
     recurrence = Recurrence(group.name, _NEXT_CHECK)
-    message = alert_texts.group_setup(
-        group.name, "load balancers", problems, [_heal(group)], recurrence
-    )
+    message = alert_texts.group_setup(group.name, part, problems, commands, recurrence)
     return Finding(message, must_last=MUST_LAST)
 
 
