@@ -12,12 +12,12 @@ from typing import Any
 
 import click
 
-from functions.domain.printable import command_line, excerpt
+from functions.domain.printable import excerpt
 from regrow import acting_text
 from regrow.asking import Confirmation, ask_first
 from regrow.case_page import with_html, write_page
 from regrow.following import follow, last_entry
-from regrow.options import Target, minutes_of, of_a_cluster
+from regrow.options import Target, follow_up, minutes_of, of_a_cluster
 from regrow.words import Answer
 
 
@@ -143,7 +143,7 @@ def _terminate(
         report = follow(installation, machine, after=after)
         write_page(report, html)
     else:
-        follow_it = command_line("regrow", "history", machine, "--wait")
+        follow_it = follow_up("regrow", "history", machine, "--wait")
         click.echo(f"To see each step: {follow_it}", err=True)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from functions.domain.printable import command_line
+from regrow.options import follow_up
 from regrow.words import Answer
 
 _TERMINATIONS = {
@@ -26,7 +26,7 @@ def terminated(answer: Answer) -> str:
 
 def paused(answer: Answer, cluster: str) -> str:
     subject = answer["of"]
-    resume = command_line("regrow", "resume", *([] if subject == cluster else [subject]))
+    resume = follow_up("regrow", "resume", *([] if subject == cluster else [subject]))
     return (
         f"Regrow leaves {_named(subject, cluster)} alone until {_time(answer['until'])}. "
         f"Reason: {answer['reason']}\nTo end the pause earlier: {resume}"
@@ -42,7 +42,7 @@ def resumed(answer: Answer, cluster: str) -> str:
 
 
 def admitted(answer: Answer) -> str:
-    follow = command_line("regrow", "history", answer["machine"], "--wait")
+    follow = follow_up("regrow", "history", answer["machine"], "--wait")
     return (
         f"{answer['machine']} may join once, until {_time(answer['until'])}.\n"
         f"To see each step: {follow}"

@@ -11,7 +11,7 @@ from typing import Any
 
 import click
 
-from functions.domain.printable import printable
+from functions.domain.printable import printable_lines
 from regrow.installation import Account
 
 
@@ -82,7 +82,7 @@ class Confirmation:
             aws = {"account": self.account.identify(), "region": self.account.region_name}
             rows = "".join(f"{name:<8} {value}\n" for name, value in {**self.place, **aws}.items())
             plan = "\n" + rows + "\n" + plan.removeprefix("\n")
-        plan = "\n".join(map(printable, plan.split("\n")))
+        plan = printable_lines(plan)
         if not self.dry_run:
             click.echo(plan, err=True)
             return

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 
 import click
 
-from functions.domain.printable import command_line, printable
+from functions.domain.printable import command_line, printable_lines
 from functions.errors import RetryableError
 
 IN_TROUBLE = 1
@@ -44,7 +44,7 @@ class NotReadError(click.ClickException):
     exit_code = NOT_READ
 
     def __init__(self, message: str) -> None:
-        super().__init__("\n".join(map(printable, message.split("\n"))))
+        super().__init__(printable_lines(message))
 
     def then(self, sentence: str) -> str:
         """Return the message and another sentence. Messages of AWS mostly lack the full stop."""

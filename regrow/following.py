@@ -13,9 +13,9 @@ from typing import Any
 import click
 
 from functions.admin.incidents import incidents
-from functions.domain.printable import command_line
 from regrow.errors import NotReadError, UserMustActError
 from regrow.installation import Installation
+from regrow.options import follow_up
 from regrow.timeline import one_line, timeline
 from regrow.words import STEP_WORDS, Answer, is_over
 
@@ -49,7 +49,7 @@ def follow(installation: Installation, machine: str, *, after: str = "") -> dict
     try:
         return _follow(installation, machine, after)
     except KeyboardInterrupt:
-        again = command_line("regrow", "history", machine, "--wait")
+        again = follow_up("regrow", "history", machine, "--wait")
         click.echo(f"\nRegrow goes on. To see the rest: {again}", err=True)
         raise
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import click
 
-from functions.domain.printable import printable, quoted
+from functions.domain.printable import printable, printable_lines, quoted
 from regrow.errors import NotReadError, UserMustActError, aws_errors
 
 _FUNCTION = re.compile(r"regrow-(?P<cluster>.+)-(?P<name>drill|read)")
@@ -199,7 +199,7 @@ def _printable(value: Any) -> Any:
         escaped = {printable(name): _printable(item) for name, item in value.items()}
         if value.keys() >= {"subject", "text"}:
             # An alert has lines of its own, so that each command can be copied.
-            escaped["text"] = "\n".join(map(printable, value["text"].split("\n")))
+            escaped["text"] = printable_lines(value["text"])
         return escaped
     return value
 

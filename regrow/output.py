@@ -13,7 +13,7 @@ from rich.segment import Segment
 from rich.table import Table
 from rich.text import Text
 
-from functions.domain.printable import printable
+from functions.domain.printable import printable_lines
 from regrow.words import VERDICTS
 
 NOT_INSTALLED = "Regrow is not installed here. Your own rights were used."
@@ -36,8 +36,7 @@ class _Escaped:
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         for segment in console.render(self.text, options):
-            lines = map(printable, segment.text.split("\n"))
-            yield Segment("\n".join(lines), segment.style)
+            yield Segment(printable_lines(segment.text), segment.style)
 
 
 def show(answer: object, text: RenderableType, output: str) -> None:

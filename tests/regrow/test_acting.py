@@ -25,7 +25,7 @@ def test_a_pause_says_its_end_and_how_to_end_it_earlier(functions):
     answered(functions, world, do="pause", of=GROUP, minutes=60, reason="disk\x1b check")
     assert run("pause", GROUP, "--reason", "x").output.splitlines() == [
         rf"Regrow leaves {GROUP} alone until 2026-11-21 13:00 UTC. Reason: disk\x1b check",
-        f"To end the pause earlier: regrow resume '{GROUP}'",
+        f"To end the pause earlier: regrow resume '{GROUP}' --region us-east-1",
     ]
 
 

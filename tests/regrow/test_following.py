@@ -109,7 +109,7 @@ def test_an_interrupted_wait_says_that_regrow_continues(functions: Server) -> No
         running.send_signal(signal.SIGINT)
         _, said = running.communicate(timeout=60)
     assert running.returncode == 130, said
-    assert f"To see the rest: regrow history {ONE} --wait" in said
+    assert f"To see the rest: regrow history {ONE} --wait --region us-east-1" in said
     assert "Traceback" not in said
 
 
