@@ -45,6 +45,8 @@ FENCED_ANNOTATION = "regrow.dev/fenced-at"
 NOTICE_ANNOTATION = "regrow.dev/notice"
 # A drain for a repair has a start of its own, so that it does not use up the time of a later drain.
 REBOOT_DRAIN_ANNOTATION = "regrow.dev/draining-for-reboot-since"
+# Since then, the Node's Lease has not changed, and its machine has answered no connection.
+UNREACHABLE_ANNOTATION = "regrow.dev/unreachable-since"
 # AWS's cloud controller deletes the Node of a terminated instance. This keeps the Node for Regrow.
 VOLUMES_FINALIZER = "regrow.dev/detach-volumes"
 
@@ -77,7 +79,7 @@ _TAINTED_WITHIN = timedelta(minutes=10)
 
 REGROW_ANNOTATIONS = frozenset({
     CORDONED_ANNOTATION, DRAINING_ANNOTATION, EXCLUDED_ANNOTATION, FENCED_ANNOTATION,
-    NOTICE_ANNOTATION, REBOOT_DRAIN_ANNOTATION,
+    NOTICE_ANNOTATION, REBOOT_DRAIN_ANNOTATION, UNREACHABLE_ANNOTATION,
 })  # fmt: skip
 
 
@@ -524,6 +526,11 @@ class Node:
     def draining_for_reboot_since(self, at: datetime) -> datetime | None:
         """Return when the drain for a repair began, None if no valid annotation says so."""
         return self._time(REBOOT_DRAIN_ANNOTATION, at)
+
+    @property
+    def unreachable_since(self) -> datetime | None:
+        """Return since when both the Lease and a probe have found the machine silent."""
+        return parse_timestamp(self.annotations.get(UNREACHABLE_ANNOTATION))
 
     def cordoned_since(self, at: datetime) -> datetime | None:
         """Return since when Regrow keeps new pods away.
