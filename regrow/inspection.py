@@ -38,7 +38,7 @@ from functions.domain.resources import (
     Role,
 )
 from functions.errors import RetryableError
-from functions.reconcile.instance_pass import Decision, apply_guards, decide
+from functions.reconcile.decision import Decision, apply_guards, decide
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
 from regrow.errors import NotReadError, UserMustActError

@@ -19,6 +19,7 @@ from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.requests import ALL_CONTROL_PLANES
 from functions.reconcile import control_plane_findings
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
+from functions.reconcile.decision import Decision
 from functions.reconcile.findings import (
     breaker_finding,
     cluster_findings,
@@ -26,7 +27,6 @@ from functions.reconcile.findings import (
     suspension_findings,
 )
 from functions.reconcile.group_checks import check_group
-from functions.reconcile.instance_pass import Decision
 from functions.reconcile.plan import AlertUnrepairable
 from functions.reconcile.plans.control_plane import plan_snapshot
 from functions.reconcile.ports import Ports

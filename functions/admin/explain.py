@@ -42,8 +42,8 @@ from functions.reconcile.cluster_snapshot import (
     with_memory,
 )
 from functions.reconcile.control_plane_pass import decide_control_plane
+from functions.reconcile.decision import Decision, apply_guards, decide
 from functions.reconcile.guards import Refusal
-from functions.reconcile.instance_pass import Decision, apply_guards, decide
 from functions.reconcile.observe import read_facts, readiness
 from functions.reconcile.observe_etcd import control_plane_state, probe_for_explanation
 from functions.reconcile.plan import Plan

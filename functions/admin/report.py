@@ -15,7 +15,7 @@ from functions.domain.facts import UNTIL_CORRECTED, Pause, Unknown
 from functions.domain.policy import Policy
 from functions.domain.repair_policy import repair_policy_of
 from functions.domain.resources import Group, Node, instance_id
-from functions.reconcile.instance_pass import Decision
+from functions.reconcile.decision import Decision
 from functions.reconcile.plan import Requeue
 
 _BODY_SHOWN = 1000

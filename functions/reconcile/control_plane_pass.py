@@ -52,15 +52,9 @@ from functions.reconcile.control_plane_findings import (
     quorum_lost,
     status_unknown,
 )
+from functions.reconcile.decision import Decision, apply_guards
 from functions.reconcile.execute import PassResult, execute
-from functions.reconcile.instance_pass import (
-    MAX_ATTEMPTS,
-    Decision,
-    apply_guards,
-    carry_out,
-    record_pass,
-    retry,
-)
+from functions.reconcile.instance_pass import MAX_ATTEMPTS, carry_out, retry
 from functions.reconcile.notify import notify_if_lasting, notify_of
 from functions.reconcile.observe import read_facts
 from functions.reconcile.observe_etcd import (
@@ -68,6 +62,7 @@ from functions.reconcile.observe_etcd import (
     control_plane_state,
     probe_without_kubernetes,
 )
+from functions.reconcile.pass_record import record_pass
 from functions.reconcile.plan import (
     IMMEDIATELY,
     LATER,

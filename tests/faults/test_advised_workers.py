@@ -18,7 +18,8 @@ from functions.domain.notice import REBALANCE_VALID_FOR
 from functions.domain.policy import Rebalance
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceId
-from functions.reconcile.instance_pass import Decision, carry_out, decide
+from functions.reconcile.decision import Decision, decide
+from functions.reconcile.instance_pass import carry_out
 from functions.settings import Settings
 from tests.faults.driving import one_pass, run_for
 from tests.unit.functions.builders import NOW, ONE, SETTINGS, THREE, TWO, WORKERS, machine

@@ -14,7 +14,8 @@ from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceState
 from functions.errors import ConfigurationError, RegrowError, RetryableError
 from functions.events.intake import enqueue_passes
-from functions.reconcile.instance_pass import MAX_ATTEMPTS, Decision, decide, run_pass
+from functions.reconcile.decision import Decision, decide
+from functions.reconcile.instance_pass import MAX_ATTEMPTS, run_pass
 from tests.unit.functions.builders import CLUSTER, NOW, ONE, SETTINGS, case, machine, pause, record
 from tests.unit.functions.fake_world import Call, World
 from tests.unit.functions.fakes import outside_of

@@ -16,8 +16,8 @@ from functions.domain.assess import VerdictKind, assess
 from functions.domain.facts import Absent, Facts, Unknown
 from functions.domain.join_records import JoinState
 from functions.domain.resources import InstanceState
+from functions.reconcile.decision import Decision
 from functions.reconcile.guards import Refusal
-from functions.reconcile.instance_pass import Decision
 from functions.reconcile.planner import make_plan
 from tests.unit.functions.builders import NOW, ONE, SETTINGS, TWO, case, facts, instance, join
 from tests.unit.functions.strategies import FACTS

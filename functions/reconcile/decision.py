@@ -1,0 +1,67 @@
+"""Decide about one machine: observe, assess, plan and guard.
+
+A dry run uses only this module, so it neither acts nor records.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from datetime import datetime
+
+from functions.domain.assess import Verdict, VerdictKind, assess
+from functions.domain.facts import Facts, read_or_unknown
+from functions.domain.interruptions import effective_notice
+from functions.domain.requests import ReconcileRequest
+from functions.reconcile.cluster_snapshot import read_cluster_health
+from functions.reconcile.guards import Refusal, guard
+from functions.reconcile.observe import read_facts
+from functions.reconcile.plan import Plan
+from functions.reconcile.planner import make_plan
+from functions.reconcile.ports import Ports
+from functions.settings import Settings
+
+
+@dataclass(frozen=True)
+class Decision:
+    """The decision of a pass about a machine, with the facts behind it.
+
+    `plan` is what the verdict requires. It is carried out only if `refusal` is None.
+    """
+
+    facts: Facts
+    verdict: Verdict
+    plan: Plan
+    refusal: Refusal | None
+
+    @property
+    def may_act(self) -> bool:
+        """Return whether the machine has a verdict, and no guard refuses its plan."""
+        return self.refusal is None and self.verdict.kind is not VerdictKind.UNDECIDED
+
+
+def decide(
+    request: ReconcileRequest, ports: Ports, settings: Settings, *, now: datetime
+) -> Decision:
+    """Decide what to do about a machine, without doing it.
+
+    The state of the whole cluster is read only if the plan has a repair, because that is expensive.
+    """
+    read = read_facts(request.instance, settings.cluster, ports, now=now, notice=request.notice)
+    facts = replace(read, notice=effective_notice(read, settings.policy))
+    verdict = assess(facts, mode=settings.policy.mode)
+    plan = make_plan(verdict, facts, settings.policy)
+    if plan.repair_action:
+        limits = settings.policy.limits
+        health = read_or_unknown(
+            lambda: read_cluster_health(ports, settings.cluster, verdict.group, limits, now=now)
+        )
+        facts = replace(facts, cluster_health=health)
+    return apply_guards(facts, verdict, plan, settings)
+
+
+def apply_guards(facts: Facts, verdict: Verdict, plan: Plan, settings: Settings) -> Decision:
+    """Let the guards check the plan, and return the decision."""
+    refusal = guard(
+        plan, verdict, facts, max_in_flight=settings.max_in_flight, policy=settings.policy
+    )
+    return Decision(facts, verdict, plan, refusal)

@@ -1,0 +1,253 @@
+"""Record a pass: in the log, in the machine's history, as alerts and as events on the Node."""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from functions.domain import alert_texts
+from functions.domain.assess import VerdictKind
+from functions.domain.facts import Unknown
+from functions.domain.pause_settings import (
+    ANNOTATION_PAUSE_KEPT,
+    annotation_pause_key,
+    is_paused_by_annotation,
+)
+from functions.domain.requests import ReconcileRequest
+from functions.domain.resources import Node
+from functions.errors import ConfigurationError, RetryableError
+from functions.reconcile.decision import Decision
+from functions.reconcile.execute import PassResult
+from functions.reconcile.guards import NO_FREE_SLOT, Refusal
+from functions.reconcile.notify import (
+    FAILING_FOR,
+    RECURS_WITHIN,
+    notify_if_lasting,
+    notify_or_raise,
+)
+from functions.reconcile.observing import is_trouble, record_observation
+from functions.reconcile.plan import STEP_WORDS
+from functions.reconcile.ports import Ports
+
+_WAIT_WRITTEN_EVERY = timedelta(hours=1)
+
+
+def record_pass(
+    request: ReconcileRequest,
+    decision: Decision,
+    outcome: PassResult,
+    ports: Ports,
+    *,
+    now: datetime,
+) -> None:
+    """Log the pass, and keep what matters in the machine's history.
+
+    This also sends the alerts about refusals, and creates the events on the Node. If the table does
+    not answer, that is only logged. In a group that Regrow only observes, this records an
+    observation instead.
+    """
+    # Two passes may both see a free slot, but only one of them gets it.
+    if outcome.refused:
+        refusal = Refusal(
+            outcome.reason,
+            outcome.requeue_after,
+            "a slot is free",
+            shared_cause=NO_FREE_SLOT,
+            is_transient=True,
+        )
+        decision = replace(decision, refusal=refusal)
+    _log_pass(request, decision, outcome, ports)
+    refusal_reported = False
+    try:
+        if decision.refusal and decision.refusal.observed:
+            facts, verdict, plan = decision.facts, decision.verdict, decision.plan
+            if is_trouble(verdict, plan, facts):
+                record_observation(facts.instance_id, verdict, plan, ports.store, now=now)
+            return
+        refusal_reported = _record(request, decision, outcome, ports, now=now)
+    except (RetryableError, ConfigurationError) as error:
+        ports.log.info("record_failed", machine=request.instance, reason=str(error))
+    _create_node_events(decision, outcome, ports, refused=refusal_reported, now=now)
+
+
+def _create_node_events(
+    decision: Decision, outcome: PassResult, ports: Ports, *, refused: bool, now: datetime
+) -> None:
+    """Create events on the Node. After the first failure, the others are not tried.
+
+    `refused` means that this pass has sent the alert about a refusal. Only then does the refusal
+    get an event.
+    """
+    node = decision.facts.node
+    if not isinstance(node, Node):
+        return
+    events = [event for done in outcome.completed if (event := done.step.node_event())]
+    if refused and decision.refusal:
+        events.append(decision.refusal.node_event())
+    try:
+        for event in events:
+            ports.kubernetes.create_event(node, event, at=now)
+    except (RetryableError, ConfigurationError) as error:
+        ports.log.info("event_failed", machine=decision.facts.instance_id, reason=str(error))
+
+
+def _log_pass(
+    request: ReconcileRequest, decision: Decision, outcome: PassResult, ports: Ports
+) -> None:
+    """Write the log entry `pass`, and count the pass in the metrics."""
+    verdict = decision.verdict
+    ports.log.info(
+        "pass",
+        machine=request.instance,
+        because=request.reason,
+        verdict=verdict.kind.value,
+        reason=verdict.reason,
+        steps=[done.step.NAME for done in outcome.completed],
+        then=outcome.reason,
+        look_again_s=outcome.requeue_after.total_seconds() if outcome.requeue_after else None,
+    )
+    ports.log.count(f"pass_{verdict.kind.value}")
+    if decision.refusal:
+        ports.log.count("refused")
+    if verdict.has_conflicting_data:
+        ports.log.count("quarantined")
+
+
+def _is_new_wait(
+    request: ReconcileRequest, outcome: PassResult, ports: Ports, now: datetime
+) -> bool:
+    """Return whether the history does not have the current wait or failure yet.
+
+    Examples are a disruption budget, a volume or a call that fails. An old entry does not count.
+    """
+    if not (outcome.is_waiting or outcome.failed):
+        return False
+    key = _key_of_wait(request, outcome)
+    return ports.store.flag_set_at(key, now=now) is None
+
+
+def _key_of_wait(request: ReconcileRequest, outcome: PassResult) -> str:
+    """Return the key of the flag which says that the history has this wait of this machine.
+
+    The key contains a hash of the reason. So a wait with another reason is a new one.
+    """
+    digest = hashlib.sha256(outcome.reason.encode()).hexdigest()
+    return f"waits#{request.instance}#{digest[:12]}"
+
+
+def _record(
+    request: ReconcileRequest,
+    decision: Decision,
+    outcome: PassResult,
+    ports: Ports,
+    *,
+    now: datetime,
+) -> bool:
+    """Store the pass if it changed something, failed or was refused.
+
+    Send an alert about a refusal, and return whether it was sent now.
+
+    A wait or a failure with the same reason is stored only once in _WAIT_WRITTEN_EVERY. This also
+    sends the alerts about conflicting data and about calls that keep failing. If the table fails,
+    the error is raised.
+    """
+    verdict = decision.verdict
+    refusal = decision.refusal
+    group = verdict.group.name if verdict.group else ""
+    if refusal and is_paused_by_annotation(decision.facts):
+        ports.store.acquire_once(
+            annotation_pause_key(request.instance),
+            now=decision.facts.observed_at,
+            within=ANNOTATION_PAUSE_KEPT,
+        )
+    if verdict.has_conflicting_data:
+        message = alert_texts.conflicting_data(request.instance, group, verdict.reason)
+        notify_or_raise(ports, message, now=now)
+    _alert_repeated_failure(request, decision, outcome, ports, now=now)
+    is_worth_storing = outcome.completed or refusal or _is_new_wait(request, outcome, ports, now)
+    if not is_worth_storing:
+        return False
+    _write_history(request, decision, outcome, ports, now=now)
+    if outcome.is_waiting or outcome.failed:
+        wait_key = _key_of_wait(request, outcome)
+        ports.store.set_flag(wait_key, now=now, within=_WAIT_WRITTEN_EVERY)
+    if refusal is None:
+        return False
+    message = refusal.alert(request.instance, verdict)
+    if refusal.is_transient:
+        notify_if_lasting(ports, message, now=now)
+        return False
+    return notify_or_raise(ports, message, now=now)
+
+
+def _write_history(
+    request: ReconcileRequest,
+    decision: Decision,
+    outcome: PassResult,
+    ports: Ports,
+    *,
+    now: datetime,
+) -> None:
+    """Add the pass to the machine's history. The entry has these fields:
+
+    - `because`: why the pass was requested.
+    - `verdict`, `reason`: the verdict about the machine, and its reason.
+    - `steps`: the steps that have changed something, each with its time and its reason.
+    - `then`: what the pass waited for at its end.
+    - `lifted_by`: what ends the refusal. It is there only if the refusal names that.
+    """
+    steps = [
+        {"step": done.step.NAME, "at": done.at.isoformat(), "reason": done.step.reason}
+        for done in outcome.completed
+    ]
+    entry: dict[str, object] = {
+        "because": request.reason,
+        "verdict": decision.verdict.kind.value,
+        "reason": decision.verdict.reason,
+        "steps": steps,
+        "then": outcome.reason,
+    }
+    if decision.refusal and decision.refusal.continues_when:
+        entry["lifted_by"] = decision.refusal.continues_when
+    ports.store.write_history(request.instance, now, entry)
+
+
+def _alert_repeated_failure(
+    request: ReconcileRequest,
+    decision: Decision,
+    outcome: PassResult,
+    ports: Ports,
+    *,
+    now: datetime,
+) -> None:
+    """Send an alert about a call that keeps failing, for example because of a missing permission.
+
+    The cause is mostly the same for all machines, so there is one alert for all.
+
+    The alert waits until the failures have lasted for FAILING_FOR. Facts that cannot be read count
+    as a failure too.
+    """
+    verdict = decision.verdict
+    # Conflicting data has an alert of its own.
+    unread = (
+        verdict.kind is VerdictKind.UNDECIDED
+        and verdict.retry_may_help
+        and not verdict.has_conflicting_data
+    )
+    pods_unread = verdict.kind is VerdictKind.LEAVING and isinstance(decision.facts.pods, Unknown)
+    if not (outcome.failed or unread or pods_unread):
+        return
+    group = verdict.group.name if verdict.group else ""
+    call = outcome.reason.partition(" ")[0] if outcome.failed else "reading"
+    reason = verdict.reason if unread else outcome.reason
+    in_words = STEP_WORDS.get(call, "update its records") if outcome.failed else None
+    message = alert_texts.keeps_failing(request.instance, group, call, reason, in_words=in_words)
+    # If very many machines are dead, the passes for a single one are too rare. So the failures of
+    # all dead machines count together.
+    machine = "" if verdict.kind is VerdictKind.DEAD else request.instance
+    # Repair steps are minutes apart, so their failures are, too.
+    recurs_within = 3 * FAILING_FOR if verdict.kind is VerdictKind.UNHEALTHY else RECURS_WITHIN
+    notify_if_lasting(
+        ports, message, now=now, lasting=FAILING_FOR, machine=machine, recurs_within=recurs_within
+    )
