@@ -73,7 +73,7 @@ class Settings:
     - `inbox_queue_url`: the queue that receives events of AWS and delayed reconcile requests.
     - `topic_arn`: the topic for alerts.
     - `kubeconfig_path`: the path of the SSM parameters with the functions' kubeconfigs.
-    - `max_in_flight`: how many dead machines Regrow cleans up at the same time.
+    - `max_in_flight`: how many slots there are for repairs, and how many for clean-ups.
     - `detach_deadline`: after this time, the operator gets an alert about attached volumes.
     - `launch_suspension`: how long a group launches nothing after three failed launches.
     - `snapshot_every`: the time between two snapshots of etcd. It is also how old the last snapshot
@@ -188,6 +188,7 @@ class Settings:
         The three numbers after the name of a variable are its default, its lowest and its highest
         value.
         """
+        max_in_flight = reader.optional_number("REGROW_MAX_IN_FLIGHT", 1, 100)
         return cls(
             cluster=reader.required(
                 "REGROW_CLUSTER", "the cluster's name, as in the tag regrow:cluster"
@@ -208,7 +209,7 @@ class Settings:
             api_server=reader.optional_url("REGROW_API_SERVER").rstrip("/"),
             api_ca=reader.base64("REGROW_API_CA"),
             eks_cluster=reader.eks_name("REGROW_EKS_CLUSTER"),
-            max_in_flight=reader.number("REGROW_MAX_IN_FLIGHT", 2, 1, 100),
+            max_in_flight=max_in_flight or 2,
             detach_deadline=reader.seconds("REGROW_DETACH_DEADLINE_S", 360, 10, 86_400),
             launch_suspension=reader.seconds("REGROW_LAUNCH_SUSPENDED_S", 3600, 60, 604_800),
             snapshot_bucket=reader.required(
@@ -223,6 +224,7 @@ class Settings:
                 rebalance=reader.choice("REGROW_REBALANCE", Rebalance.CORDON),
                 repair=_repair_policy(reader),
                 mode=reader.choice("REGROW_MODE", Mode.HEAL),
+                limits_cleanups=max_in_flight is not None,
                 limits=Limits(
                     group_percent=reader.number("REGROW_UNWELL_PERCENT", 20, 1, 100),
                     group_floor=reader.number("REGROW_UNWELL_FLOOR", 1, 0, 100),

@@ -61,7 +61,7 @@ def read_or_unknown(read: Callable[[], Fact]) -> Fact | Unknown:
 class Phase(Enum):
     """The progress of an open case."""
 
-    # The clean-up of the dead machine is running. A worker uses a slot during this phase.
+    # The clean-up of the dead machine is running.
     CLEANING = "cleaning"
     # The clean-up is finished, but the group is not complete yet.
     REPLACING = "replacing"
@@ -83,9 +83,10 @@ class Case:
 
 
 def used_slots(cases: Iterable[Case]) -> frozenset[InstanceId]:
-    """Return the dead workers that are being cleaned up. Each of them uses a slot.
+    """Return the dead workers that are being cleaned up.
 
-    Control planes use no slot, because they have their own queue and wait for each other.
+    Each counts against a machine that needs a slot, even if it needed none itself.
+    Control planes do not count, because they have their own queue and wait for each other.
     """
     cleaning = [case for case in cases if case.phase is Phase.CLEANING]
     return frozenset(case.instance for case in cleaning if case.role is Role.WORKER)
@@ -157,13 +158,15 @@ class StoredState:
     case: Case | None
     record: InstanceRecord | None
     pauses: tuple[Pause, ...]
-    # All workers that use a slot; see `used_slots`.
+    # All workers that are being cleaned up; see `used_slots`.
     in_flight: frozenset[InstanceId]
     joins: tuple[JoinRecord, ...] = ()
     approvals: tuple[Approval, ...] = ()
     failed_launches: tuple[FailedLaunch, ...] = ()
     repair_record: RepairRecord | None = None
     admission: Admission | None = None
+    # The open cases of the whole cluster.
+    case_count: int = 0
 
     @property
     def proves_membership(self) -> bool:

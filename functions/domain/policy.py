@@ -58,6 +58,8 @@ class Policy:
     repair: RepairPolicy = field(default_factory=RepairPolicy)
     limits: Limits = field(default_factory=Limits)
     mode: Mode = Mode.HEAL
+    # The operator has set REGROW_MAX_IN_FLIGHT, so even a proven death waits for a slot.
+    limits_cleanups: bool = False
 
     @property
     def maintenance_lead_time(self) -> timedelta:

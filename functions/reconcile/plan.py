@@ -51,7 +51,7 @@ class _Step:
 
 @dataclass(frozen=True)
 class OpenCase(_Step):
-    """Open a case for the dead machine, and take one of the cluster's slots for clean-ups.
+    """Open a case for the dead machine. With `needs_slot`, take a slot for clean-ups too.
 
     `group` and `node_name` are None if the machine has no group or no Node. The `role` decides
     about the slot, because all control planes share one slot of their own.
@@ -65,6 +65,7 @@ class OpenCase(_Step):
     node_name: str | None
     reason: str
     role: Role = Role.WORKER
+    needs_slot: bool = True
 
 
 @dataclass(frozen=True)
@@ -586,7 +587,7 @@ class ResetFailedLaunches(_Step):
 
 @dataclass(frozen=True)
 class FreeCleanupSlot(_Step):
-    """Free the machine's slot, because nothing else has to be removed from the cluster."""
+    """End the clean-up, because nothing else has to be removed. This frees a slot, if any."""
 
     NAME = "AwaitReplacement"
     JSON_FIELDS = "instance reason"
@@ -788,8 +789,13 @@ class Plan:
 
     @property
     def opens_case(self) -> bool:
-        """Return whether the plan takes one of the slots for the clean-up of workers."""
+        """Return whether the plan begins the clean-up of a worker."""
         return any(isinstance(step, OpenCase) and step.role is Role.WORKER for step in self.steps)
+
+    @property
+    def needs_cleanup_slot(self) -> bool:
+        openings = (step for step in self.steps if isinstance(step, OpenCase))
+        return self.opens_case and any(step.needs_slot for step in openings)
 
     @property
     def drains_for_maintenance(self) -> bool:
