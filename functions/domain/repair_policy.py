@@ -21,6 +21,8 @@ SILENT_AFTER_TAG = "regrow:silent-after"
 # These tags of a group have repair steps, such as `restart=90 reboot=420 replace`.
 REPAIR_IMPAIRED_TAG = "regrow:ladder-impaired"
 REPAIR_SILENT_TAG = "regrow:ladder-silent"
+# This tag of a group is `yes` or `no`; see `fast_replace.py`.
+FAST_REPLACE_TAG = "regrow:fast-replace"
 # This tag of a group has conditions of Nodes, such as `KernelDeadlock ReadonlyFilesystem`.
 CONDITIONS_TAG = "regrow:signs"
 
@@ -150,6 +152,8 @@ class RepairPolicy:
     - `impaired_after`, `silent_after`: the wait before the first step, for each `Symptom`.
     - `impaired`, `silent`: the repair steps for each `Symptom`. Without steps, there is no repair.
     - `errors`: why steps are missing, such as an invalid tag; see `repair_policy_of`.
+    - `fast_replace`: a dead host is replaced without the default wait; see `fast_replace.py`.
+    - `is_impaired_after_set`: the operator has chosen that wait, so it also holds for a dead host.
 
     Karpenter decides after 120 s of a failing status check and a minute of polling. The fastest
     comparable tools wait for 180 s of a silent kubelet.
@@ -165,6 +169,8 @@ class RepairPolicy:
         RepairStep(RepairAction.REPLACE, timedelta(minutes=5)),
     )
     errors: tuple[str, ...] = ()
+    fast_replace: bool = False
+    is_impaired_after_set: bool = False
 
     def delay(self, symptom: Symptom) -> timedelta:
         """Return how long this symptom must last before the first repair step."""
@@ -282,6 +288,8 @@ def repair_policy_of(group: Group | None, default: RepairPolicy) -> RepairPolicy
         silent_after=tags.delay(SILENT_AFTER_TAG, default.silent_after),
         impaired=tags.steps(REPAIR_IMPAIRED_TAG, default.impaired),
         silent=tags.steps(REPAIR_SILENT_TAG, default.silent),
+        fast_replace=tags.switch(FAST_REPLACE_TAG, default=default.fast_replace),
+        is_impaired_after_set=default.is_impaired_after_set or IMPAIRED_AFTER_TAG in group.tags,
     )
     if tags.errors:
         return replace(policy, impaired=(), silent=(), errors=tuple(tags.errors))
@@ -309,6 +317,15 @@ class _Tags:
             "it must be a whole number of seconds from 5 to 86400"
         )
         return default
+
+    def switch(self, key: str, *, default: bool) -> bool:
+        """Return whether this tag is `yes`, or the default without it."""
+        text = self.tags.get(key)
+        if text not in (None, "yes", "no"):
+            self.errors.append(
+                f"the group's tag {key} has the invalid value {text!r}; it must be yes or no"
+            )
+        return default if text is None else text == "yes"
 
     def steps(self, key: str, default: tuple[RepairStep, ...]) -> tuple[RepairStep, ...]:
         """Return the steps in this tag, or the default without it. An invalid tag gives none."""

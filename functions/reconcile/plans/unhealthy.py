@@ -13,6 +13,7 @@ from functions.domain.alert_texts import KEEP_CONTROL_PLANE
 from functions.domain.assess import Verdict, claimed_roles
 from functions.domain.condition_rules import has_rule_tag
 from functions.domain.facts import Facts, Unknown
+from functions.domain.fast_replace import expects_failed_checks, is_dead_host, without_default_wait
 from functions.domain.planned_reboots import longer_wait
 from functions.domain.policy import Policy
 from functions.domain.printable import command_line
@@ -23,6 +24,7 @@ from functions.domain.repair_policy import (
     RepairAction,
     RepairPolicy,
     RepairRecord,
+    Symptom,
     next_repair,
     repair_policy_of,
 )
@@ -42,6 +44,8 @@ from functions.reconcile.plans.reboot import plan_reboot
 # If the next repair step is due within this time, the pass orders another pass for it. Until then,
 # the sweep checks the machine.
 _REQUEUED_WITHIN = timedelta(minutes=1)
+# Requests are rounded up to ticks of 2 s. So EC2's status checks are read every 3 to 5 s.
+_READ_CHECKS_AFTER = timedelta(seconds=3)
 KUBELET = "kubelet"
 RUNTIME = "runtime"
 
@@ -74,13 +78,18 @@ def plan_repair(
     # If the machine was detached from its group, the group would not replace it.
     replacing_group = group if verdict.member else None
     repair = repair_policy_of(replacing_group, policy.repair).with_rule(problem.rule)
+    if is_dead_host(problem, facts, repair):
+        repair = without_default_wait(repair)
     due = next_repair(problem, record, repair)
     if silenced_by and due.action is not RepairAction.RESTART:
         return _wait_for_other_cause(record, problem, repair, facts, silenced_by)
     patience = longer_wait(problem, record, due.action, facts)
     if patience and facts.observed_at < patience.until:
         return (*steps, Requeue(_REQUEUED_WITHIN, patience.reason))
+    watch = watch_status_checks(verdict, facts, policy)
     if facts.observed_at < due.at:
+        if watch:
+            return (*steps, *watch)
         due_in = due.at - facts.observed_at
         if due.action and due_in <= _REQUEUED_WITHIN:
             reason = f"{due.action.value} is due at {due.at:%H:%M:%SZ}: {problem}"
@@ -101,8 +110,21 @@ def plan_repair(
             reason = (
                 f"{_exhausted_reason(problem, record, repair)}\n{_advice(verdict, facts, repair)}"
             )
-            return (*steps, AlertUnrepairable(facts.instance_id, reason))
+            return (*steps, AlertUnrepairable(facts.instance_id, reason), *watch)
     return (*steps, Requeue(LATER, f"Regrow waits for the result of {due.action.value}"))
+
+
+def watch_status_checks(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[Requeue, ...]:
+    """Order a pass soon for a worker whose host does not answer.
+
+    EC2 sends no event when a status check fails.
+    """
+    repair = repair_policy_of(verdict.group if verdict.member else None, policy.repair)
+    is_impaired = verdict.problem is not None and verdict.problem.symptom is Symptom.IMPAIRED
+    if is_impaired or not expects_failed_checks(facts, repair):
+        return ()
+    reason = "its host does not answer, so Regrow replaces it if EC2's status checks fail too"
+    return (Requeue(_READ_CHECKS_AFTER, reason),)
 
 
 def _record_of(problem: HealthProblem, facts: Facts, group: str) -> RepairRecord:
