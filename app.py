@@ -17,11 +17,8 @@ from typing import TYPE_CHECKING, Any
 from chalice import Chalice, Rate
 from chalice.app import CloudWatchEvent, SQSEvent
 
-from functions.admin import commands
-from functions.admin.ports import AdminPorts
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.aws import CONFIG_OF_BUNDLES, CONFIG_OF_CALLS, LazyClient
-from functions.clients.dead_letters import DeadLettersClient
 from functions.clients.ec2 import Ec2Client
 from functions.clients.join_functions import JoinFunctionsClient
 from functions.clients.kubernetes import KubernetesClient
@@ -35,14 +32,12 @@ from functions.clients.ssm_commands import SsmCommandsClient
 from functions.clients.state_store import StateStore
 from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.errors import ConfigurationError, RetryableError
-from functions.events.intake import enqueue_passes
-from functions.reconcile.control_plane_pass import run_control_plane_pass
-from functions.reconcile.instance_pass import run_pass
 from functions.reconcile.ports import Ports
-from functions.reconcile.sweep import run_sweep
 from functions.settings import Settings
 
 if TYPE_CHECKING:
+    from functions.admin.ports import AdminPorts
+    from functions.clients.dead_letters import DeadLettersClient
     from functions.clients.eks_identity import EksIdentity
     from functions.join.approve_ports import ApprovePorts
     from functions.join.mint_ports import MintPorts
@@ -67,6 +62,9 @@ app = Chalice(app_name="regrow")
     queue=f"regrow-{CLUSTER}-inbox", batch_size=10, maximum_concurrency=INTAKES_AT_ONCE
 )
 def intake(event: SQSEvent) -> None:
+    # Functions import what only they need, so that the cold starts of the others stay short.
+    from functions.events.intake import enqueue_passes
+
     with _log("intake") as log:
         enqueue_passes([record.body for record in event], _queues(), log)
 
@@ -75,6 +73,9 @@ def intake(event: SQSEvent) -> None:
     queue=f"regrow-{CLUSTER}-pass.fifo", batch_size=1, maximum_concurrency=PASSES_AT_ONCE
 )
 def remediate(event: SQSEvent) -> None:
+    from functions.reconcile.control_plane_pass import run_control_plane_pass
+    from functions.reconcile.instance_pass import run_pass
+
     with _log("remediate") as log:
         for record in event:
             request = ReconcileRequest.from_json(record.body)
@@ -84,6 +85,8 @@ def remediate(event: SQSEvent) -> None:
 
 @app.schedule(Rate(1, unit=Rate.MINUTES))
 def sweep(event: CloudWatchEvent) -> None:
+    from functions.reconcile.sweep import run_sweep
+
     with _log("sweep") as log:
         run_sweep(_ports(log), _settings(), now=_now())
         _renew_tokens(log, "remediate", ["remediate", "read"])
@@ -91,7 +94,6 @@ def sweep(event: CloudWatchEvent) -> None:
 
 @app.lambda_function()
 def mint(event: Any, context: Any) -> dict[str, Any]:
-    # Functions import what only they need, so that the cold starts of the others stay short.
     from functions.join.mint import handle
 
     with _log("mint") as log:
@@ -113,18 +115,21 @@ def approve(event: Any, context: Any) -> dict[str, Any]:
 
 @app.lambda_function()
 def drill(event: Any, context: Any) -> dict[str, Any]:
+    from functions.admin import commands
+
     with _log("drill") as log:
-        admin = AdminPorts(_ports(log), _ec2(), _table(), _dead_letters())
-        return commands.handle(event, admin, _settings(), now=_now())
+        return commands.handle(event, _admin_ports(_ports(log)), _settings(), now=_now())
 
 
 @app.lambda_function()
 def read(event: Any, context: Any) -> dict[str, Any]:
+    from functions.admin import commands
+
     with _log("read") as log:
         # Without this identity, the answer would say that Kubernetes cannot be read. The command
         # `regrow` asks `drill` instead when it gets this error.
         _credentials("read")
-        admin = AdminPorts(_ports(log, "read"), _ec2(), _table(), _dead_letters())
+        admin = _admin_ports(_ports(log, "read"))
         return commands.handle_reading(event, admin, _settings(), now=_now())
 
 
@@ -160,6 +165,12 @@ def _log_of(function: str) -> Log:
 @cache
 def _settings() -> Settings:
     return Settings.from_env(os.environ)
+
+
+def _admin_ports(ports: Ports) -> AdminPorts:
+    from functions.admin.ports import AdminPorts
+
+    return AdminPorts(ports, _ec2(), _table(), _dead_letters())
 
 
 @cache
@@ -261,6 +272,8 @@ def _queues() -> QueuesClient:
 
 @cache
 def _dead_letters() -> DeadLettersClient:
+    from functions.clients.dead_letters import DeadLettersClient
+
     settings = _settings()
     return DeadLettersClient(
         LazyClient("sqs"),
