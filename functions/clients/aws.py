@@ -19,7 +19,7 @@ CONFIG = Config(
     connect_timeout=2,
     read_timeout=4,
     retries={"mode": "standard", "total_max_attempts": 2},
-    max_pool_connections=16,
+    max_pool_connections=32,
 )
 # An account may send some requests for parameters only three times a second (Systems Manager,
 # "Parameter Store throughput"). So the client retries them more often.
@@ -28,6 +28,10 @@ CONFIG_OF_BUNDLES = CONFIG.merge(Config(retries={"mode": "standard", "total_max_
 # There is no retry, because the next pass calls the function again.
 CONFIG_OF_CALLS = Config(
     connect_timeout=2, read_timeout=12, retries={"mode": "standard", "total_max_attempts": 1}
+)
+# `intake` waits this long for a cordon, before it requests the pass.
+CONFIG_OF_EARLY_CORDON = Config(
+    connect_timeout=1, read_timeout=2, retries={"mode": "standard", "total_max_attempts": 1}
 )
 
 

@@ -5,6 +5,8 @@ Each log entry is one line of JSON. Metrics use CloudWatch's embedded metric for
 
 from __future__ import annotations
 
+from threading import Lock
+
 from aws_lambda_powertools import Logger, Metrics
 from aws_lambda_powertools.metrics import MetricUnit
 
@@ -20,6 +22,8 @@ class Log:
         self._logger.append_keys(cluster=cluster)
         self._metrics = Metrics(namespace="Regrow", service=f"regrow-{function}")
         self._metrics.set_default_dimensions(cluster=cluster)
+        # Passes run in several threads, and Powertools has no lock for its metrics.
+        self._measuring = Lock()
 
     def info(self, what: str, **fields: object) -> None:
         """Write one log entry. `what` is a short fixed name, and the fields have the details."""
@@ -31,10 +35,12 @@ class Log:
 
     def gauge(self, what: str, value: float) -> None:
         """Record a value. Use only fixed names, because each name costs 0.30 USD a month."""
-        self._metrics.add_metric(name=what, unit=MetricUnit.Count, value=value)
+        with self._measuring:
+            self._metrics.add_metric(name=what, unit=MetricUnit.Count, value=value)
 
     def flush(self) -> None:
         """Write the metrics that were recorded since the last flush."""
-        # Powertools logs a warning if there are no metrics to flush.
-        if self._metrics.metric_set:
-            self._metrics.flush_metrics()
+        with self._measuring:
+            # Powertools logs a warning if there are no metrics to flush.
+            if self._metrics.metric_set:
+                self._metrics.flush_metrics()

@@ -38,7 +38,7 @@ time-to-live attribute.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from secrets import token_hex
 from typing import Any
@@ -108,14 +108,24 @@ class StateStore:
     def __init__(self, client: Any, *, table: str) -> None:
         self._table = Table(client, table)
 
-    def load_instance_state(self, instance: InstanceId, *, now: datetime) -> StoredState:
+    def load_instance_state(
+        self,
+        instance: InstanceId,
+        *,
+        now: datetime,
+        cases: Sequence[Case] | None = None,
+        pauses: Sequence[Pause] | None = None,
+    ) -> StoredState:
         """Return what the table has about one machine.
 
         The pauses and the used slots are those of the whole cluster. Pauses that have ended and an
         expired repair record are left out. Approvals and failed launches are read only if they may
         matter.
+
+        A caller that has just read all `cases` or `pauses` hands them in, and saves these reads.
         """
-        cases = {case.instance: case for case in self.cases()}
+        cases = self.cases() if cases is None else cases
+        pauses = self.pauses() if pauses is None else pauses
         record = self._record_of(instance)
         joins = self.joins_of(instance)
         repair_item = self._table.get("doubt", instance)
@@ -127,10 +137,10 @@ class StateStore:
         # record and no admission.
         may_join = bool(joins or admission) or record is None
         return StoredState(
-            case=cases.get(instance),
+            case=next((case for case in cases if case.instance == instance), None),
             record=instance_record_of(record) if record else None,
-            pauses=tuple(pause for pause in self.pauses() if pause.until > now),
-            in_flight=used_slots(cases.values()),
+            pauses=tuple(pause for pause in pauses if pause.until > now),
+            in_flight=used_slots(cases),
             joins=joins,
             approvals=self.approvals_of(instance) if joins else (),
             failed_launches=self.failed_launches(now=now) if may_join else (),

@@ -521,3 +521,12 @@ def test_the_times_of_first_sightings_are_kept_for_a_while(table):
     table.save_first_seen(times, now=NOW, within=timedelta(minutes=2))
     assert table.first_seen(now=NOW) == times
     assert table.first_seen(now=NOW + timedelta(minutes=2)) == {}
+
+
+def test_cases_and_pauses_that_were_just_read_replace_those_of_the_table(table: StateStore) -> None:
+    open_case(table, ONE)
+    table.pause(pause(ONE))
+    shared = table.load_instance_state(ONE, now=NOW, cases=table.cases(), pauses=table.pauses())
+    assert shared == table.load_instance_state(ONE, now=NOW)
+    earlier = table.load_instance_state(ONE, now=NOW, cases=(), pauses=())
+    assert (earlier.case, earlier.pauses) == (None, ())
