@@ -244,6 +244,8 @@ def _repair_policy(reader: _Reader) -> RepairPolicy:
         silent_after=reader.seconds("REGROW_SILENT_AFTER_S", silent_after_s, 5, 86_400),
         impaired=reader.repair_steps("REGROW_LADDER_IMPAIRED", default.impaired),
         silent=reader.repair_steps("REGROW_LADDER_SILENT", default.silent),
+        fast_replace=reader.choice("REGROW_FAST_REPLACE", _Switch.NO) is _Switch.YES,
+        is_impaired_after_set=bool(reader.environment.get("REGROW_IMPAIRED_AFTER_S", "").strip()),
     )
 
 

@@ -685,15 +685,17 @@ class RebootInstance(_Step):
 class ReplaceInstance(_Step):
     """Let Auto Scaling terminate the instance and start a new one.
 
-    This happens only if the instance is in service at that moment.
+    This happens only if the instance is in service at that moment. With `skips_shutdown`, EC2
+    then ends it without a shutdown of its system.
     """
 
     NAME = "Replace"
     WORDS = "replace it"
-    JSON_FIELDS = "doubt=record reason"
+    JSON_FIELDS = "doubt=record reason skips_shutdown"
 
     record: RepairRecord
     reason: str
+    skips_shutdown: bool = False
 
     def node_event(self) -> NodeEvent:
         return NodeEvent("Replaced", self.reason, is_warning=True)
