@@ -5,6 +5,7 @@ Its key is (`pk`, `sk`). These are the items:
     case              INSTANCE        the open case of a machine; deleted when the case is closed
     flight            SLOT            a slot for one machine whose remains are being removed
     flight            repair-SLOT     a slot for one unhealthy machine under repair; it expires
+    flight            waits-INSTANCE  a dead machine that has found no free slot; it expires
     machine           INSTANCE        the record of a machine, written while it was healthy
     ended             INSTANCE        a terminated machine, whose certificate may still be valid
     join              LAUNCH          the role and the token of one launch of an instance
@@ -40,7 +41,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from secrets import token_hex
+from secrets import choice, token_hex
 from typing import Any
 
 from functions.clients.table import Condition, Item, Table, to_item
@@ -100,6 +101,7 @@ _HOUR = timedelta(hours=1)
 _CONTROL_PLANE = "control-plane"
 # The slots for repairs begin with this prefix.
 _REPAIR = "repair-"
+_WAITS = "waits-"
 
 
 class StateStore:
@@ -146,6 +148,7 @@ class StateStore:
             failed_launches=self.failed_launches(now=now) if may_join else (),
             repair_record=repair_record,
             admission=admission_of(admission) if admission else None,
+            case_count=len(cases),
         )
 
     def joins(self) -> tuple[JoinRecord, ...]:
@@ -445,11 +448,12 @@ class StateStore:
         items = self._table.query("machine")
         return tuple(map(instance_record_of, items))
 
-    def open_case(self, case: Case, *, max_in_flight: int) -> None:
+    def open_case(self, case: Case, *, max_in_flight: int | None) -> None:
         """Write the case and take a slot for it in one transaction.
 
         The slots limit how many machines are cleaned up at the same time. Two passes can count the
         same cases, but only one of them can get a slot. All control planes share one slot.
+        Without `max_in_flight`, a worker gets a slot of its own, so it never waits.
 
         It is success if the machine has a case already. Raises RefusedError if every slot is in
         use.
@@ -460,6 +464,8 @@ class StateStore:
         holders = {item["sk"]: item["machine"] for item in used_slot_items}
         if case.role is Role.CONTROL_PLANE:
             slots = [_CONTROL_PLANE]
+        elif max_in_flight is None:
+            slots = [f"{case.instance}-{token_hex(4)}"]
         else:
             slots = [str(slot) for slot in range(max_in_flight)]
         for slot in slots:
@@ -467,7 +473,7 @@ class StateStore:
                 continue
             if self._write_with_slot(case, slot) or self._table.get("case", case.instance):
                 # The case exists now. This pass or a parallel one has written it.
-                self._release_repair_slots(case.instance, holders)
+                self._release_earlier_items(case.instance, holders)
                 return
         if self._table.get("case", case.instance):
             # Another pass has opened the case in the meantime, with the last slot.
@@ -494,16 +500,30 @@ class StateStore:
         put_case = {"Item": to_item(without_none(case_item)), "ConditionExpression": is_new}
         return self._table.transact({"Put": put_slot}, {"Put": put_case})
 
-    def _release_repair_slots(self, instance: InstanceId, holders: Mapping[str, str]) -> None:
-        """Release the slot for repairs of a machine that now counts as dead.
+    def _release_earlier_items(self, instance: InstanceId, holders: Mapping[str, str]) -> None:
+        """Release the slot for repairs of a machine that has a case now, and end its wait.
 
         `holders` has the machine of each used slot, by the name of the slot. A slot that another
         machine has taken since then stays.
         """
         same = ("machine = :machine", {":machine": instance})
         for slot, machine in holders.items():
-            if machine == instance and slot.startswith(_REPAIR):
+            if machine == instance and slot.startswith((_REPAIR, _WAITS)):
                 self._table.delete("flight", slot, condition=same)
+
+    def save_slot_waiter(self, instance: InstanceId, *, at: datetime) -> None:
+        """Note for an hour that the machine waits for a slot for its clean-up."""
+        key = {"pk": "flight", "sk": f"{_WAITS}{instance}"}
+        self._table.put({**key, "machine": instance, "expires_at": epoch_seconds(at + _HOUR)})
+
+    def take_slot_waiter(self) -> InstanceId | None:
+        """Remove one waiting machine. It is a random one, so that parallel passes rarely agree."""
+        waiting = list(self._table.query("flight", _WAITS))
+        if not waiting:
+            return None
+        item = choice(waiting)
+        self._table.delete("flight", item["sk"])
+        return InstanceId(item["machine"])
 
     def reserve_repair_slot(
         self, instance: InstanceId, *, max_in_flight: int, now: datetime, until: datetime

@@ -28,6 +28,7 @@ from functions.domain.resources import Group, Instance, InstanceId, Role, Transi
 from functions.reconcile.plan import LATER, Plan
 
 NO_FREE_SLOT = "no free slot"
+_NAMED = 10
 _HOUR = timedelta(hours=1)
 # If AWS interrupts a machine within this time, its drain does not wait for the table.
 _URGENT_WITHIN = timedelta(minutes=10)
@@ -72,14 +73,13 @@ def guard(
 ) -> Refusal | None:
     """Return why the plan must not be carried out, None if it may be.
 
-    `max_in_flight` is how many machines may be cleaned up or repaired at the same time. The first
-    refusal counts, in this order:
+    `max_in_flight` is the number of slots. The first refusal counts, in this order:
 
     1. Regrow only observes the group.
     2. A pause applies.
     3. A drain for maintenance must not begin yet.
     4. The table cannot be read.
-    5. A limit on repairs applies, or every slot for clean-ups is in use.
+    5. A limit on repairs applies, or a clean-up needs a slot and finds none.
     """
     if not plan.has_side_effects:
         # In a group that it only observes, Regrow extends no lifecycle hook and has no open case.
@@ -108,7 +108,7 @@ def guard(
             plan.repair_action, verdict, facts, facts.stored, max_in_flight, policy
         )
     others = facts.stored.in_flight - {facts.instance_id}
-    if plan.opens_case and len(others) >= max_in_flight:
+    if plan.needs_cleanup_slot and len(others) >= max_in_flight:
         return _in_flight(others, max_in_flight, requeue_after=LATER)
     return None
 
@@ -363,6 +363,8 @@ def _in_flight(
     others: frozenset[InstanceId], max_in_flight: int, *, requeue_after: timedelta | None
 ) -> Refusal:
     """Return the refusal that every slot is in use. `others` are the machines that use them."""
-    names = ", ".join(sorted(others))
+    names = ", ".join(sorted(others)[:_NAMED])
+    if len(others) > _NAMED:
+        names += f" and {len(others) - _NAMED} more"
     reason = f"Regrow already works on {names}, and the limit is {max_in_flight} at once"
     return Refusal(reason, requeue_after, "one of them is finished", shared_cause=NO_FREE_SLOT)

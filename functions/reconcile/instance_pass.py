@@ -7,26 +7,23 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.facts import Facts, Phase, read_or_unknown
+from functions.domain.facts import Facts
 from functions.domain.notice import Notice
 from functions.domain.requests import ALL_CONTROL_PLANES, TICK, QueuedRequest, ReconcileRequest
-from functions.domain.resources import Node, Role
-from functions.errors import ConfigurationError, RetryableError
+from functions.domain.resources import Node
 from functions.reconcile.decision import Decision, decide
 from functions.reconcile.execute import PassResult, execute
 from functions.reconcile.pass_record import record_pass
 from functions.reconcile.plan import IMMEDIATELY, CloseCase, Plan
 from functions.reconcile.planner import plan_heartbeats
 from functions.reconcile.ports import Ports
+from functions.reconcile.slots import update_slots
 from functions.settings import Settings
 
 # After this many passes in a row without a result, the sweep takes over. It runs every minute.
 MAX_ATTEMPTS = 6
 _LONGEST_WAIT = timedelta(seconds=10)
 ALERT_EVERY = timedelta(hours=1)
-# The clean-up of a dead machine normally goes on within this time.
-_NORMAL_CLEANUP_WAIT = timedelta(seconds=10)
-_SLOT_FREED = "place-freed"
 
 
 def run_pass(
@@ -42,7 +39,7 @@ def run_pass(
     """
     decision = decide(request, ports, settings, now=clock())
     outcome = carry_out(decision, ports, settings, clock)
-    _free_slot_while_blocked(decision, outcome, ports, settings)
+    update_slots(decision, outcome, ports, settings)
     if decision.verdict.is_control_plane:
         _request_control_plane_pass(request, ports, now=clock())
     else:
@@ -82,35 +79,6 @@ def carry_out(
     heartbeat_plan = plan_heartbeats(decision.verdict, facts)
     heartbeats = execute(heartbeat_plan, facts, ports, settings, clock)
     return PassResult(heartbeats.completed, refusal.requeue_after, f"refused: {refusal.reason}")
-
-
-def _free_slot_while_blocked(
-    decision: Decision, outcome: PassResult, ports: Ports, settings: Settings
-) -> None:
-    """Free the machine's slot if its clean-up cannot go on by itself.
-
-    This happens after the detach deadline. For the next hour, other blocked machines free their
-    slots much earlier, because they mostly wait for the same thing. Control planes are left out,
-    because they have a slot of their own.
-    """
-    case = decision.facts.case
-    now = decision.facts.observed_at
-    if case is None or case.role is not Role.WORKER or case.phase is not Phase.CLEANING:
-        return
-    is_blocked = outcome.failed or outcome.is_waiting or not decision.may_act
-    age = now - case.opened_at
-    if not is_blocked or age <= _NORMAL_CLEANUP_WAIT:
-        return
-    freed_at = read_or_unknown(lambda: ports.store.flag_set_at(_SLOT_FREED, now=now))
-    is_overdue = age > settings.detach_deadline
-    if not is_overdue and not isinstance(freed_at, datetime):
-        return
-    try:
-        ports.store.free_cleanup_slot(case.instance)
-        if is_overdue:
-            ports.store.set_flag(_SLOT_FREED, now=now, within=ALERT_EVERY)
-    except (RetryableError, ConfigurationError) as error:
-        ports.log.info("place_kept", machine=case.instance, reason=str(error))
 
 
 def _requeue(

@@ -31,7 +31,7 @@ from functions.reconcile.plan import (
     RevokeJoinToken,
     Step,
 )
-from functions.reconcile.plans.dead import plan_cleanup
+from functions.reconcile.plans.dead import plan_worker_cleanup
 from functions.reconcile.plans.hooks import heartbeats
 from functions.reconcile.plans.joining import (
     SERVING_CERTIFICATE_WITHIN,
@@ -51,7 +51,7 @@ def make_plan(verdict: Verdict, facts: Facts, policy: Policy) -> Plan:
     """
     match verdict.kind:
         case VerdictKind.DEAD:
-            return plan_cleanup(verdict, facts)
+            return plan_worker_cleanup(verdict, facts, policy)
         case VerdictKind.LEAVING:
             return Plan(plan_departure(verdict, facts, policy))
         case VerdictKind.JOINING:

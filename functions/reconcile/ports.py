@@ -344,11 +344,17 @@ class Table(Protocol):
     def pauses(self) -> tuple[Pause, ...]:
         """Return the stored pauses, which may have ended. Tags and annotations are not read."""
 
-    def open_case(self, case: Case, *, max_in_flight: int) -> None:
+    def open_case(self, case: Case, *, max_in_flight: int | None) -> None:
         """Store the case, and take a slot for it. An open case of this machine is success.
 
-        Raises RefusedError if every slot is in use.
+        Raises RefusedError if every slot is in use. None means that workers have no limit.
         """
+
+    def save_slot_waiter(self, instance: InstanceId, *, at: datetime) -> None:
+        """Note that the machine waits for a slot, until it has a case or is taken."""
+
+    def take_slot_waiter(self) -> InstanceId | None:
+        """Remove one of the machines that wait for a slot, and return it."""
 
     def reserve_repair_slot(
         self, instance: InstanceId, *, max_in_flight: int, now: datetime, until: datetime

@@ -27,10 +27,11 @@ from functions.domain.resources import STANDALONE, Instance, InstanceId, Node, R
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes, facts_of
 from functions.reconcile.planner import make_plan
 from functions.reconcile.plans.control_plane import needs_pass
+from functions.reconcile.plans.dead import needs_slot
 from functions.reconcile.stuck import Stuck, find_stuck
 
-# The sweep requests passes for at most this many dead machines per slot. More could not get their
-# turn before the next sweep, a minute later.
+# Of the dead machines that wait for a slot, the sweep requests passes for this many per slot. More
+# could not get their turn before the next sweep, a minute later.
 _DEAD_PER_SLOT = 10
 # Check etcd this often even if nothing seems wrong. This finds unnoticed problems, and takes the
 # regular snapshots.
@@ -68,8 +69,8 @@ def find_work(
 ) -> SweepResult:
     """Return what has to be done, according to one snapshot.
 
-    `name` is the name of the cluster. Of the dead machines without a case, return only as many as
-    can get a slot until the next sweep.
+    `name` is the name of the cluster. Of the dead machines that wait for a slot, return only as
+    many as can get one until the next sweep.
     """
     checked_count = len(cluster.machines)
     if blocker := sweep_blocker(cluster):
@@ -93,7 +94,7 @@ def find_work(
         elif reason := _needs_pass(verdict, facts, cluster, policy):
             needing_pass.append((facts, verdict, reason))
     max_dead = _DEAD_PER_SLOT * max_in_flight
-    requests = list(_requests_for(needing_pass, max_dead=max_dead, now=now))
+    requests = list(_requests_for(needing_pass, policy, max_dead=max_dead, now=now))
     if control_plane_ids:
         reason = _control_plane_reason(assessed_control_planes, cluster, policy, now)
         if reason:
@@ -213,16 +214,20 @@ def _is_blocked(facts: Facts, verdict: Verdict, breakers: tuple[CircuitBreaker, 
 
 
 def _requests_for(
-    needing_pass: Iterable[tuple[Facts, Verdict, str]], *, max_dead: int, now: datetime
+    needing_pass: Iterable[tuple[Facts, Verdict, str]],
+    policy: Policy,
+    *,
+    max_dead: int,
+    now: datetime,
 ) -> Iterator[ReconcileRequest]:
-    """Yield a request for each worker, but for at most `max_dead` dead machines without a case.
+    """Yield a request for each worker, but for at most `max_dead` that wait for a slot.
 
     Each minute begins with other dead machines, so that all get their turn.
     """
     dead: list[ReconcileRequest] = []
     for facts, verdict, reason in needing_pass:
         request = ReconcileRequest(facts.instance_id, f"the sweep: {reason}", notice=facts.notice)
-        if verdict.kind is VerdictKind.DEAD and facts.case is None:
+        if verdict.kind is VerdictKind.DEAD and facts.case is None and needs_slot(facts, policy):
             dead.append(request)
         else:
             yield request

@@ -25,6 +25,7 @@ from tests.faults.driving import Drive
 from tests.faults.simulations import ACTS, ENDS, ZONES, readiness
 from tests.unit.functions.builders import (
     CLUSTER,
+    LIMITED,
     SETTINGS,
     TARGET_GROUP,
     WORKERS,
@@ -89,9 +90,16 @@ class Clusters(RuleBasedStateMachine):
         zones=st.integers(1, 3),
         control_planes=st.sampled_from([1, 3, 5]),
         begins_s=st.integers(0, 59),
+        is_limited=st.booleans(),
     )
     def begin(
-        self, workers: int, groups: int, zones: int, control_planes: int, begins_s: int
+        self,
+        workers: int,
+        groups: int,
+        zones: int,
+        control_planes: int,
+        begins_s: int,
+        is_limited: bool,
     ) -> None:
         self.world = a_cluster(0, control_planes=control_planes)
         self.world.groups[WORKERS] = replace(self.world.groups[WORKERS], desired=0)
@@ -110,7 +118,7 @@ class Clusters(RuleBasedStateMachine):
         self.world.before, self.world.after = self._before, self._after
         self.drive = Drive(
             self.world,
-            SETTINGS,
+            LIMITED if is_limited else SETTINGS,
             next_sweep=self.world.now + timedelta(seconds=begins_s),
             weather=self.weather,
             settles=self.settles,
@@ -457,9 +465,9 @@ class Clusters(RuleBasedStateMachine):
         world = self.world
         self.holds(not world.violations, f"{world.violations}")
         self.holds(world.most_control_planes_in_flight <= 1, "two control planes were in flight")
-        self.holds(
-            world.most_in_flight <= SETTINGS.max_in_flight, f"{world.most_in_flight} were in flight"
-        )
+        if self.drive.settings is LIMITED:
+            most = world.most_in_flight
+            self.holds(most <= LIMITED.max_in_flight, f"{most} were in flight")
         for what, whom in world.effects[self.seen_effects :]:
             self.holds(not whom.startswith("i-00000000000000090"), f"{what} was done to a stranger")
             if what in ENDS:

@@ -18,7 +18,6 @@ from tests.faults.driving import at, one_pass, run_for, run_to_end, with_another
 from tests.unit.functions.builders import (
     CLUSTER,
     ONE,
-    SETTINGS,
     TARGET_GROUP,
     TWO,
     WORKERS,
@@ -253,19 +252,6 @@ def test_a_node_that_a_restored_etcd_brings_back_is_deleted_without_an_alert() -
     world.nodes[ONE] = was
     run_for(world, timedelta(minutes=10))
     assert (ONE in world.nodes, world.cases, world.alerts) == (False, {}, [])
-
-
-def test_ten_dead_at_once_are_healed_two_at_a_time() -> None:
-    world = a_cluster(workers=12)
-    dead = [machine(number) for number in range(1, 11)]
-    kill(world, *dead)
-    world.passes += [ReconcileRequest(one, "EC2 says terminated") for one in dead]
-    run_to_end(world)
-    assert world.most_in_flight == SETTINGS.max_in_flight == 2
-    assert (world.violations, world.cases, world.places) == ([], {}, {})
-    assert not set(dead) & set(world.nodes)
-    assert len(world.groups[WORKERS].members) == 12
-    assert sum(what == "delete node" for what, _ in world.effects) == 10
 
 
 def test_volumes_that_never_detach_keep_the_node_and_cause_one_alert() -> None:

@@ -17,7 +17,7 @@ from tests.faults.simulations import (
     zone_falls_silent,
     zone_is_terminated,
 )
-from tests.unit.functions.builders import ONE, SETTINGS, TWO, machine
+from tests.unit.functions.builders import ONE, TWO, machine
 from tests.unit.functions.fake_world import World
 from tests.unit.functions.worlds import a_cluster
 
@@ -44,12 +44,12 @@ def test_a_machine_that_stays_silent_after_its_zone_is_back_is_replaced(
     assert (dark["whole"], dark["violations"]) == (True, 0)
 
 
-def test_a_zone_that_ec2_calls_terminated_is_cleaned_up_a_few_at_a_time_with_one_alert() -> None:
+def test_a_zone_that_ec2_calls_terminated_is_cleaned_up_at_once_without_an_alert() -> None:
     figures = zone_is_terminated(40, 20)
-    assert figures["most_in_flight"] == SETTINGS.max_in_flight
+    assert figures["most_in_flight"] == 20
     assert figures["ended_by_us"] == {}
     assert figures["nodes_deleted"] == 20
-    assert figures["alerts"] == 1
+    assert figures["alerts"] == 0
     assert (figures["whole"], figures["violations"]) == (True, 0)
 
 

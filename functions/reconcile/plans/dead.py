@@ -11,10 +11,12 @@ shutdown):
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import timedelta
 
 from functions.domain.assess import Verdict, missing_capacity, missing_readiness
-from functions.domain.facts import Case, Facts, Phase, Unknown
+from functions.domain.facts import Case, Facts, Phase, StoredState, Unknown
+from functions.domain.policy import Policy
 from functions.domain.resources import Node, Pod, Transition
 from functions.reconcile.plan import (
     LATER,
@@ -42,13 +44,36 @@ STOPPED = Requeue(LATER, "it may be started again, or be replaced by its group")
 NODE_STAYS = timedelta(minutes=1)
 # After this time, only the sweep orders passes for the case, once a minute.
 QUICK_FOR = timedelta(minutes=10)
+# With more open cases than this, only the sweep checks whether their groups are complete.
+_FEW_CASES = 10
+
+
+def needs_slot(facts: Facts, policy: Policy) -> bool:
+    """Return whether the clean-up of a dead worker waits for a slot.
+
+    Slots limit what can hurt a live machine. `terminated` and `stopped` prove that none is left.
+    An instance that EC2 has forgotten has no such proof.
+    """
+    return policy.limits_cleanups or not (facts.terminated or facts.stopped)
+
+
+def plan_worker_cleanup(verdict: Verdict, facts: Facts, policy: Policy) -> Plan:
+    """Plan the clean-up of a worker, which may be one of hundreds that have died together."""
+    has_many_cases = isinstance(facts.stored, StoredState) and facts.stored.case_count > _FEW_CASES
+    steps: list[Step] = []
+    for step in plan_cleanup(verdict, facts).steps:
+        if isinstance(step, OpenCase):
+            steps.append(replace(step, needs_slot=needs_slot(facts, policy)))
+        elif not (has_many_cases and isinstance(step, Requeue)):
+            steps.append(step)
+    return Plan(tuple(steps))
 
 
 def plan_cleanup(verdict: Verdict, facts: Facts) -> Plan:
     """Remove what is left of a dead machine, then wait until its group is complete again.
 
-    The first pass that finds something to remove opens a case. After the clean-up, the slot is
-    freed, and the case enters the phase REPLACING. It closes when the group is complete.
+    The first pass that finds something to remove opens a case. After the clean-up, the case
+    enters the phase REPLACING. It closes when the group is complete.
 
     A stopped machine keeps its Node and its case, because it may be started again.
     """
@@ -78,7 +103,7 @@ def plan_cleanup(verdict: Verdict, facts: Facts) -> Plan:
         stays = f"Node {facts.node.name} is being deleted; if it stays, check its finalizers"
         check_again = Requeue(NODE_STAYS, stays)
         steps += _requeue_if_recent((check_again,), facts)
-    elif not _others_are_cleaned_up(facts):
+    else:
         incomplete = Requeue(SOON, "its group may not be complete yet")
         steps += _requeue_if_recent((incomplete,), facts)
     return Plan(tuple(steps))
@@ -179,23 +204,11 @@ def _created_after_death(pod: Pod, case: Case | None) -> bool:
     return pod.is_daemonset and pod.created_at > case.opened_at
 
 
-def _others_are_cleaned_up(facts: Facts) -> bool:
-    """Return whether several other machines are being cleaned up.
-
-    The group then stays incomplete for a while, and the sweep notices when it is complete.
-    """
-    if isinstance(facts.stored, Unknown):
-        return False
-    others = facts.stored.in_flight - {facts.instance_id}
-    return len(others) > 1
-
-
 def _replacing(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
     """Return the steps for a machine of which nothing is left, until its group is complete.
 
     The case closes when the group has its desired capacity in service, and all its Nodes are Ready.
-    Without a group, it closes at once, because nothing replaces the machine. No steps mean that
-    only the sweep checks again.
+    Without a group, it closes at once, because nothing replaces the machine.
     """
     machine = facts.instance_id
     group = verdict.group
@@ -209,8 +222,6 @@ def _replacing(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
         reason = "its group is gone, so nothing replaces it"
         return (CloseCase(machine, reason, archives_instance=True),)
     if missing := missing_capacity(group):
-        if _others_are_cleaned_up(facts):
-            return ()
         return (Requeue(SOON, missing),)
     if isinstance(facts.nodes_ready, Unknown):
         return (Requeue(LATER, facts.nodes_ready.reason),)

@@ -16,14 +16,14 @@ from functions.settings import AlertLevel, Settings
 def open_case(
     step: OpenCase, ports: Ports, settings: Settings, *, at: datetime, returned: bool
 ) -> None:
-    """Store the case of a machine, and take a slot for it.
+    """Store the case of a machine, and take a slot for it if it needs one.
 
     `returned` means that the Node was created again after an earlier case was closed.
 
     Raises RefusedError if every slot is in use. No alert is sent then.
     """
     case = Case(step.instance, at, Phase.CLEANING, step.group, step.node_name, step.role)
-    ports.store.open_case(case, max_in_flight=settings.max_in_flight)
+    ports.store.open_case(case, max_in_flight=settings.max_in_flight if step.needs_slot else None)
     if returned:
         node_name = step.node_name or step.instance
         message = alert_texts.certificate_in_use(step.instance, node_name)

@@ -67,6 +67,8 @@ ENVIRONMENT = {
     "REGROW_KUBECONFIG_PATH": "/regrow/drill/kubeconfig",
 }
 SETTINGS = Settings.from_env(ENVIRONMENT)
+# With these settings, every clean-up needs one of two slots.
+LIMITED = Settings.from_env({**ENVIRONMENT, "REGROW_MAX_IN_FLIGHT": "2"})
 
 
 def machine(number: int) -> InstanceId:

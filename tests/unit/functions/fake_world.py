@@ -141,6 +141,7 @@ class World:
     consoles: dict[InstanceId, str] = field(default_factory=dict)
     cases: dict[InstanceId, Case] = field(default_factory=dict)
     places: dict[int, InstanceId] = field(default_factory=dict)
+    slot_waiters: list[InstanceId] = field(default_factory=list)
     # Machines that were taken down for a repair, and the time until which each holds its slot.
     taken_down: dict[InstanceId, datetime] = field(default_factory=dict)
     records: dict[InstanceId, InstanceRecord] = field(default_factory=dict)

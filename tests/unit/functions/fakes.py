@@ -50,6 +50,7 @@ from functions.domain.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK, Lifecy
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
 from functions.domain.repair_policy import (
+    FAST_REPLACE_TAG,
     FailedStatusCheck,
     RepairAction,
     RepairRecord,
@@ -146,6 +147,9 @@ class _Edge:
         impaired_for = world.now - world.impaired.get(one, world.now)
         impaired = min(silent_for, impaired_for) >= repair.impaired_after
         group = world.group_of(one)
+        node = world.node_of(one)
+        if group.tags.get(FAST_REPLACE_TAG) == "yes" and node and node.unreachable_since:
+            impaired = min(silent_for, impaired_for) > timedelta(0)
         signs = world.reports_a_fault(one)
         if silent_for < repair.silent_after and not impaired and not signs:
             world.violations.append(f"{one} was {what}, and nothing was wrong with it")
@@ -353,6 +357,10 @@ class FakeAutoScaling(_Edge):
                 LifecycleHook(TERMINATE_HOOK, Transition.TERMINATING, 600, is_control_plane),
             )
             return world.hooks.get(group, usual)
+
+    def has_other_terminate_hooks(self, group: str) -> bool:
+        with self.call("has_other_terminate_hooks") as world:
+            return any(one.id in world.held_by_others for one in world.groups[group].members)
 
     def is_refreshing(self, group: str) -> bool:
         with self.call("is_refreshing") as world:
@@ -699,7 +707,9 @@ class FakeKubernetes(_Edge):
                         world.pods[replace(pod, is_terminating=True)] = where
                     world.did("delete pod", pod.uid, machine=machine)
 
-    def evict(self, pods: Iterable[Pod], *, grace_s: int | None = None) -> tuple[BlockedPod, ...]:
+    def evict(
+        self, pods: Iterable[Pod], *, grace_s: int | None = None, briefly: bool = False
+    ) -> tuple[BlockedPod, ...]:
         blocked = []
         for pod in pods:
             with self.call("evict_pod") as world:
@@ -793,21 +803,31 @@ def _cordoned(node: Node, at: datetime) -> dict[str, str]:
 
 
 class FakeTable(_Edge):
-    def load_instance_state(self, instance: InstanceId, *, now: datetime) -> StoredState:
+    def load_instance_state(
+        self,
+        instance: InstanceId,
+        *,
+        now: datetime,
+        cases: Sequence[Case] | None = None,
+        pauses: Sequence[Pause] | None = None,
+    ) -> StoredState:
         with self.call("load_instance_state") as world:
-            flying = used_slots(world.cases.values())
-            pauses = tuple(pause for pause in world.pauses.values() if pause.until > now)
+            opened = world.cases if cases is None else {case.instance: case for case in cases}
+            flying = used_slots(opened.values())
+            known = world.pauses.values() if pauses is None else pauses
+            pauses = tuple(pause for pause in known if pause.until > now)
             joins = (world.joins[instance],) if instance in world.joins else ()
             approvals = (world.approvals[instance],) if instance in world.approvals else ()
             case, record = (
-                world.cases.get(instance),
+                opened.get(instance),
                 world.records.get(instance) or world.ended.get(instance),
             )
             doubt = world.repair_records.get(instance)
             abandoned, admission = tuple(world.abandoned), world.admissions.get(instance)
-            return StoredState(
+            stored = StoredState(
                 case, record, pauses, flying, joins, approvals, abandoned, doubt, admission
             )
+            return replace(stored, case_count=len(opened))
 
     def cases(self) -> tuple[Case, ...]:
         with self.call("cases") as world:
@@ -842,19 +862,15 @@ class FakeTable(_Edge):
         with self.call("records") as world:
             return tuple(world.records.values())
 
-    def open_case(self, case: Case, *, max_in_flight: int) -> None:
+    def open_case(self, case: Case, *, max_in_flight: int | None) -> None:
         with self.call("open_case") as world:
             if case.instance in world.cases:
                 return
-            ours = (
-                [CONTROL_PLANES_PLACE]
-                if case.role is Role.CONTROL_PLANE
-                else list(range(max_in_flight))
-            )
-            free = [place for place in ours if place not in world.places]
-            if not free:
-                raise RefusedError(f"all {len(ours)} places are taken")
-            world.places[free[0]] = case.instance
+            if case.role is Role.CONTROL_PLANE:
+                self._take_slot(case.instance, [CONTROL_PLANES_PLACE])
+            elif max_in_flight is not None:
+                self._take_slot(case.instance, range(max_in_flight))
+            world.slot_waiters = [one for one in world.slot_waiters if one != case.instance]
             world.cases[case.instance] = case
             world.taken_down.pop(case.instance, None)
             cleaning = [one for one in world.cases.values() if one.phase is Phase.CLEANING]
@@ -863,6 +879,21 @@ class FakeTable(_Edge):
                 sum(one.role is Role.CONTROL_PLANE for one in cleaning),
             )
             world.most_in_flight = max(world.most_in_flight, len(used_slots(world.cases.values())))
+
+    def _take_slot(self, instance: InstanceId, slots: Sequence[int]) -> None:
+        free = [slot for slot in slots if slot not in self.world.places]
+        if not free:
+            raise RefusedError(f"all {len(slots)} places are taken")
+        self.world.places[free[0]] = instance
+
+    def save_slot_waiter(self, instance: InstanceId, *, at: datetime) -> None:
+        with self.call("save_slot_waiter") as world:
+            if instance not in world.slot_waiters:
+                world.slot_waiters.append(instance)
+
+    def take_slot_waiter(self) -> InstanceId | None:
+        with self.call("take_slot_waiter") as world:
+            return world.slot_waiters.pop() if world.slot_waiters else None
 
     def reserve_repair_slot(
         self, instance: InstanceId, *, max_in_flight: int, now: datetime, until: datetime

@@ -16,8 +16,10 @@ import pytest
 from functions.admin.commands import handle
 from functions.domain.resources import PAUSE_ANNOTATION, PAUSE_TAG, InstanceId, InstanceState
 from functions.errors import RetryableError
+from functions.settings import Settings
 from tests.faults.driving import run_for
 from tests.unit.functions.builders import (
+    LIMITED,
     NOW,
     ONE,
     SETTINGS,
@@ -71,11 +73,13 @@ READS = {
 }
 
 
-def explain(world: World, one: InstanceId | None = None) -> dict[str, Any]:
+def explain(
+    world: World, one: InstanceId | None = None, settings: Settings = SETTINGS
+) -> dict[str, Any]:
     """Call `explain`, assert that it made only read calls, and return its answer."""
     world.calls.clear()
     request = {"do": "explain"} | ({"machine": one} if one else {})
-    said = handle(request, desk_of(world), SETTINGS, now=world.now)
+    said = handle(request, desk_of(world), settings, now=world.now)
     assert {call.method for call in world.calls} <= READS
     return dict(json.loads(json.dumps(said)))
 
@@ -195,7 +199,7 @@ def test_each_machine_has_the_steps_that_are_due_and_why_they_are_refused() -> N
     world.pauses[five] = pause(five)
     kill(world, SECOND)
     world.cases = {six: case(six), machine(7): case(machine(7))}
-    said = lines(explain(world))
+    said = lines(explain(world, settings=LIMITED))
     shown = {one: (line["verdict"], line["planned"][:2]) for one, line in said.items()}
     assert shown[ONE] == ("dead", ["OpenCase", "Fence"])
     assert shown[TWO] == ("dead", ["OpenCase", "Fence"])

@@ -49,6 +49,7 @@ from functions.reconcile.plan import LATER, CompleteLifecycleAction, Plan, TakeS
 from functions.reconcile.planner import make_plan
 from tests.unit.functions.builders import (
     CLUSTER,
+    LIMITED,
     NOW,
     ONE,
     SETTINGS,
@@ -131,9 +132,10 @@ def test_a_pause_is_not_mentioned_if_there_is_nothing_to_do() -> None:
     assert refusal(facts(stored=memory(pauses=(pause(),)))) is None
 
 
-def test_no_work_begins_on_a_machine_without_a_free_slot() -> None:
-    refused = refusal(facts(instance=DEAD, stored=memory(in_flight=frozenset({TWO, THREE}))))
-    assert refused == Refusal(
+def test_a_proven_death_waits_for_a_slot_only_if_the_operator_has_set_the_limit() -> None:
+    seen = facts(instance=DEAD, stored=memory(in_flight=frozenset({TWO, THREE})))
+    assert refusal(seen) is None
+    assert refusal(seen, policy=LIMITED.policy) == Refusal(
         f"Regrow already works on {TWO}, {THREE}, and the limit is 2 at once",
         LATER,
         "one of them is finished",
@@ -150,7 +152,7 @@ def test_no_work_begins_on_a_machine_without_a_free_slot() -> None:
     ],
 )
 def test_a_machine_does_not_count_against_itself(held: StoredState) -> None:
-    assert refusal(facts(instance=DEAD, stored=held)) is None
+    assert refusal(facts(instance=DEAD, stored=held), policy=LIMITED.policy) is None
 
 
 def test_nothing_is_removed_while_the_table_cannot_be_read() -> None:

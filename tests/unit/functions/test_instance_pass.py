@@ -16,7 +16,18 @@ from functions.errors import ConfigurationError, RegrowError, RetryableError
 from functions.events.intake import enqueue_passes
 from functions.reconcile.decision import Decision, decide
 from functions.reconcile.instance_pass import MAX_ATTEMPTS, run_pass
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, SETTINGS, case, machine, pause, record
+from functions.settings import Settings
+from tests.unit.functions.builders import (
+    CLUSTER,
+    LIMITED,
+    NOW,
+    ONE,
+    SETTINGS,
+    case,
+    machine,
+    pause,
+    record,
+)
 from tests.unit.functions.fake_world import Call, World
 from tests.unit.functions.fakes import outside_of
 from tests.unit.functions.worlds import a_cluster, kill
@@ -24,8 +35,10 @@ from tests.unit.functions.worlds import a_cluster, kill
 LOOK = ReconcileRequest(ONE, "EC2 says terminated")
 
 
-def a_pass(world: World, request: ReconcileRequest = LOOK) -> Decision:
-    return run_pass(request, outside_of(world), SETTINGS, lambda: world.now)
+def a_pass(
+    world: World, request: ReconcileRequest = LOOK, settings: Settings = SETTINGS
+) -> Decision:
+    return run_pass(request, outside_of(world), settings, lambda: world.now)
 
 
 def refusing(method: str, error: RegrowError) -> World:
@@ -161,7 +174,7 @@ def test_a_pass_without_a_free_slot_is_refused_and_repeated() -> None:
     world = a_cluster(workers=4)
     kill(world, ONE)
     world.cases = {machine(number): case(machine(number)) for number in (3, 4)}
-    decision = a_pass(world)
+    decision = a_pass(world, settings=LIMITED)
     assert decision.refusal
     assert len(world.later) == 1
     assert (world.effects, ONE in world.cases) == ([], False)
@@ -172,14 +185,14 @@ def test_a_step_that_finds_no_free_slot_waits_and_is_reported_if_that_lasts() ->
     kill(world, ONE)
     # Two other machines hold the slots, and their cases are not visible yet.
     world.places = {0: machine(3), 1: machine(4)}
-    a_pass(world)
+    a_pass(world, settings=LIMITED)
     ((_, entry),) = world.history
     assert "OpenCase is refused" in str(entry["then"])
     assert entry["lifted_by"]
     assert "count refused" in [what for what, _ in world.told]
     assert world.alerts == []
     world.now += timedelta(minutes=1)
-    a_pass(world)
+    a_pass(world, settings=LIMITED)
     assert [alert for alert, _ in world.alerts] == [f"action-postponed {ONE}"]
 
 

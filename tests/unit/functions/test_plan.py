@@ -84,7 +84,6 @@ from tests.unit.functions.builders import (
     ONE,
     OUT_OF_SERVICE,
     TARGET_GROUP,
-    THREE,
     TWO,
     WORKERS,
     approval,
@@ -321,12 +320,12 @@ PLANS: dict[str, tuple[Facts, list[type[Step]]]] = {
         ),
         [CloseCase],
     ),
-    "being replaced, the group is short, and two others are dead": (
+    "being replaced, the group is short, and many others are dead": (
         facts(
             instance=TERMINATED,
             node=Absent(),
             fleet=SHORT,
-            stored=replace(REPLACING, in_flight=frozenset({TWO, THREE})),
+            stored=replace(REPLACING, case_count=11),
         ),
         [],
     ),
@@ -1211,15 +1210,11 @@ def test_pods_that_a_daemon_set_created_after_the_death_are_not_deleted(
     )
 
 
-@pytest.mark.parametrize(
-    ("others", "looks"), [({TWO}, True), ({TWO, THREE}, False), ({ONE, TWO}, True)]
-)
+@pytest.mark.parametrize(("cases", "looks"), [(10, True), (11, False)])
 def test_with_many_dead_machines_only_the_sweep_checks_whether_groups_are_complete(
-    others: set[Any], looks: bool
+    cases: int, looks: bool
 ) -> None:
-    steps = plan_of(
-        facts(instance=TERMINATED, stored=replace(CLEANING, in_flight=frozenset(others)))
-    ).steps
+    steps = plan_of(facts(instance=TERMINATED, stored=replace(CLEANING, case_count=cases))).steps
     assert any(isinstance(step, Requeue) for step in steps) == looks
 
 
@@ -1236,7 +1231,7 @@ def test_a_machine_that_joins_by_itself_waits_for_its_node_instead_of_a_token() 
 def test_every_step_gives_a_reason_and_names_what_it_changes() -> None:
     steps = plan_of(facts(instance=TERMINATED, fleet=WAITS, pods=PODS)).steps
     assert all(step.reason for step in steps)
-    assert steps[0] == OpenCase(ONE, WORKERS, ONE, "EC2: terminated")
+    assert steps[0] == OpenCase(ONE, WORKERS, ONE, "EC2: terminated", needs_slot=False)
     assert steps[1] == TaintOutOfService(ONE, f"uid-of-{ONE}", "EC2: terminated")
     assert steps[2] == DeletePods(ONE, (pod(),), "their machine is dead")
     assert steps[3] == DeregisterTargets(

@@ -41,6 +41,7 @@ from functions.reconcile.sweep_rules import SweepResult, find_work
 from infra.node.agent.conditions import OF_FIGURES
 from tests.unit.functions.builders import (
     CLUSTER,
+    LIMITED,
     NOW,
     ONE,
     SETTINGS,
@@ -885,28 +886,38 @@ def many_dead(*of_cases: InstanceId) -> ClusterSnapshot:
     )
 
 
-def test_the_sweep_sends_no_more_dead_machines_a_minute_than_can_be_processed() -> None:
+def limited(seen: ClusterSnapshot, now: datetime = BETWEEN) -> SweepResult:
+    return find_work(seen, CLUSTER, LIMITED.policy, now=now)
+
+
+def test_the_sweep_sends_all_proven_deaths_at_once() -> None:
+    assert set(looked_at(many_dead())) == {machine(number) for number in range(100, 130)}
+
+
+def test_the_sweep_sends_no_more_dead_machines_a_minute_than_can_get_a_slot() -> None:
     """The selection changes every minute, so that paused or refused machines block no others."""
     dead = {machine(number) for number in range(100, 130)}
     minutes = (BETWEEN + timedelta(minutes=minute) for minute in range(3))
     sent = [
-        {request.instance for request in found(many_dead(), minute).requests} for minute in minutes
+        {request.instance for request in limited(many_dead(), minute).requests}
+        for minute in minutes
     ]
     assert [len(one) for one in sent] == [20] * 3
     assert sent[0] | sent[1] | sent[2] == dead
     open_cases = {machine(129), machine(100)}
-    assert open_cases <= set(looked_at(many_dead(*open_cases)))
-    assert len(looked_at(many_dead(*open_cases))) == 22
+    requested = [request.instance for request in limited(many_dead(*open_cases)).requests]
+    assert open_cases <= set(requested)
+    assert len(requested) == 22
 
 
 def test_the_same_dead_machines_have_their_turn_for_a_whole_minute() -> None:
     last_second = BETWEEN + timedelta(seconds=59)
-    assert found(many_dead(), BETWEEN).requests == found(many_dead(), last_second).requests
+    assert limited(many_dead()).requests == limited(many_dead(), last_second).requests
 
 
 def test_dead_machines_that_wait_for_their_turn_still_count_as_needing_a_pass() -> None:
     dead = {machine(number) for number in range(100, 130)}
-    assert swept(many_dead()).workers_needing_pass == dead
+    assert limited(many_dead()).workers_needing_pass == dead
 
 
 def test_a_reconcile_request_contains_the_notice_from_ec2() -> None:
