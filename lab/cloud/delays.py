@@ -38,6 +38,8 @@ class Delays:
     """Time between two status checks of an instance. Two failures in a row make it impaired."""
     autoscaling_notice_s: float
     """Time until a group notices that one of its machines ended without the group's doing."""
+    autoscaling_impaired_s: float
+    """How long a status check must have been impaired until a group replaces the instance."""
     autoscaling_step_s: float
     """Time between two steps that a group takes by itself."""
     autoscaling_retry_s: float
@@ -57,6 +59,10 @@ class Delays:
     alarm_second_s: float
     """How long one second of an alarm's periods lasts. Only tests change it from 1, because the
     shortest period is a minute.
+    """
+    refill_second_s: float
+    """How long one second of the refill of EC2's token buckets lasts. Only tests change it from 1,
+    so that a busy host cannot refill a bucket.
     """
     registration_s: float
     """Time from RegisterTargets until a target may get its first request."""
@@ -100,12 +106,15 @@ INSTANT = Delays(
     status_initializing_s=0.0,
     status_check_s=1.0,
     autoscaling_notice_s=0.0,
+    # This delay is never shortened. Otherwise the group would always act before Regrow.
+    autoscaling_impaired_s=180.0,
     autoscaling_step_s=0.0,
     autoscaling_retry_s=1.0,
     hook_second_s=1.0,
     notice_second_s=1.0,
     command_second_s=1.0,
     alarm_second_s=1.0,
+    refill_second_s=1.0,
     registration_s=0.0,
     mapping_settles_s=0.0,
     mapping_deletes_s=0.0,
@@ -121,8 +130,9 @@ AWS = Delays(
     pending_s=10.0,
     # This value is commonly seen. A clean shutdown of Linux takes most of it.
     shutting_down_s=30.0,
-    # EC2 user guide, "Terminate Amazon EC2 instances": the instance ends sooner without the OS
-    # shutdown. The guide gives no figure.
+    # EC2 user guide, "Methods for terminating an instance": EC2 bypasses the shutdown of the
+    # operating system. AWS gives no figure, and none for a failed host. So this is an assumption:
+    # what remains of `shutting_down_s` without that shutdown.
     shutting_down_skip_os_s=3.0,
     stopping_s=30.0,
     # EC2 user guide: EC2 forces the stop "after a few minutes".
@@ -141,6 +151,10 @@ AWS = Delays(
     status_check_s=60.0,
     # A group checks the EC2 status about once a minute. This is half of that, the average.
     autoscaling_notice_s=30.0,
+    # Auto Scaling user guide, "About the health checks for your Auto Scaling group": the group
+    # waits "a few minutes". Three is an assumption, at the low end so that it does not favour
+    # Regrow.
+    autoscaling_impaired_s=180.0,
     autoscaling_step_s=1.0,
     # Auto Scaling user guide: a group repeats a failed launch after about a minute, then less and
     # less often.
@@ -149,6 +163,7 @@ AWS = Delays(
     notice_second_s=1.0,
     command_second_s=1.0,
     alarm_second_s=1.0,
+    refill_second_s=1.0,
     # Network load balancers commonly take 90 to 300 s.
     registration_s=90.0,
     # Both values are commonly seen. Sources: aws/amazon-chime-sdk-js#610; Lambda developer guide,

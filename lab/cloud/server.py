@@ -137,7 +137,7 @@ class Cloud:
         returns.
         """
         moto_app = DomainDispatcherApplication(create_backend_app)
-        app = Readiness(Gate(AgentApi(moto_app)))
+        app = Readiness(Gate(AgentApi(moto_app), self.services.delays.refill_second_s))
         self._server = make_server(*self._address, app, threaded=True, request_handler=QuietHandler)
         serve = self._server.serve_forever
         threading.Thread(target=serve, args=(POLL_S,), name="aws", daemon=True).start()

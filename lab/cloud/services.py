@@ -23,3 +23,7 @@ class Services:
     publish: Publish
     timers: Timers = field(default_factory=Timers)
     listeners: list[StateListener] = field(default_factory=list)
+    impaired_listeners: list[Callable[[str], None]] = field(default_factory=list)
+    """Called with the id of each impaired instance, after each round of status checks. The call
+    must return at once.
+    """

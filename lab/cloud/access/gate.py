@@ -1,23 +1,27 @@
-"""Check each request against IAM before moto sees it.
+"""Check each request against IAM and EC2's rate limits before moto sees it.
 
 The gate answers and logs the requests that it refuses.
 """
 
 from __future__ import annotations
 
+import json
 import logging
+import threading
+import time
 from collections.abc import Callable, Iterable
 from typing import Any
 
 from lab.cloud.access import calls, refusals, trail
 from lab.cloud.access.access import UnknownAccessError, context_of
 from lab.cloud.access.authority import Authority
-from lab.cloud.access.calls import Signature
+from lab.cloud.access.calls import Call, Signature
 from lab.cloud.access.policies import Decision
 from lab.cloud.access.refusals import Kind, Refusal
 from lab.cloud.access.services import accesses
 from lab.cloud.access.sessions import TEMPORARY, Principal, principal, utc_now
 from lab.cloud.extension import ACCOUNT
+from lab.cloud.throttling import Throttle
 
 log = logging.getLogger(__name__)
 
@@ -25,6 +29,9 @@ _OF_REQUEST = {"aws:SecureTransport": "true"}
 """A local cluster has no TLS in its network. Each request counts as sent over TLS, because it would
 be in AWS.
 """
+
+THROTTLING_PATH = "/_local/throttling"
+"""Answers {"calls": {ACTION: N}, "throttled": {ACTION: N}} to any request, also without a key."""
 
 Application = Callable[[dict[str, Any], Any], Iterable[bytes]]
 """A WSGI application. It takes the request's environment and `start_response`."""
@@ -36,14 +43,23 @@ class Gate:
     A temporary key belongs to a session of a role, and may do what the role's policies allow. Every
     other key has all rights of the account's administrator: the operator, the deployment and the
     tests use such keys. A request without a key is refused.
+
+    EC2's rate limits apply to sessions, except those of instances. So neither a drill that polls
+    nor a machine that boots shares its tokens with the functions.
     """
 
-    def __init__(self, inner: Application) -> None:
+    def __init__(self, inner: Application, refill_second_s: float) -> None:
+        self._refill_second_s = refill_second_s
+        self._throttle = Throttle()
+        self._throttle_lock = threading.Lock()
         self._inner = inner
         self._authority = Authority()
 
     def __call__(self, environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
         """Answer the request with a refusal, or pass it on to the inner application."""
+        if environ.get("PATH_INFO") == THROTTLING_PATH:
+            start_response("200 OK", [("Content-Type", "application/json")])
+            return [self._counts()]
         signed = calls.signature(environ)
         refused: Refusal | None = None
         if signed is None:
@@ -94,7 +110,7 @@ class Gate:
         One call can need several accesses, such as a parameter and its KMS key. Each is decided
         with the condition keys of the caller's session and of the request.
 
-        If IAM allows all accesses, log the call in the trail and return None. Raise
+        If IAM allows all accesses, log the call in the trail, even if it is throttled. Raise
         UnknownAccessError if the local AWS cannot decide about the call.
         """
         call = calls.read(environ, signed, ACCOUNT)
@@ -108,4 +124,25 @@ class Gate:
         actions = [access.action for access in needed]
         request_bytes = int(environ.get("CONTENT_LENGTH") or 0)
         trail.keep(caller, call, actions, request_bytes)
+        is_instance = caller.arn.rpartition("/")[2].startswith("i-")
+        if call.service == "ec2" and not is_instance and not self._admit(call):
+            log.warning("throttled: principal=%s action=%s", caller.arn, call.action)
+            return refusals.refusal(Kind.THROTTLED, signed.service, json_form)
         return None
+
+    def _admit(self, call: Call) -> bool:
+        given = {name for name, value in call.params.items() if value}
+        is_filtered = any(
+            name in ("Filters", "MaxResults") or name.endswith("Ids") for name in given
+        )
+        instances = len(call.params.get("InstanceIds", ())) or int(call.params.get("MaxCount", 1))
+        with self._throttle_lock:
+            now_s = time.monotonic() / self._refill_second_s
+            return self._throttle.admit(
+                call.operation, now_s, filtered=is_filtered, instances=instances
+            )
+
+    def _counts(self) -> bytes:
+        with self._throttle_lock:
+            counts = {"calls": self._throttle.calls, "throttled": self._throttle.throttled}
+            return json.dumps(counts).encode()

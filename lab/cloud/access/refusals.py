@@ -24,6 +24,7 @@ class Kind(Enum):
     - `EXPIRED`: the session has ended.
     - `INTERNAL`: the local AWS cannot decide about the call.
     - `UNSIGNED`: the request has no key.
+    - `THROTTLED`: the request is beyond a rate limit. Only EC2 has these.
     """
 
     DENIED = "denied"
@@ -31,6 +32,7 @@ class Kind(Enum):
     EXPIRED = "expired"
     INTERNAL = "internal"
     UNSIGNED = "unsigned"
+    THROTTLED = "throttled"
 
 
 @dataclass(frozen=True)
@@ -62,6 +64,7 @@ _TEXTS = {
     Kind.UNKNOWN_KEY: _INVALID_TOKEN,
     Kind.EXPIRED: "The security token included in the request is expired",
     Kind.UNSIGNED: "Request is missing Authentication Token",
+    Kind.THROTTLED: "Request limit exceeded.",
 }
 """The standard message for each kind of refusal that has one."""
 _QUERY = {
@@ -88,6 +91,7 @@ _EC2 = {
     Kind.EXPIRED: Code("RequestExpired", 400),
     Kind.INTERNAL: Code("InternalError", 500),
     Kind.UNSIGNED: Code("MissingAuthenticationToken", 403),
+    Kind.THROTTLED: Code("RequestLimitExceeded", 503),
 }
 _SNS = {**_QUERY, Kind.DENIED: Code("AuthorizationError", 403)}
 _SQS = {kind: Code(_JSON[kind].name, code.status, query=code.name) for kind, code in _QUERY.items()}

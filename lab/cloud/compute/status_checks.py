@@ -137,6 +137,9 @@ class StatusChecks:
                 records = self._records[instance_id, since]
                 records["system"].add(instance_id in running, now)
                 records["instance"].add(instance_id in reachable, now)
+                if any(record.impaired_since for record in records.values()):
+                    for listener in self._services.impaired_listeners:
+                        listener(instance_id)
 
     def _is_initializing(self, since: float) -> bool:
         """Return whether the instance began to run too recently for status checks."""

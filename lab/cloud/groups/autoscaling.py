@@ -40,6 +40,7 @@ class GroupsBackend(HookCalls):
         self.lifecycle = Lifecycle(services, ec2, self.registration, self.lock, self.wake)
         self.controller = GroupController(services, self, self.lifecycle)
         services.listeners.append(self.controller.instance_changed)
+        services.impaired_listeners.append(self.controller.instance_impaired)
 
     def reset(self) -> None:
         """Do nothing, because moto discards a backend right after its reset."""

@@ -6,6 +6,7 @@ After each change, the controller launches missing machines and terminates surpl
 from __future__ import annotations
 
 import time
+from datetime import UTC, datetime
 from threading import RLock
 from typing import Any, Protocol
 
@@ -34,7 +35,8 @@ class Groups(Protocol):
 class GroupController:
     """Checks a group after API calls, after EC2's state changes, and when a timer is due.
 
-    It never polls. `wake` and `instance_changed` only set a timer, so a caller may hold any lock.
+    It never polls. `wake`, `instance_changed` and `instance_impaired` only set a timer, so a caller
+    may hold any lock.
     """
 
     def __init__(self, services: Services, backend: Groups, lifecycle: Lifecycle) -> None:
@@ -53,6 +55,10 @@ class GroupController:
         EC2 reports all instances, also those without a group.
         """
         self._services.timers.after(0.0, self._handle_state, instance_id, state)
+
+    def instance_impaired(self, instance_id: str) -> None:
+        """Check the health of an instance that has just failed a status check again."""
+        self._services.timers.after(0.0, self._check, instance_id)
 
     def check_members(self, group: Group) -> None:
         """Check the health of every machine, because health checks may have been suspended."""
@@ -194,7 +200,7 @@ class GroupController:
         self._services.timers.after(notice_s, self._check, instance_id)
 
     def _check(self, instance_id: str) -> None:
-        """Mark the member as unhealthy if its machine no longer runs.
+        """Mark the member as unhealthy if its machine no longer runs, or has long been impaired.
 
         Do nothing while HealthCheck is suspended. Skip a member that is in standby, is leaving, or
         has not yet run.
@@ -205,9 +211,25 @@ class GroupController:
                 return
             if not member.counts or member.lifecycle_state == "Pending":
                 return
-            if member.instance.state not in ("pending", "running"):
+            if member.instance.state not in ("pending", "running") or self._stays_impaired(member):
                 member.health_status = "Unhealthy"
                 self.wake(member.auto_scaling_group_name)
+
+    def _stays_impaired(self, member: Member) -> bool:
+        """Return whether the group has waited long enough for a failed status check to pass.
+
+        Only a machine in service counts, and only after its grace period (Auto Scaling user guide,
+        "Set the health check grace period").
+        """
+        if member.lifecycle_state != "InService" or member.in_grace_period:
+            return False
+        checks = member.instance.checks
+        now = datetime.now(UTC)
+        return any(
+            (now - check.since).total_seconds() >= self._services.delays.autoscaling_impaired_s
+            for check in (checks.instance, checks.system)
+            if check.since
+        )
 
     def _group(self, name: str) -> Group | None:
         """Return the group with this name, or None if it was deleted."""

@@ -16,6 +16,7 @@ from lab.cloud import extension
 from lab.cloud.__main__ import add_nat_gateway
 from lab.cloud.balancing import balancer_api
 from lab.cloud.balancing.balancer import Balancer
+from lab.cloud.delays import Delays
 from lab.cloud.queues import fifo
 from lab.cloud.server import Cloud
 from tests.lab.cloud.access.account import CLUSTER, IMAGE, Account
@@ -28,10 +29,15 @@ concerns an instance that is being replaced.
 
 
 @pytest.fixture(scope="module")
-def account() -> Iterator[Account]:
+def delays() -> Delays:
+    return MACHINES_STAY
+
+
+@pytest.fixture(scope="module")
+def account(delays: Delays) -> Iterator[Account]:
     """Yield an account with all stacks of the checkout. Its machines are only entries in a list."""
     balancer = Balancer(claim=lambda _: None)
-    cloud = Cloud(ListedMachines(), MACHINES_STAY, lambda _: None)
+    cloud = Cloud(ListedMachines(), delays, lambda _: None)
     cloud.install()
     fifo.install()
     balancer_api.install(balancer.health_of, balancer.second_s)

@@ -16,10 +16,10 @@ from infra.node.metadata import Identity
 from infra.node.signing import Credentials
 from tests.integration.node.test_calls import Pauses
 from tests.lab.cloud.access.account import CLUSTER, Account
-from tests.lab.cloud.access.conftest import account
+from tests.lab.cloud.access.conftest import account, delays
 from tests.lab.cloud.commands.played import PlayedAgent, RefusedError
 
-__all__ = ["account"]
+__all__ = ["account", "delays"]
 DOCUMENT = f"regrow-{CLUSTER}-control-plane"
 OF_MACHINES = f"regrow-{CLUSTER}-machine"
 
