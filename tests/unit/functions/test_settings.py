@@ -203,6 +203,7 @@ def test_the_repair_of_unhealthy_machines_and_its_limits_can_be_set() -> None:
         | {
             "REGROW_IMPAIRED_AFTER_S": "60",
             "REGROW_SILENT_AFTER_S": "90",
+            "REGROW_FAST_REPLACE": "yes",
             "REGROW_LADDER_IMPAIRED": "reboot=120 replace",
             "REGROW_LADDER_SILENT": " none ",
             "REGROW_UNWELL_PERCENT": "29",
@@ -218,6 +219,8 @@ def test_the_repair_of_unhealthy_machines_and_its_limits_can_be_set() -> None:
             RepairStep(RepairAction.REPLACE, timedelta(minutes=5)),
         ),
         silent=(),
+        fast_replace=True,
+        is_impaired_after_set=True,
     )
     assert settings.policy.limits == Limits(group_percent=29, group_floor=0, replaced_an_hour=0)
 
