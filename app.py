@@ -2,10 +2,12 @@
 
 It makes no decisions.
 """
+# ruff: noqa: E402
 
 from __future__ import annotations
 
 import base64
+import gc
 import os
 import sys
 from collections.abc import Iterable, Iterator
@@ -13,6 +15,9 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from functools import cache
 from typing import TYPE_CHECKING, Any
+
+# A cold start makes objects that all stay, so searching them for garbage only costs time.
+gc.set_threshold(50_000)
 
 from chalice import Chalice, Rate
 from chalice.app import CloudWatchEvent, SQSEvent
@@ -30,7 +35,7 @@ from functions.clients.queues import QueuesClient
 from functions.clients.sns import AlertsClient
 from functions.clients.ssm_commands import SsmCommandsClient
 from functions.clients.state_store import StateStore
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.requests import BATCH_SIZE, BATCHES_AT_ONCE
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
@@ -44,9 +49,6 @@ if TYPE_CHECKING:
 
 # One intake forwards ten messages in 0.1 s. Lambda accepts no maximum concurrency below 2.
 INTAKES_AT_ONCE = 2
-# With this limit, warm functions handle most of a burst of events.
-# That is faster, because a cold start takes longer than three passes.
-PASSES_AT_ONCE = 7
 # The names of the queues contain the cluster's name, and Chalice needs them at deployment.
 CLUSTER = os.environ.get("REGROW_CLUSTER", "")
 if not CLUSTER and sys.argv[0].endswith("/chalice"):
@@ -70,17 +72,15 @@ def intake(event: SQSEvent) -> None:
 
 
 @app.on_sqs_message(
-    queue=f"regrow-{CLUSTER}-pass.fifo", batch_size=1, maximum_concurrency=PASSES_AT_ONCE
+    queue=f"regrow-{CLUSTER}-pass.fifo", batch_size=BATCH_SIZE, maximum_concurrency=BATCHES_AT_ONCE
 )
 def remediate(event: SQSEvent) -> None:
-    from functions.reconcile.control_plane_pass import run_control_plane_pass
-    from functions.reconcile.instance_pass import run_pass
+    from functions.reconcile.batch import run_batch
 
     with _log("remediate") as log:
-        for record in event:
-            request = ReconcileRequest.from_json(record.body)
-            run = run_control_plane_pass if request.instance == ALL_CONTROL_PLANES else run_pass
-            run(request, _ports(log), _settings(), _now)
+        messages = _queues().received((record.body, record.receipt_handle) for record in event)
+        failures = run_batch(messages.requests, messages, _ports(log), _settings(), _now)
+        messages.raise_failures(failures)
 
 
 @app.schedule(Rate(1, unit=Rate.MINUTES))

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime, timedelta
 from typing import Any
 
 from functions.clients.aws import translate_errors
+from functions.clients.received_messages import ReceivedMessages
 from functions.domain.requests import QueuedRequest, ReconcileRequest, next_tick
 from functions.errors import RetryableError
 
@@ -25,6 +27,10 @@ class QueuesClient:
         self._client = client
         self._pass_queue_url = pass_queue_url
         self._inbox_queue_url = inbox_queue_url
+
+    def received(self, records: Iterable[tuple[str, str]]) -> ReceivedMessages:
+        """Read a batch of the pass queue. Each record is a body with its receipt handle."""
+        return ReceivedMessages(self._client, self._pass_queue_url, records)
 
     def enqueue_now(self, *requests: QueuedRequest) -> None:
         """Send the requests in batches of ten.

@@ -7,10 +7,12 @@ only when.
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from functions.domain.notice import Notice
+from functions.domain.notice import Cause, Notice
 from functions.domain.resources import InstanceId, instance_id
 from functions.errors import PermanentError
 
@@ -19,7 +21,12 @@ TICK = timedelta(seconds=2)
 # Requests with this delay or a longer one are due at multiples of their delay.
 # Otherwise each sweep would start its own series of requests, because it runs at another second.
 COARSE_TICK_FROM = timedelta(seconds=10)
-
+# Lambda takes at most ten messages at once from a FIFO queue.
+BATCH_SIZE = 10
+# With this limit, warm functions handle most of a burst of events.
+# That is faster, because a cold start takes longer than a batch.
+BATCHES_AT_ONCE = 5
+_URGENCY = (Cause.SPOT, Cause.MAINTENANCE, Cause.REBALANCE, None)
 
 ALL_CONTROL_PLANES = InstanceId("control-plane")
 """Requests have this name instead of an instance id, because all control planes share one pass."""
@@ -98,6 +105,64 @@ class QueuedRequest:
 
     request: ReconcileRequest
     deduplication_id: str
+
+
+def merge_requests(
+    requests: Iterable[ReconcileRequest],
+) -> dict[ReconcileRequest, list[ReconcileRequest]]:
+    """Merge the requests for the same machine, because one pass sees everything that has happened.
+
+    Requests with notices of different causes stay separate. But a Spot interruption replaces a
+    rebalance recommendation. Of several notices with the same cause, the latest stays.
+
+    Return each merged request with those that it stands for, the most urgent first.
+    """
+    causes: defaultdict[InstanceId, set[Cause | None]] = defaultdict(set)
+    # Each list in `groups` becomes one request. An unnecessary request joins the machine's first
+    # list, which is its most urgent one.
+    first_of_machine: dict[InstanceId, list[ReconcileRequest]] = {}
+    groups: list[list[ReconcileRequest]] = []
+    for request in sorted(requests, key=_priority):
+        instance = request.instance
+        cause = request.notice.cause if request.notice else None
+        if _is_covered(cause, causes[instance]):
+            first_of_machine[instance].append(request)
+            continue
+        causes[instance].add(cause)
+        groups.append([request])
+        first_of_machine.setdefault(instance, groups[-1])
+    return {_merge(group): group for group in groups}
+
+
+def _is_covered(cause: Cause | None, earlier: Collection[Cause | None]) -> bool:
+    """Return whether the machine's more urgent requests make one with this cause unnecessary."""
+    if cause is None:
+        return bool(earlier)
+    if cause in earlier:
+        return True
+    return cause is Cause.REBALANCE and Cause.SPOT in earlier
+
+
+def _merge(group: Sequence[ReconcileRequest]) -> ReconcileRequest:
+    """Return one request that stands for all of these.
+
+    It is due when the last of them is due. If one of them has no due time, it has none either. It
+    has the fewest attempts, so that a new event is retried as often as if it had come alone.
+    """
+    ticks = [request.due_s for request in group if request.due_s is not None]
+    due_s = max(ticks) if len(ticks) == len(group) else None
+    return replace(group[0], due_s=due_s, attempts=min(request.attempts for request in group))
+
+
+def _priority(request: ReconcileRequest) -> tuple[int, float]:
+    """Return the sort key of a request: the most urgent cause first, then the latest announcement.
+
+    Equal requests keep their order.
+    """
+    if request.notice is None:
+        return _URGENCY.index(None), 0
+    latest_first = -request.notice.received_at.timestamp()
+    return _URGENCY.index(request.notice.cause), latest_first
 
 
 def next_tick(now: datetime, after: timedelta) -> datetime:

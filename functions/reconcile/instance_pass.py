@@ -29,7 +29,22 @@ ALERT_EVERY = timedelta(hours=1)
 def run_pass(
     request: ReconcileRequest, ports: Ports, settings: Settings, clock: Callable[[], datetime]
 ) -> Decision:
-    """Run one pass: read the machine and take its next steps.
+    """Run one pass: read the machine, take its next steps, and end with `finish_pass`."""
+    decision = decide(request, ports, settings, now=clock())
+    outcome = carry_out(decision, ports, settings, clock)
+    finish_pass(request, decision, outcome, ports, settings, clock)
+    return decision
+
+
+def finish_pass(
+    request: ReconcileRequest,
+    decision: Decision,
+    outcome: PassResult,
+    ports: Ports,
+    settings: Settings,
+    clock: Callable[[], datetime],
+) -> None:
+    """Order the next pass, and record this one.
 
     For a control plane, request a pass over all control planes instead of another pass for it
     alone.
@@ -37,15 +52,12 @@ def run_pass(
     Raises RetryableError if not even the next pass can be ordered. The message then stays in the
     queue.
     """
-    decision = decide(request, ports, settings, now=clock())
-    outcome = carry_out(decision, ports, settings, clock)
     update_slots(decision, outcome, ports, settings)
     if decision.verdict.is_control_plane:
         _request_control_plane_pass(request, ports, now=clock())
     else:
         _requeue(request, decision, outcome, ports, now=clock())
     record_pass(request, decision, outcome, ports, now=clock())
-    return decision
 
 
 def _request_control_plane_pass(request: ReconcileRequest, ports: Ports, *, now: datetime) -> None:

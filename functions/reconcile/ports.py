@@ -335,8 +335,18 @@ class Table(Protocol):
     functions/clients/state_store.py lists the items and their keys.
     """
 
-    def load_instance_state(self, instance: InstanceId, *, now: datetime) -> StoredState:
-        """Return what the table has about one machine, with the cluster's pauses and slots."""
+    def load_instance_state(
+        self,
+        instance: InstanceId,
+        *,
+        now: datetime,
+        cases: Sequence[Case] | None = None,
+        pauses: Sequence[Pause] | None = None,
+    ) -> StoredState:
+        """Return what the table has about one machine, with the cluster's pauses and slots.
+
+        `cases` and `pauses` save their reads, if the caller has them already.
+        """
 
     def cases(self) -> tuple[Case, ...]:
         """Return all open cases of the cluster."""
@@ -522,6 +532,19 @@ class Queues(Protocol):
 
     def enqueue_later(self, request: ReconcileRequest, *, now: datetime, after: timedelta) -> None:
         """Order a pass for about `after` from now. `next_tick` gives the exact time."""
+
+
+class Messages(Protocol):
+    """The messages of one batch, by their message groups.
+
+    SQS delivers no other message of a group while one of these is hidden.
+    """
+
+    def hide(self, groups: Collection[InstanceId], *, lasting: timedelta) -> None:
+        """Let the visibility timeout of their messages end this long from now."""
+
+    def delete(self, groups: Collection[InstanceId]) -> None:
+        """Delete their messages, so that SQS delivers their next ones."""
 
 
 class Alerts(Protocol):

@@ -1,0 +1,103 @@
+"""Let the passes of one batch read once what they all need.
+
+Each read begins after the batch has arrived, so it is newer than each of its messages. Only
+decisions use these ports. A step reads for itself, because it must see what earlier steps did.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
+from functools import partial
+from threading import Lock
+from typing import Any, TypeVar, cast
+
+from functions.domain.facts import Absent, StoredState
+from functions.domain.notice import Notice
+from functions.domain.repair_policy import FailedStatusCheck
+from functions.domain.resources import Instance, InstanceId
+from functions.errors import RegrowError
+from functions.reconcile.ports import AutoScaling, Ec2, Kubernetes, Ports, Table
+
+Answer = TypeVar("Answer")
+
+
+def share_reads(ports: Ports, machines: Sequence[InstanceId]) -> Ports:
+    return replace(
+        ports,
+        ec2=cast(Ec2, _SharedEc2(ports.ec2, machines)),
+        autoscaling=cast(
+            AutoScaling, _Shared(ports.autoscaling, "groups", "own_hooks", "is_refreshing")
+        ),
+        kubernetes=cast(Kubernetes, _Shared(ports.kubernetes, "nodes", "lease_renewals")),
+        store=cast(Table, _SharedTable(ports.store, "cases", "pauses", "records")),
+    )
+
+
+class _Shared:
+    """A client whose `shared` methods make one call for all callers with the same arguments.
+
+    They share an error too, so that a service that throttles is not asked ten times.
+    """
+
+    def __init__(self, client: Any, *shared: str) -> None:
+        self._client = client
+        self._shared = shared
+        self._locks: dict[Hashable, Lock] = {}
+        self._answers: dict[Hashable, Any] = {}
+
+    def __getattr__(self, name: str) -> Any:
+        method = getattr(self._client, name)
+        if name not in self._shared:
+            return method
+        return lambda *arguments: self._once((name, arguments), partial(method, *arguments))
+
+    def _once(self, key: Hashable, read: Callable[[], Answer]) -> Answer:
+        with self._locks.setdefault(key, Lock()):
+            if key not in self._answers:
+                try:
+                    self._answers[key] = read()
+                except RegrowError as error:
+                    self._answers[key] = error
+        if isinstance(self._answers[key], RegrowError):
+            raise self._answers[key]
+        return cast(Answer, self._answers[key])
+
+
+class _SharedTable(_Shared):
+    _client: Table
+
+    def load_instance_state(self, instance: InstanceId, *, now: datetime) -> StoredState:
+        return self._client.load_instance_state(
+            instance, now=now, cases=self.cases(), pauses=self.pauses()
+        )
+
+
+class _SharedEc2(_Shared):
+    _client: Ec2
+
+    def __init__(self, client: Ec2, machines: Sequence[InstanceId]) -> None:
+        super().__init__(client, "instances", "all_scheduled_events", "failed_ebs_checks")
+        self._machines = machines
+
+    def instance(self, instance: InstanceId) -> Instance | Absent:
+        # Only EC2's own error proves that it does not know an instance.
+        return self._listed().get(instance) or self._client.instance(instance)
+
+    def spot_interruptions(self, *, now: datetime) -> Mapping[InstanceId, Notice]:
+        return self._once("interruptions", lambda: self._client.spot_interruptions(now=now))
+
+    def failed_status_checks(
+        self, instances: Iterable[InstanceId]
+    ) -> Mapping[InstanceId, tuple[FailedStatusCheck, ...]]:
+        wanted = tuple(instances)
+        # One id that EC2 does not know would fail the call for all.
+        known = tuple(self._listed())
+        asked = known if set(wanted) <= set(known) else wanted
+        failed = self._once(("checks", asked), lambda: self._client.failed_status_checks(asked))
+        return {instance: checks for instance, checks in failed.items() if instance in wanted}
+
+    def _listed(self) -> dict[InstanceId, Instance]:
+        listed = self._once("listed", lambda: self._client.listed(self._machines))
+        return {instance.id: instance for instance in listed}
