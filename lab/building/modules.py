@@ -6,6 +6,7 @@
 - `authenticator`: aws-iam-authenticator, with which an API server of EKS identifies the caller.
   Only a test needs it.
 - `cloud_controller`: AWS's cloud controller, to compare Regrow with it. Only a benchmark needs it.
+- `termination_handler`: aws-node-termination-handler, for the same purpose.
 
 go.mod pins the versions of all modules, and go.sum their checksums. The cache keeps the programs
 under a digest of everything that they depend on.
@@ -61,6 +62,9 @@ CLOUD_CONTROLLER = Target(
     "cloud_controller",
     ("k8s.io/cloud-provider-aws/cmd/aws-cloud-controller-manager",),
     inlined=False,
+)
+TERMINATION_HANDLER = Target(
+    "termination_handler", ("github.com/aws/aws-node-termination-handler/cmd",)
 )
 STORAGE = Target("csi", (".", _ATTACHER), variables=(f"main.version={ATTACHER_VERSION}",))
 
