@@ -57,18 +57,19 @@ class Crowd:
             lambda instance: post(self.core, "/api/v1/nodes", node_of(instance)),
         )
 
-    def run_pods(self, count: int) -> None:
+    def run_pods(self, count: int, *, grace_s: int = 0) -> None:
         """Make `count` pods on each machine, which are Running and Ready.
 
-        They have no grace period, so an eviction removes them at once. They are in the namespace
-        NAMESPACE, so a witness of the default namespace does not see them.
+        Without a grace period, an eviction removes them at once. With one, they stay until the
+        caller deletes them by force. They are in the namespace NAMESPACE, so a witness of the
+        default namespace does not see them.
         """
         with contextlib.suppress(client.ApiException):
             self.core.create_namespace({"metadata": {"name": NAMESPACE}})
         accounts = self.core.list_namespaced_service_account
         wait_for("the namespace's account", lambda: bool(accounts(NAMESPACE).items), within_s=30)
         pods = [(machine, number) for machine in self.machines for number in range(count)]
-        _each(pods, lambda pod: _run_pod(self.core, *pod))
+        _each(pods, lambda pod: _run_pod(self.core, pod[0], pod[1], grace_s))
 
     @contextmanager
     def beating(self) -> Iterator[None]:
@@ -321,7 +322,7 @@ def _hash(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
 
-def _run_pod(core: Any, machine: str, number: int) -> None:
+def _run_pod(core: Any, machine: str, number: int, grace_s: int) -> None:
     """Create a pod on the machine, and report it as Running and Ready in place of a kubelet.
 
     The pod is called `MACHINE-NUMBER`. It tolerates every taint, and no container really runs.
@@ -329,7 +330,7 @@ def _run_pod(core: Any, machine: str, number: int) -> None:
     name = f"{machine}-{number}"
     spec = {
         "nodeName": machine,
-        "terminationGracePeriodSeconds": 0,
+        "terminationGracePeriodSeconds": grace_s,
         "containers": [{"name": "one", "image": "registry.k8s.io/pause:3.10.2"}],
         "automountServiceAccountToken": False,
         "tolerations": [{"operator": "Exists"}],

@@ -187,7 +187,7 @@ def spot_crowd(cluster: Cluster, machines: int) -> Iterator[tuple[Crowd, Callabl
         cluster.sweep()
         wait_for(
             "a record of each machine",
-            lambda: _recorded(cluster).issuperset(workers.machines),
+            lambda: recorded(cluster).issuperset(workers.machines),
             within_s=60,
             every_s=1.0,
         )
@@ -213,7 +213,7 @@ def _record_cordons(cordoned_at: dict[str, datetime]) -> Callable[[Change], None
     return on_change
 
 
-def _recorded(cluster: Cluster) -> set[str]:
+def recorded(cluster: Cluster) -> set[str]:
     """Return the machines that have a record in Regrow's table."""
     records = cluster.query("machine")
     return {item["sk"]["S"] for item in records}

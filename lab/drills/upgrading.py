@@ -34,7 +34,7 @@ def upgrade(drill: DrillContext) -> DrillResult:
     an error.
     """
     cluster = drill.cluster
-    released = released_checkout()
+    released = checkout_of(RELEASED)
     drill.show(f"deploying {RELEASED}, the released version")
     _deploy(cluster, released)
     try:
@@ -74,21 +74,21 @@ def upgrade(drill: DrillContext) -> DrillResult:
     return DrillResult(victim, (*findings, keeps_its_image), may_be_denied=_NEWER_READS)
 
 
-def released_checkout() -> Path:
-    """Return a folder with the released version, taken from the history of this repository.
+def checkout_of(commit: str) -> Path:
+    """Return a folder with the files of a commit, taken from the history of this repository.
 
     The folder is made only once. Raise WorldError if git does not have the commit, as in a shallow
     clone.
     """
-    folder = CHECKOUT / "build" / "released" / RELEASED
+    folder = CHECKOUT / "build" / "released" / commit
     if not folder.exists():
         archive = subprocess.run(
-            ["git", "archive", RELEASED], cwd=CHECKOUT, capture_output=True, check=False
+            ["git", "archive", commit], cwd=CHECKOUT, capture_output=True, check=False
         )
         if archive.returncode:
             error = archive.stderr.decode().strip()
             raise WorldError(
-                f"This drill needs the history of the repository (git fetch --unshallow): {error}"
+                f"This needs the history of the repository (git fetch --unshallow): {error}"
             )
         folder.mkdir(parents=True)
         subprocess.run(["tar", "--extract"], cwd=folder, input=archive.stdout, check=True)
