@@ -85,9 +85,11 @@ def remediate(event: SQSEvent) -> None:
 
 @app.schedule(Rate(1, unit=Rate.MINUTES))
 def sweep(event: CloudWatchEvent) -> None:
+    from functions.reconcile.lease_check import request_lease_checks
     from functions.reconcile.sweep import run_sweep
 
     with _log("sweep") as log:
+        request_lease_checks(_ports(log), _settings(), now=_now())
         run_sweep(_ports(log), _settings(), now=_now())
         _renew_tokens(log, "remediate", ["remediate", "read"])
 

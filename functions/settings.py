@@ -224,6 +224,7 @@ class Settings:
                 rebalance=reader.choice("REGROW_REBALANCE", Rebalance.CORDON),
                 repair=_repair_policy(reader),
                 mode=reader.choice("REGROW_MODE", Mode.HEAL),
+                moves_pods=reader.choice("REGROW_MOVE_PODS", _Switch.YES) is _Switch.YES,
                 limits_cleanups=max_in_flight is not None,
                 limits=Limits(
                     group_percent=reader.number("REGROW_UNWELL_PERCENT", 20, 1, 100),

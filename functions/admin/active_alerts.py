@@ -11,7 +11,13 @@ from datetime import datetime
 from functools import partial
 
 from functions.domain import alert_texts, quorum
-from functions.domain.alerts import ANY_CONTROL_PLANE, ANY_MACHINE, AlertMessage, Finding
+from functions.domain.alerts import (
+    ANY_CONTROL_PLANE,
+    ANY_MACHINE,
+    AlertMessage,
+    Finding,
+    while_unhealthy,
+)
 from functions.domain.assess import VerdictKind
 from functions.domain.control_plane import ControlPlaneState
 from functions.domain.etcd import Etcd
@@ -143,7 +149,7 @@ def _unfinished(
     settings: Settings,
 ) -> set[str]:
     """Return for whom passes still run: machines, their Nodes' names, and the control planes."""
-    subjects: set[str] = set()
+    subjects = {while_unhealthy(machine) for machine in cluster.unhealthy}
     for decision in decisions:
         facts, verdict = decision.facts, decision.verdict
         if decision.plan.steps or facts.case or verdict.kind is VerdictKind.UNDECIDED:

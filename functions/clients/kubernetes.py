@@ -6,10 +6,10 @@ It returns Regrow's own small types instead of the objects of the `kubernetes` l
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
-from itertools import islice
+from itertools import compress, islice
 from typing import Any
 
 from functions.clients import evictions
@@ -20,9 +20,11 @@ from functions.clients.kubernetes_api import (
     NotFoundError,
     node_of,
 )
+from functions.clients.tcp_probe import probe
 from functions.domain.alerts import NodeEvent
 from functions.domain.etcd import StaticPod
 from functions.domain.facts import Absent
+from functions.domain.leases import Lease
 from functions.domain.notice import Notice
 from functions.domain.printable import printable
 from functions.domain.resources import (
@@ -35,12 +37,14 @@ from functions.domain.resources import (
     OUT_OF_SERVICE_TAINT,
     REBOOT_DRAIN_ANNOTATION,
     REGROW_ANNOTATIONS,
+    UNREACHABLE_ANNOTATION,
     VOLUMES_FINALIZER,
     Node,
     Pod,
     Taint,
     Toleration,
 )
+from functions.domain.silent_hosts import KUBELET_PORT, Probe
 from functions.domain.timestamps import parse_timestamp
 from functions.errors import ConflictError
 from functions.reconcile.ports import BlockedPod
@@ -66,6 +70,12 @@ _OPT_OUTS = (
 )
 # In bytes. The API accepts notes of less than 1 kB (events.k8s.io/v1, Event).
 _LONGEST_NOTE = 1023
+_SHARED_MODES = frozenset({"ReadWriteMany", "ReadOnlyMany"})
+# No Node attaches these kinds of volume, except a claim, which depends on its access modes.
+_NOT_ATTACHED = frozenset({
+    "configMap", "csi", "downwardAPI", "emptyDir", "hostPath", "image", "nfs", "projected",
+    "secret", "persistentVolumeClaim",
+})  # fmt: skip
 _REPORTER = "regrow"
 # A strategic merge patch merges finalizers, so those of other programs stay.
 _WITHOUT_FINALIZER = {"$deleteFromPrimitiveList/finalizers": [VOLUMES_FINALIZER]}
@@ -187,15 +197,32 @@ class KubernetesClient:
         return _renewed_at(lease)
 
     def lease_renewals(self) -> dict[str, datetime]:
-        """Return when each kubelet last renewed its Lease, by the name of its Node.
+        """Return when each kubelet last renewed its Lease, by the name of its Node."""
+        return {lease.node_name: lease.renewed_at for lease in self.leases()}
 
-        Leases without a valid time are left out.
-        """
+    def leases(self) -> tuple[Lease, ...]:
+        """Leases without a valid time are left out."""
         leases = self._api.list(
             "list Leases", "CoordinationV1Api", "list_namespaced_lease", namespace=_NODE_LEASES
         )
-        renewals = {lease["metadata"]["name"]: _renewed_at(lease) for lease in leases}
-        return {name: at for name, at in renewals.items() if isinstance(at, datetime)}
+        return tuple(filter(None, map(_lease, leases)))
+
+    def probe_kubelets(self, addresses: Collection[str]) -> Mapping[str, Probe]:
+        return probe(addresses, KUBELET_PORT)
+
+    def shared_claims(self, claims: Collection[str]) -> frozenset[str]:
+        with ThreadPoolExecutor(max_workers=PARALLEL) as pool:
+            return frozenset(compress(claims, pool.map(self._is_shared, claims)))
+
+    def _is_shared(self, claim: str) -> bool:
+        namespace, _, name = claim.partition("/")
+        method = "read_namespaced_persistent_volume_claim"
+        try:
+            raw = self._api.ask("get PersistentVolumeClaim", "CoreV1Api", method, name, namespace)
+        except NotFoundError:
+            return False
+        modes = set(raw.get("spec", {}).get("accessModes", []))
+        return bool(modes) and modes <= _SHARED_MODES
 
     def static_pods(self) -> tuple[StaticPod, ...]:
         """Return only mirror pods of static pods, because other pods can have the same labels."""
@@ -225,6 +252,9 @@ class KubernetesClient:
     def cordon_for_reboot(self, node: Node, *, at: datetime) -> None:
         since = node.draining_for_reboot_since(at) or at
         self._cordon(node, {REBOOT_DRAIN_ANNOTATION: since.isoformat()}, excludes=True, at=at)
+
+    def cordon_unreachable(self, node: Node, *, at: datetime) -> None:
+        self._cordon(node, {UNREACHABLE_ANNOTATION: at.isoformat()}, excludes=False, at=at)
 
     def _cordon(self, node: Node, marks: dict[str, str], *, excludes: bool, at: datetime) -> None:
         annotations = _cordon_annotation(node, at) | marks
@@ -408,6 +438,15 @@ def _renewed_at(raw: dict[str, Any]) -> datetime | Absent:
     return parse_timestamp(spec.get("renewTime")) or Absent()
 
 
+def _lease(raw: dict[str, Any]) -> Lease | None:
+    renewed_at = _renewed_at(raw)
+    if isinstance(renewed_at, Absent):
+        return None
+    metadata = raw["metadata"]
+    duration = timedelta(seconds=raw["spec"].get("leaseDurationSeconds") or 0)
+    return Lease(metadata["name"], int(metadata["resourceVersion"]), renewed_at, duration)
+
+
 def _static_pod(raw: dict[str, Any]) -> StaticPod | None:
     """Convert a static pod. Return None if it is another kind of pod, or has no Node."""
     metadata = raw["metadata"]
@@ -459,9 +498,16 @@ def _pod(raw: dict[str, Any]) -> Pod:
         grace_period=timedelta(seconds=min(grace_s, _LONGEST_GRACE_S)),
         may_finish=spec.get("restartPolicy", "Always") != "Always",
         tolerations=tuple(
-            Toleration(one.get("key", ""), one.get("effect", ""))
+            Toleration(one.get("key", ""), one.get("effect", ""), one.get("tolerationSeconds"))
             for one in spec.get("tolerations", [])
         ),
+        is_replica=controller.get("kind") == "ReplicaSet",
+        claims=tuple(
+            f"{metadata['namespace']}/{volume['persistentVolumeClaim']['claimName']}"
+            for volume in volumes
+            if "persistentVolumeClaim" in volume
+        ),
+        has_exclusive_volume=any(_NOT_ATTACHED.isdisjoint(volume) for volume in volumes),
     )
 
 

@@ -84,3 +84,20 @@ class QueuesClient:
             self._client.send_message(
                 QueueUrl=self._inbox_queue_url, MessageBody=body, DelaySeconds=delay_s
             )
+
+    def enqueue_when_due(self, *requests: ReconcileRequest, now: datetime) -> None:
+        """Send at most ten requests, each delayed until its own `due_s`."""
+        entries = [
+            {
+                "Id": str(number),
+                "MessageBody": request.to_json(),
+                "DelaySeconds": max(0, math.ceil((request.due_s or 0) - now.timestamp())),
+            }
+            for number, request in enumerate(requests)
+        ]
+        with translate_errors("SQS", "SendMessageBatch"):
+            answer = self._client.send_message_batch(
+                QueueUrl=self._inbox_queue_url, Entries=entries
+            )
+        if failures := answer.get("Failed"):
+            raise RetryableError(f"SQS has not taken a request: {failures[0].get('Message')}")

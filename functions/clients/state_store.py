@@ -26,6 +26,7 @@ Its key is (`pk`, `sk`). These are the items:
     said              KEY             when something last happened, such as an alert
     said              active#KEY#FOR  an alert whose cause recurs, for `regrow status`
     said              first-seen      when the sweep first saw each problem that Nodes report now
+    said              lease-readings  the highest version of all Leases, at each recent check
     aside             KIND#MACHINE    an alert that waits to be sent together with others
     history#INSTANCE  TIME            what a pass did and why
 
@@ -39,6 +40,7 @@ time-to-live attribute.
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from secrets import choice, token_hex
@@ -83,6 +85,7 @@ from functions.domain.facts import (
     used_slots,
 )
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
+from functions.domain.leases import LeaseReading
 from functions.domain.observation import Observation
 from functions.domain.repair_policy import RepairRecord
 from functions.domain.resources import InstanceId, Role
@@ -693,6 +696,17 @@ class StateStore:
             return {}
         seconds = json.loads(item["times"])
         return {key: datetime.fromtimestamp(at, UTC) for key, at in seconds.items()}
+
+    def lease_readings(self) -> tuple[LeaseReading, ...]:
+        item = self._table.get("said", "lease-readings")
+        pairs = json.loads(item["readings"]) if item else []
+        return tuple(LeaseReading(datetime.fromtimestamp(at, UTC), high) for at, high in pairs)
+
+    def save_lease_readings(self, readings: Sequence[LeaseReading]) -> None:
+        # Each further kilobyte of the item would cost as much as the first, every ten seconds.
+        pairs = [(math.ceil(one.at.timestamp()), one.version) for one in readings]
+        text = json.dumps(pairs, separators=(",", ":"))
+        self._table.put({**flag("lease-readings", readings[-1].at, _HOUR), "readings": text})
 
     def pending_alerts(self) -> tuple[PendingAlert, ...]:
         """Return the alerts that wait for the sweep to send them."""

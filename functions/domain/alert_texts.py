@@ -27,6 +27,7 @@ from functions.domain.alerts import (
     AlertKind,
     AlertMessage,
     Recurrence,
+    while_unhealthy,
 )
 from functions.domain.drain_policy import DrainRemedy
 from functions.domain.printable import command_line, excerpt, printable
@@ -39,6 +40,7 @@ from functions.domain.resources import (
     Role,
     instance_id,
 )
+from functions.domain.silent_hosts import KUBELET_PORT, MOVE_PODS_TAG
 from functions.errors import KUBERNETES_REFUSES
 
 DAY = timedelta(days=1)
@@ -488,6 +490,22 @@ def volume_unreachable(
     subject = f"{instance} cannot reach one of its volumes"
     key = f"volume-unreachable#{instance}"
     return AlertMessage(key, subject, text, DAY, about)
+
+
+def probe_unanswered(instance: InstanceId, group: str) -> AlertMessage:
+    """Return the alert for a silent machine whose healthy neighbours answer no probe either."""
+    text = (
+        f"The kubelet of {instance} is silent. Regrow cannot tell whether its host is dead, "
+        f"because no healthy machine of {group} answers its probe either. So the pods stay until "
+        "the machine is repaired, or Kubernetes evicts them after five minutes.\n"
+        f"The security group of these machines probably lacks an inbound rule for TCP port "
+        f"{KUBELET_PORT} from the security group of Regrow's functions. Add that rule. If you do "
+        f"not want pods to move early, give the group the tag {MOVE_PODS_TAG}=no."
+    )
+    about = AlertAttributes(machine=instance, group=group)
+    subject = f"Regrow cannot probe the machines of {group}"
+    recurrence = Recurrence(while_unhealthy(instance), DAY)
+    return AlertMessage(f"probe-unanswered#{group}", subject, text, DAY, about, recurrence)
 
 
 def agents_silent(group: str, machines: Sequence[str]) -> AlertMessage:

@@ -74,6 +74,11 @@ class Recurrence:
     within: timedelta = timedelta(minutes=3)
 
 
+def while_unhealthy(machine: str) -> str:
+    """Return the subject of a `Recurrence` that lasts while the machine is unhealthy."""
+    return f"unhealthy {machine}"
+
+
 @dataclass(frozen=True)
 class AlertMessage:
     """An alert. Regrow does not repeat it within `repeat_after`.

@@ -67,6 +67,9 @@ class DrainPolicy:
     stuck_pod_timeout: timedelta | None = None
     disk_stays: bool = False
 
+    def selects(self, pod: Pod) -> bool:
+        return all(pod.labels.get(key) == value for key, value in self.selector)
+
 
 def summarize_reasons(reasons: Iterable[tuple[Pod, str]]) -> str:
     """Return one line with each reason once and the first pods that it applies to.

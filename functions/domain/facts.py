@@ -255,6 +255,10 @@ class Facts:
     )
     # When the kubelet last renewed its Lease.
     lease_renewed_at: datetime | Absent | Unknown = Absent()
+    # When a probe last found its host silent, with no renewal of the Lease since.
+    unreachable_at: datetime | Unknown | None = None
+    # The claims of its pods that several Nodes can attach. They are read only to move pods.
+    shared_claims: frozenset[str] = frozenset()
     # Regrow reads EC2's status checks only if the machine is unhealthy.
     failed_status_checks: tuple[FailedStatusCheck, ...] | Unknown = ()
     cluster_health: ClusterHealth | Unknown = Unknown("the other machines were not checked")

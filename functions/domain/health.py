@@ -4,6 +4,8 @@
   unreachable. The kubelet renews the Lease every 10 s. The controller manager waits about 40 s
   (Kubernetes, "Leases" and "Node status"). Regrow needs both signs. The machine writes the Lease by
   its own clock, which may be wrong, and the controller manager may be late.
+- **The host is unreachable** if its Lease does not change and it answers no probe; see
+  `silent_hosts.py`. This counts as a silent kubelet, before the controller manager agrees.
 - **The kubelet cannot run pods** if it reports the condition Ready as False.
 - **EC2's status checks** count only together with a silent kubelet, from the time when both are
   true. If the kubelet answers, a failing check contradicts it, so Regrow only mentions the check.
@@ -19,11 +21,12 @@ Nothing counts from before the last start of the machine.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
 from functions.domain.condition_rules import rule_for
 from functions.domain.facts import Absent, Facts, Unknown
+from functions.domain.leases import SILENT_AFTER
 from functions.domain.repair_policy import ConditionRule, FailedStatusCheck, HealthProblem, Symptom
 from functions.domain.resources import AGENT_CONDITIONS, Condition, Instance, InstanceState, Node
 
@@ -68,7 +71,7 @@ def find_problem(facts: Facts) -> HealthProblem | None:
     The symptom is IMPAIRED if the kubelet is silent and a status check other than `ebs` fails.
     Every other problem has the symptom SILENT, even if the kubelet still responds.
     """
-    failure = _pending_reboot(facts) or _kubelet_failure(facts) or _configured_conditions(facts)
+    failure = _pending_reboot(facts) or _silence(facts) or _configured_conditions(facts)
     if failure is None:
         return None
     failed_checks = _failed_status_checks(facts)
@@ -146,6 +149,22 @@ def kubelet_silent_for(facts: Facts) -> timedelta:
     if failure is None or failure.condition:
         return timedelta(0)
     return facts.observed_at - failure.since
+
+
+def _silence(facts: Facts) -> _KubeletFailure | None:
+    """Return the failure of the kubelet, also if only Regrow's own witnesses know of it yet."""
+    failure = _kubelet_failure(facts)
+    found_at = facts.unreachable_at
+    marked_at = facts.node.unreachable_since if isinstance(facts.node, Node) else None
+    if isinstance(found_at, Unknown):
+        # A failed read does not show that the host is back.
+        found_at = marked_at
+    if found_at is None:
+        return failure
+    evidence = f"its Lease has stopped changing, and it answered no probe at {_time(found_at)}"
+    if failure is None or failure.condition:
+        return _KubeletFailure(min(found_at, marked_at or found_at) - SILENT_AFTER, (evidence,))
+    return replace(failure, evidence=(*failure.evidence, evidence))
 
 
 def _kubelet_failure(facts: Facts) -> _KubeletFailure | None:

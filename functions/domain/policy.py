@@ -58,6 +58,7 @@ class Policy:
     repair: RepairPolicy = field(default_factory=RepairPolicy)
     limits: Limits = field(default_factory=Limits)
     mode: Mode = Mode.HEAL
+    moves_pods: bool = True
     # The operator has set REGROW_MAX_IN_FLIGHT, so even a proven death waits for a slot.
     limits_cleanups: bool = False
 

@@ -30,6 +30,8 @@ _URGENCY = (Cause.SPOT, Cause.MAINTENANCE, Cause.REBALANCE, None)
 
 ALL_CONTROL_PLANES = InstanceId("control-plane")
 """Requests have this name instead of an instance id, because all control planes share one pass."""
+ALL_LEASES = InstanceId("leases")
+"""A request with this name asks for a check of all Leases, and not for a pass."""
 
 
 @dataclass(frozen=True)
@@ -80,7 +82,9 @@ class ReconcileRequest:
         if not isinstance(content, dict):
             raise PermanentError(f"the message is not an object: {body[:200]!r}")
         name = content.get("machine")
-        machine = ALL_CONTROL_PLANES if name == ALL_CONTROL_PLANES else instance_id(name)
+        machine = (
+            InstanceId(name) if name in (ALL_CONTROL_PLANES, ALL_LEASES) else instance_id(name)
+        )
         if machine is None:
             raise PermanentError(f"the message names no instance: {body[:200]!r}")
         attempts = content.get("tries", 0)

@@ -426,6 +426,8 @@ class Toleration:
 
     key: str
     effect: str = ""
+    # None means for ever.
+    seconds: int | None = None
 
     def may_match(self, taint: Taint) -> bool:
         return self.key in ("", taint.key) and self.effect in ("", taint.effect)
@@ -644,6 +646,12 @@ class Pod:
     # Its containers are not always restarted, as in a Job.
     may_finish: bool = False
     tolerations: tuple[Toleration, ...] = ()
+    # A ReplicaSet starts another pod as soon as this one is being deleted.
+    is_replica: bool = False
+    # Its PersistentVolumeClaims, each as NAMESPACE/NAME.
+    claims: tuple[str, ...] = ()
+    # Besides its claims, it has a volume that perhaps only one Node can attach.
+    has_exclusive_volume: bool = False
 
     def may_run_on(self, node: Node) -> bool:
         """Return False if a cordon or a lasting taint keeps the pod away from the Node."""

@@ -13,10 +13,16 @@ from functools import partial
 from threading import Lock
 
 from functions.domain.repair_policy import RepairAction
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest, merge_requests
+from functions.domain.requests import (
+    ALL_CONTROL_PLANES,
+    ALL_LEASES,
+    ReconcileRequest,
+    merge_requests,
+)
 from functions.domain.resources import InstanceId
 from functions.reconcile.decision import Decision, decide
 from functions.reconcile.instance_pass import carry_out, finish_pass, run_pass
+from functions.reconcile.lease_check import run_lease_check
 from functions.reconcile.message_hold import MessageHold
 from functions.reconcile.plan import DeleteRemainingPods, EvictPods
 from functions.reconcile.ports import Messages, Ports
@@ -45,6 +51,7 @@ def _control_plane_pass(
 # These requests are about no single machine. They read for themselves and wait for no worker.
 _OWN_PASSES: dict[InstanceId, Pass] = {
     ALL_CONTROL_PLANES: _control_plane_pass,
+    ALL_LEASES: run_lease_check,
 }
 
 

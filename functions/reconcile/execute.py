@@ -23,6 +23,7 @@ from functions.reconcile.plan import (
     CloseCase,
     CompleteLifecycleAction,
     Cordon,
+    CordonUnreachable,
     DeleteJoinCertificates,
     DeleteNode,
     DeletePods,
@@ -34,6 +35,7 @@ from functions.reconcile.plan import (
     FreeCleanupSlot,
     IssueJoinToken,
     MoveEtcdLeader,
+    MovePods,
     OpenCase,
     Plan,
     RebootInstance,
@@ -146,6 +148,10 @@ def _run_step(
                 repair.reserve_slot(facts.instance_id, ports, at, settings.max_in_flight)
             node.cordon(step, ports.kubernetes, at=at)
             drain.alert_drain_started(step, facts, ports, settings, at=at)
+        case CordonUnreachable():
+            node.cordon_unreachable(step, ports.kubernetes, at=at)
+        case MovePods():
+            ports.kubernetes.delete_pods(step.pods, grace_s=None)
         case RecordRebalanceNotice():
             node.record_notice(step, ports.kubernetes)
         case TaintOutOfService():

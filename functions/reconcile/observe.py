@@ -24,6 +24,7 @@ from functions.domain.facts import (
 )
 from functions.domain.health import find_problem
 from functions.domain.interruptions import workers_in_service, workers_that_can_take_pods
+from functions.domain.leases import SILENT_AFTER, unreachable_key
 from functions.domain.node_matching import match_nodes, may_hide, was_updated_since
 from functions.domain.notice import Cause, Notice, ScheduledEvent
 from functions.domain.pause_settings import annotation_pause_key
@@ -97,7 +98,7 @@ def read_facts(
             return facts
         facts = _add_node(facts, ports)
         facts = _add_workload(facts, ports, pool)
-    return _add_health(facts, ports)
+    return _add_health(_add_unreachable(facts, ports), ports)
 
 
 def _add_node(facts: Facts, ports: Ports) -> Facts:
@@ -147,6 +148,29 @@ def _add_workload(facts: Facts, ports: Ports, pool: Executor) -> Facts:
         lease_renewed_at=lease_renewed_at.result(),
         announced=latest_notice.result(),
     )
+
+
+def _add_unreachable(facts: Facts, ports: Ports) -> Facts:
+    """If the Lease is not fresh, read what the probes have found, and the pods that may move."""
+    node, renewed_at, now = facts.node, facts.lease_renewed_at, facts.observed_at
+    if not isinstance(node, Node) or isinstance(renewed_at, Absent):
+        return facts
+    if isinstance(renewed_at, Unknown):
+        return replace(facts, unreachable_at=renewed_at)
+    if abs(now - renewed_at) < SILENT_AFTER / 2 and not node.unreachable_since:
+        return facts
+    key = unreachable_key(facts.instance_id, renewed_at)
+    found_at = read_or_unknown(lambda: ports.store.flag_set_at(key, now=now))
+    facts = replace(facts, unreachable_at=found_at)
+    if not isinstance(found_at, datetime):
+        return facts
+    facts = replace(facts, pods=read_or_unknown(lambda: ports.kubernetes.pods_on(node.name)))
+    claims = {claim for pod in facts.known_pods if pod.is_replica for claim in pod.claims}
+    # Without an answer, the pods with claims stay. The others still move.
+    shared = read_or_unknown(lambda: ports.kubernetes.shared_claims(claims)) if claims else None
+    if isinstance(shared, Unknown):
+        ports.log.info("claims_unread", machine=facts.instance_id, reason=shared.reason)
+    return replace(facts, shared_claims=shared) if isinstance(shared, frozenset) else facts
 
 
 def _add_health(facts: Facts, ports: Ports) -> Facts:

@@ -93,6 +93,39 @@ class Cordon(_Step):
 
 
 @dataclass(frozen=True)
+class CordonUnreachable(_Step):
+    """Cordon the Node of an unreachable host, and record on it since when it is so."""
+
+    NAME = "CordonUnreachable"
+    WORDS = "cordon the Node"
+    JSON_FIELDS = "node_name node_uid reason"
+
+    node_name: str
+    node_uid: str
+    reason: str
+
+    def node_event(self) -> NodeEvent:
+        return NodeEvent("Unreachable", self.reason, is_warning=True)
+
+
+@dataclass(frozen=True)
+class MovePods(_Step):
+    """Delete the stateless pods of an unreachable host, each with its own grace period."""
+
+    NAME = "MovePods"
+    WORDS = "delete its stateless pods, so that they start elsewhere"
+    JSON_FIELDS = "node_name pods reason"
+
+    node_name: str
+    pods: tuple[Pod, ...]
+    reason: str
+
+    def node_event(self) -> NodeEvent:
+        note = f"Regrow has deleted {len(self.pods)} of its pods: {self.reason}"
+        return NodeEvent("PodsMoved", note, is_warning=True)
+
+
+@dataclass(frozen=True)
 class RecordRebalanceNotice(_Step):
     """Record on a Node that AWS recommends to leave its machine.
 
@@ -737,6 +770,8 @@ class Requeue(_Step):
 Step = (
     OpenCase
     | Cordon
+    | CordonUnreachable
+    | MovePods
     | TaintOutOfService
     | AddFinalizer
     | RemoveMarks

@@ -41,6 +41,7 @@ from functions.reconcile.plans.joining import (
 )
 from functions.reconcile.plans.leaving import plan_departure
 from functions.reconcile.plans.unhealthy import plan_recovery, plan_repair
+from functions.reconcile.plans.unreachable import plan_move
 
 
 def make_plan(verdict: Verdict, facts: Facts, policy: Policy) -> Plan:
@@ -61,7 +62,7 @@ def make_plan(verdict: Verdict, facts: Facts, policy: Policy) -> Plan:
         case VerdictKind.STANDBY:
             steps = _plan_standby(verdict, facts)
         case VerdictKind.UNHEALTHY:
-            steps = plan_repair(verdict, facts, policy)
+            steps = plan_move(verdict, facts, policy) or plan_repair(verdict, facts, policy)
         case VerdictKind.HEALTHY:
             steps = (*plan_recovery(facts), *_plan_recovered(verdict, facts))
         case VerdictKind.UNMANAGED:

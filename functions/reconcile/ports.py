@@ -36,12 +36,14 @@ from functions.domain.etcd import (
 )
 from functions.domain.facts import Absent, Case, FailedLaunch, InstanceRecord, Pause, StoredState
 from functions.domain.join_records import Admission, Invitation, JoinRecord
+from functions.domain.leases import Lease, LeaseReading
 from functions.domain.lifecycle_hooks import LifecycleHook
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
 from functions.domain.repair_policy import FailedStatusCheck, RepairRecord
 from functions.domain.requests import QueuedRequest, ReconcileRequest
 from functions.domain.resources import Group, Instance, InstanceId, Node, Pod, Target, Transition
+from functions.domain.silent_hosts import Probe
 
 
 @dataclass(frozen=True)
@@ -233,6 +235,15 @@ class Kubernetes(Protocol):
     def lease_renewals(self) -> Mapping[str, datetime]:
         """Return when each kubelet last renewed its lease, by the name of its Node."""
 
+    def leases(self) -> tuple[Lease, ...]:
+        """Return the valid Leases of all Nodes, as they were at one moment."""
+
+    def probe_kubelets(self, addresses: Collection[str]) -> Mapping[str, Probe]:
+        """Connect to the kubelet's port at all these addresses at once. This raises no error."""
+
+    def shared_claims(self, claims: Collection[str]) -> frozenset[str]:
+        """Return those PersistentVolumeClaims that several Nodes can use at once."""
+
     def static_pods(self) -> tuple[StaticPod, ...]:
         """Return the static pods of the control planes, as the API server mirrors them."""
 
@@ -244,6 +255,9 @@ class Kubernetes(Protocol):
 
     def cordon_for_reboot(self, node: Node, *, at: datetime) -> None:
         """Cordon the Node as for a drain, and record since when it is drained for a repair."""
+
+    def cordon_unreachable(self, node: Node, *, at: datetime) -> None:
+        """Cordon the Node, and record since when its host is unreachable."""
 
     def annotate_notice(self, node: Node, notice: Notice) -> None:
         """Record on the Node what AWS has announced. Change nothing else."""
@@ -441,6 +455,10 @@ class Table(Protocol):
     def first_seen(self, *, now: datetime) -> Mapping[str, datetime]:
         """Return what was last saved, or nothing if its time is over."""
 
+    def lease_readings(self) -> tuple[LeaseReading, ...]: ...
+
+    def save_lease_readings(self, readings: Sequence[LeaseReading]) -> None: ...
+
     def pending_alerts(self) -> tuple[PendingAlert, ...]:
         """Return the alerts that wait for the sweep to send them."""
 
@@ -532,6 +550,9 @@ class Queues(Protocol):
 
     def enqueue_later(self, request: ReconcileRequest, *, now: datetime, after: timedelta) -> None:
         """Order a pass for about `after` from now. `next_tick` gives the exact time."""
+
+    def enqueue_when_due(self, *requests: ReconcileRequest, now: datetime) -> None:
+        """Send at most ten requests, each delayed until its own `due_s`."""
 
 
 class Messages(Protocol):

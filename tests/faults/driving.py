@@ -7,11 +7,12 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
-from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
+from functions.domain.requests import ALL_CONTROL_PLANES, ALL_LEASES, ReconcileRequest
 from functions.errors import RegrowError
 from functions.events.intake import enqueue_passes
 from functions.reconcile.control_plane_pass import run_control_plane_pass
 from functions.reconcile.instance_pass import run_pass
+from functions.reconcile.lease_check import request_lease_checks, run_lease_check
 from functions.reconcile.sweep import run_sweep
 from functions.settings import Settings
 from tests.unit.functions.builders import NOW, SETTINGS
@@ -39,6 +40,9 @@ class Story:
 
 
 def one_pass(world: World, request: ReconcileRequest, settings: Settings = SETTINGS) -> None:
+    if request.instance == ALL_LEASES:
+        run_lease_check(request, outside_of(world), settings, lambda: world.now)
+        return
     run = run_control_plane_pass if request.instance == ALL_CONTROL_PLANES else run_pass
     run(request, outside_of(world), settings, lambda: world.now)
 
@@ -97,6 +101,8 @@ class Drive:
     settles: Callable[[World], None] = settle
     # This is how long a pass over all control planes takes.
     line_takes: timedelta = timedelta(0)
+    # With these checks, the queues are never empty.
+    checks_leases: bool = False
     receives: dict[ReconcileRequest, int] = field(default_factory=dict)
 
     def run(self, duration: timedelta) -> None:
@@ -157,6 +163,8 @@ class Drive:
         self.next_sweep = self.world.now + _SWEEP_EVERY
         # A sweep that fails is not repeated: the schedule comes again in a minute.
         with suppress(RegrowError, Crash):
+            if self.checks_leases:
+                request_lease_checks(outside_of(self.world), self.settings, now=self.world.now)
             run_sweep(outside_of(self.world), self.settings, now=self.world.now)
         self.settles(self.world)
 

@@ -54,7 +54,9 @@ class Scenario:
 
 
 def run(world, minutes):
-    Drive(world, SETTINGS, next_sweep=world.now).run(minutes * MINUTE)
+    Drive(world, SETTINGS, next_sweep=world.now, checks_leases=bool(world.unreachable)).run(
+        minutes * MINUTE
+    )
 
 
 def denied(method, prepare=lambda _: None):
@@ -121,6 +123,11 @@ def silent_kubelets(*machines):
         return world.silent.clear
 
     return cause
+
+
+def probes_blocked(world):
+    world.unreachable |= set(world.instances)
+    without_repair(world)
 
 
 def volume_stays(world):
@@ -206,6 +213,9 @@ SCENARIOS = {
     "register-failed": Scenario(denied("register", cancelled_drain), ONE),
     "repair-exhausted": Scenario(
         after(without_repair, silent_kubelets(ONE)), ONE, "Regrow does not repair it"
+    ),
+    "probe-unanswered": Scenario(
+        after(probes_blocked, silent_kubelets(ONE)), ONE, "TCP port 10250"
     ),
     "repair-paused": Scenario(silent_kubelets(*map(machine, range(1, 4))), ONE),
     "snapshot-failed": Scenario(

@@ -158,8 +158,7 @@ def _skip_reason(pod: Pod, policy: DrainPolicy) -> str | None:
 
     The drain does not wait for such a pod either, and no alert names it.
     """
-    is_selected = all(pod.labels.get(key) == value for key, value in policy.selector)
-    if not is_selected:
+    if not policy.selects(pod):
         return NOT_SELECTED
     if pod.is_static:
         return MIRROR

@@ -11,6 +11,7 @@ from functions.errors import ConfigurationError, ConflictError, RetryableError
 from functions.reconcile.plan import (
     AddFinalizer,
     Cordon,
+    CordonUnreachable,
     DeleteNode,
     RecordRebalanceNotice,
     RemoveMarks,
@@ -41,6 +42,15 @@ def cordon(step: Cordon, kubernetes: Kubernetes, *, at: datetime) -> None:
         step,
         lambda node: node.is_marked_for(step.notice, drains=step.starts_drain, at=at),
         lambda node: kubernetes.cordon(node, step.notice, drains=step.starts_drain, at=at),
+    )
+
+
+def cordon_unreachable(step: CordonUnreachable, kubernetes: Kubernetes, *, at: datetime) -> None:
+    _change(
+        kubernetes,
+        step,
+        lambda node: node.unreachable_since is not None,
+        lambda node: kubernetes.cordon_unreachable(node, at=at),
     )
 
 
@@ -110,6 +120,7 @@ def delete_node(step: DeleteNode, kubernetes: Kubernetes) -> None:
 def _change(
     kubernetes: Kubernetes,
     step: Cordon
+    | CordonUnreachable
     | RecordRebalanceNotice
     | TaintOutOfService
     | AddFinalizer

@@ -65,6 +65,7 @@ def rights(role: str) -> dict[str, set[str]]:
                 "nodes": {"get", "list", "patch", "delete"},
                 "pods": {"list", "delete"},
                 "pods/eviction": {"create"},
+                "persistentvolumeclaims": {"get"},
                 "volumeattachments": {"list"},
                 "poddisruptionbudgets": {"list"},
                 "leases": {"get", "list"},

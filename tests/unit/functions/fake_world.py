@@ -20,6 +20,7 @@ from functions.domain.etcd import EtcdMember, RunningSnapshot
 from functions.domain.facts import Case, FailedLaunch, InstanceRecord, Pause
 from functions.domain.health import problem_conditions
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
+from functions.domain.leases import LeaseReading
 from functions.domain.lifecycle_hooks import LifecycleHook
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
@@ -157,6 +158,10 @@ class World:
     unserved: dict[InstanceId, datetime] = field(default_factory=dict)
     # Machines whose status checks fail, and since when.
     impaired: dict[InstanceId, datetime] = field(default_factory=dict)
+    # Running machines that answer no probe, although their status checks may pass.
+    unreachable: set[InstanceId] = field(default_factory=set)
+    lease_readings: tuple[LeaseReading, ...] = ()
+    shared_claims: set[str] = field(default_factory=set)
     # The members in the latest answer from etcd.
     etcd_seen: tuple[EtcdMember, ...] = ()
     # Running machines that cannot reach one of their EBS volumes.
@@ -235,6 +240,9 @@ class World:
         (kubeadm 1.33, feature gate ControlPlaneKubeletLocalMode; KEP-4471).
         """
         return min(self.silent.get(one, self.now), self.unserved.get(one, self.now))
+
+    def answers_probes(self, one: InstanceId) -> bool:
+        return one not in self.unreachable and one not in self.impaired
 
     def delete_node(self, name: str) -> None:
         node = self.nodes[name]

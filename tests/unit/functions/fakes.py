@@ -6,7 +6,7 @@ They answer from one fake world and have the preconditions and conflicts of the 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
@@ -46,6 +46,7 @@ from functions.domain.facts import (
 )
 from functions.domain.health import LEASE_TIMEOUT
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord, JoinState
+from functions.domain.leases import SILENT_AFTER, Lease, LeaseReading
 from functions.domain.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK, LifecycleHook
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
@@ -67,6 +68,7 @@ from functions.domain.resources import (
     REBOOT_DRAIN_ANNOTATION,
     REGROW_ANNOTATIONS,
     STANDALONE,
+    UNREACHABLE_ANNOTATION,
     WAIT_STATES,
     Condition,
     Group,
@@ -80,6 +82,7 @@ from functions.domain.resources import (
     Target,
     Transition,
 )
+from functions.domain.silent_hosts import Probe
 from functions.errors import ConflictError, PermanentError, RefusedError, RetryableError
 from functions.reconcile.ports import BlockedPod, JoinResult, Ports
 from tests.unit.functions.builders import CLUSTER, NOW, OUT_OF_SERVICE, SETTINGS, join
@@ -592,6 +595,27 @@ class FakeKubernetes(_Edge):
         with self.call("lease_renewals") as world:
             return self._renewals(world)
 
+    def leases(self) -> tuple[Lease, ...]:
+        with self.call("leases") as world:
+            leases = []
+            for name, renewed_at in self._renewals(world).items():
+                written_at = renewed_at - world.clocks_off.get(world.kubelet_of(name), timedelta(0))
+                leases.append(Lease(name, int(written_at.timestamp()), renewed_at))
+            return tuple(leases)
+
+    def probe_kubelets(self, addresses: Collection[str]) -> dict[str, Probe]:
+        world = self.world
+        answering = {
+            one.address
+            for one in world.instances.values()
+            if one.state is InstanceState.RUNNING and world.answers_probes(one.id)
+        }
+        return {one: Probe.ANSWERED if one in answering else Probe.SILENT for one in addresses}
+
+    def shared_claims(self, claims: Collection[str]) -> frozenset[str]:
+        with self.call("shared_claims") as world:
+            return frozenset(world.shared_claims.intersection(claims))
+
     def _renewals(self, world: World) -> dict[str, datetime]:
         """Return the time at which each Node's lease was last renewed.
 
@@ -655,6 +679,15 @@ class FakeKubernetes(_Edge):
             if self._write(node, unschedulable=True, annotations=annotations, labels=labels):
                 world.did("cordon", node.uid, machine=None)
                 self._judge("cordoned", node.name)
+
+    def cordon_unreachable(self, node: Node, *, at: datetime) -> None:
+        with self.call("cordon") as world:
+            annotations = _cordoned(node, at) | {UNREACHABLE_ANNOTATION: at.isoformat()}
+            if self._write(node, unschedulable=True, annotations=annotations):
+                world.did("cordon", node.uid, machine=None)
+                one = world.kubelet_of(node.name)
+                if world.now - world.heard_at(one) < SILENT_AFTER or world.answers_probes(one):
+                    world.violations.append(f"{node.name} was cordoned, but it is not unreachable")
 
     def annotate_notice(self, node: Node, notice: Notice) -> None:
         with self.call("annotate_notice"):
@@ -1022,6 +1055,14 @@ class FakeTable(_Edge):
         with self.call("first_seen") as world:
             return dict(world.first_seen) if world.first_seen_until > now else {}
 
+    def lease_readings(self) -> tuple[LeaseReading, ...]:
+        with self.call("lease_readings") as world:
+            return world.lease_readings
+
+    def save_lease_readings(self, readings: Sequence[LeaseReading]) -> None:
+        with self.call("save_lease_readings") as world:
+            world.lease_readings = tuple(readings)
+
     def pending_alerts(self) -> tuple[PendingAlert, ...]:
         with self.call("pending_alerts") as world:
             return tuple(world.aside)
@@ -1278,6 +1319,10 @@ class FakeQueues(_Edge):
     def enqueue_later(self, request: ReconcileRequest, *, now: datetime, after: timedelta) -> None:
         with self.call("enqueue_later") as world:
             world.later.append(replace(request, due_s=int(next_tick(now, after).timestamp())))
+
+    def enqueue_when_due(self, *requests: ReconcileRequest, now: datetime) -> None:
+        with self.call("enqueue_when_due") as world:
+            world.later += requests
 
 
 class FakeDeadLetters(_Edge):

@@ -1,0 +1,170 @@
+"""Check the Leases every ten seconds, and probe the hosts of silent kubelets.
+
+The check changes no machine. If two witnesses agree, it sets a flag in the table and requests a
+pass for that machine. `plans/unreachable.py` then moves the pods.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from datetime import datetime, timedelta
+
+from functions.domain import alert_texts
+from functions.domain.circuit_breaker import InstanceHealth
+from functions.domain.leases import (
+    CHECK_EVERY,
+    DEFAULT_TOLERATION,
+    LateLease,
+    add_reading,
+    late_leases,
+    unreachable_key,
+)
+from functions.domain.policy import Mode, Policy
+from functions.domain.repair_policy import RepairAction
+from functions.domain.requests import ALL_LEASES, QueuedRequest, ReconcileRequest
+from functions.domain.resources import InstanceId
+from functions.domain.silent_hosts import (
+    Probe,
+    Testimony,
+    common_cause,
+    controls_for,
+    hear_probes,
+    moves_pods,
+    with_late_kubelets,
+)
+from functions.errors import ConfigurationError, RetryableError
+from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes, read_cluster
+from functions.reconcile.notify import notify
+from functions.reconcile.ports import Ports
+from functions.settings import Settings
+
+_MINUTE = timedelta(minutes=1)
+# The flag outlasts the time until the next probe, and until Kubernetes calls the Node unreachable.
+_FLAG_KEPT = timedelta(minutes=2)
+
+
+def request_lease_checks(ports: Ports, settings: Settings, *, now: datetime) -> None:
+    """Request the checks of the next minute. If that fails, the next sweep requests its own."""
+    if not settings.policy.moves_pods or settings.policy.mode is Mode.OBSERVE:
+        return
+    every_s = CHECK_EVERY.seconds
+    first_s = (int(now.timestamp()) // every_s + 1) * every_s
+    checks = [_check_at(due_s) for due_s in range(first_s, first_s + _MINUTE.seconds, every_s)]
+    try:
+        ports.queues.enqueue_when_due(*checks, now=now)
+    except (RetryableError, ConfigurationError) as error:
+        ports.log.info("leases_unchecked", reason=str(error))
+
+
+def run_lease_check(
+    request: ReconcileRequest, ports: Ports, settings: Settings, clock: Callable[[], datetime]
+) -> None:
+    """A check that is late or fails is not repeated, because the next one comes soon."""
+    due_s = request.due_s or 0
+    if not settings.policy.moves_pods or clock().timestamp() - due_s > CHECK_EVERY.seconds:
+        return
+    try:
+        late = _read_late_leases(ports, clock)
+        # Each probe needs the whole cluster. So after the first minute, one a minute is enough.
+        probed_until = DEFAULT_TOLERATION if due_s % _MINUTE.seconds == 0 else timedelta(0)
+        if any(one.is_silent and _is_recent(one, probed_until) for one in late):
+            _probe_hosts(late, ports, settings, clock)
+        elif soon := [one.silent_in for one in late if timedelta(0) < one.silent_in < CHECK_EVERY]:
+            silent_at = clock() + min(soon)
+            ports.queues.enqueue_when_due(_check_at(int(silent_at.timestamp()) + 1), now=clock())
+    except (RetryableError, ConfigurationError) as error:
+        ports.log.info("leases_unchecked", reason=str(error))
+
+
+def _check_at(due_s: int) -> ReconcileRequest:
+    return ReconcileRequest(ALL_LEASES, "the Leases are checked regularly", due_s=due_s)
+
+
+def _is_recent(late: LateLease, within: timedelta) -> bool:
+    return -late.silent_in < _MINUTE or late.unchanged_for < within
+
+
+def _read_late_leases(ports: Ports, clock: Callable[[], datetime]) -> tuple[LateLease, ...]:
+    earlier = ports.store.lease_readings()
+    asked_at = clock()
+    leases = ports.kubernetes.leases()
+    readings = add_reading(earlier, leases, clock())
+    ports.store.save_lease_readings(readings)
+    return late_leases(leases, readings[:-1], asked_at)
+
+
+def _probe_hosts(
+    late: Collection[LateLease], ports: Ports, settings: Settings, clock: Callable[[], datetime]
+) -> None:
+    cluster = read_cluster(ports, settings.cluster, now=clock())
+    if cluster.read_error:
+        raise RetryableError(cluster.read_error)
+    by_name = {one.lease.node_name: one for one in late}
+    late_of = {
+        machine: by_name[node.name]
+        for machine, node in cluster.nodes.items()
+        if node.name in by_name
+    }
+    machines = with_late_kubelets(cluster.instance_health, late_of.keys())
+    watched = _watched_workers(cluster, settings.policy)
+    silent = [
+        machine
+        for machine in machines
+        if machine.is_unhealthy and machine.instance in watched & late_of.keys()
+        if late_of[machine.instance].is_silent
+    ]
+    if not silent:
+        return
+    heard = _hear(silent, machines, cluster, ports, settings.policy, clock())
+    unreachable = [machine for machine, testimony in heard.items() if testimony.is_unreachable]
+    ports.log.info(
+        "leases",
+        silent=list(heard),
+        unreachable=unreachable,
+        kept={machine: one.reason for machine, one in heard.items() if not one.is_unreachable},
+    )
+    now = clock()
+    for machine in unreachable:
+        key = unreachable_key(machine, late_of[machine].lease.renewed_at)
+        ports.store.set_flag(key, now=now, within=_FLAG_KEPT)
+        request = ReconcileRequest(machine, f"its Lease is silent, and {heard[machine].reason}")
+        ports.queues.enqueue_now(QueuedRequest(request, f"probe-{machine}-{now.isoformat()}"))
+    for machine, testimony in heard.items():
+        # The alert waits until Kubernetes agrees that the kubelet is silent.
+        if testimony.lacks_witness and machine in cluster.unhealthy:
+            notify(ports, alert_texts.probe_unanswered(machine, cluster.group_of[machine]), now=now)
+
+
+def _watched_workers(cluster: ClusterSnapshot, policy: Policy) -> set[InstanceId]:
+    """Return the workers whose pods may move. A reboot by Regrow explains the silence of a host."""
+    groups = [group for group in cluster.groups if policy.mode.acts_on(group) and moves_pods(group)]
+    rebooted = [
+        record.instance
+        for record in cluster.repair_records.values()
+        if not record.healthy_since
+        if any(attempt.action is RepairAction.REBOOT for attempt in record.attempts)
+    ]
+    members = {member.id for group in groups for member in group.members}
+    return members.difference(rebooted, control_planes(cluster))
+
+
+def _hear(
+    silent: Collection[InstanceHealth],
+    machines: Collection[InstanceHealth],
+    cluster: ClusterSnapshot,
+    ports: Ports,
+    policy: Policy,
+    now: datetime,
+) -> Mapping[InstanceId, Testimony]:
+    heard, controls = {}, {}
+    for machine in silent:
+        if cause := common_cause(machine, machines, cluster.breakers, policy.limits, now):
+            heard[machine.instance] = Testimony(cause)
+        else:
+            controls[machine.instance] = controls_for(machine, machines)
+    # The addresses come from EC2, because a machine can write any address into its Node.
+    probed = sorted(set(controls).union(*controls.values()))
+    addresses = {machine: cluster.instances[machine].address for machine in probed}
+    answers = ports.kubernetes.probe_kubelets([one for one in addresses.values() if one])
+    probes = {one: answers.get(address or "", Probe.FAILED) for one, address in addresses.items()}
+    return heard | {one: hear_probes(one, others, probes) for one, others in controls.items()}

@@ -1,0 +1,41 @@
+"""Plan the move of stateless pods off a worker whose host is unreachable.
+
+Kubernetes deletes the same pods five minutes later, also without regard to their budgets. Volumes
+wait until EC2 says that the instance has ended.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+
+from functions.domain.assess import Verdict
+from functions.domain.facts import Facts
+from functions.domain.policy import Policy
+from functions.domain.resources import Node
+from functions.domain.silent_hosts import may_move
+from functions.reconcile.plan import IMMEDIATELY, CordonUnreachable, MovePods, Requeue, Step
+
+# After this time, the witnesses must agree again.
+_TESTIMONY_HOLDS = timedelta(seconds=20)
+
+
+def plan_move(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[Step, ...]:
+    """Return nothing if the witnesses have not just agreed, or if all is done."""
+    node, found_at = facts.node, facts.unreachable_at
+    if not isinstance(node, Node) or not isinstance(found_at, datetime):
+        return ()
+    if facts.observed_at - found_at > _TESTIMONY_HOLDS:
+        return ()
+    steps: list[Step] = []
+    if node.unreachable_since is None:
+        steps.append(CordonUnreachable(node.name, node.uid, verdict.reason))
+    pods = tuple(
+        pod
+        for pod in facts.known_pods
+        if may_move(pod, policy.drain) and facts.shared_claims.issuperset(pod.claims)
+    )
+    if pods:
+        steps.append(MovePods(node.name, pods, verdict.reason))
+    if not steps:
+        return ()
+    return (*steps, Requeue(IMMEDIATELY, "a pod may have come just before the cordon"))
