@@ -197,15 +197,21 @@ class KubernetesClient:
         return _renewed_at(lease)
 
     def lease_renewals(self) -> dict[str, datetime]:
-        """Return when each kubelet last renewed its Lease, by the name of its Node."""
-        return {lease.node_name: lease.renewed_at for lease in self.leases()}
+        """Return when each kubelet last renewed its Lease, by the name of its Node.
+
+        Leases without a valid time are left out.
+        """
+        renewals = {raw["metadata"]["name"]: _renewed_at(raw) for raw in self._list_leases()}
+        return {name: at for name, at in renewals.items() if isinstance(at, datetime)}
 
     def leases(self) -> tuple[Lease, ...]:
-        """Leases without a valid time are left out."""
-        leases = self._api.list(
+        """Leases without a valid time or a numeric version are left out."""
+        return tuple(filter(None, map(_lease, self._list_leases())))
+
+    def _list_leases(self) -> Iterable[dict[str, Any]]:
+        return self._api.list(
             "list Leases", "CoordinationV1Api", "list_namespaced_lease", namespace=_NODE_LEASES
         )
-        return tuple(filter(None, map(_lease, leases)))
 
     def probe_kubelets(self, addresses: Collection[str]) -> Mapping[str, Probe]:
         return probe(addresses, KUBELET_PORT)
@@ -440,11 +446,11 @@ def _renewed_at(raw: dict[str, Any]) -> datetime | Absent:
 
 def _lease(raw: dict[str, Any]) -> Lease | None:
     renewed_at = _renewed_at(raw)
-    if isinstance(renewed_at, Absent):
+    version = raw["metadata"].get("resourceVersion", "")
+    if isinstance(renewed_at, Absent) or not version.isdecimal():
         return None
-    metadata = raw["metadata"]
     duration = timedelta(seconds=raw["spec"].get("leaseDurationSeconds") or 0)
-    return Lease(metadata["name"], int(metadata["resourceVersion"]), renewed_at, duration)
+    return Lease(raw["metadata"]["name"], int(version), renewed_at, duration)
 
 
 def _static_pod(raw: dict[str, Any]) -> StaticPod | None:

@@ -184,6 +184,21 @@ def test_the_lease_of_a_node_says_when_its_kubelet_last_renewed_it(
     assert kubernetes.lease_renewed_at("e2e-nobody") == Absent()
 
 
+def test_a_renewed_lease_has_a_higher_version_than_all_leases_before(
+    scene: Scene, kubernetes: KubernetesClient
+) -> None:
+    worker = scene.workers()[0]
+    highest = max(lease.version for lease in kubernetes.leases())
+
+    def is_renewed() -> bool:
+        (lease,) = (lease for lease in kubernetes.leases() if lease.node_name == worker)
+        return lease.version > highest and lease.silent_after == timedelta(seconds=25)
+
+    wait_for("a renewal", is_renewed)
+    # A refusal would raise an error.
+    assert kubernetes.shared_claims(["default/e2e-none"]) == frozenset()
+
+
 FORBIDDEN: dict[str, Callable[[Any, str], Any]] = {
     "read Secrets": lambda core, _: core.list_secret_for_all_namespaces(),
     "read ConfigMaps": lambda core, _: core.list_config_map_for_all_namespaces(),

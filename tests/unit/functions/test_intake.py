@@ -41,6 +41,9 @@ class FifoQueue:
     def enqueue_later(self, request: ReconcileRequest, **_: object) -> None:
         raise AssertionError(f"{request} is to be looked at later")
 
+    def enqueue_when_due(self, *requests: ReconcileRequest, **_: object) -> None:
+        raise AssertionError(f"{requests} are to be looked at later")
+
     @property
     def machines(self) -> list[str]:
         return [request.instance for request in self.taken.values()]

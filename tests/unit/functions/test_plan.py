@@ -43,6 +43,7 @@ from functions.reconcile.plan import (
     CloseCase,
     CompleteLifecycleAction,
     Cordon,
+    CordonUnreachable,
     DeleteNode,
     DeletePods,
     DeleteRemainingPods,
@@ -52,6 +53,7 @@ from functions.reconcile.plan import (
     FreeCleanupSlot,
     IssueJoinToken,
     MoveEtcdLeader,
+    MovePods,
     OpenCase,
     Plan,
     RebootInstance,
@@ -1260,6 +1262,7 @@ def test_every_step_names_only_the_machine_of_the_pass(seen: Facts) -> None:
         if isinstance(
             step,
             Cordon
+            | CordonUnreachable
             | RecordRebalanceNotice
             | TaintOutOfService
             | AddFinalizer
@@ -1268,7 +1271,7 @@ def test_every_step_names_only_the_machine_of_the_pass(seen: Facts) -> None:
         ):
             assert isinstance(seen.node, Node)
             assert (step.node_name, step.node_uid) == (seen.node.name, seen.node.uid)
-        elif isinstance(step, DeletePods | DeleteRemainingPods | EvictPods):
+        elif isinstance(step, DeletePods | DeleteRemainingPods | EvictPods | MovePods):
             assert not isinstance(seen.pods, Unknown)
             assert set(step.pods) <= set(seen.pods)
         elif isinstance(step, WaitForDetach):

@@ -1,0 +1,111 @@
+"""What the clients report about Leases, probes and the pods that may move."""
+
+import socket
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from functions.clients.queues import QueuesClient
+from functions.clients.state_store import StateStore
+from functions.clients.tcp_probe import probe
+from functions.domain.leases import Lease, LeaseReading
+from functions.domain.requests import ALL_LEASES, ReconcileRequest
+from functions.domain.resources import Toleration
+from functions.domain.silent_hosts import Probe
+from tests.integration.functions.answering import answer_json, answering, closed_port
+from tests.integration.functions.kubernetes_objects import not_found
+from tests.integration.functions.surroundings import a_table, queue_urls, received
+from tests.integration.functions.test_health_checks import RENEWED, RENEWED_AT, kubernetes, leases
+from tests.unit.functions.builders import NOW, ONE, TWO
+
+HERE = "127.0.0.1"
+
+
+def test_a_refused_connection_is_an_answer():
+    assert probe([HERE], closed_port()) == {HERE: Probe.ANSWERED}
+
+
+def test_a_program_that_hangs_answers_until_its_kernel_drops_packets():
+    with socket.create_server((HERE, 0), backlog=0) as server:
+        port = server.getsockname()[1]
+        assert probe([HERE], port) == {HERE: Probe.ANSWERED}
+        # Nobody has accepted that connection, so the backlog is full now.
+        assert probe([HERE], port, timeout_s=0.3) == {HERE: Probe.SILENT}
+
+
+def test_a_lease_is_read_with_its_version_and_duration():
+    spec = {"renewTime": RENEWED, "leaseDurationSeconds": 120}
+    numeric = {"metadata": {"name": ONE, "resourceVersion": "71"}, "spec": spec}
+    opaque = {"metadata": {"name": TWO, "resourceVersion": "x"}, "spec": spec}
+    with answering(leases(numeric, opaque)) as server:
+        assert kubernetes(server).leases() == (Lease(ONE, 71, RENEWED_AT, timedelta(minutes=2)),)
+
+
+def pod_with(spec, kind="ReplicaSet"):
+    owner = {"kind": kind, "uid": "owner", "controller": True}
+    metadata = {"name": "web", "namespace": "shop", "uid": "web", "ownerReferences": [owner]}
+    answer = answer_json({"metadata": {}, "items": [{"metadata": metadata, "spec": spec}]})
+    with answering(answer) as server:
+        (pod,) = kubernetes(server).pods_on(ONE)
+    return pod
+
+
+@pytest.mark.parametrize(
+    ("kind", "is_exclusive"),
+    [
+        ("projected", False),
+        ("nfs", False),
+        ("ephemeral", True),
+        ("awsElasticBlockStore", True),
+        ("ofALaterVersion", True),
+    ],
+)
+def test_a_volume_counts_as_exclusive_unless_its_kind_is_never_attached(kind, is_exclusive):
+    pod = pod_with({"volumes": [{"name": "data", kind: {}}]})
+    assert pod.has_exclusive_volume == is_exclusive
+
+
+def test_a_pod_is_read_with_its_controller_its_claims_and_its_patience():
+    volume = {"name": "data", "persistentVolumeClaim": {"claimName": "files"}}
+    pod = pod_with({"volumes": [volume], "tolerations": [{"key": "k", "tolerationSeconds": 9}]})
+    assert (pod.is_replica, pod.claims) == (True, ("shop/files",))
+    assert pod.tolerations == (Toleration("k", "", 9),)
+    assert not pod_with({}, kind="StatefulSet").is_replica
+
+
+def test_a_claim_is_shared_only_if_all_its_access_modes_are():
+    modes = {
+        "efs": ["ReadWriteMany"],
+        "ebs": ["ReadWriteOnce"],
+        "both": ["ReadOnlyMany", "ReadWriteOnce"],
+    }
+    answers = {
+        f"/api/v1/namespaces/shop/persistentvolumeclaims/{name}": answer_json(
+            {"metadata": {}, "spec": {"accessModes": listed}}
+        )
+        for name, listed in modes.items()
+    }
+    with answering(not_found("persistentvolumeclaims", "gone"), at=answers) as server:
+        shared = kubernetes(server).shared_claims([f"shop/{name}" for name in (*modes, "gone")])
+    assert shared == {"shop/efs"}
+
+
+def test_a_stored_reading_is_never_older_than_the_real_one(clients):
+    store = StateStore(clients("dynamodb"), table=a_table(clients))
+    assert store.lease_readings() == ()
+    store.save_lease_readings([LeaseReading(NOW - timedelta(seconds=0.7), 2**60)])
+    assert store.lease_readings() == (LeaseReading(NOW, 2**60),)
+
+
+def test_each_check_waits_in_the_inbox_until_it_is_due(clients):
+    pass_url, inbox_url = queue_urls(clients)
+    queues = QueuesClient(clients("sqs"), pass_queue_url=pass_url, inbox_queue_url=inbox_url)
+    now = datetime.now(UTC)
+    due, later = (
+        ReconcileRequest(ALL_LEASES, "", due_s=int(now.timestamp()) + after_s)
+        for after_s in (0, 60)
+    )
+    queues.enqueue_when_due(due, later, now=now)
+    assert [ReconcileRequest.from_json(one["Body"]) for one in received(clients, inbox_url)] == [
+        due
+    ]
