@@ -53,10 +53,21 @@ class LazyClient:
         """Return a method of the boto3 client. The first call creates that client."""
         with self._making:
             if self._client is None:
-                import boto3
-
-                self._client = boto3.client(self._service, config=self._config)
+                self._client = _new_client(self._service, self._config)
         return getattr(self._client, operation)
+
+
+def _new_client(service: str, config: Config) -> Any:
+    import boto3
+    import botocore.session
+
+    from functions.clients.aws_models import QuickLoader
+
+    if boto3.DEFAULT_SESSION is None:
+        session = botocore.session.get_session()
+        session.register_component("data_loader", QuickLoader())
+        boto3.setup_default_session(botocore_session=session)
+    return boto3.client(service, config=config)
 
 
 _CONFIGURATION_ERRORS = frozenset(

@@ -1,8 +1,8 @@
 """The connection to the Kubernetes API that all its clients share.
 
 Within `functions`, only this module imports the `kubernetes` library. It does so on first use,
-because the import takes longer than the rest of a cold start. Most events are about machines
-outside the cluster and need no connection.
+because most events are about machines outside the cluster and need no connection. In the deployed
+package, the library loads only the parts that are used (infra/deployment/lazy_imports.py).
 
 Answers are read as plain JSON, because creating the library's model objects takes longer than the
 request.

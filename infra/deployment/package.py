@@ -35,10 +35,11 @@ from chalice.utils import UI, OSUtils
 
 from infra.deployment.chalice_project import Project
 from infra.deployment.errors import DeploymentError
+from infra.deployment.lazy_imports import defer_imports
 
 Say = Callable[[str], None]
 # This is part of every cache key. Change it when the content of a package changes.
-LAYOUT = "3"
+LAYOUT = "4"
 SIZE_LIMIT_MB = 15.0
 """The largest zip that `build_package` accepts, in millions of bytes."""
 EXCLUDED = {"tests", "test", "testing", "bin", "docs"}
@@ -153,6 +154,8 @@ def fetch_requirements(requirements: Path, cache: Path, say: Say) -> Path:
                 f"the requirements could not be fetched from PyPI: {failure}"
             ) from failure
         _delete_unused(path)
+        if (path / "kubernetes").exists():
+            defer_imports(path / "kubernetes")
         _compile(path)
 
     _in_one_step(folder, build)
