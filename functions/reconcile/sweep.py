@@ -16,10 +16,10 @@ from functools import partial
 from functions.domain import alert_texts, pause_settings
 from functions.domain.alerts import Finding
 from functions.domain.circuit_breaker import CircuitBreaker, leases_unreadable
-from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.facts import InstanceRecord, Unknown, read_or_unknown
 from functions.domain.policy import Mode
 from functions.domain.requests import QueuedRequest
-from functions.domain.resources import LAUNCH_PROCESS, Group, InstanceId
+from functions.domain.resources import LAUNCH_PROCESS, Group, InstanceId, Role
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.api_outage import explain_outage
 from functions.reconcile.cluster_snapshot import (
@@ -56,6 +56,10 @@ _SUSPENDED_WITHIN = timedelta(minutes=1)
 _FIRST_SEEN_KEPT = timedelta(seconds=150)
 # Root on a machine can invent conditions.
 _MAX_CONDITION_KINDS = 20
+# All records share a partition, which takes 1,000 writes a second (DynamoDB, "Best practices for
+# designing and using partition keys"). With this limit, 5,000 machines have theirs after five
+# sweeps, long before EC2 could forget one of them.
+RECORDS_A_SWEEP = 1000
 # The store keeps the time of the last sweep under this name.
 LAST_SWEEP = "last-sweep"
 _LAST_SWEEP_KEPT = timedelta(days=30)
@@ -84,9 +88,8 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
             for request in found.requests
         ]
         ports.queues.enqueue_now(*queued)
-    for record in found.records:
-        ports.store.save_instance(record)
     _open_breakers(found.open_breakers, ports, settings, now=now)
+    saved_count = _save_records(found.records, ports)
     if isinstance(cluster.lease_renewals, Unknown):
         # If the table does not answer, no machine is repaired anyway. So ignore the failure.
         read_or_unknown(lambda: ports.store.save_open_breaker(leases_unreadable(now)))
@@ -121,7 +124,8 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
         "sweep",
         looked_at=found.checked_count,
         looks={request.instance: request.reason for request in found.requests},
-        records=len(found.records),
+        records=saved_count,
+        records_left=len(found.records) - saved_count,
         held=found.stopped_reason,
         brakes={breaker.scope: breaker.reason for breaker in found.open_breakers},
     )
@@ -136,6 +140,18 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
     # operator.
     ports.log.count("Sweeps")
     return found
+
+
+def _save_records(records: tuple[InstanceRecord, ...], ports: Ports) -> int:
+    """Store the most urgent records, and return their number. The next sweeps find the others.
+
+    Control planes come first, then the machines without any record. Each record is written alone,
+    because BatchWriteItem has no conditions and could replace a record with another Node name.
+    """
+    newest_first = sorted(records, key=lambda record: record.first_seen, reverse=True)
+    by_urgency = sorted(newest_first, key=lambda record: record.role is not Role.CONTROL_PLANE)
+    with ports.thread_pool(4) as pool:
+        return len(list(pool.map(ports.store.save_instance, by_urgency[:RECORDS_A_SWEEP])))
 
 
 def _alert_stopped(
