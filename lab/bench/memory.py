@@ -15,6 +15,7 @@ import sys
 from collections.abc import Collection, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -24,6 +25,7 @@ from kubernetes import client
 from lab.bench import Figures, Say, reading
 from lab.bench.audit import AuditLog
 from lab.bench.calls import OVER_WITHIN_S, at_rest, chill, schedules
+from lab.bench.cold_start import package_of
 from lab.bench.counting import Count
 from lab.bench.replay import ReplayedMachines, Sample, serve
 from lab.cluster import Cluster, wait_for
@@ -40,25 +42,51 @@ _AHEAD = timedelta(hours=2)
 """A Lease with this offset from now keeps its kubelet healthy during the measurement."""
 _LONG_AGO = -timedelta(minutes=10)
 """A Lease with this offset from now makes its kubelet look silent."""
-_RESULT_KEYS = ("message", "verdict", "steps", "then", "looked_at", "held", "brakes")
+_RESULT_KEYS = ("message", "verdict", "steps", "then", "looked_at", "held", "brakes", "records")
 """The fields of a function's last log line that are stored with its figures, under `said`."""
 _RECORDS_AT_ONCE = 25
 """The limit of one BatchWriteItem request."""
 
 
-def measure(cluster: Cluster, nodes: int, say: Say) -> Figures:
-    """Return the peak memory of each function in MiB.
+@dataclass(frozen=True)
+class LargeCluster:
+    """A cluster of copies of the machine `sample`. `leases` is a `CoordinationV1Api`."""
 
-    One fake machine with 110 pods is copied until there are `nodes` machines. Each copy gets a
-    Node, a Lease and a record in the table. All EventBridge rules are off, so that only this
-    measurement invokes the functions.
+    cluster: Cluster
+    sample: str
+    group: str
+    replayed: ReplayedMachines
+    leases: Any
 
-    Under `reading_nodes`, the result also says what each way to read the Nodes costs.
+    def first_sweep(self, tree: Path) -> Figures:
+        """Run one cold sweep with the code of a source tree, when every record must be written.
+
+        The function keeps that code. If it times out, `s` is its timeout and `mib` is 0.
+        """
+        functions = self.cluster.client("lambda")
+        name = self.cluster.function("sweep")
+        package = package_of(tree).read_bytes()
+        timeout_s = functions.update_function_code(FunctionName=name, ZipFile=package)["Timeout"]
+        functions.get_waiter("function_updated_v2").wait(FunctionName=name)
+        _record(self.cluster, self.group, self.replayed)
+        chill(self.cluster)
+        try:
+            figures = _invoke(self.cluster, "sweep", json.loads(reading.SWEEP_EVENT.read_text()))
+        except TimeoutError:
+            figures = {"mib": 0.0, "s": timeout_s}
+        return {**figures, "timeout_s": timeout_s}
+
+
+@contextmanager
+def large_cluster(cluster: Cluster, nodes: int, say: Say) -> Iterator[LargeCluster]:
+    """Copy one fake machine with 110 pods until there are `nodes` machines.
+
+    Each copy gets a Node and a Lease. All EventBridge rules are off, so that only the measurement
+    invokes the functions.
     """
     # A cluster without workers is up before its control plane has finished booting.
     wait_for("the end of the first boot", lambda: bool(cluster.initialised_by()))
     rules = [*event_rules(cluster), *schedules(cluster)]
-    audit = AuditLog(cluster)
     with rules_disabled(cluster, rules), on_paper.crowd(cluster, "memory", 1) as crowd:
         (machine,) = crowd.machines
         (instance,) = on_paper.instances(cluster, crowd.machines)
@@ -72,11 +100,23 @@ def measure(cluster: Cluster, nodes: int, say: Say) -> Figures:
             _make_nodes(crowd.core, instance, replayed)
             leases = client.CoordinationV1Api(crowd.core.api_client)
             _renew(leases, replayed.machines, _AHEAD)
-            _record(cluster, crowd.group, replayed)
             with _replaying(cluster, replayed):
-                count = Count(cluster, audit)
-                figures = _measure_functions(cluster, machine, replayed, leases, count, say)
-            figures["reading_nodes"] = [_read(cluster, way, say) for way in reading.WAYS]
+                yield LargeCluster(cluster, machine, crowd.group, replayed, leases)
+
+
+def measure(cluster: Cluster, nodes: int, say: Say) -> Figures:
+    """Return the peak memory of each function in MiB.
+
+    Under `reading_nodes`, the result also says what each way to read the Nodes costs.
+    """
+    audit = AuditLog(cluster)
+    with large_cluster(cluster, nodes, say) as large:
+        _record(cluster, large.group, large.replayed)
+        count = Count(cluster, audit)
+        figures = _measure_functions(
+            cluster, large.sample, large.replayed, large.leases, count, say
+        )
+        figures["reading_nodes"] = [_read(cluster, way, say) for way in reading.WAYS]
     return {"nodes": nodes, "pods": PODS, **figures}
 
 
@@ -94,6 +134,9 @@ def _replaying(cluster: Cluster, replayed: ReplayedMachines) -> Iterator[None]:
             yield
     finally:
         server.shutdown()
+    if replayed.unanswered:
+        actions = ", ".join(sorted(replayed.unanswered))
+        raise RuntimeError(f"the figures are too low, because replay.py does not answer {actions}")
 
 
 def _measure_functions(
@@ -228,7 +271,7 @@ def _invoke(cluster: Cluster, function: str, event: dict[str, Any]) -> Figures:
     too. `s` is the billed duration. `said` has some fields of the last log line.
 
     Raises RuntimeError if the function failed or could not read everything. Its memory would then
-    look smaller than it is.
+    look smaller than it is. Raises TimeoutError if it has timed out.
     """
     functions = cluster.client("lambda")
     full_name = cluster.function(function)
@@ -237,7 +280,8 @@ def _invoke(cluster: Cluster, function: str, event: dict[str, Any]) -> Figures:
     log = base64.b64decode(answer["LogResult"]).decode()
     if "FunctionError" in answer:
         error = answer["Payload"].read()
-        raise RuntimeError(f"{function}: {error!r} {log}")
+        kind = TimeoutError if b"Sandbox.Timedout" in error else RuntimeError
+        raise kind(f"{function}: {error!r} {log}")
     billed_ms = _billed_ms(log)
     result = _last_result(log)
     if _has_stopped_early(result):
@@ -352,7 +396,7 @@ def _make_nodes(core: Any, instance: dict[str, Any], replayed: ReplayedMachines)
 
 
 def _record(cluster: Cluster, group: str, replayed: ReplayedMachines) -> None:
-    """Write the record that the sweep makes when it sees a new machine, for all machines."""
+    """Write a record of an earlier Node for each machine, so that the sweep must renew all."""
     puts = _put_requests(group, replayed.machines)
     table = f"regrow-{cluster.name}"
     for first in range(0, len(puts), _RECORDS_AT_ONCE):

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import threading
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from ipaddress import IPv4Address
@@ -69,6 +69,7 @@ class ReplayedMachines:
     - `machines` maps the id of each machine to its address.
     - `ended` has the machines that EC2 reports as terminated. The caller adds them.
     - `calls` counts the requests to the server, by action.
+    - `unanswered` has the actions that the server was asked for, and does not know.
     """
 
     def __init__(self, sample: Sample, count: int) -> None:
@@ -79,16 +80,17 @@ class ReplayedMachines:
             self.machines[machine] = str(_FIRST_ADDRESS + number)
         self.ended: set[str] = set()
         self.calls: Counter[str] = Counter()
+        self.unanswered: set[str] = set()
 
-    def instances(self, instance_ids: Sequence[str], page_size: int, token: str) -> str:
+    def instances(self, wanted: Collection[str], page_size: int, token: str) -> str:
         """Return one page of the answer to DescribeInstances, as XML.
 
-        Without `instance_ids`, all machines are listed. Unknown ids are skipped. `token` is the
+        `wanted` has ids or addresses. Without any, all machines are listed. `token` is the
         position of the page's first machine, or empty for the first page.
         """
         names = list(self.machines)
-        if instance_ids:
-            names = [machine for machine in instance_ids if machine in self.machines]
+        if wanted:
+            names = [name for name in names if name in wanted or self.machines[name] in wanted]
         first = int(token or 0)
         end = first + page_size
         has_next_page = end < len(names)
@@ -160,6 +162,8 @@ def serve(machines: ReplayedMachines) -> ThreadingHTTPServer:
             action = request["Action"]
             machines.calls[action] += 1
             answer = _answer(machines, request)
+            if not answer:
+                machines.unanswered.add(action)
             self.send_response(200 if answer else 501)
             body = (answer or f"{action} is not answered here").encode()
             self.send_header("Content-Type", "text/xml")
@@ -182,14 +186,16 @@ def _answer(machines: ReplayedMachines, request: Mapping[str, str]) -> str | Non
 
     Only instances and groups have content. The other Describe calls get empty lists.
     """
-    match request["Action"]:
+    action = request["Action"]
+    match action:
         case "DescribeInstances":
-            instance_ids = [
-                value for name, value in request.items() if name.startswith("InstanceId.")
-            ]
+            # All machines have the cluster's tag. The other filters have ids or addresses.
+            by_tag = request.get("Filter.1.Name", "").startswith("tag:")
+            fields = ("InstanceId.",) if by_tag else ("InstanceId.", "Filter.1.Value.")
+            wanted = {value for name, value in request.items() if name.startswith(fields)}
             page_size = int(request.get("MaxResults", "1000"))
             token = request.get("NextToken", "")
-            return machines.instances(instance_ids, page_size, token)
+            return machines.instances(wanted, page_size, token)
         case "DescribeAutoScalingGroups":
             return machines.groups()
         case "DescribeInstanceStatus":
@@ -204,13 +210,13 @@ def _answer(machines: ReplayedMachines, request: Mapping[str, str]) -> str | Non
                 "<requestId>bench</requestId><spotInstanceRequestSet/>"
                 "</DescribeSpotInstanceRequestsResponse>"
             )
-        case "DescribeAutoScalingInstances":
+        case (
+            "DescribeAutoScalingInstances" | "DescribeInstanceRefreshes" | "DescribeLifecycleHooks"
+        ):
             return (
-                "<DescribeAutoScalingInstancesResponse "
-                'xmlns="http://autoscaling.amazonaws.com/doc/2011-01-01/">'
-                "<DescribeAutoScalingInstancesResult><AutoScalingInstances/>"
-                "</DescribeAutoScalingInstancesResult>"
-                "</DescribeAutoScalingInstancesResponse>"
+                f'<{action}Response xmlns="http://autoscaling.amazonaws.com/doc/2011-01-01/">'
+                f"<{action}Result><{action.removeprefix('Describe')}/></{action}Result>"
+                f"</{action}Response>"
             )
     return None
 
