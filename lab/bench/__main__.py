@@ -4,24 +4,25 @@ from __future__ import annotations
 
 import argparse
 import json
-import platform
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime
-from pathlib import Path
 
 from lab import cluster as local_cluster
 from lab import plain
 from lab.bench import Figures, commands, measure, memory, month
 from lab.bench.agent import look_after
 from lab.bench.calls import CASES, count_cases
+from lab.bench.comparing.command import compare
+from lab.bench.comparing.rows import COMMIT, LEAST_RUNS, ROWS
 from lab.bench.control_plane import lose_some
 from lab.bench.drain import drain
 from lab.bench.outages import OUTAGES, outages
+from lab.bench.publish import publish
 from lab.bench.simulations import search_for_trouble, simulate
+from lab.bench.stored import about_run, load, store
 from lab.bench.unhealthy import repairs
 from lab.bench.volume import slow_shutdowns, volume, volume_alone
 from lab.building.modules import CLOUD_CONTROLLER, build_storage_driver, compiled
@@ -32,7 +33,6 @@ from lab.paths import WorldError
 from lab.progress import Progress
 from lab.worlds.world import World
 
-FIGURES = Path(__file__).with_name("figures.json")
 PRESETS = ("instant", "aws")
 """The delays of the local AWS. `instant` has none, and `aws` has those common in the real AWS."""
 STORMS = 1
@@ -45,7 +45,17 @@ def main() -> int:
     The flag of a part wins over `--preset`. If several parts are named, only the first in `PARTS`
     runs. Without a part or a preset, everything is measured.
     """
-    arguments = _parser().parse_args()
+    parser = _parser()
+    arguments = parser.parse_args()
+    if arguments.row and not arguments.peer:
+        parser.error("--row needs --peer")
+    if arguments.runs < LEAST_RUNS:
+        parser.error(f"--runs must be at least {LEAST_RUNS}")
+    if arguments.peer:
+        return compare(arguments.peer, arguments.row or list(ROWS), arguments.runs)
+    if arguments.publish:
+        publish(load())
+        return 0
     for part, take_part in PARTS.items():
         if getattr(arguments, part):
             try:
@@ -73,6 +83,21 @@ def _parser() -> argparse.ArgumentParser:
         "--alone",
         action="store_true",
         help="also measure Kubernetes alone, which takes half an hour",
+    )
+    parser.add_argument(
+        "--peer",
+        nargs="?",
+        const=COMMIT,
+        metavar="COMMIT",
+        help=f"take turns with a commit (default: {COMMIT}) and aws-node-termination-handler; "
+        "fail if a row misses its limit",
+    )
+    parser.add_argument("--row", action="append", choices=ROWS, help="with --peer: only this row")
+    parser.add_argument(
+        "--runs", type=int, default=LEAST_RUNS, help="with --peer: the runs of each contender"
+    )
+    parser.add_argument(
+        "--publish", action="store_true", help="only write the stored figures into the manual"
     )
     parser.add_argument("--drain", action="store_true", help="take the drain's figures only")
     parser.add_argument("--volume", action="store_true", help="take the volume's figures only")
@@ -128,7 +153,7 @@ def _parser() -> argparse.ArgumentParser:
 def take_all(arguments: argparse.Namespace) -> None:
     """Take each part in its own process, because a process cannot leave the network of a world.
 
-    The presets come first, then all `PARTS`. The first process that fails ends the run.
+    The presets come first, then all `PARTS` and `--peer`. The first failure ends the run.
     """
     counts = ("drills", "rounds", "seeds", "nodes")
     options = []
@@ -142,7 +167,7 @@ def take_all(arguments: argparse.Namespace) -> None:
     for part in PARTS:
         flag = part.replace("_", "-")
         parts.append(f"--{flag}")
-    for selection in presets + parts:
+    for selection in [*presets, *parts, "--peer"]:
         command = [sys.executable, "-m", "lab.bench", selection, *options]
         subprocess.run(command, check=True)
 
@@ -151,7 +176,7 @@ def take_drain(arguments: argparse.Namespace) -> Figures:
     """Measure drains. No worker is needed, because the drained Node is only an API object."""
     world = _world("bench-drain", "instant", arguments.world, workers=0)
     with world as (cluster, progress):
-        return _about_run() | drain(cluster, arguments.rounds, progress.say)
+        return about_run() | drain(cluster, arguments.rounds, progress.say)
 
 
 def take_volume(arguments: argparse.Namespace) -> Figures:
@@ -162,7 +187,7 @@ def take_volume(arguments: argparse.Namespace) -> Figures:
     if not arguments.world:
         build_storage_driver(Progress())
     with _world("bench-volume", "instant", arguments.world) as (cluster, progress):
-        figures = _about_run()
+        figures = about_run()
         figures["with_regrow"] = volume(cluster, arguments.drills, progress.say)
         if arguments.alone:
             figures["alone"] = volume_alone(cluster, progress)
@@ -175,7 +200,7 @@ def take_slow_shutdown(arguments: argparse.Namespace) -> Figures:
     build_storage_driver(Progress())
     compiled(CLOUD_CONTROLLER, Progress())
     with _world("bench-shutdown", "aws", arguments.world) as (cluster, progress):
-        return _about_run() | slow_shutdowns(cluster, arguments.drills, progress)
+        return about_run() | slow_shutdowns(cluster, arguments.drills, progress)
 
 
 def take_outages(arguments: argparse.Namespace) -> Figures:
@@ -183,7 +208,7 @@ def take_outages(arguments: argparse.Namespace) -> Figures:
     progress = Progress()
     cluster = plain.up("bench-outages", delays="aws", workers=2, progress=progress)
     try:
-        return _about_run() | outages(cluster, arguments.outage or OUTAGES, progress.say)
+        return about_run() | outages(cluster, arguments.outage or OUTAGES, progress.say)
     finally:
         cluster.world.down()
 
@@ -198,14 +223,14 @@ def take_calls(arguments: argparse.Namespace) -> Figures:
         delays = cluster.delays
     figures = month.figures(counted, delays)
     month.write_docs(figures)
-    return _about_run() | figures
+    return about_run() | figures
 
 
 def take_memory(arguments: argparse.Namespace) -> Figures:
     """Measure the functions' memory in a cluster with `--nodes` Nodes and no real worker."""
     world = _world("bench-memory", "instant", arguments.world, workers=0)
     with world as (cluster, progress):
-        return _about_run() | memory.measure(cluster, arguments.nodes, progress.say)
+        return about_run() | memory.measure(cluster, arguments.nodes, progress.say)
 
 
 def take_storm(arguments: argparse.Namespace) -> Figures:
@@ -219,14 +244,14 @@ def take_storm(arguments: argparse.Namespace) -> Figures:
     for record in records:
         del record["milestones"]
         del record["timeline"]
-    return _about_run() | {"runs": records}
+    return about_run() | {"runs": records}
 
 
 def take_control_plane(arguments: argparse.Namespace) -> Figures:
     """Measure how fast a lost control plane is replaced, in a cluster with three of them."""
     world = _world("bench-quorum", "instant", arguments.world, workers=1, control_planes=3)
     with world as (cluster, progress):
-        return _about_run() | lose_some(cluster, arguments.rounds, progress.say)
+        return about_run() | lose_some(cluster, arguments.rounds, progress.say)
 
 
 def take_unhealthy(arguments: argparse.Namespace) -> Figures:
@@ -234,29 +259,29 @@ def take_unhealthy(arguments: argparse.Namespace) -> Figures:
     if not arguments.world:
         build_storage_driver(Progress())
     with _world("bench-unhealthy", "instant", arguments.world) as (cluster, progress):
-        return _about_run() | repairs(cluster, progress.say)
+        return about_run() | repairs(cluster, progress.say)
 
 
 def take_agent(arguments: argparse.Namespace) -> Figures:
     """Measure how fast the agent on a machine repairs or reports faults."""
     with _world("bench-agent", "instant", arguments.world) as (cluster, progress):
-        return _about_run() | look_after(cluster, progress.say)
+        return about_run() | look_after(cluster, progress.say)
 
 
 def take_commands(arguments: argparse.Namespace) -> Figures:
     """Measure how long the command `regrow` takes on a cluster with many machines."""
     with _world("bench-commands", "instant", arguments.world) as (cluster, progress):
-        return _about_run() | commands.measure(cluster, progress.say)
+        return about_run() | commands.measure(cluster, progress.say)
 
 
 def take_state_machine(arguments: argparse.Namespace) -> Figures:
     """Test Regrow on simulated clusters with random faults. This needs no world."""
-    return _about_run() | search_for_trouble(arguments.seeds, Progress().say)
+    return about_run() | search_for_trouble(arguments.seeds, Progress().say)
 
 
 def take_simulations(arguments: argparse.Namespace) -> Figures:
     """Run the simulated outages. This needs no world."""
-    return _about_run() | simulate(arguments.seeds, Progress().say)
+    return about_run() | simulate(arguments.seeds, Progress().say)
 
 
 PARTS: dict[str, Callable[[argparse.Namespace], Figures]] = {
@@ -313,7 +338,7 @@ def take(preset: str, count: int, *, alone: bool) -> Figures:
     started = time.monotonic()
     cluster = local_cluster.up(f"bench-{preset}", delays=preset, progress=progress)
     try:
-        figures = _about_run()
+        figures = about_run()
         up_s = time.monotonic() - started
         figures["up_s"] = round(up_s, 1)
         figures["drills"] = measure.drills(cluster, count, progress.say)
@@ -327,28 +352,11 @@ def take(preset: str, count: int, *, alone: bool) -> Figures:
     return figures
 
 
-def _about_run() -> Figures:
-    """Return the present time and the host, which are stored with the figures of each part."""
-    now = datetime.now(UTC)
-    system = f"{platform.system()} {platform.release()}"
-    host = f"{system}, Python {platform.python_version()}"
-    return {"at": now.isoformat(timespec="seconds"), "host": host}
-
-
 def write(part: str, figures: Figures) -> None:
-    """Merge a part's figures into figures.json, and print them.
-
-    Figures that this run has not measured keep their old values. So a run without `--alone` does
-    not erase the slow measurements.
-    """
-    stored: Figures = {}
-    if FIGURES.exists():
-        stored = json.loads(FIGURES.read_text())
-    earlier_figures = stored.get(part, {})
-    stored[part] = {**earlier_figures, **figures}
-    text = json.dumps(stored, indent=2)
-    FIGURES.write_text(text + "\n")
+    """Store a part's figures, print them, and update the manual."""
+    stored = store(part, figures)
     print(json.dumps(figures, indent=2))
+    publish(stored)
 
 
 if __name__ == "__main__":

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from lab.bench.publish import files
+
 CHECKOUT = Path(__file__).parents[4]
 FIGURES = json.loads((CHECKOUT / "lab/bench/figures.json").read_text())
 MILESTONES = {
@@ -15,7 +17,6 @@ MILESTONES = {
     "the Node is cordoned": "cordoned",
     "the Node has the out-of-service taint": "tainted",
     "the Node is deleted": "node_gone",
-    "all pods are Ready elsewhere": "pods_ready",
     "the replacement waits in its launch hook": "hook",
     "its token is made": "minted",
     "its client certificate is approved": "approved_client",
@@ -30,33 +31,20 @@ CONTROL_PLANE_MILESTONES = {
     "longest time without a write to etcd": "longest_write_gap_s",
 }
 ON_PAGE_OF_FIGURES = [
-    *(
-        f"| {row} | <instant/drills/median_s/{key}> | <aws/drills/median_s/{key}> |"
-        for row, key in MILESTONES.items()
-    ),
+    *(f"| {row} | <aws/drills/median_s/{key}> |" for row, key in MILESTONES.items()),
     *(
         f"| {row} | <control_plane/follower/{key}> | <control_plane/leader/{key}> |"
         for row, key in CONTROL_PLANE_MILESTONES.items()
     ),
-    *(
-        f"| `{function}` | <instant/cold_start_s/{function}>"
-        for function in FIGURES["instant"]["cold_start_s"]
-    ),
-    "is terminated | `regrow heal` | <outages/terminated/pods_ready_s> |",
-    "| `regrow heal --repair` | <outages/dead-host-repair/pods_ready_s> |",
-    "| the same | `regrow heal` | <outages/dead-host/pods_ready_s> |",
     "had the volume <slow_shutdown/terminated_to_attached_elsewhere_s> s after `terminated`,"
     " and <slow_shutdown/slowest_s> s at the latest",
     "Auto Scaling needs <aws/drills/median_s/launched> s",
-    "Kubernetes alone needs <instant/kubernetes_alone_s> s",
     "| with Regrow | <volume/with_regrow/dead_to_attached_elsewhere_s> |",
     "by hand | <volume/alone/node_deleted_first/dead_to_attached_elsewhere_s> |",
     "deletes the Node | <volume/alone/left_to_kubernetes/dead_to_attached_elsewhere_s> |",
     "<volume/alone/left_to_kubernetes/node_deleted_s> s after its death",
     "--force` | <drain/median_s/kubectl> |",
     "| two passes of Regrow | <drain/median_s/regrow> |",
-    "| median | <storm/runs/0/warned_to_cordoned_p50_s> |",
-    "| 99 of 100 | <storm/runs/0/warned_to_cordoned_p99_s> |",
     "hanging kubelet after <agent/kubelet_hangs_to_mended_s> s",
     "container runtime after <agent/runtime_hangs_to_mended_s> s",
     "wrong clock after <agent/clock_wrong_to_reported_s> s",
@@ -64,18 +52,11 @@ ON_PAGE_OF_FIGURES = [
     "| `regrow status` | <commands/regrow_status_s> |",
     "| `regrow machines` | <commands/regrow_machines_s> |",
     "| `kubectl get nodes` | <commands/kubectl_get_nodes_s> |",
-    "| sweep on a busy host, in <memory/sweep, again/s> s | <memory/sweep, again/mib> |",
     "with 110 pods | <memory/pass, dead, 110 pods/mib> |",
     "for a replacement | <memory/pass, awaiting the replacement/mib> |",
 ]
 TEXTS = [
     *(("lab/bench/README.md", text) for text in ON_PAGE_OF_FIGURES),
-    ("README.md", "an instance is terminated | <outages/terminated/pods_ready_s> s"),
-    (
-        "README.md",
-        "`running` | <outages/dead-host/pods_ready_s> s | "
-        "<outages/dead-host-repair/pods_ready_s> s",
-    ),
     (
         "docs/promises.md",
         "1 alert after <simulations/zone falls silent/alert_after_threshold_s> s",
@@ -112,3 +93,8 @@ def test_a_figure_in_the_manual_is_the_recorded_one_rounded(page, text):
         _, _, decimals = shown.partition(".")
         rounding = 0.5001 / 10 ** len(decimals)
         assert float(shown) == pytest.approx(recorded(path), abs=rounding), path
+
+
+def test_the_written_tables_and_the_chart_are_those_of_the_recorded_figures():
+    for path, text in files(FIGURES).items():
+        assert path.read_text() == text, "run `python -m bench --publish`"

@@ -1,0 +1,1 @@
+"""`python -m bench --peer`: compare Regrow with a commit and aws-node-termination-handler."""

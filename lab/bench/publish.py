@@ -1,0 +1,116 @@
+"""Write the stored figures into the page of figures, the README and its chart.
+
+A page marks each written part with `<!-- figures: NAME -->` and `<!-- end -->`. A row that has not
+been measured is left out.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+
+from lab.bench import Figures
+from lab.bench.chart import REGROW, chart, seconds
+from lab.bench.comparing.rows import ROWS, Contender
+from lab.paths import CHECKOUT
+
+_PAGES = (CHECKOUT / "README.md", CHECKOUT / "lab/bench/README.md")
+_CHART = CHECKOUT / "docs/pictures/figures.svg"
+_PART = re.compile(r"(<!-- figures: (\S+) -->\n).*?(<!-- end -->)", re.DOTALL)
+
+_ALONE = "Kubernetes alone"
+_PEER = "Node Termination Handler"
+_TERMINATED = "an instance is terminated: its pods are Ready elsewhere"
+_COMPARED = ("silent-host", "volume", "burst", "scale-in", "scale-in-quiet", "hook")
+_IN_CHART = (_TERMINATED, *(ROWS[name].title for name in ("silent-host", "burst", "scale-in")))
+
+_Table = dict[str, dict[str, Figures]]
+"""The figures of each contender, by the title of the row."""
+
+
+def publish(figures: Figures) -> None:
+    for path, text in files(figures).items():
+        path.write_text(text)
+
+
+def files(figures: Figures) -> dict[Path, str]:
+    """Return the text that each file must have for these figures."""
+    table = _compared(figures)
+    drawn = {
+        _sentence(title): {who: of["median"] for who, of in table[title].items()}
+        for title in _IN_CHART
+        if title in table
+    }
+    rows = figures.get("peer", {})
+    parts = {
+        "chart": [f"![{_described(drawn)}]({_CHART.relative_to(CHECKOUT)})"],
+        "compared": _markdown(table, (REGROW, _ALONE, _PEER)),
+        "peer-is-faster": _where_peer_is_faster(table),
+        "model": _of_regrow(rows, ("zone-tainted", "zone-cleaned", "zone-cordoned", "zone-calls")),
+        "taint": _of_regrow(rows, ("taint",)),
+        "functions": _of_regrow(rows, ("cold-start", "first-sweep", "first-sweep-memory")),
+    }
+
+    def filled(part: re.Match[str]) -> str:
+        opening, name, closing = part.groups()
+        return opening + "".join(f"{line}\n" for line in parts[name]) + closing
+
+    return {page: _PART.sub(filled, page.read_text()) for page in _PAGES} | {_CHART: chart(drawn)}
+
+
+def _compared(figures: Figures) -> _Table:
+    table: _Table = {}
+    if terminated := figures.get("outages", {}).get("terminated"):
+        table[_TERMINATED] = {REGROW: {"median": terminated["pods_ready_s"]}}
+    for name in _COMPARED:
+        if row := figures.get("peer", {}).get(name):
+            table[ROWS[name].title] = {REGROW: row[Contender.REGROW]}
+            if Contender.PEER in row:
+                table[ROWS[name].title][_PEER] = row[Contender.PEER]
+    # Kubernetes sees the same in both cases: a kubelet that no longer renews its Lease.
+    if alone_s := figures.get("instant", {}).get("kubernetes_alone_s"):
+        for title in table.keys() & {_TERMINATED, ROWS["silent-host"].title}:
+            table[title][_ALONE] = {"median": alone_s}
+    return table
+
+
+def _of_regrow(rows: Figures, names: Iterable[str]) -> list[str]:
+    measured = [(ROWS[name], rows[name][Contender.REGROW]) for name in names if name in rows]
+    lines = [f"| {row.title} | {_cell(of, row.unit)} |" for row, of in measured]
+    return [f"| | {REGROW} |", "|---|---|", *lines] if lines else []
+
+
+def _markdown(table: _Table, columns: tuple[str, ...]) -> list[str]:
+    lines = [f"| | {' | '.join(columns)} |", "|---" * (len(columns) + 1) + "|"]
+    for title, row in table.items():
+        cells = [_cell(row[who], "s") if who in row else "" for who in columns]
+        lines.append(f"| {title} | {' | '.join(cells)} |")
+    return lines
+
+
+def _cell(of: Figures, unit: str) -> str:
+    median = f"**{seconds(of['median'])} {unit}**"
+    if "min" not in of or seconds(of["min"]) == seconds(of["max"]):
+        return median
+    return f"{median} ({seconds(of['min'])} to {seconds(of['max'])})"
+
+
+def _where_peer_is_faster(table: _Table) -> list[str]:
+    return [
+        f'- It is faster in the row "{title}".'
+        for title, row in table.items()
+        if _PEER in row and row[_PEER]["median"] < row[REGROW]["median"]
+    ]
+
+
+def _sentence(title: str) -> str:
+    return title[0].upper() + title[1:]
+
+
+def _described(drawn: Mapping[str, Mapping[str, float]]) -> str:
+    """Return the chart in words, for readers who do not see it."""
+    return " ".join(
+        f"{title}. {', '.join(f'{who} {seconds(value)} s' for who, value in bars.items())}."
+        for title, bars in drawn.items()
+    )
