@@ -89,7 +89,7 @@ def sweep(event: CloudWatchEvent) -> None:
     from functions.reconcile.sweep import run_sweep
 
     with _log("sweep") as log:
-        request_lease_checks(_ports(log), _settings(), now=_now())
+        request_lease_checks(_ports(log), _settings(), _now)
         run_sweep(_ports(log), _settings(), now=_now())
         _renew_tokens(log, "remediate", ["remediate", "read"])
 

@@ -61,6 +61,11 @@ class LateLease:
     def is_silent(self) -> bool:
         return self.silent_in <= timedelta(0)
 
+    @property
+    def is_recent(self) -> bool:
+        """Return False once Kubernetes is about to evict the pods itself."""
+        return self.unchanged_for < DEFAULT_TOLERATION
+
 
 def add_reading(
     earlier: Sequence[LeaseReading], leases: Collection[Lease], at: datetime

@@ -13,7 +13,6 @@ from functions.domain import alert_texts
 from functions.domain.circuit_breaker import InstanceHealth
 from functions.domain.leases import (
     CHECK_EVERY,
-    DEFAULT_TOLERATION,
     LateLease,
     add_reading,
     late_leases,
@@ -43,15 +42,20 @@ _MINUTE = timedelta(minutes=1)
 _FLAG_KEPT = timedelta(minutes=2)
 
 
-def request_lease_checks(ports: Ports, settings: Settings, *, now: datetime) -> None:
-    """Request the checks of the next minute. If that fails, the next sweep requests its own."""
+def request_lease_checks(ports: Ports, settings: Settings, clock: Callable[[], datetime]) -> None:
+    """Request the checks of the next minute. If that fails, the next sweep requests its own.
+
+    The sweep does the first reading itself, which saves a sixth of the messages. It leaves the
+    probes to a check, because it has little time.
+    """
     if not settings.policy.moves_pods or settings.policy.mode is Mode.OBSERVE:
         return
-    every_s = CHECK_EVERY.seconds
-    first_s = (int(now.timestamp()) // every_s + 1) * every_s
-    checks = [_check_at(due_s) for due_s in range(first_s, first_s + _MINUTE.seconds, every_s)]
+    now_s = int(clock().timestamp())
+    first, *later = map(_check_at, range(now_s, now_s + _MINUTE.seconds, CHECK_EVERY.seconds))
     try:
-        ports.queues.enqueue_when_due(*checks, now=now)
+        ports.queues.enqueue_when_due(*later, now=clock())
+        if any(one.is_recent for one in _read_late_leases(ports, clock)):
+            ports.queues.enqueue_now(QueuedRequest(first, f"leases-{now_s}"))
     except (RetryableError, ConfigurationError) as error:
         ports.log.info("leases_unchecked", reason=str(error))
 
@@ -66,8 +70,9 @@ def run_lease_check(
     try:
         late = _read_late_leases(ports, clock)
         # Each probe needs the whole cluster. So after the first minute, one a minute is enough.
-        probed_until = DEFAULT_TOLERATION if due_s % _MINUTE.seconds == 0 else timedelta(0)
-        if any(one.is_silent and _is_recent(one, probed_until) for one in late):
+        begins_minute = due_s % _MINUTE.seconds < CHECK_EVERY.seconds
+        silent = [one for one in late if one.is_silent and one.is_recent]
+        if any(begins_minute or -one.silent_in < _MINUTE for one in silent):
             _probe_hosts(late, ports, settings, clock)
         elif soon := [one.silent_in for one in late if timedelta(0) < one.silent_in < CHECK_EVERY]:
             silent_at = clock() + min(soon)
@@ -78,10 +83,6 @@ def run_lease_check(
 
 def _check_at(due_s: int) -> ReconcileRequest:
     return ReconcileRequest(ALL_LEASES, "the Leases are checked regularly", due_s=due_s)
-
-
-def _is_recent(late: LateLease, within: timedelta) -> bool:
-    return -late.silent_in < _MINUTE or late.unchanged_for < within
 
 
 def _read_late_leases(ports: Ports, clock: Callable[[], datetime]) -> tuple[LateLease, ...]:

@@ -164,7 +164,7 @@ class Drive:
         # A sweep that fails is not repeated: the schedule comes again in a minute.
         with suppress(RegrowError, Crash):
             if self.checks_leases:
-                request_lease_checks(outside_of(self.world), self.settings, now=self.world.now)
+                request_lease_checks(outside_of(self.world), self.settings, lambda: self.world.now)
             run_sweep(outside_of(self.world), self.settings, now=self.world.now)
         self.settles(self.world)
 
