@@ -13,12 +13,14 @@ import time
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from functions.domain.leases import CHECK_EVERY
 from lab.bench import Say
 from lab.bench.audit import AuditLog
-from lab.bench.counting import Count, Tally, read_units
+from lab.bench.counting import CHECKS, IDLE, Count, Tally, read_units
 from lab.cluster import Cluster, wait_for
 from lab.drills.actions import event_rules, prepare_workload, rules_disabled, set_capacity
 from lab.drills.announcing import interrupt
@@ -34,8 +36,6 @@ STILL_FOR_S = 6.0
 
 MACHINES = 100
 """The size of the cluster in which the idle sweep is counted, real machines included."""
-IDLE = "idle sweep"
-"""The name under which the sweep's counts stand beside those of the cases."""
 _SWEPT = ("case", "machine", "join")
 """The table partitions that a sweep reads completely, with one query each."""
 
@@ -63,25 +63,23 @@ class Case:
 def count_cases(cluster: Cluster, cases: tuple[Case, ...], say: Say) -> dict[str, Tally]:
     """Run each case in the cluster, and return the counted calls by name.
 
-    The result also has a sweep with nothing to do, under `IDLE`. Scheduled rules are off during the
-    cases, so that no sweep adds to their counts.
+    The result also has a minute with nothing to do, under `IDLE` and `CHECKS`. Scheduled rules are
+    off, so that no sweep adds to the counts.
     """
     audit = AuditLog(cluster)
     witness = Witness(cluster.kubeconfig)
     witness.start()
-    idle = count_sweep(cluster, audit)
-    counted: dict[str, Tally] = {IDLE: idle}
-    idle_calls = idle.calls.total()
-    say(f"{IDLE}: {idle_calls} calls")
-    try:
-        with rules_disabled(cluster, schedules(cluster)):
+    counted: dict[str, Tally] = {}
+    with rules_disabled(cluster, schedules(cluster)):
+        try:
             for case in cases:
                 counted[case.name] = _count_case(cluster, case, audit, witness)
                 total = counted[case.name].calls.total()
                 say(f"{case.name}: {total} calls")
-    finally:
-        witness.stop()
-    return counted
+        finally:
+            witness.stop()
+    # This comes last, because the passes of a new cluster would count as checks of the Leases.
+    return count_idle_minute(cluster, audit) | counted
 
 
 def _count_case(cluster: Cluster, case: Case, audit: AuditLog, witness: Witness) -> Tally:
@@ -92,18 +90,18 @@ def _count_case(cluster: Cluster, case: Case, audit: AuditLog, witness: Witness)
     """
     with case.groundwork(cluster, witness):
         prepare_workload(cluster, witness)
-        _until_still(cluster)
+        _until_still(cluster, _has_work)
         chill(cluster)
         count = Count(cluster, audit)
         case.play(cluster)
-        _until_still(cluster)
+        _until_still(cluster, _has_work)
         return count.read()
 
 
-def count_sweep(cluster: Cluster, audit: AuditLog) -> Tally:
-    """Count the calls of a sweep over 100 healthy machines.
+def count_idle_minute(cluster: Cluster, audit: AuditLog) -> dict[str, Tally]:
+    """Count a sweep over 100 healthy machines, and the checks of the Leases that it requests.
 
-    The function is warm, because a sweep runs every minute. Fake machines fill the cluster up.
+    The functions are warm, because this happens every minute. Fake machines fill the cluster up.
 
     `Count` takes each query for one read unit, which is too little for 100 machines. So the units
     of the sweep's three large queries are calculated from the sizes of their items.
@@ -115,15 +113,26 @@ def count_sweep(cluster: Cluster, audit: AuditLog) -> Tally:
     rules = [*event_rules(cluster), *schedules(cluster)]
     with rules_disabled(cluster, rules), crowd(cluster, "idle", missing) as fake_machines:
         fake_machines.make_nodes()
-        for _ in range(2):
-            # The first sweeps also write a record for each new machine.
+        with fake_machines.beating():
+            for _ in range(2):
+                # The first sweeps also write a record for each new machine.
+                invoke_sweep(cluster)
+            _until_still(cluster, _is_busy)
+            count = Count(cluster, audit)
+            wait_for("the moment for a sweep", _suits_a_sweep)
             invoke_sweep(cluster)
-        count = Count(cluster, audit)
-        invoke_sweep(cluster)
-        tally = count.read(remediate="sweep")
-    other_units = tally.read_units - len(_SWEPT)
+            sweep = count.read(remediate="sweep")
+            _until_still(cluster, _is_busy)
+            checks = count.read()
+    other_units = sweep.read_units - len(_SWEPT)
     swept_units = sum(_units_of(cluster, partition) for partition in _SWEPT)
-    return replace(tally, read_units=other_units + swept_units)
+    return {IDLE: replace(sweep, read_units=other_units + swept_units), CHECKS: checks}
+
+
+def _suits_a_sweep() -> bool:
+    """Return whether a sweep ends before its first check, and has no rare work in this minute."""
+    now = datetime.now(UTC)
+    return now.second % CHECK_EVERY.seconds == 0 and now.minute % 30 != 0
 
 
 def _units_of(cluster: Cluster, partition: str) -> int:
@@ -263,18 +272,14 @@ def schedules(cluster: Cluster) -> list[str]:
     return [rule["Name"] for rule in rules if not rule.get("EventPattern")]
 
 
-def _until_still(cluster: Cluster) -> None:
-    """Wait until the cluster has had no work left for `STILL_FOR_S` seconds.
-
-    No work is left if the workers' group is complete, the functions are at rest, and no case is
-    open.
-    """
+def _until_still(cluster: Cluster, has_work: Callable[[Cluster], bool]) -> None:
+    """Wait until the cluster has had no work left for `STILL_FOR_S` seconds."""
     still_since = time.monotonic()
 
     def is_still() -> bool:
         """Return whether the last work is long enough ago. New work restarts the wait."""
         nonlocal still_since
-        if _has_work(cluster):
+        if has_work(cluster):
             still_since = time.monotonic()
         still_s = time.monotonic() - still_since
         return still_s > STILL_FOR_S
@@ -284,12 +289,12 @@ def _until_still(cluster: Cluster) -> None:
 
 def _has_work(cluster: Cluster) -> bool:
     """Return whether the workers are incomplete, a function has work, or a case is open."""
-    if not _is_complete(cluster):
-        return True
-    if not at_rest(cluster):
-        return True
-    open_cases = cluster.query("case")
-    return bool(open_cases)
+    # kubectl comes last, because it takes processor time from the functions that are measured.
+    return _is_busy(cluster) or bool(cluster.query("case")) or not _is_complete(cluster)
+
+
+def _is_busy(cluster: Cluster) -> bool:
+    return not at_rest(cluster)
 
 
 def _is_complete(cluster: Cluster) -> bool:

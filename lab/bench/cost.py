@@ -14,7 +14,7 @@ from typing import Any
 
 from infra.monitoring.limits import LimitScope, read_limits
 from infra.node.agent.agent import SEND_EVERY_S
-from lab.bench.counting import Called, Tallies, Tally
+from lab.bench.counting import CHECKS, IDLE, Called, Tallies, Tally
 
 PRICES = Path(__file__).with_name("prices.json")
 MINUTES = 30 * 24 * 60
@@ -23,8 +23,12 @@ LONG_POLL_S = 20
 """The calculation assumes that a poller sends one request to an empty queue in this time."""
 GB = 1e9
 """The bytes in one GB of logs. Lambda's GB-seconds use 1024 MiB instead."""
-FIFO_SENDERS = frozenset({"intake", "sweep"})
-"""These functions send to the FIFO queue of passes. Passes send to the inbox, a standard queue."""
+FIFO_SENDERS = frozenset({"intake"})
+"""These functions send to the FIFO queue of passes.
+
+Passes and an idle sweep send to the inbox, a standard queue.
+"""
+_CAUSES = {IDLE: "the sweep", CHECKS: "Lease checks"}
 CONSUMERS = {"remediate": "sqs_fifo", "intake": "sqs_standard"}
 """The functions that receive from a queue, each with the name of that queue's price."""
 _DECRYPTED = frozenset({"ssm:GetParameter", "ssm:PutParameter"})
@@ -70,18 +74,16 @@ def prices() -> dict[str, Any]:
 def of_month(month: Month, counted: Tallies, listed: PriceList) -> Costs:
     """Return the monthly USD of each service that is paid by use.
 
-    `counted` has the calls of each kind of case, and those of a sweep under `idle sweep`.
+    `counted` has the calls of each kind of case, of a sweep and of its checks of the Leases.
 
     Each key of the result names a cause, and a service or a function. Examples are `cases: SQS`,
     `the sweep: Lambda` and `waiting at queues: intake`.
     """
     usd = unit_prices(listed)
     costs: defaultdict[str, float] = defaultdict(float)
-    occurrences = {**month.cases, "idle sweep": month.sweeps}
+    occurrences = {**month.cases, **{name: month.sweeps for name in _CAUSES if name in counted}}
     for name, times in occurrences.items():
-        cause = "cases"
-        if name == "idle sweep":
-            cause = "the sweep"
+        cause = _CAUSES.get(name, "cases")
         usd_by_service = of_tally(counted[name], usd, month.architecture)
         for service, cost in usd_by_service.items():
             item = f"{cause}: {service}"
@@ -149,6 +151,9 @@ def _sqs_usd(tally: Tally, usd: UnitPrices) -> float:
         if sender in FIFO_SENDERS:
             price = "sqs_fifo"
         total += messages * usd[price]
+    for action in ("sqs:ChangeMessageVisibility", "sqs:DeleteMessage"):
+        for consumer, requests in _count(tally.calls, action).items():
+            total += requests * usd[CONSUMERS[consumer]]
     # Lambda sends two more requests for each batch: one receives it and one deletes it.
     for consumer, price in CONSUMERS.items():
         if consumer in tally.runs:

@@ -17,6 +17,11 @@ from lab.cloud.access import trail
 from lab.cluster import Cluster
 from lab.drills.invocations import Invocations, read_invocations
 
+IDLE = "idle sweep"
+"""The name under which the sweep's counts stand beside those of the cases."""
+CHECKS = "Lease checks"
+"""The same for all checks of the Leases that one sweep requests."""
+
 _READS = frozenset({"GetItem", "Query"})
 """Each of these calls costs one read unit if there are few machines.
 
@@ -59,7 +64,7 @@ class Tally:
 
 
 Tallies = Mapping[str, Tally]
-"""The counts of each kind of case by its name. The sweep's counts are under `idle sweep`."""
+"""The counts of each kind of case by its name, and those of `IDLE` and `CHECKS`."""
 
 
 class Count:

@@ -100,7 +100,9 @@ def large_cluster(cluster: Cluster, nodes: int, say: Say) -> Iterator[LargeClust
             _make_nodes(crowd.core, instance, replayed)
             leases = client.CoordinationV1Api(crowd.core.api_client)
             _renew(leases, replayed.machines, _AHEAD)
-            with _replaying(cluster, replayed):
+            # No kubelet renews these Leases, so each check would read the whole cluster.
+            no_checks = configured(cluster, ("remediate",), {"REGROW_MOVE_PODS": "no"})
+            with no_checks, _replaying(cluster, replayed):
                 yield LargeCluster(cluster, machine, crowd.group, replayed, leases)
 
 

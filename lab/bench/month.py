@@ -14,7 +14,7 @@ from typing import Any
 from infra.deployment.template_files import NETWORK
 from infra.monitoring.limits import read_limits
 from lab.bench import Figures
-from lab.bench.calls import CASES, IDLE
+from lab.bench.calls import CASES
 from lab.bench.cost import (
     MINUTES,
     Costs,
@@ -27,7 +27,7 @@ from lab.bench.cost import (
     prices,
     unit_prices,
 )
-from lab.bench.counting import Metric, Tallies, Tally
+from lab.bench.counting import CHECKS, IDLE, Metric, Tallies, Tally
 from lab.bench.reasons import reason_of
 from lab.paths import CHECKOUT
 
@@ -60,7 +60,7 @@ def figures(counted: Tallies, delays: str) -> Figures:
     """
     listed = prices()
     case_usd = _case_usd(counted, listed)
-    case_names = [name for name in counted if name != IDLE]
+    case_names = [name for name in counted if name not in (IDLE, CHECKS)]
     most_expensive = max(case_names, key=case_usd.__getitem__)
     cases = {name: _as_data(name, tally) for name, tally in counted.items()}
     rounded_usd = {name: round(cost, 7) for name, cost in case_usd.items()}
@@ -109,7 +109,7 @@ def _fixed_usd(counted: Tallies, listed: PriceList) -> Costs:
 
     A metric that the idle sweep sends counts as always sent, even if a case sends it too.
     """
-    sweep_metrics = counted[IDLE].metrics
+    sweep_metrics = counted[IDLE].metrics | counted.get(CHECKS, Tally()).metrics
     all_metrics: set[Metric] = set()
     for tally in counted.values():
         all_metrics |= tally.metrics
@@ -195,6 +195,8 @@ def _introduction(delays: str, cases: _Cases) -> Iterator[str]:
     yield (
         f"- **{IDLE}**: a minute in which nothing is wrong with 100 machines, in a warm environment"
     )
+    if CHECKS in cases:
+        yield f"- **{CHECKS}**: the further checks that this sweep requests, one every ten seconds"
     for case in CASES:
         if case.name in cases:
             yield f"- **{case.name}**: {case.about}"

@@ -64,6 +64,18 @@ def test_a_month_consists_of_cases_sweeps_and_polling_of_queues() -> None:
     assert month["waiting at queues: remediate"] == 2 * 3 * MINUTES * 1000.0
 
 
+def test_each_sweep_brings_its_checks_of_the_leases() -> None:
+    counted = {"idle sweep": Tally(), "Lease checks": tally(remediate=Invocations(count=6))}
+    month = of_month(Month({}, sweeps=10), counted, LISTED)
+    assert (month["Lease checks: Lambda"], month["the sweep: Lambda"]) == (60.0, 0)
+
+
+def test_hiding_and_deleting_the_messages_of_a_batch_are_requests_too() -> None:
+    actions = ("sqs:ChangeMessageVisibility", "sqs:DeleteMessage")
+    counted = tally(*(Called("remediate", "AWS", action) for action in actions))
+    assert of_tally(counted, USD, "x86")["SQS"] == 2 * 1000
+
+
 def test_each_poller_receives_three_times_a_minute() -> None:
     listed = prices()
     nothing = {"idle sweep": Tally()}
