@@ -29,6 +29,7 @@ SLOW_DOWN = "the API server asks to slow down"
 TIME_IS_UP = "the API server was too slow, so the next pass evicts it"
 # Regrow starts no new eviction request after this many seconds.
 ASK_WITHIN_S = 3.0
+ASK_BRIEFLY_S = 0.3
 # The timeouts for the connection and for the answer.
 _TIMEOUT_S = (2.0, 7.0)
 _OTHER_UID = "UID in the precondition"

@@ -324,17 +324,17 @@ class KubernetesClient:
             for deletion in deletions:
                 deletion.result()
 
-    def evict(self, pods: Iterable[Pod], *, grace_s: int | None = None) -> tuple[BlockedPod, ...]:
+    def evict(
+        self, pods: Iterable[Pod], *, grace_s: int | None = None, briefly: bool = False
+    ) -> tuple[BlockedPod, ...]:
         """Request the eviction of the pods, and return those that stay for now.
 
-        No new request starts after `evictions.ASK_WITHIN_S` seconds. Pods whose turn has not come
-        by then count as blocked.
+        No new request starts after `evictions.ASK_WITHIN_S` seconds, or `ASK_BRIEFLY_S` with
+        `briefly`. Pods whose turn has not come by then count as blocked.
         """
+        within_s = evictions.ASK_BRIEFLY_S if briefly else evictions.ASK_WITHIN_S
         return evictions.evict(
-            self._api,
-            tuple(pods),
-            lambda: evictions.RateLimit(evictions.ASK_WITHIN_S),
-            grace_s=grace_s,
+            self._api, tuple(pods), lambda: evictions.RateLimit(within_s), grace_s=grace_s
         )
 
     def create_event(self, node: Node, event: NodeEvent, *, at: datetime) -> None:

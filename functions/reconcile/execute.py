@@ -179,7 +179,10 @@ def _run_step(
         case DeleteNode():
             node.delete_node(step, ports.kubernetes)
         case EvictPods():
-            return drain.evict(step, ports, grace_s=settings.drain.grace_s)
+            # EC2 may report the end of a stopping machine at any moment, and its taint must not
+            # wait for evictions.
+            grace_s = settings.drain.grace_s
+            return drain.evict(step, ports, grace_s=grace_s, briefly=facts.is_stopping)
         case CompleteLifecycleAction():
             return hooks.complete(step, ports)
         case SendHeartbeat():

@@ -11,6 +11,7 @@ No method retries for long.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor, ThreadPoolExecutor
 from dataclasses import dataclass
@@ -280,11 +281,14 @@ class Kubernetes(Protocol):
         Use `grace_s=0` only for a dead machine. None keeps each pod's own grace period.
         """
 
-    def evict(self, pods: Iterable[Pod], *, grace_s: int | None = None) -> tuple[BlockedPod, ...]:
+    def evict(
+        self, pods: Iterable[Pod], *, grace_s: int | None = None, briefly: bool = False
+    ) -> tuple[BlockedPod, ...]:
         """Evict pods by their uids, in parallel. Return the pods that have to stay for now.
 
         Mostly a disruption budget holds them. A pod that is gone or was replaced is success.
-        `grace_s` replaces the pods' own grace periods.
+        `grace_s` replaces the pods' own grace periods. With `briefly`, requests start only for a
+        moment, and the other pods count as blocked.
         """
 
     def create_event(self, node: Node, event: NodeEvent, *, at: datetime) -> None:
@@ -603,3 +607,5 @@ class Ports:
     log: Journal
     thread_pool: Callable[[int], Executor] = ThreadPoolExecutor
     """Makes a thread pool, so that a pass can make several calls at the same time."""
+    sleep: Callable[[float], None] = time.sleep
+    """Waits for so many seconds. A model moves its own time instead."""

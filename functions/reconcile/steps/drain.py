@@ -56,14 +56,16 @@ def _group(facts: Facts) -> str:
     return facts.membership[0].name if facts.membership else ""
 
 
-def evict(step: EvictPods, ports: Ports, *, grace_s: int | None) -> MustWait | None:
+def evict(
+    step: EvictPods, ports: Ports, *, grace_s: int | None, briefly: bool = False
+) -> MustWait | None:
     """Ask for the eviction of the pods. Return MustWait if some of them have to stay for now.
 
     None does not mean that the pods are gone, because they take their time to end. If the step has
     no `retry_after`, this is the last attempt. A failure then delays nothing.
     """
     try:
-        blocked = ports.kubernetes.evict(step.pods, grace_s=grace_s)
+        blocked = ports.kubernetes.evict(step.pods, grace_s=grace_s, briefly=briefly)
     except RetryableError as error:
         if step.retry_after is not None:
             raise

@@ -352,6 +352,13 @@ def test_a_pod_is_not_evicted_after_the_time_is_over() -> None:
         assert server.requests == []
 
 
+def test_brief_evictions_do_not_sit_out_a_pause_that_the_api_server_asks_for() -> None:
+    with answering(slow_down("1"), EVICTED) as server:
+        assert [blocked.pod for blocked in edge(server).evict(PODS[:1], briefly=True)] == [PODS[0]]
+    with answering(slow_down("1"), EVICTED) as server:
+        assert edge(server).evict(PODS[:1]) == ()
+
+
 OWNED = tuple(replace(one, owner="web") for one in PODS)
 
 

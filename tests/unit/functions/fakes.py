@@ -100,6 +100,9 @@ WAITS_FOR_SNAPSHOT = timedelta(seconds=15)
 
 
 def outside_of(world: World) -> Ports:
+    def sleep(seconds: float) -> None:
+        world.now += timedelta(seconds=seconds)
+
     return Ports(
         FakeEc2(world, "ec2"),
         FakeAutoScaling(world, "autoscaling"),
@@ -112,6 +115,7 @@ def outside_of(world: World) -> Ports:
         FakeAlerts(world, "alerts"),
         FakeJournal(world),
         InTurn,
+        sleep,
     )
 
 

@@ -9,13 +9,16 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 
-from functions.domain.resources import CORDONED_ANNOTATION, DRAINING_ANNOTATION, Pod
-from functions.reconcile.plan import SOON, Cordon, EvictPods
+import pytest
+
+from functions.domain.resources import CORDONED_ANNOTATION, DRAINING_ANNOTATION, InstanceState, Pod
+from functions.reconcile.execute import execute
+from functions.reconcile.plan import SOON, Cordon, EvictPods, Plan
 from functions.reconcile.ports import BlockedPod
 from functions.reconcile.steps.drain import evict
 from functions.reconcile.steps.node import cordon
 from functions.reconcile.steps.results import MustWait
-from tests.unit.functions.builders import NOW, ONE, node, pod
+from tests.unit.functions.builders import NOW, ONE, SETTINGS, facts, instance, node, pod
 from tests.unit.functions.fake_world import World
 from tests.unit.functions.fakes import FakeKubernetes, outside_of
 
@@ -30,9 +33,13 @@ class Budgeted(FakeKubernetes):
 
     held: frozenset[Pod] = frozenset()
     asked: list[Pod] = field(default_factory=list)
+    briefly: bool | None = None
 
-    def evict(self, pods: Iterable[Pod], *, grace_s: int | None = None) -> tuple[BlockedPod, ...]:
+    def evict(
+        self, pods: Iterable[Pod], *, grace_s: int | None = None, briefly: bool = False
+    ) -> tuple[BlockedPod, ...]:
         self.asked += pods
+        self.briefly = briefly
         return tuple(BlockedPod(one, BUDGET) for one in self.asked if one in self.held)
 
 
@@ -51,6 +58,18 @@ def test_pods_that_may_all_be_evicted_need_no_wait() -> None:
     kubernetes = held()
     assert evict(STEP, replace(outside_of(World()), kubernetes=kubernetes), grace_s=None) is None
     assert kubernetes.asked == list(PODS)
+
+
+@pytest.mark.parametrize(
+    ("state", "briefly"), [(InstanceState.RUNNING, False), (InstanceState.SHUTTING_DOWN, True)]
+)
+def test_evictions_are_brief_only_on_a_machine_that_may_end_at_any_moment(
+    state: InstanceState, briefly: bool
+) -> None:
+    kubernetes = held()
+    ports = replace(outside_of(World()), kubernetes=kubernetes)
+    execute(Plan((STEP,)), facts(instance=instance(ONE, state)), ports, SETTINGS, lambda: NOW)
+    assert (kubernetes.asked, kubernetes.briefly) == (list(PODS), briefly)
 
 
 def test_a_pod_that_may_not_be_evicted_is_named_with_the_api_servers_message() -> None:
