@@ -130,7 +130,9 @@ def test_an_advised_worker_is_uncordoned_once_when_aws_interrupts_all_others() -
     world.passes += [
         ReconcileRequest(one, "Spot", notice=interrupt(world, one)) for one in (TWO, THREE)
     ]
-    run_for(world, timedelta(seconds=90))
+    run_for(world, A_MINUTE)
+    while world.passes:
+        one_pass(world, world.passes.pop(0))
     assert closed(world) == {TWO, THREE}
     run_for(world, 20 * A_MINUTE)
     assert world.lost == []

@@ -8,14 +8,14 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from functions.domain.assess import Verdict
+from functions.domain.assess import Verdict, VerdictKind, claimed_roles
 from functions.domain.drain_policy import DrainPolicy, DrainRemedy, OnDeadline
 from functions.domain.durations import duration_text
 from functions.domain.facts import Facts, Unknown
 from functions.domain.health import find_problem, kubelet_silent_for
 from functions.domain.policy import Policy
 from functions.domain.repair_policy import Symptom, repair_policy_of
-from functions.domain.resources import Instance, Node, Pod, Transition
+from functions.domain.resources import Instance, Node, Pod, Role, Transition
 from functions.reconcile.plan import (
     LATER,
     SOON,
@@ -117,6 +117,12 @@ class RunningDrain:
         )
 
 
+def is_drain_young(facts: Facts) -> bool:
+    """Return whether the drain is in its first minutes, or has not begun yet."""
+    since = facts.draining_since
+    return since is None or facts.observed_at - since < FAST_REQUEUE_PERIOD
+
+
 def next_drain_steps(drain: RunningDrain, policy: Policy) -> tuple[Step, ...]:
     """Return the next steps of a drain.
 
@@ -215,6 +221,8 @@ def _drain_steps(drain: RunningDrain) -> tuple[Step, ...]:
         after = drain.requeue_interval
         steps = evict_or_delete(node, eviction, drain.verdict, after)
         if eviction.waited_for:
+            if _only_watches(drain, eviction):
+                after = max(after, LATER)
             return (*steps, Requeue(after, waiting_for(eviction)))
     if not eviction.remaining:
         return steps
@@ -230,6 +238,22 @@ def _drain_steps(drain: RunningDrain) -> tuple[Step, ...]:
         drain.facts.instance_id, because, drain.in_lifecycle_hook, _remedy(drain, last_try)
     )
     return (*evictions, timeout)
+
+
+def _only_watches(drain: RunningDrain, eviction: EvictionPlan) -> bool:
+    """Return whether all pods are ending, and no step follows when they are gone.
+
+    AWS then ends the machine in its own time. Shortly before the deadline, the alert about the
+    remaining pods must still be sent. The etcd member of a control plane is removed after its pods.
+    """
+    is_control_plane = Role.CONTROL_PLANE in claimed_roles(drain.facts, drain.verdict.group)
+    if is_control_plane or drain.in_lifecycle_hook or drain.verdict.kind is not VerdictKind.LEAVING:
+        return False
+    ends_at = drain.schedule.ends_at
+    if ends_at and ends_at - drain.facts.observed_at < 2 * LATER:
+        return False
+    asked = (*eviction.evict, *eviction.delete)
+    return all(pod.is_terminating or pod in asked for pod in eviction.waited_for)
 
 
 def _remedy(drain: RunningDrain, last_try: EvictionPlan) -> DrainRemedy | None:

@@ -19,13 +19,13 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from functions.domain.assess import Verdict
+from functions.domain.assess import Verdict, claimed_roles
 from functions.domain.facts import Facts
 from functions.domain.health import kubelet_silent_for
 from functions.domain.interruptions import cordon_blocker
 from functions.domain.notice import Cause, Notice
 from functions.domain.policy import Policy, Rebalance
-from functions.domain.resources import Node, Transition
+from functions.domain.resources import Node, Role, Transition
 from functions.reconcile.plan import (
     IMMEDIATELY,
     LATER,
@@ -41,10 +41,10 @@ from functions.reconcile.plan import (
 )
 from functions.reconcile.plans.dead import keep_node
 from functions.reconcile.plans.drain import (
-    FAST_REQUEUE_PERIOD,
     RunningDrain,
     deregister,
     drain_schedule,
+    is_drain_young,
     next_drain_steps,
     wait_for_targets,
     with_stuck_pod_timeout,
@@ -211,15 +211,17 @@ def _is_rebalance_only(verdict: Verdict) -> bool:
 
 
 def _requeue_after_drain(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
-    """Order another pass while the machine is about to end.
+    """Order another pass for an empty machine, in case an event is lost.
 
-    For maintenance on a later day, the passes of the sweep are enough.
+    Until AWS begins to end the machine, the passes of the sweep are enough. But the Node of a Spot
+    instance may still appear, and must be cordoned then. A control plane is checked more often,
+    because etcd and the other control planes wait for it.
     """
+    is_control_plane = Role.CONTROL_PLANE in claimed_roles(facts, verdict.group)
     if _is_terminated_by_group(verdict) or facts.is_stopping:
-        since = facts.draining_since
-        is_recent = since is None or facts.observed_at - since < FAST_REQUEUE_PERIOD
-        after = SOON if is_recent else LATER
+        after = SOON if is_control_plane and is_drain_young(facts) else LATER
         return (Requeue(after, "it is not gone yet"),)
-    if verdict.notice and verdict.notice.cause is Cause.SPOT:
+    is_watched = is_control_plane or not isinstance(facts.node, Node)
+    if verdict.notice and verdict.notice.cause is Cause.SPOT and is_watched:
         return (Requeue(LATER, f"it is empty. {verdict.notice}"),)
     return ()

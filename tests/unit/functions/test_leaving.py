@@ -288,12 +288,32 @@ def test_pods_are_checked_often_at_first_and_near_the_end(seen: Facts, after: ti
     assert one(EvictPods, seen) == EvictPods(ONE, (WEB,), assess(seen).reason, after)
 
 
-@pytest.mark.parametrize(
-    ("age", "after"), [(FAST_REQUEUE_PERIOD - SECOND, SOON), (FAST_REQUEUE_PERIOD, LATER)]
-)
-def test_an_empty_machine_is_checked_until_it_is_gone(age: timedelta, after: timedelta) -> None:
-    assert plan_of(held_for(age))[-1] == Requeue(after, "it is not gone yet")
-    assert plan_of(announced(SPOT, age))[-1] == Requeue(LATER, f"it is empty. {SPOT}")
+def test_an_empty_machine_is_checked_slowly_and_only_once_aws_ends_it() -> None:
+    assert plan_of(held_for(SECOND))[-1] == Requeue(LATER, "it is not gone yet")
+    assert plan_of(announced(SPOT, SECOND)) == []
+
+
+def test_a_spot_instance_without_a_node_is_checked_because_its_node_may_still_appear() -> None:
+    joining = replace(announced(SPOT, SECOND), node=Absent())
+    assert plan_of(joining)[-1] == Requeue(LATER, f"it is empty. {SPOT}")
+
+
+def test_ending_pods_are_checked_often_only_if_a_step_follows_them() -> None:
+    def after(seen: Facts) -> timedelta:
+        request = plan_of(seen)[-1]
+        assert isinstance(request, Requeue)
+        return request.after
+
+    spot = announced(SPOT, SECOND, WEB)
+    assert after(spot) == LATER
+    assert one(EvictPods, spot).retry_after == SOON
+    assert after(held_for(SECOND, WEB)) == SOON
+    kept = replace(WEB, opt_out_annotation="regrow.dev/do-not-evict")
+    assert after(announced(SPOT, SECOND, kept)) == SOON
+    assert SPOT.until
+    alert_is_near = SPOT.until - INTERRUPTION_MARGIN - 2 * LATER
+    assert after(replace(spot, observed_at=alert_is_near)) == LATER
+    assert after(replace(spot, observed_at=alert_is_near + SECOND)) == SOON
 
 
 def test_pods_that_cannot_be_listed_are_requested_again() -> None:
