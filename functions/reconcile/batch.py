@@ -107,7 +107,8 @@ class _Workers:
     def begin(self, requests: Sequence[ReconcileRequest]) -> Task | None:
         """Run the passes of one machine, or return what must wait for the others' cordons."""
         if self._shared is None:
-            _run_each(run_pass, requests, self._ports, self._settings, self._clock)
+            run = partial(run_pass, may_stay=len(requests) == 1)
+            _run_each(run, requests, self._ports, self._settings, self._clock)
             return None
         decision = decide(requests[0], self._shared, self._settings, now=self._clock())
         if decision.may_act and decision.plan.repair_action not in (None, RepairAction.RESTART):

@@ -11,6 +11,7 @@ from functions.domain.facts import Facts
 from functions.domain.resources import Node
 from functions.errors import ConfigurationError, RefusedError, RetryableError
 from functions.reconcile.plan import (
+    IMMEDIATELY,
     LATER,
     AddFinalizer,
     AdmitToEtcd,
@@ -101,17 +102,25 @@ class PassResult:
 
 
 def execute(
-    plan: Plan, facts: Facts, ports: Ports, settings: Settings, clock: Callable[[], datetime]
+    plan: Plan,
+    facts: Facts,
+    ports: Ports,
+    settings: Settings,
+    clock: Callable[[], datetime],
+    *,
+    last_begin: datetime | None = None,
 ) -> PassResult:
     """Run the steps in order until one must wait or fails.
 
     A failed call ends the pass, never the case. The next pass reads everything again. A step that
-    has changed nothing is left out of `PassResult.completed`.
+    has changed nothing is left out of `PassResult.completed`. No step begins after `last_begin`.
     """
     done: list[CompletedStep] = []
     for step in plan.steps:
         if isinstance(step, Requeue):
             return PassResult(tuple(done), step.after, step.reason)
+        if last_begin and clock() > last_begin:
+            return PassResult(tuple(done), IMMEDIATELY, f"no time is left for {step.NAME}")
         try:
             outcome = _run_step(step, facts, ports, settings, clock())
         except RefusedError as error:

@@ -7,15 +7,18 @@ from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime, timedelta
 
+from functions.domain.assess import VerdictKind
 from functions.domain.facts import Facts
 from functions.domain.notice import Notice
 from functions.domain.requests import ALL_CONTROL_PLANES, TICK, QueuedRequest, ReconcileRequest
 from functions.domain.resources import Node
 from functions.reconcile.decision import Decision, decide
 from functions.reconcile.execute import PassResult, execute
+from functions.reconcile.last_pods import is_worth_staying, stay_for_last_pods
 from functions.reconcile.pass_record import record_pass
-from functions.reconcile.plan import IMMEDIATELY, CloseCase, Plan
+from functions.reconcile.plan import IMMEDIATELY, SOON, CloseCase, Plan
 from functions.reconcile.planner import plan_heartbeats
+from functions.reconcile.plans.drain import is_drain_young
 from functions.reconcile.ports import Ports
 from functions.reconcile.slots import update_slots
 from functions.settings import Settings
@@ -27,12 +30,17 @@ ALERT_EVERY = timedelta(hours=1)
 
 
 def run_pass(
-    request: ReconcileRequest, ports: Ports, settings: Settings, clock: Callable[[], datetime]
+    request: ReconcileRequest,
+    ports: Ports,
+    settings: Settings,
+    clock: Callable[[], datetime],
+    *,
+    may_stay: bool = False,
 ) -> Decision:
     """Run one pass: read the machine, take its next steps, and end with `finish_pass`."""
     decision = decide(request, ports, settings, now=clock())
     outcome = carry_out(decision, ports, settings, clock)
-    finish_pass(request, decision, outcome, ports, settings, clock)
+    finish_pass(request, decision, outcome, ports, settings, clock, may_stay=may_stay)
     return decision
 
 
@@ -43,21 +51,32 @@ def finish_pass(
     ports: Ports,
     settings: Settings,
     clock: Callable[[], datetime],
+    *,
+    may_stay: bool = False,
 ) -> None:
     """Order the next pass, and record this one.
 
     For a control plane, request a pass over all control planes instead of another pass for it
-    alone.
+    alone. `may_stay` means that the pass has its invocation to itself, so it may wait for the last
+    pods of a drain.
 
     Raises RetryableError if not even the next pass can be ordered. The message then stays in the
     queue.
     """
     update_slots(decision, outcome, ports, settings)
+    stays = may_stay and is_worth_staying(decision, outcome, settings, now=clock())
     if decision.verdict.is_control_plane:
         _request_control_plane_pass(request, ports, now=clock())
+    elif stays:
+        # The queue holds this request back until the stay has ended.
+        again = ReconcileRequest(request.instance, outcome.reason)
+        deduplication_id = f"stay-{request.instance}-{clock().isoformat()}"
+        ports.queues.enqueue_now(QueuedRequest(again, deduplication_id))
     else:
         _requeue(request, decision, outcome, ports, now=clock())
     record_pass(request, decision, outcome, ports, now=clock())
+    if stays:
+        stay_for_last_pods(decision, ports, settings, clock)
 
 
 def _request_control_plane_pass(request: ReconcileRequest, ports: Ports, *, now: datetime) -> None:
@@ -105,18 +124,28 @@ def _requeue(
 
     After a pass that failed, was refused or had no verdict, `retry` sets the time instead.
     """
-    if outcome.requeue_after is None:
+    after = outcome.requeue_after
+    if after is None:
         return
     learned_nothing = outcome.failed or outcome.refused or not decision.may_act
     notice = _unrecorded_notice(decision.facts, now)
     again = ReconcileRequest(request.instance, outcome.reason, notice=notice)
     if learned_nothing:
         retry(request, again, ports, now=now)
-    elif outcome.requeue_after == IMMEDIATELY:
+    elif after == IMMEDIATELY:
         deduplication_id = f"then-{request.instance}-{now.isoformat()}"
         ports.queues.enqueue_now(QueuedRequest(again, deduplication_id))
     else:
-        ports.queues.enqueue_later(again, now=now, after=outcome.requeue_after)
+        # AWS may send an event a moment before its API shows the change. No second one follows.
+        may_lag = request.due_s is None and not outcome.is_waiting and _begins_to_end(decision)
+        ports.queues.enqueue_later(again, now=now, after=SOON if may_lag else after)
+
+
+def _begins_to_end(decision: Decision) -> bool:
+    """Return whether AWS has lately begun to end the machine, so that its events come quickly."""
+    facts, verdict = decision.facts, decision.verdict
+    is_ending = facts.is_stopping or (verdict.member is not None and verdict.member.terminating)
+    return verdict.kind is VerdictKind.LEAVING and is_ending and is_drain_young(facts)
 
 
 def retry(

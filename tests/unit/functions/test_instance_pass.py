@@ -105,6 +105,17 @@ def test_every_change_is_recorded_and_logged_with_its_reasons() -> None:
     assert "count pass_dead" in [what for what, _ in world.told]
 
 
+def test_after_an_event_an_ending_machine_is_checked_once_more_in_case_ec2_lags() -> None:
+    world = a_cluster(pods_each=0, volumes=False)
+    world.instances[ONE] = replace(world.instances[ONE], state=InstanceState.SHUTTING_DOWN)
+    a_pass(world)
+    a_pass(world)
+    (soon,) = world.later
+    assert soon.due_s == NOW.timestamp() + 2
+    a_pass(world, soon)
+    assert world.later[-1].due_s == NOW.timestamp() + 10
+
+
 def test_a_waiting_pass_schedules_the_next_reconcile_request_on_a_tick() -> None:
     world = a_cluster()
     kill(world, ONE)
