@@ -479,6 +479,18 @@ Resources:
       IpProtocol: "-1"
       Description: Machines of the cluster among themselves
 
+  # The functions connect to this port to find out whether the host of a silent kubelet is alive.
+  # They send no request. Their own group has the default rule, which lets all connections out.
+  FunctionToKubelet:
+    Type: AWS::EC2::SecurityGroupIngress
+    Properties:
+      GroupId: !Ref MachineSecurityGroup
+      SourceSecurityGroupId: !Ref FunctionSecurityGroup
+      IpProtocol: tcp
+      FromPort: 10250
+      ToPort: 10250
+      Description: Regrow checks whether a silent machine is alive
+
   PodToMachine:
     Type: AWS::EC2::SecurityGroupIngress
     Condition: HasPodCidr

@@ -22,6 +22,7 @@ from lab.building import emulator
 from lab.cloud.access import trail
 from lab.cloud.balancing import balancer_api
 from lab.cloud.balancing.balancer import Balancer
+from lab.cloud.compute.security_groups import SecurityGroups
 from lab.cloud.delays import Delays
 from lab.cloud.events import rule_api, topic_api
 from lab.cloud.events.bus import EventBus
@@ -118,7 +119,7 @@ def assemble(paths: WorldPaths) -> tuple[Cloud, Sequence[Part]]:
     schedules = Schedules(bus)
     pollers = Pollers(functions, pickup_s=delays.poller_s)
     watch = Watch(bus.publish, delays.alarm_second_s)
-    return cloud, (functions, bus, schedules, pollers, balancer, watch)
+    return cloud, (functions, bus, schedules, pollers, balancer, watch, SecurityGroups())
 
 
 def claim(address: str) -> None:
@@ -150,6 +151,15 @@ def make_network(endpoint: str) -> None:
             TagSpecifications=tagged("subnet"),
         )["Subnet"]
     add_nat_gateway(ec2, vpc["VpcId"], subnet["SubnetId"])
+    _open_default_group(ec2, vpc["VpcId"])
+
+
+def _open_default_group(ec2: Any, vpc: str) -> None:
+    """Let the members of the VPC's default security group reach each other, as they do in AWS."""
+    of_vpc = [{"Name": "vpc-id", "Values": [vpc]}]
+    (group,) = ec2.describe_security_groups(Filters=of_vpc)["SecurityGroups"]
+    itself = {"IpProtocol": "-1", "UserIdGroupPairs": [{"GroupId": group["GroupId"]}]}
+    ec2.authorize_security_group_ingress(GroupId=group["GroupId"], IpPermissions=[itself])
 
 
 def add_nat_gateway(ec2: Any, vpc: str, subnet: str) -> None:

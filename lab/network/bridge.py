@@ -68,6 +68,15 @@ def plug(instance_id: str, address: IPv4Address, pid: int) -> None:
         cable_index = _index(ip, name)
         bridge_index = _index(ip, BRIDGE)
         ip.link("set", index=cable_index, master=bridge_index, state="up")
+        # A VPC drops packets to a dead machine. Without this entry, the sender would get the error
+        # "no route to host" as soon as ARP fails.
+        ip.neigh(
+            "replace",
+            ifindex=bridge_index,
+            dst=str(address),
+            lladdr=mac(address),
+            state="permanent",
+        )
         pods = pod_subnet(address)
         ip.route("replace", dst=str(pods), gateway=str(address))
     _run_in_network(pid, lambda: _configure(address))

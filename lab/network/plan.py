@@ -9,6 +9,7 @@ ROUTER = IPv4Address("10.77.0.1")
 AWS_ENDPOINT = IPv4Address("10.77.0.2")
 API_BALANCER = IPv4Address("10.77.1.10")
 METADATA = IPv4Address("169.254.169.254")
+KUBELET_PORT = 10250
 
 
 class AddressError(ValueError):

@@ -13,6 +13,7 @@ from moto.ec2.models.elastic_ip_addresses import ElasticAddress
 from moto.ec2.models.internet_gateways import InternetGateway
 from moto.ec2.models.nat_gateways import NatGateway
 from moto.ec2.models.route_tables import RouteTable
+from moto.ec2.models.security_groups import SecurityGroupIngress
 from moto.ec2.models.vpcs import VPCEndPoint
 
 
@@ -32,11 +33,26 @@ def _internet_gateway(ec2: Any, gateway: InternetGateway) -> None:
     ec2.delete_internet_gateway(gateway.id)
 
 
+def _ingress_rule(_ec2: Any, resource: SecurityGroupIngress) -> None:
+    """Take an inbound rule out of its group. The group that it names may already be deleted."""
+    given = resource.properties
+    source = (given.get("CidrIp"), given.get("SourceSecurityGroupId"))
+    traffic = (str(given["IpProtocol"]), str(given.get("FromPort")), str(given.get("ToPort")))
+    group = resource.security_group
+    group.ingress_rules = [
+        rule
+        for rule in group.ingress_rules
+        if (rule.cidr_ipv4, rule.source_group.get("GroupId")) != source
+        or (rule.ip_protocol, str(rule.from_port), str(rule.to_port)) != traffic
+    ]
+
+
 _DELETIONS: dict[type[Any], Callable[[Any, Any], object]] = {
     ElasticAddress: lambda ec2, address: ec2.release_address(address=address.public_ip),
     InternetGateway: _internet_gateway,
     NatGateway: lambda ec2, gateway: ec2.delete_nat_gateway(gateway.id),
     RouteTable: _route_table,
+    SecurityGroupIngress: _ingress_rule,
     VPCEndPoint: lambda ec2, endpoint: ec2.vpc_end_points.pop(endpoint.id),
 }
 

@@ -24,6 +24,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Protocol, cast
 
+from lab.network.firewall import FUNCTIONS_GID
+
 # The initialisation does not count towards the function's timeout, as on Lambda. Lambda allows 10 s
 # for it. This limit is higher, because functions and machines share the processors of the host. A
 # function that is killed for a slow start would only start slowly again.
@@ -210,6 +212,8 @@ class Environment:
         command = [
             *(
                 "setpriv",
+                f"--regid={FUNCTIONS_GID}",
+                "--clear-groups",
                 "--pdeathsig",
                 "KILL",
                 "unshare",
