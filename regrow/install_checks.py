@@ -20,6 +20,7 @@ from regrow.eks import CONFIG_MAP_ONLY, EksCluster
 from regrow.errors import NotReadError, aws_errors
 from regrow.existing import ExistingCluster
 from regrow.installation import Account
+from regrow.kubelet_port import PORT, missing_rules
 from regrow.options import follow_up
 
 _OLDEST_KUBERNETES = (1, 30)
@@ -61,6 +62,7 @@ def checks(cluster: ExistingCluster, api: Any, account: Account) -> Iterator[Che
     yield from _access(cluster.api.eks)
     ec2 = account.client("ec2")
     yield from _outgoing_network(cluster.network, cluster.api.url, ec2)
+    yield _kubelet_port(cluster, ec2)
     yield from _other_healers(api)
 
 
@@ -212,6 +214,23 @@ def _outgoing_network(network: Network | None, api_url: str, ec2: Any) -> Iterat
         yield Check("fail", text, fix)
         return
     yield Check("ok", f"the functions run in {subnet_ids} with {security_group_ids}")
+
+
+def _kubelet_port(cluster: ExistingCluster, ec2: Any) -> Check:
+    """Check that the functions can probe a silent host. Regrow heals without that, but later."""
+    port = f"TCP port {PORT} of the workers"
+    consequence = "so pods would leave a dead host only after minutes"
+    if not cluster.network or not cluster.network.subnet_ids:
+        return Check("note", f"functions outside of a VPC cannot reach {port}, {consequence}")
+    try:
+        with aws_errors():
+            missing = missing_rules(cluster.network, [one.id for one in cluster.instances], ec2)
+    except NotReadError as error:
+        return Check("note", f"the security groups could not be checked for {port}", error.message)
+    if not missing:
+        return Check("ok", f"the security groups let the functions reach {port}")
+    commands = "\n".join(follow_up(*rule.command) for rule in missing)
+    return Check("note", f"security groups keep the functions from {port}, {consequence}", commands)
 
 
 def _is_private(url: str) -> bool:
