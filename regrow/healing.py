@@ -117,6 +117,7 @@ def _heal_plan(group: str, *, repair: bool, hold_launches: bool) -> str:
 From now on Regrow will, in {group}:
   clean up after terminated machines
   drain machines before scale-in, Spot interruptions and maintenance
+  move stateless pods off a host that has died silently
   {unhealthy}
   {launches}
 
