@@ -235,6 +235,14 @@ Resources:
               - Effect: Allow
                 Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes]
                 Resource: !GetAtt InboxQueue.Arn
+        - PolicyName: cordon-early
+          PolicyDocument:
+            Version: "2012-10-17"
+            Statement:
+              # `remediate` reads everything itself, as for a message in the pass queue.
+              - Effect: Allow
+                Action: lambda:InvokeFunction
+                Resource: !Sub arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:regrow-${ClusterName}-remediate
 
   # Hooks that send to the inbox name this role as their RoleARN.
   InboxSenderRole:
@@ -273,8 +281,9 @@ Resources:
           PolicyDocument:
             Version: "2012-10-17"
             Statement:
+              # A batch shortens the visibility timeout of its messages.
               - Effect: Allow
-                Action: [sqs:ReceiveMessage, sqs:DeleteMessage, sqs:GetQueueAttributes]
+                Action: [sqs:ReceiveMessage, sqs:ChangeMessageVisibility, sqs:DeleteMessage, sqs:GetQueueAttributes]
                 Resource: !GetAtt PassQueue.Arn
               - Effect: Allow
                 Action: sqs:SendMessage

@@ -94,7 +94,7 @@ def who_may(action: str) -> set[str]:
         ("ssm:DeleteParameter", {"MintRole"}),
         ("kms:Encrypt", {"MintRole"}),
         ("sns:Publish", {"RemediateRole", "SweepRole"}),
-        ("lambda:InvokeFunction", {"RemediateRole", "SweepRole"}),
+        ("lambda:InvokeFunction", {"IntakeRole", "RemediateRole", "SweepRole"}),
     ],
 )
 def test_only_the_listed_roles_may_take_actions_that_change_something(
