@@ -23,7 +23,12 @@ from chalice import Chalice, Rate
 from chalice.app import CloudWatchEvent, SQSEvent
 
 from functions.clients.autoscaling import AutoScalingClient
-from functions.clients.aws import CONFIG_OF_BUNDLES, CONFIG_OF_CALLS, LazyClient
+from functions.clients.aws import (
+    CONFIG_OF_BUNDLES,
+    CONFIG_OF_CALLS,
+    CONFIG_OF_EARLY_CORDON,
+    LazyClient,
+)
 from functions.clients.ec2 import Ec2Client
 from functions.clients.join_functions import JoinFunctionsClient
 from functions.clients.kubernetes import KubernetesClient
@@ -35,7 +40,7 @@ from functions.clients.queues import QueuesClient
 from functions.clients.sns import AlertsClient
 from functions.clients.ssm_commands import SsmCommandsClient
 from functions.clients.state_store import StateStore
-from functions.domain.requests import BATCH_SIZE, BATCHES_AT_ONCE
+from functions.domain.requests import BATCH_SIZE, BATCHES_AT_ONCE, CORDON_FIELD, ReconcileRequest
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
@@ -65,10 +70,14 @@ app = Chalice(app_name="regrow")
 )
 def intake(event: SQSEvent) -> None:
     # Functions import what only they need, so that the cold starts of the others stay short.
+    from functions.clients.remediate_function import RemediateFunctionClient
     from functions.events.intake import enqueue_passes
 
     with _log("intake") as log:
-        enqueue_passes([record.body for record in event], _queues(), log)
+        calls = _client("lambda", CONFIG_OF_EARLY_CORDON)
+        remediator = RemediateFunctionClient(calls, function=f"regrow-{CLUSTER}-remediate")
+        enqueue_passes([record.body for record in event], _queues(), log, remediator.cordon)
+        _create_ahead(calls)
 
 
 @app.on_sqs_message(
@@ -76,11 +85,16 @@ def intake(event: SQSEvent) -> None:
 )
 def remediate(event: SQSEvent) -> None:
     from functions.reconcile.batch import run_batch
+    from functions.reconcile.early_cordon import cordon_early
 
     with _log("remediate") as log:
+        if body := event.to_dict().get(CORDON_FIELD):
+            cordon_early(ReconcileRequest.from_json(body), _ports(log), _settings(), _now)
+            return
         messages = _queues().received((record.body, record.receipt_handle) for record in event)
         failures = run_batch(messages.requests, messages, _ports(log), _settings(), _now)
         messages.raise_failures(failures)
+        _create_ahead(_client("ec2"), _client("autoscaling"), _client("dynamodb"))
 
 
 @app.schedule(Rate(1, unit=Rate.MINUTES))
@@ -148,6 +162,15 @@ def webhook(event: Any, context: Any) -> None:
 
 def _now() -> datetime:
     return datetime.now(UTC)
+
+
+_client = cache(LazyClient)
+
+
+def _create_ahead(*clients: LazyClient) -> None:
+    """Create the clients that a cordon needs now, so that its event does not wait for that."""
+    for client in clients:
+        _ = client.meta
 
 
 @contextmanager
@@ -287,17 +310,17 @@ def _dead_letters() -> DeadLettersClient:
 
 @cache
 def _ec2() -> Ec2Client:
-    return Ec2Client(LazyClient("ec2"))
+    return Ec2Client(_client("ec2"))
 
 
 @cache
 def _autoscaling() -> AutoScalingClient:
-    return AutoScalingClient(LazyClient("autoscaling"))
+    return AutoScalingClient(_client("autoscaling"))
 
 
 @cache
 def _table() -> StateStore:
-    return StateStore(LazyClient("dynamodb"), table=_settings().table)
+    return StateStore(_client("dynamodb"), table=_settings().table)
 
 
 @cache

@@ -26,6 +26,8 @@ BATCH_SIZE = 10
 # With this limit, warm functions handle most of a burst of events.
 # That is faster, because a cold start takes longer than a batch.
 BATCHES_AT_ONCE = 5
+# With a request in this field of its payload, `remediate` only cordons the machine.
+CORDON_FIELD = "cordon"
 _URGENCY = (Cause.SPOT, Cause.MAINTENANCE, Cause.REBALANCE, None)
 
 ALL_CONTROL_PLANES = InstanceId("control-plane")

@@ -6,26 +6,49 @@ The inbox receives events from AWS, and delayed reconcile requests when they are
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Sequence
 from hashlib import sha256
 
 from functions.domain.requests import QueuedRequest, ReconcileRequest, merge_requests
-from functions.errors import PermanentError
-from functions.events.parse import IgnoredEvent, read_message
+from functions.errors import ConfigurationError, PermanentError, RetryableError
+from functions.events.parse import EventRequest, IgnoredEvent, read_message
 from functions.reconcile.ports import Journal, Queues
 
 
-def enqueue_passes(bodies: Sequence[str], queues: Queues, journal: Journal) -> None:
+def enqueue_passes(
+    bodies: Sequence[str],
+    queues: Queues,
+    journal: Journal,
+    cordon: Callable[[ReconcileRequest], None] | None = None,
+) -> None:
     """Request a pass for each machine that a message is about.
 
     If a message needs no pass, log the reason and drop the message.
 
+    If all messages are about one machine that must be drained now, `cordon` it first. Several
+    machines only go through the queue, so that none waits here and all cordons precede evictions.
+
     If the queue refuses a request, try the others and then raise RetryableError. SQS delivers the
     whole batch again then. The queue recognises the accepted requests by their deduplication ids.
     """
-    requests = [request for body in bodies for request in _read(body, journal)]
-    if requests:
-        queues.enqueue_now(*_merge(requests))
+    requests: list[QueuedRequest] = []
+    starts_drain = False
+    for body in bodies:
+        if delayed := _parse_delayed_request(body):
+            requests.append(delayed)
+            continue
+        for event in _read_events(body, journal):
+            requests.append(QueuedRequest(event.request, f"event-{event.event_id}"))
+            starts_drain |= event.starts_drain
+    merged = _merge(requests)
+    if cordon and starts_drain and len(merged) == 1:
+        request = merged[0].request
+        try:
+            cordon(request)
+        except (RetryableError, ConfigurationError) as error:
+            journal.info("early_cordon_failed", machine=request.instance, reason=str(error))
+    if merged:
+        queues.enqueue_now(*merged)
 
 
 def _merge(requests: Sequence[QueuedRequest]) -> list[QueuedRequest]:
@@ -45,27 +68,20 @@ def _merge(requests: Sequence[QueuedRequest]) -> list[QueuedRequest]:
     return merged
 
 
-def _read(body: str, journal: Journal) -> Iterator[QueuedRequest]:
-    """Yield the requests that one message of the inbox causes.
-
-    A delayed request is passed on as it is. An event gives one request for each of its machines.
-    Each event is logged and counted, also if it is ignored.
-    """
-    if delayed := _parse_delayed_request(body):
-        yield delayed
-        return
+def _read_events(body: str, journal: Journal) -> tuple[EventRequest, ...]:
+    """Return a request for each machine of an event. Log and count it, also if it is ignored."""
     outcome = read_message(body)
     if isinstance(outcome, IgnoredEvent):
         journal.info("event_dropped", reason=outcome.reason)
         journal.count(outcome.metric)
-        return
+        return ()
     for event in outcome:
         request = event.request
         journal.info(
             "event", machine=request.instance, reason=request.reason, event_id=event.event_id
         )
         journal.count("event")
-        yield QueuedRequest(request, f"event-{event.event_id}")
+    return outcome
 
 
 def _parse_delayed_request(body: str) -> QueuedRequest | None:

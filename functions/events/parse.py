@@ -91,11 +91,12 @@ class EventRequest:
     """A reconcile request for one machine, and the id of the event that caused it.
 
     The id comes only from the event's content. So SQS drops the request if AWS delivers the event
-    twice.
+    twice. `starts_drain` means that the event asks for a drain without delay.
     """
 
     request: ReconcileRequest
     event_id: str
+    starts_drain: bool = False
 
 
 Detail = Mapping[str, Any]
@@ -201,8 +202,8 @@ def _lifecycle_action(event_id: str | None, transition: Transition, detail: Deta
     move = (transition, origin, destination)
     verb = WARM_POOL.get(move, ACTIVITY_VERBS[transition])
     group = _field(detail, "AutoScalingGroupName")
-    reason = f"{group} {verb}"
-    return _request(machine, reason, action_id)
+    request = ReconcileRequest(machine, f"{group} {verb}")
+    return (EventRequest(request, action_id, starts_drain=transition is Transition.TERMINATING),)
 
 
 def _activity(event_id: str | None, kind: str, detail: Detail) -> Outcome:
@@ -327,7 +328,8 @@ def _request(
 ) -> tuple[EventRequest, ...]:
     """Return the outcome of an event that is about one machine."""
     request = ReconcileRequest(machine, reason, notice=notice)
-    return (EventRequest(request, event_id),)
+    is_interruption = notice is not None and notice.cause is Cause.SPOT
+    return (EventRequest(request, event_id, starts_drain=is_interruption),)
 
 
 def _request_for_each(

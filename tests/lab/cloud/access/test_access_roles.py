@@ -179,6 +179,13 @@ DENIED = [
         "AccessDeniedException",
     ),
     ("intake", "events", "disable_rule", {"Name": "r"}, "AccessDeniedException"),
+    (
+        "intake",
+        "lambda",
+        "invoke",
+        {"FunctionName": f"regrow-{CLUSTER}-mint"},
+        "AccessDeniedException",
+    ),
     ("intake", "elbv2", "describe_load_balancers", {}, "AccessDenied"),
     ("remediate", "sqs", "receive_message", {"QueueUrl": "$InboxQueueUrl"}, "AccessDenied"),
     ("sweep", "dynamodb", "delete_item", READ_ITEM, "AccessDeniedException"),

@@ -15,10 +15,12 @@ import pytest
 
 from functions.clients.dead_letters import DeadLettersClient
 from functions.clients.join_functions import JoinFunctionsClient
+from functions.clients.remediate_function import RemediateFunctionClient
 from functions.clients.ssm_commands import SsmCommandsClient
 from functions.domain.requests import QueuedRequest, ReconcileRequest
 from functions.domain.resources import InstanceId, Transition
 from functions.errors import ConfigurationError, PermanentError, RetryableError
+from functions.reconcile.message_hold import HELD_FOR
 from infra.node.signing import Credentials
 from infra.rights import of_roles
 from lab.cloud.access import trail
@@ -78,6 +80,10 @@ def calls_of(edges: Edges) -> Iterator[Callable[[], Any]]:
             yield lambda: edges.queues.enqueue_now(
                 QueuedRequest(ReconcileRequest(edges.machine, "a test"), "a test")
             )
+            remediate = RemediateFunctionClient(
+                edges.client("lambda"), function=f"regrow-{CLUSTER}-remediate"
+            )
+            yield lambda: remediate.cordon(ReconcileRequest(edges.machine, "a test"))
         case "remediate":
             yield from of_a_pass(edges)
         case "sweep":
@@ -97,6 +103,9 @@ def of_a_pass(edges: Edges) -> Iterator[Callable[[], Any]]:
     yield lambda: edges.load_balancing.register(machine, CLASSIC)
     yield lambda: edges.load_balancing.deregister(machine, CLASSIC)
     yield lambda: joining(edges).mint(machine)
+    messages = edges.queues.received([(ReconcileRequest(machine, "a test").to_json(), "receipt")])
+    yield lambda: messages.hide([machine], lasting=HELD_FOR)
+    yield lambda: messages.delete([machine])
     yield lambda: eventually(lambda: autoscaling.terminate_for_replacement(machine, WORKERS))
 
 
