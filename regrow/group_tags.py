@@ -15,7 +15,7 @@ from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG
 from functions.domain.lifecycle_hooks import LAUNCH_HOOK as LAUNCH_HOOK
 from functions.domain.lifecycle_hooks import TERMINATE_HOOK as TERMINATE_HOOK
 from functions.domain.policy import Mode
-from functions.domain.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG
+from functions.domain.repair_policy import FAST_REPLACE_TAG, REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG
 from functions.domain.resources import (
     CLUSTER_TAG,
     JOINS_TAG,
@@ -39,6 +39,7 @@ _OURS = (
     MODE_TAG,
     REPAIR_SILENT_TAG,
     REPAIR_IMPAIRED_TAG,
+    FAST_REPLACE_TAG,
     HOLD_LAUNCHES_TAG,
 )
 _OF_INSTANCES = (CLUSTER_TAG, ROLE_TAG, MODE_TAG)
@@ -68,12 +69,13 @@ def tags_to_heal(*, repair: bool, hold_launches: bool = False) -> dict[str, str]
     """Return the tags that let Regrow act on a group.
 
     With `repair`, Regrow also repairs unhealthy machines. Otherwise it only reports them.
-    `functions.domain.repair_policy` reads the values of the two repair tags.
+    `functions.domain.repair_policy` reads the values of the repair tags.
     """
     return {
         MODE_TAG: Mode.HEAL.value,
         REPAIR_SILENT_TAG: "reboot=420 replace" if repair else "none",
         REPAIR_IMPAIRED_TAG: "replace" if repair else "none",
+        FAST_REPLACE_TAG: "yes" if repair else "no",
         **({HOLD_LAUNCHES_TAG: "yes"} if hold_launches else {}),
     }
 

@@ -105,7 +105,10 @@ def _heal_plan(group: str, *, repair: bool, hold_launches: bool) -> str:
     tags = tags_as_text(tags_to_heal(repair=repair, hold_launches=hold_launches))
     unhealthy = "report unhealthy machines (with --repair it also reboots and replaces them)"
     if repair:
-        unhealthy = "reboot unhealthy machines, and replace them if that does not help"
+        unhealthy = (
+            "reboot unhealthy machines, and replace them if that does not help\n"
+            "  replace a machine at once if it answers nothing and fails EC2's status checks"
+        )
     launches = "report machines that never join (after --hold-launches it also replaces them)"
     hooks = "a termination hook"
     if hold_launches:

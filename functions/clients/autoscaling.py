@@ -109,8 +109,6 @@ class AutoScalingClient:
 
     def own_hooks(self, group: str) -> tuple[LifecycleHook, ...]:
         """Return the group's lifecycle hooks that Regrow completes."""
-        with translate_errors("Auto Scaling", "DescribeLifecycleHooks"):
-            answer = self._client.describe_lifecycle_hooks(AutoScalingGroupName=group)
         return tuple(
             LifecycleHook(
                 hook["LifecycleHookName"],
@@ -119,9 +117,22 @@ class AutoScalingClient:
                 hook.get("HeartbeatTimeout", 3600),
                 abandons=hook.get("DefaultResult", "ABANDON") == "ABANDON",
             )
-            for hook in answer["LifecycleHooks"]
+            for hook in self._hooks(group)
             if hook["LifecycleHookName"].startswith(OWN_HOOK_PREFIX)
         )
+
+    def has_other_terminate_hooks(self, group: str) -> bool:
+        """Return whether another program has a terminate hook on the group."""
+        return any(
+            hook["LifecycleTransition"] == Transition.TERMINATING.value
+            and not hook["LifecycleHookName"].startswith(OWN_HOOK_PREFIX)
+            for hook in self._hooks(group)
+        )
+
+    def _hooks(self, group: str) -> list[dict[str, Any]]:
+        with translate_errors("Auto Scaling", "DescribeLifecycleHooks"):
+            answer = self._client.describe_lifecycle_hooks(AutoScalingGroupName=group)
+        return list(answer["LifecycleHooks"])
 
     def is_refreshing(self, group: str) -> bool:
         """Return whether an instance refresh of the group is running."""

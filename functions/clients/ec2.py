@@ -1,6 +1,6 @@
 """EC2: read instances, their scheduled events, failed status checks and images.
 
-Passes also reboot instances here. Only drills terminate them here.
+It also reboots and terminates instances.
 """
 
 from __future__ import annotations
@@ -220,7 +220,7 @@ class Ec2Client:
         return read_tags(images[0]) if images else Absent()
 
     def terminate_without_shutdown(self, instance: InstanceId) -> None:
-        """Terminate the instance without a shutdown of its system. Only drills do this."""
+        """Terminate the instance without a shutdown of its system."""
         with translate_errors("EC2", "TerminateInstances"):
             self._client.terminate_instances(InstanceIds=[instance], SkipOsShutdown=True)
 

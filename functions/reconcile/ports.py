@@ -110,6 +110,9 @@ class Ec2(Protocol):
         EC2 does not report whether the reboot happens.
         """
 
+    def terminate_without_shutdown(self, instance: InstanceId) -> None:
+        """Terminate the instance without a shutdown of its system, whatever hooks hold it."""
+
     def console_output(self, instance: InstanceId) -> str:
         """Return the end of the instance's boot log. It is empty if EC2 has none yet."""
 
@@ -142,6 +145,9 @@ class AutoScaling(Protocol):
 
     def own_hooks(self, group: str) -> tuple[LifecycleHook, ...]:
         """Return the group's lifecycle hooks that Regrow completes."""
+
+    def has_other_terminate_hooks(self, group: str) -> bool:
+        """Return whether another program has a terminate hook on the group."""
 
     def is_refreshing(self, group: str) -> bool:
         """Return whether an instance refresh of the group is running."""

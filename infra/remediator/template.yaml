@@ -326,6 +326,16 @@ Resources:
                 Resource: !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:instance/*
                 Condition:
                   StringEquals: {"ec2:ResourceTag/regrow:cluster": !Ref ClusterName}
+              # This call skips the shutdown of a dead host. It reaches only workers in a group, which
+              # the function may also terminate through Auto Scaling.
+              - Effect: Allow
+                Action: ec2:TerminateInstances
+                Resource: !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:instance/*
+                Condition:
+                  StringEquals:
+                    "ec2:ResourceTag/regrow:cluster": !Ref ClusterName
+                    "ec2:ResourceTag/regrow:role": worker
+                  "Null": {"ec2:ResourceTag/aws:autoscaling:groupName": "false"}
               - Effect: Allow
                 Action: lambda:InvokeFunction
                 Resource:

@@ -8,6 +8,7 @@ from botocore.stub import Stubber
 from moto import mock_aws
 
 from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG
+from functions.domain.repair_policy import RepairPolicy, repair_policy_of
 from functions.domain.resources import CLUSTER_TAG, JOINS_TAG
 from regrow.group_tags import (
     missing_tags,
@@ -133,3 +134,17 @@ def test_the_tag_about_held_launches_goes_with_the_hooks(stale):
     assert HOLD_LAUNCHES_TAG in held.tags
     remove_hooks(held, client("autoscaling"))
     assert read_again(held, client("autoscaling")).tags.keys() == tags.keys() - {HOLD_LAUNCHES_TAG}
+
+
+def test_only_heal_with_repair_replaces_dead_hosts_at_once(stale):
+    ec2, autoscaling = client("ec2"), client("autoscaling")
+    present = group(name=stale.name, cluster="prod")
+    allowed = []
+    for repair in (True, False, True):
+        present = set_tags(present, tags_to_heal(repair=repair), ec2, autoscaling)
+        allowed.append(repair_policy_of(present, RepairPolicy()).fast_replace)
+    assert allowed == [True, False, True]
+
+    remove_tags(present, ec2, autoscaling)
+
+    assert read_again(present, autoscaling).tags == {}

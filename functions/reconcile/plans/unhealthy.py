@@ -39,6 +39,7 @@ from functions.reconcile.plan import (
     RestartService,
     Step,
 )
+from functions.reconcile.plans.dead import keep_node
 from functions.reconcile.plans.reboot import plan_reboot
 
 # If the next repair step is due within this time, the pass orders another pass for it. Until then,
@@ -78,7 +79,8 @@ def plan_repair(
     # If the machine was detached from its group, the group would not replace it.
     replacing_group = group if verdict.member else None
     repair = repair_policy_of(replacing_group, policy.repair).with_rule(problem.rule)
-    if is_dead_host(problem, facts, repair):
+    is_dead = is_dead_host(problem, facts, repair)
+    if is_dead:
         repair = without_default_wait(repair)
     due = next_repair(problem, record, repair)
     if silenced_by and due.action is not RepairAction.RESTART:
@@ -105,7 +107,10 @@ def plan_repair(
             reboot = plan_reboot(problem, record, verdict, facts, policy.drain, timeout=timeout)
             return (*steps, *reboot)
         case RepairAction.REPLACE:
-            steps.append(ReplaceInstance(record, str(problem)))
+            if is_dead:
+                # The instance may be terminated before the next pass.
+                steps += keep_node(facts)
+            steps.append(ReplaceInstance(record, str(problem), skips_shutdown=is_dead))
         case None:
             reason = (
                 f"{_exhausted_reason(problem, record, repair)}\n{_advice(verdict, facts, repair)}"

@@ -78,7 +78,27 @@ def replace(
     message = alert_texts.replacing(machine, group, step.reason, tried)
     notify(ports, message, now=at)
     is_terminated = ports.autoscaling.terminate_for_replacement(machine, group)
+    if is_terminated and step.skips_shutdown:
+        _skip_shutdown(machine, group, ports)
     return None if is_terminated else Unchanged()
+
+
+def _skip_shutdown(machine: InstanceId, group: str, ports: Ports) -> None:
+    """Let EC2 end the instance now, unless another program's hook may still need it.
+
+    If this fails, Auto Scaling ends the instance with the usual shutdown. The cause may be a
+    missing right, termination protection, or a runtime whose boto3 lacks `SkipOsShutdown`.
+    """
+    try:
+        if ports.autoscaling.has_other_terminate_hooks(group):
+            reason = f"{group} has a terminate hook of another program"
+            ports.log.info("shutdown_not_skipped", machine=machine, reason=reason)
+            return
+        ports.ec2.terminate_without_shutdown(machine)
+    except (RetryableError, ConfigurationError) as error:
+        ports.log.info("shutdown_not_skipped", machine=machine, reason=str(error))
+    else:
+        ports.log.info("shutdown_skipped", machine=machine)
 
 
 def alert_unrepairable(step: AlertUnrepairable, ports: Ports, *, at: datetime) -> Unchanged | None:

@@ -25,7 +25,7 @@ def test_the_example_file_is_a_valid_cluster_description() -> None:
     batch = found.workers["batch"]
     assert (batch["InstanceType"], batch["FourthInstanceType"]) == ("m6i.large", "m5a.large")
     assert batch["NodeLabels"] == "example.org/pool=batch"
-    assert found.settings == {"REGROW_DRAIN_DEADLINE_S": "900"}
+    assert found.settings == {"REGROW_FAST_REPLACE": "yes", "REGROW_DRAIN_DEADLINE_S": "900"}
 
 
 def test_values_that_the_example_does_not_mark_as_examples_are_the_defaults() -> None:

@@ -57,18 +57,19 @@ def test_auto_scaling_may_send_to_the_inbox_and_do_nothing_else() -> None:
     assert granted["Resource"] == "InboxQueue.Arn"
 
 
-def test_only_the_drill_may_terminate_and_only_workers_of_its_cluster() -> None:
-    for role in ROLES - {"DrillRole"}:
-        assert "ec2:TerminateInstances" not in actions(role)
-    granted = [s for s in statements("DrillRole") if s["Action"] == "ec2:TerminateInstances"]
-    assert [s["Condition"] for s in granted] == [
-        {
-            "StringEquals": {
-                "ec2:ResourceTag/regrow:cluster": "ClusterName",
-                "ec2:ResourceTag/regrow:role": "worker",
-            }
+def test_only_drill_and_remediate_may_terminate_and_only_workers_of_their_cluster() -> None:
+    workers = {
+        "StringEquals": {
+            "ec2:ResourceTag/regrow:cluster": "ClusterName",
+            "ec2:ResourceTag/regrow:role": "worker",
         }
-    ]
+    }
+    in_a_group = {"Null": {"ec2:ResourceTag/aws:autoscaling:groupName": "false"}}
+    conditions = {
+        role: [s["Condition"] for s in statements(role) if s["Action"] == "ec2:TerminateInstances"]
+        for role in who_may("ec2:TerminateInstances")
+    }
+    assert conditions == {"DrillRole": [workers], "RemediateRole": [workers | in_a_group]}
 
 
 def who_may(action: str) -> set[str]:

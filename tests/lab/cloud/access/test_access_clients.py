@@ -188,6 +188,10 @@ CALLS: dict[str, tuple[set[str], Call]] = {
     "see the fleet": (set(FUNCTIONS), lambda edges: edges.ec2.instances(CLUSTER)),
     "see the groups": (set(FUNCTIONS), lambda edges: edges.autoscaling.groups(CLUSTER)),
     "see what an image is tagged with": ({"mint"}, lambda edges: edges.ec2.image_tags(IMAGE)),
+    "see the hooks of other programs": (
+        {"remediate"},
+        lambda edges: edges.autoscaling.has_other_terminate_hooks(WORKERS),
+    ),
     "read the boot log": ({"remediate"}, lambda edges: edges.ec2.console_output(edges.machine)),
     "schedule a later reconcile request": (
         {"remediate", "drill"},

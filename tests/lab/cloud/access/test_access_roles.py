@@ -258,6 +258,21 @@ def test_the_drill_may_terminate_a_worker_and_no_control_plane(account: Account)
     )
 
 
+def test_remediate_terminates_only_workers_in_a_group_of_its_cluster(account: Account) -> None:
+    worker, master = account.members(WORKERS)[0], account.members(MASTERS)[0]
+    alien, without_group = account.run(WORKERS), account.run(WORKERS)
+    tags = [{"Key": "regrow:cluster", "Value": CLUSTER}, {"Key": "regrow:role", "Value": "worker"}]
+    account.client("ec2").create_tags(Resources=[without_group], Tags=tags)
+    ec2 = account.client("ec2", account.function("remediate"))
+
+    outcomes = [
+        outcome(ec2, "terminate_instances", InstanceIds=[machine], DryRun=True)
+        for machine in (worker, master, alien, without_group)
+    ]
+
+    assert outcomes == ["DryRunOperation", *["UnauthorizedOperation"] * 3]
+
+
 def test_remediate_reboots_and_replaces_only_machines_of_its_own_cluster(account: Account) -> None:
     # The instance `alien` has no tags and is in no group.
     worker, alien = account.members(WORKERS)[0], account.run(WORKERS)
@@ -268,10 +283,6 @@ def test_remediate_reboots_and_replaces_only_machines_of_its_own_cluster(account
     assert outcome(ec2, "reboot_instances", InstanceIds=[worker], DryRun=True) == "DryRunOperation"
     assert (
         outcome(ec2, "reboot_instances", InstanceIds=[alien], DryRun=True)
-        == "UnauthorizedOperation"
-    )
-    assert (
-        outcome(ec2, "terminate_instances", InstanceIds=[worker], DryRun=True)
         == "UnauthorizedOperation"
     )
     for other in ("sweep", "read", "mint", "approve"):

@@ -107,6 +107,7 @@ def of_a_pass(edges: Edges) -> Iterator[Callable[[], Any]]:
     yield lambda: messages.hide([machine], lasting=HELD_FOR)
     yield lambda: messages.delete([machine])
     yield lambda: eventually(lambda: autoscaling.terminate_for_replacement(machine, WORKERS))
+    yield lambda: edges.ec2.terminate_without_shutdown(machine)
 
 
 def of_a_reader(edges: Edges) -> Iterator[Callable[[], Any]]:
