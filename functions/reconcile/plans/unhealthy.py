@@ -88,7 +88,7 @@ def plan_repair(
     patience = longer_wait(problem, record, due.action, facts)
     if patience and facts.observed_at < patience.until:
         return (*steps, Requeue(_REQUEUED_WITHIN, patience.reason))
-    watch = watch_status_checks(verdict, facts, policy)
+    watch = _watch_checks(problem, facts, repair)
     if facts.observed_at < due.at:
         if watch:
             return (*steps, *watch)
@@ -119,14 +119,9 @@ def plan_repair(
     return (*steps, Requeue(LATER, f"Regrow waits for the result of {due.action.value}"))
 
 
-def watch_status_checks(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[Requeue, ...]:
-    """Order a pass soon for a worker whose host does not answer.
-
-    EC2 sends no event when a status check fails.
-    """
-    repair = repair_policy_of(verdict.group if verdict.member else None, policy.repair)
-    is_impaired = verdict.problem is not None and verdict.problem.symptom is Symptom.IMPAIRED
-    if is_impaired or not expects_failed_checks(facts, repair):
+def _watch_checks(problem: HealthProblem, facts: Facts, repair: RepairPolicy) -> tuple[Step, ...]:
+    """Order a pass soon, because EC2 sends no event when a status check fails."""
+    if problem.symptom is Symptom.IMPAIRED or not expects_failed_checks(facts, repair):
         return ()
     reason = "its host does not answer, so Regrow replaces it if EC2's status checks fail too"
     return (Requeue(_READ_CHECKS_AFTER, reason),)

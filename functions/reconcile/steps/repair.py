@@ -10,17 +10,19 @@ from datetime import datetime, timedelta
 
 from functions.domain import alert_texts
 from functions.domain.repair_policy import RepairAction, RepairRecord
-from functions.domain.resources import InstanceId
+from functions.domain.resources import Instance, InstanceId
+from functions.domain.silent_hosts import Probe
 from functions.errors import ConfigurationError, PermanentError, RetryableError
 from functions.reconcile.notify import notify
 from functions.reconcile.plan import (
+    LATER,
     AlertUnrepairable,
     RebootInstance,
     ReplaceInstance,
     RestartService,
 )
 from functions.reconcile.ports import Ports
-from functions.reconcile.steps.results import Unchanged
+from functions.reconcile.steps.results import MustWait, Unchanged
 
 # Within this time, a rebooted or replaced machine runs again or counts as dead. So its slot is free
 # afterwards.
@@ -64,7 +66,7 @@ def reboot(step: RebootInstance, ports: Ports, *, at: datetime, max_in_flight: i
 
 def replace(
     step: ReplaceInstance, ports: Ports, *, at: datetime, max_in_flight: int
-) -> Unchanged | None:
+) -> MustWait | Unchanged | None:
     """Take a slot, record the attempt, send an alert, and let the group terminate the machine.
 
     Raises RefusedError first if every slot is in use. Returns Unchanged if the instance is no
@@ -72,6 +74,8 @@ def replace(
     """
     machine = step.record.instance
     group = step.record.group
+    if step.skips_shutdown and not _is_still_silent(machine, ports):
+        return MustWait("the last probe did not find its host silent, so it may be booting", LATER)
     reserve_slot(machine, ports, at, max_in_flight)
     _record_attempt(step.record, RepairAction.REPLACE, ports, at)
     tried = [attempt.action.value for attempt in step.record.attempts]
@@ -81,6 +85,15 @@ def replace(
     if is_terminated and step.skips_shutdown:
         _skip_shutdown(machine, group, ports)
     return None if is_terminated else Unchanged()
+
+
+def _is_still_silent(machine: InstanceId, ports: Ports) -> bool:
+    """Probe the host once more. The last probe and EC2's checks may both be a minute old."""
+    instance = ports.ec2.instance(machine)
+    address = instance.address if isinstance(instance, Instance) else None
+    if address is None:
+        return False
+    return ports.kubernetes.probe_kubelets([address]).get(address) is Probe.SILENT
 
 
 def _skip_shutdown(machine: InstanceId, group: str, ports: Ports) -> None:

@@ -104,3 +104,18 @@ def test_only_the_hooks_of_regrow_are_read_with_their_settings(clients):
         )
     (hook,) = AutoScalingClient(clients("autoscaling")).own_hooks("web")
     assert (hook.name, hook.heartbeat_timeout_s, hook.abandons) == ("regrow-terminate", 45, False)
+
+
+def test_only_a_terminate_hook_of_another_program_counts_as_such(clients):
+    a_group(clients, name="web")
+    found = []
+    for name, transition in (
+        ("regrow-terminate", Transition.TERMINATING),
+        ("warm-up", Transition.LAUNCHING),
+        ("save-logs", Transition.TERMINATING),
+    ):
+        clients("autoscaling").put_lifecycle_hook(
+            AutoScalingGroupName="web", LifecycleHookName=name, LifecycleTransition=transition.value
+        )
+        found.append(AutoScalingClient(clients("autoscaling")).has_other_terminate_hooks("web"))
+    assert found == [False, False, True]

@@ -189,7 +189,7 @@ CALLS: dict[str, tuple[set[str], Call]] = {
     "see the groups": (set(FUNCTIONS), lambda edges: edges.autoscaling.groups(CLUSTER)),
     "see what an image is tagged with": ({"mint"}, lambda edges: edges.ec2.image_tags(IMAGE)),
     "see the hooks of other programs": (
-        {"remediate"},
+        {"remediate", "sweep", "drill", "read"},
         lambda edges: edges.autoscaling.has_other_terminate_hooks(WORKERS),
     ),
     "read the boot log": ({"remediate"}, lambda edges: edges.ec2.console_output(edges.machine)),
