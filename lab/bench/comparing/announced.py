@@ -48,9 +48,9 @@ class Seen:
         """Return when AWS first published this type of event or state, by machine."""
         for line in self._events.new():
             if event := line.get("published"):
-                kind = event["detail"].get("state") or event["detail-type"]
-                times = self._published_at.setdefault(kind, {})
                 for machine in machines_of(event):
+                    kind = event["detail"].get("state") or event["detail-type"]
+                    times = self._published_at.setdefault(kind, {})
                     times.setdefault(machine, datetime.fromisoformat(line["at"]))
         return self._published_at.get(what, {})
 

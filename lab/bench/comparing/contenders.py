@@ -51,6 +51,8 @@ class Turns:
         `grace_s` is the grace period of the pods.
         """
         if contender not in (Contender.PEER, self._deployed):
+            # A deployment fails if it finds a disabled rule.
+            self._switch_regrow_on()
             create_again(self.cluster, Progress(io.StringIO()), self._trees[contender])
             self._deployed = contender
             self._switch_regrow_off()
@@ -104,8 +106,7 @@ class Turns:
         self._empty_queues()
         self._restore_table()
         self.retire_environments()
-        for rule in all_rules(self.cluster):
-            self.cluster.client("events").enable_rule(Name=rule)
+        self._switch_regrow_on()
         try:
             self.cluster.sweep()
             wait_for(
@@ -116,6 +117,10 @@ class Turns:
             yield
         finally:
             self._switch_regrow_off()
+
+    def _switch_regrow_on(self) -> None:
+        for rule in all_rules(self.cluster):
+            self.cluster.client("events").enable_rule(Name=rule)
 
     def _switch_regrow_off(self) -> None:
         for rule in all_rules(self.cluster):
