@@ -12,6 +12,7 @@ import os
 import sys
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import cache
 from typing import TYPE_CHECKING, Any
@@ -22,7 +23,7 @@ gc.set_threshold(50_000)
 from chalice import Chalice, Rate
 from chalice.app import CloudWatchEvent, SQSEvent
 
-from functions.clients.autoscaling import AutoScalingClient
+from functions.clients.autoscaling import AutoScalingClient, BatchAutoScalingClient
 from functions.clients.aws import (
     CONFIG_OF_BUNDLES,
     CONFIG_OF_CALLS,
@@ -92,7 +93,8 @@ def remediate(event: SQSEvent) -> None:
             cordon_early(ReconcileRequest.from_json(body), _ports(log), _settings(), _now)
             return
         messages = _queues().received((record.body, record.receipt_handle) for record in event)
-        failures = run_batch(messages.requests, messages, _ports(log), _settings(), _now)
+        ports = replace(_ports(log), autoscaling=BatchAutoScalingClient(_client("autoscaling")))
+        failures = run_batch(messages.requests, messages, ports, _settings(), _now)
         messages.raise_failures(failures)
         _create_ahead(_client("ec2"), _client("autoscaling"), _client("dynamodb"))
 

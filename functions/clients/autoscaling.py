@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from datetime import datetime
+from threading import Lock
 from typing import Any
 
 from botocore.exceptions import ClientError
@@ -203,9 +204,12 @@ class AutoScalingClient:
             return []
         return [
             {"AutoScalingGroupName": group, "LifecycleHookName": hook.name, "InstanceId": instance}
-            for hook in self.own_hooks(group)
+            for hook in self._hooks_of(group)
             if states & WAIT_STATES[hook.transition]
         ]
+
+    def _hooks_of(self, group: str) -> tuple[LifecycleHook, ...]:
+        return self.own_hooks(group)
 
     def _lifecycle_states(self, instance: InstanceId, group: str) -> set[str]:
         """Return the lifecycle state of the instance. It is empty if the group does not have it.
@@ -221,6 +225,21 @@ class AutoScalingClient:
             for member in members
             if member["AutoScalingGroupName"] == group
         }
+
+
+class BatchAutoScalingClient(AutoScalingClient):
+    """A client for one batch. It reads a group's hooks once for all machines that they hold."""
+
+    def __init__(self, client: Any) -> None:
+        super().__init__(client)
+        self._reading_hooks = Lock()
+        self._hooks: dict[str, tuple[LifecycleHook, ...]] = {}
+
+    def _hooks_of(self, group: str) -> tuple[LifecycleHook, ...]:
+        with self._reading_hooks:
+            if group not in self._hooks:
+                self._hooks[group] = self.own_hooks(group)
+            return self._hooks[group]
 
 
 @contextmanager

@@ -80,10 +80,27 @@ class _SharedEc2(_Shared):
     def __init__(self, client: Ec2, machines: Sequence[InstanceId]) -> None:
         super().__init__(client, "instances", "all_scheduled_events", "failed_ebs_checks")
         self._machines = machines
+        self._asking_addresses = Lock()
+        self._waiting_addresses: set[str] = set()
+        self._address_is_free: dict[str, bool] = {}
 
     def instance(self, instance: InstanceId) -> Instance | Absent:
         # Only EC2's own error proves that it does not know an instance.
         return self._listed().get(instance) or self._client.instance(instance)
+
+    def at_addresses(self, addresses: Iterable[str]) -> tuple[Instance, ...]:
+        """Ask in one call for all passes that wait here, because mostly no instance has any."""
+        own = set(addresses)
+        self._waiting_addresses |= own
+        with self._asking_addresses:
+            if not own <= self._address_is_free.keys():
+                asked = self._waiting_addresses.copy() - self._address_is_free.keys()
+                found = self._client.at_addresses(asked)
+                self._address_is_free |= dict.fromkeys(asked, not found)
+                if asked == own:
+                    return found
+        are_free = all(self._address_is_free[address] for address in own)
+        return () if are_free else self._client.at_addresses(own)
 
     def spot_interruptions(self, *, now: datetime) -> Mapping[InstanceId, Notice]:
         return self._once("interruptions", lambda: self._client.spot_interruptions(now=now))

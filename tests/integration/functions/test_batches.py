@@ -7,17 +7,19 @@ from datetime import timedelta
 from typing import Any
 
 import pytest
+from botocore.stub import Stubber
 
+from functions.clients.autoscaling import BatchAutoScalingClient
 from functions.clients.queues import QueuesClient
 from functions.clients.received_messages import ReceivedMessages
 from functions.domain.requests import CORDON_FIELD, ReconcileRequest
-from functions.domain.resources import InstanceId
+from functions.domain.resources import InstanceId, Transition
 from functions.errors import PermanentError, RetryableError
 from tests.integration.functions.answering import Server
 from tests.integration.functions.conftest import Clients
 from tests.integration.functions.surroundings import a_group, queue_urls, received
 from tests.integration.functions.test_app import Account, account, api_server, batch
-from tests.unit.functions.builders import ONE, THREE, TWO
+from tests.unit.functions.builders import ONE, THREE, TWO, WORKERS
 
 __all__ = ["account", "api_server"]
 
@@ -97,3 +99,30 @@ def test_a_call_for_an_early_cordon_reads_the_machine_and_requests_no_pass(
     account.invoke("remediate", {"Records": [], CORDON_FIELD: checks([machine])[machine]})
     assert api_server.requests[0].path == f"/api/v1/nodes/{machine}"
     assert (account.looks(), account.later_looks()) == ([], 0)
+
+
+def test_a_batch_reads_the_hooks_of_a_group_once_and_completes_each_machine(
+    clients: Clients,
+) -> None:
+    client = clients("autoscaling")
+    transition = Transition.TERMINATING
+    hook = {"LifecycleHookName": "regrow-terminate", "LifecycleTransition": transition.value}
+    with Stubber(client) as answers:
+        for machine in (ONE, TWO):
+            waiting = {
+                "InstanceId": machine,
+                "AutoScalingGroupName": WORKERS,
+                "AvailabilityZone": "us-east-1a",
+                "LifecycleState": "Terminating:Wait",
+                "HealthStatus": "HEALTHY",
+                "ProtectedFromScaleIn": False,
+            }
+            answers.add_response(
+                "describe_auto_scaling_instances", {"AutoScalingInstances": [waiting]}
+            )
+            if machine == ONE:
+                answers.add_response("describe_lifecycle_hooks", {"LifecycleHooks": [hook]})
+            answers.add_response("complete_lifecycle_action", {})
+        groups = BatchAutoScalingClient(client)
+        assert all(groups.complete_hooks(one, WORKERS, transition) for one in (ONE, TWO))
+        answers.assert_no_pending_responses()

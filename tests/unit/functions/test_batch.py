@@ -18,6 +18,7 @@ from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.batch import run_batch
 from functions.reconcile.message_hold import HELD_FOR, STEPS_BEGIN_WITHIN
 from functions.reconcile.ports import Ports
+from functions.reconcile.shared_reads import share_reads
 from functions.settings import Settings
 from tests.unit.functions.builders import ONE, SETTINGS, THREE, TWO, WORKERS, machine
 from tests.unit.functions.fake_world import Call, Crash, World
@@ -112,6 +113,27 @@ def test_a_throttled_read_is_not_repeated_and_each_machine_gets_a_retry() -> Non
     assert calls_to(world, "ec2") == {"listed": 1}
     assert cordoned(world) == set()
     assert [(later.instance, later.attempts) for later in world.later] == [(one, 1) for one in TEN]
+
+
+@pytest.mark.parametrize("is_reused", [False, True])
+def test_addresses_are_looked_up_together_and_each_machine_gets_its_own_answer(
+    is_reused: bool,
+) -> None:
+    world = a_cluster(4)
+    addresses = {one: str(world.instances[one].address) for one in (ONE, TWO, THREE)}
+    kill(world, *((ONE, TWO) if is_reused else addresses))
+    have_asked = Barrier(3, timeout=PATIENCE_S)
+    shared = share_reads(outside_of(world), list(addresses)).ec2
+
+    def ask(one: InstanceId) -> list[InstanceId]:
+        have_asked.wait()
+        return [found.id for found in shared.at_addresses([addresses[one]])]
+
+    with ThreadPoolExecutor(3) as pool:
+        assert list(pool.map(ask, addresses)) == [[], [], [THREE] if is_reused else []]
+    calls = len(world.calls)
+    assert shared.at_addresses([addresses[ONE]]) == ()
+    assert is_reused or len(world.calls) == calls
 
 
 def test_several_messages_about_one_machine_cause_one_pass() -> None:
