@@ -233,13 +233,13 @@ class BatchAutoScalingClient(AutoScalingClient):
     def __init__(self, client: Any) -> None:
         super().__init__(client)
         self._reading_hooks = Lock()
-        self._hooks: dict[str, tuple[LifecycleHook, ...]] = {}
+        self._hooks_by_group: dict[str, tuple[LifecycleHook, ...]] = {}
 
     def _hooks_of(self, group: str) -> tuple[LifecycleHook, ...]:
         with self._reading_hooks:
-            if group not in self._hooks:
-                self._hooks[group] = self.own_hooks(group)
-            return self._hooks[group]
+            if group not in self._hooks_by_group:
+                self._hooks_by_group[group] = self.own_hooks(group)
+            return self._hooks_by_group[group]
 
 
 @contextmanager
