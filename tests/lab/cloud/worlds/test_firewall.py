@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from uuid import uuid4
 
@@ -53,7 +53,7 @@ class Pair:
         payload = json.dumps({"address": address, "port": port})
         invoke = self.site.cluster.client("lambda").invoke
         answer = self.site.inside(invoke, FunctionName=self.name, Payload=payload)
-        return json.loads(answer["Payload"].read())
+        return str(json.loads(answer["Payload"].read()))
 
     def change(self, operation: str, port: int = KUBELET_PORT, **source: object) -> None:
         source = source or {"UserIdGroupPairs": [{"GroupId": self.function_group}]}
@@ -108,7 +108,9 @@ def test_the_kubelets_port_is_silent_unless_both_security_groups_allow_it(pair: 
 
 
 @pytest.mark.parametrize("fault", [operating.host_dies, operating.network_fails])
-def test_a_dead_or_cut_host_is_silent_and_gives_no_error(pair: Pair, fault) -> None:
+def test_a_dead_or_cut_host_is_silent_and_gives_no_error(
+    pair: Pair, fault: Callable[..., None]
+) -> None:
     pair.change("authorize")
     eventually(lambda: pair.connect() == REFUSED)
     pair.site.inside(fault, pair.site.cluster, pair.machine)
