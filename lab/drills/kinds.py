@@ -7,6 +7,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
 from lab.cluster import CONTROL_PLANES, WORKERS, Cluster
+from lab.drills import false_alarms
 from lab.drills.condition import report_a_condition
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import let_two_go, lose_one, lose_the_leader, lose_two_at_once
@@ -19,7 +20,8 @@ from lab.drills.losing import lose_a_worker, lose_a_worker_unheard
 from lab.drills.maintaining import plan_maintenance
 from lab.drills.never_joining import launch_what_never_joins
 from lab.drills.quorum_lost import lose_the_quorum
-from lab.drills.setup import as_it_is, one_spot_worker, two_more_workers
+from lab.drills.setup import as_it_is, one_more_worker, one_spot_worker, two_more_workers
+from lab.drills.silent_host import cut_off_and_return, lose_a_silent_host
 from lab.drills.stopping import stop_and_start
 from lab.drills.storm import interrupt_many
 from lab.drills.unhealthy import cut_off_a_worker, freeze_a_kubelet, lose_a_host
@@ -53,6 +55,7 @@ class Kind:
     upgrades_kubernetes: bool = False
 
 
+_NO_HARM = "Regrow moves no pod and ends no machine"
 _ALL = (
     Kind(
         "worker",
@@ -160,6 +163,64 @@ _ALL = (
         "it before EC2 reports it as terminated, and two pods never write into its volume",
         lose_a_host,
         storage=True,
+    ),
+    Kind(
+        "silent-host",
+        "the host of a worker dies, in a group that replaces dead hosts at once",
+        "its stateless pods are Ready elsewhere while EC2 still reports it as running, its volume "
+        "moves only after EC2 reports it as terminated, and two pods never write into it",
+        lose_a_silent_host,
+        storage=True,
+    ),
+    Kind(
+        "host-returns",
+        "a worker loses its network, and gets it back after its stateless pods have moved",
+        "its volume stays with one pod, and the worker takes pods again",
+        cut_off_and_return,
+        storage=True,
+    ),
+    Kind(
+        "api-away",
+        "the API server is away for two minutes, so that no Lease changes",
+        f"{_NO_HARM}, also after its return",
+        false_alarms.take_the_api_away,
+    ),
+    Kind(
+        "kubelet-hangs",
+        "the kubelet of a live worker hangs",
+        f"{_NO_HARM}, because the worker answers the probe",
+        false_alarms.hang_a_kubelet,
+    ),
+    Kind(
+        "no-way-to-api",
+        "a worker loses only its way to the API",
+        f"{_NO_HARM}, because the worker answers the probe",
+        false_alarms.cut_the_way_to_the_api,
+    ),
+    Kind(
+        "wrong-clock",
+        "a worker that answers no probe renews its Lease with a time that is an hour behind",
+        f"{_NO_HARM}, because the Lease changes",
+        false_alarms.set_a_clock_back,
+    ),
+    Kind(
+        "probe-blocked",
+        "a kubelet hangs while the security group blocks the probe",
+        f"{_NO_HARM}, and `regrow status` names the missing rule",
+        false_alarms.block_the_probe,
+    ),
+    Kind(
+        "half-cut-off",
+        "two of four machines lose their network",
+        f"{_NO_HARM}, because too many are silent",
+        false_alarms.cut_off_half,
+        one_more_worker,
+    ),
+    Kind(
+        "functions-offline",
+        "the functions lose their own network while a kubelet hangs",
+        f"{_NO_HARM}, also after the network's return",
+        false_alarms.cut_off_the_functions,
     ),
     Kind(
         "frozen",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 
 from lab.cluster import COMES_WITHIN_S, Cluster
 from lab.drills.actions import await_whole, set_capacity, terminate_in_group
@@ -31,15 +31,20 @@ def as_it_is(_cluster: Cluster, _witness: Witness) -> Iterator[None]:
     yield
 
 
-@contextmanager
-def two_more_workers(cluster: Cluster, witness: Witness) -> Iterator[None]:
-    """Make the workers' group larger by two while the block runs.
+def two_more_workers(cluster: Cluster, witness: Witness) -> AbstractContextManager[None]:
+    """With four workers, Regrow can drain two before a reboot. At least half must accept pods."""
+    return _larger_by(2, cluster, witness)
 
-    With four workers, Regrow can drain two before a reboot. At least half must accept pods.
-    """
+
+def one_more_worker(cluster: Cluster, witness: Witness) -> AbstractContextManager[None]:
+    return _larger_by(1, cluster, witness)
+
+
+@contextmanager
+def _larger_by(count: int, cluster: Cluster, witness: Witness) -> Iterator[None]:
     _, desired = cluster.members()
     try:
-        set_capacity(cluster, desired + 2)
+        set_capacity(cluster, desired + count)
         await_whole(cluster, witness)
         yield
     finally:

@@ -18,14 +18,14 @@ from kubernetes import client, config
 from lab.cluster import Cluster
 from lab.drills.actions import before_kill, first_in_service
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import Finding, judge_complete, judge_none
+from lab.drills.findings import Before, Finding, judge_complete, judge_none
 from lab.drills.hanging import signal_part, without_agent
 from lab.drills.news import steps_of
 from lab.drills.observer import in_order, watch
 from lab.drills.operating import host_dies, host_is_mended, network_fails
 from lab.drills.timeline import Timeline
 from lab.drills.volume import VolumeMoves, judge_lines, judge_order, ready_writer, silence_s
-from lab.drills.volume_setup import VOLUME, ledger, storage_driver, writer_of
+from lab.drills.volume_setup import VOLUME, Ledger, ledger, storage_driver, writer_of
 from lab.drills.witness import Change, SeenNode, SeenPod
 from lab.paths import WorldError
 
@@ -181,7 +181,7 @@ def lose_a_host(drill: DrillContext) -> DrillResult:
 
     Regrow must replace the machine without trying a restart or a reboot first.
     """
-    return _fail(drill, host_dies, "the host of {} dies", SOON, (REPLACE,))
+    return fail_a_worker(drill, host_dies, "the host of {} dies", SOON, (REPLACE,))
 
 
 def cut_off_a_worker(drill: DrillContext) -> DrillResult:
@@ -190,15 +190,17 @@ def cut_off_a_worker(drill: DrillContext) -> DrillResult:
     Regrow must take all three repair steps in their order: restart, reboot and replace.
     """
     tags = {**SOON, "ladder-impaired": SHORT_PAUSES, "ladder-silent": SHORT_PAUSES}
-    return _fail(drill, network_fails, "the network of {} fails", tags, REPAIR_STEPS)
+    return fail_a_worker(drill, network_fails, "the network of {} fails", tags, REPAIR_STEPS)
 
 
-def _fail(
+def fail_a_worker(
     drill: DrillContext,
     cause_fault: Callable[[Cluster, str], None],
     fault: str,
     tags: Mapping[str, str],
     repair_steps: Sequence[str],
+    *,
+    at_first: Callable[[Before, Ledger], tuple[Finding, ...]] | None = None,
 ) -> DrillResult:
     """Cause a fault on the machine that has a volume.
 
@@ -208,6 +210,7 @@ def _fail(
     - `fault` describes the fault for the timeline, with `{}` in place of the machine.
     - `tags` are set on the workers' group during the drill, as `policy` describes.
     - `repair_steps` are the steps that Regrow must take, in their order.
+    - `at_first` checks what happens before the replacement.
     """
     cluster = drill.cluster
     news = drill.news
@@ -225,6 +228,7 @@ def _fail(
         drill.timeline.begin()
         cause_fault(cluster, victim)
         drill.timeline.note(what)
+        findings = at_first(before, volume) if at_first else ()
 
         def replaced() -> Replaced:
             """Return the steps and the times that have been seen so far."""
@@ -252,7 +256,7 @@ def _fail(
                 *drill.judge_join(),
             )
 
-        findings = drill.until(judge_all, within_s=drill.healed_within_s)
+        findings += drill.until(judge_all, within_s=drill.healed_within_s)
         lines = volume.lines()
         # Normally the machine no longer exists, and the request fails.
         with suppress(WorldError):

@@ -195,6 +195,39 @@ def test_a_machine_without_a_network_is_replaced_when_nothing_helps(scene: Scene
     )
 
 
+@pytest.mark.storage
+@pytest.mark.before_release
+def test_stateless_pods_leave_a_silent_host_before_its_volume_does(scene: Scene) -> None:
+    record = drill(scene, "silent-host")
+    assert_in_order(record, "cordoned", "pods_ready", "replaced", "terminated", "detached")
+
+
+@pytest.mark.storage
+@pytest.mark.before_release
+def test_a_host_that_returns_takes_pods_again(scene: Scene) -> None:
+    workers = scene.workers()
+    record = drill(scene, "host-returns")
+    assert_in_order(record, "cordoned", "pods_ready", "heard", "clean")
+    assert scene.workers() == workers
+
+
+@pytest.mark.before_release
+@pytest.mark.parametrize(
+    "name",
+    [
+        "kubelet-hangs",
+        "no-way-to-api",
+        "wrong-clock",
+        "probe-blocked",
+        "functions-offline",
+        "half-cut-off",
+        "api-away",
+    ],
+)
+def test_a_false_alarm_moves_no_pod_and_ends_no_machine(scene: Scene, name: str) -> None:
+    drill(scene, name)
+
+
 def test_a_frozen_kubelet_is_started_again_and_nothing_else(scene: Scene) -> None:
     workers = scene.workers()
     record = drill(scene, "frozen")
