@@ -5,19 +5,24 @@ The cluster comes from plain kubeadm. Every setting of Regrow and Kubernetes has
 
 from __future__ import annotations
 
+import multiprocessing
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
 
 from lab import plain
-from lab.bench import Figures, Say
-from lab.cluster import Cluster, wait_for
+from lab.bench import Figures, Say, volume_outage
+from lab.bench.measure import medians
+from lab.cluster import WORKERS, Cluster, wait_for
 from lab.drills.actions import REPLICAS, before_kill
 from lab.drills.existing import ExistingDrill, install
 from lab.drills.findings import Before, pods_missing
-from lab.drills.operating import host_dies
+from lab.drills.operating import host_dies, host_is_mended
 from lab.drills.timeline import Timeline
+from lab.drills.unhealthy import forget_tries
 from lab.drills.witness import Witness
+from lab.progress import Progress
 
 _WITHIN_S = 900.0
 
@@ -28,43 +33,76 @@ def _terminate(cluster: Cluster, machine: str) -> None:
 
 @dataclass(frozen=True)
 class Outage:
-    """A fault of a worker, and the options of `regrow heal` before it."""
+    """A fault of a worker, and the command of `regrow` for its group before it.
+
+    `can_return` says that nothing ends the machine in time, so that it serves the next round too.
+    """
 
     fault: Callable[[Cluster, str], None]
-    heal_options: tuple[str, ...] = ()
+    command: tuple[str, ...]
+    can_return: bool = False
 
 
+_HEAL = ("heal", plain.GROUP, "--yes")
 OUTAGES = {
-    "terminated": Outage(_terminate),
-    "dead-host": Outage(host_dies),
-    "dead-host-repair": Outage(host_dies, ("--repair",)),
+    "terminated": Outage(_terminate, _HEAL),
+    "dead-host": Outage(host_dies, _HEAL, can_return=True),
+    "dead-host-repair": Outage(host_dies, (*_HEAL, "--repair")),
+    "dead-host-alone": Outage(host_dies, ("observe", plain.GROUP)),
 }
+NAMES = (*OUTAGES, *volume_outage.NAMES)
 
 
-def outages(cluster: Cluster, names: Iterable[str], say: Say) -> Figures:
-    """Install Regrow, and cause each of these `OUTAGES` once."""
+def take(names: Sequence[str], *, delays: str = "aws", rounds: int = 1) -> Figures:
+    """Measure these `NAMES`. Each world gets a process, which cannot leave its network again."""
+    figures: Figures = {}
+    for in_new_world, known in (
+        (_in_new_world, OUTAGES),
+        (volume_outage.take, volume_outage.NAMES),
+    ):
+        if wanted := [name for name in known if name in names]:
+            with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
+                figures |= process.submit(in_new_world, wanted, delays, rounds).result()
+    return figures
+
+
+def _in_new_world(names: Sequence[str], delays: str, rounds: int) -> Figures:
+    progress = Progress()
+    cluster = plain.up("bench-outages", delays=delays, workers=WORKERS, progress=progress)
+    try:
+        return outages(cluster, names, progress.say, rounds=rounds)
+    finally:
+        cluster.world.down()
+
+
+def outages(cluster: Cluster, names: Iterable[str], say: Say, *, rounds: int = 1) -> Figures:
+    """Install Regrow, and cause each of these `OUTAGES`. Return its runs and their median."""
     timeline = Timeline(say)
     timeline.begin()
     drill = ExistingDrill(cluster, timeline)
     install(drill)
     witness = Witness(cluster.kubeconfig)
     witness.start()
+    figures = {}
     try:
-        return {name: _measure(drill, witness, name) for name in names}
+        for name in names:
+            drill.regrow(*OUTAGES[name].command)
+            # Regrow has long been running when a real host dies.
+            cluster.sweep()
+            runs = [measure(drill, witness, name) for _ in range(rounds)]
+            figures[name] = {**medians(runs, ["pods_ready_s"]), "runs": runs}
     finally:
         witness.stop()
+    return figures
 
 
-def _measure(drill: ExistingDrill, witness: Witness, name: str) -> Figures:
+def measure(drill: ExistingDrill, witness: Witness, name: str) -> Figures:
+    """Cause one of the `OUTAGES` once. Afterwards the cluster begins to recover."""
     cluster = drill.cluster
     outage = OUTAGES[name]
-    drill.regrow("heal", plain.GROUP, *outage.heal_options, "--yes")
     wait_for("a whole cluster", lambda: _is_whole(drill), within_s=_WITHIN_S, every_s=2)
-    # EC2 checks an instance only some minutes after its launch.
-    cluster.client("ec2").get_waiter("instance_status_ok").wait(
-        InstanceIds=drill.workers(), WaiterConfig={"Delay": 2, "MaxAttempts": 300}
-    )
     victim, before = _with_half_of_the_pods(drill, witness)
+    volume_outage.await_status_checks(cluster, victim)
     drill.timeline.note(f"{name}: {victim} runs {len(before.pods)} of the pods")
     started = time.monotonic()
     outage.fault(cluster, victim)
@@ -74,8 +112,19 @@ def _measure(drill: ExistingDrill, witness: Witness, name: str) -> Figures:
     down_s = round(time.monotonic() - started, 1)
     state = drill.instance(victim)["State"]["Name"]
     drill.timeline.note(f"{name}: all pods are Ready after {down_s} s; the instance is {state}")
-    _terminate(cluster, victim)
+    if outage.can_return and state == "running":
+        host_is_mended(cluster, victim)
+        wait_for("the end of the old pods", lambda: before.pods.isdisjoint(witness.pods))
+    else:
+        _clear_away(drill, victim, before)
     return {"pods_ready_s": down_s, "pods": len(before.pods), "instance": state}
+
+
+def _clear_away(drill: ExistingDrill, victim: str, before: Before) -> None:
+    """End the machine, and delete its Node, which would stay while Regrow only observes."""
+    _terminate(drill.cluster, victim)
+    drill.cluster.kubectl("delete", "node", before.victim, "--ignore-not-found", "--wait=false")
+    forget_tries(drill.cluster, victim)
 
 
 def _is_whole(drill: ExistingDrill) -> bool:
