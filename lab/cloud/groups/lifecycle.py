@@ -287,7 +287,9 @@ class Lifecycle:
         if member.instance.state == "terminated":
             self._finish_termination(member)
         else:
-            self._ec2.terminate_instances([member.instance_id])
+            # Termination protection does not stop a group (EC2 user guide, "Change instance
+            # termination protection").
+            self._ec2.power.end(member.instance, skip_os=False, final=True)
 
     def _retain(self, member: Member) -> None:
         """Keep the instance after an abandoned terminate hook.

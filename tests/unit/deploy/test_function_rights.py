@@ -72,6 +72,19 @@ def test_only_drill_and_remediate_may_terminate_and_only_workers_of_their_cluste
     assert conditions == {"DrillRole": [workers], "RemediateRole": [workers | in_a_group]}
 
 
+def test_remediate_may_not_terminate_while_regrow_only_observes() -> None:
+    policy = resources(REMEDIATOR)["ObserveOnly"]
+    (denial,) = policy["Properties"]["PolicyDocument"]["Statement"]
+
+    def is_denied(action: str) -> bool:
+        return not any(fnmatchcase(action, pattern) for pattern in denial["NotAction"])
+
+    assert (policy["Condition"], denial["Effect"]) == ("OnlyObserves", "Deny")
+    assert "RemediateRole" in policy["Properties"]["Roles"]
+    assert is_denied("ec2:TerminateInstances")
+    assert not is_denied("ec2:DescribeInstances")
+
+
 def who_may(action: str) -> set[str]:
     return {role for role in ROLES if action in actions(role)}
 

@@ -69,3 +69,15 @@ def test_an_impaired_instance_stays_while_a_process_is_suspended(aws: Aws, proce
     fleet.api.resume_processes(**processes)
 
     eventually(lambda: aws.state(machine) == "terminated")
+
+
+def test_termination_protection_stops_a_call_to_ec2_but_not_the_group(aws: Aws) -> None:
+    fleet, ec2 = Fleet.of(aws, 1), aws.client("ec2")
+    machine = fleet.wait_in_service(1)[0]["InstanceId"]
+    ec2.modify_instance_attribute(InstanceId=machine, DisableApiTermination={"Value": True})
+    with pytest.raises(ec2.exceptions.ClientError, match="OperationNotPermitted"):
+        ec2.terminate_instances(InstanceIds=[machine], SkipOsShutdown=True)
+
+    aws.machines.cut(machine)
+
+    eventually(lambda: aws.state(machine) == "terminated")
