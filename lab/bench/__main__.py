@@ -11,15 +11,13 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from lab import cluster as local_cluster
-from lab import plain
-from lab.bench import Figures, commands, measure, memory, month
+from lab.bench import Figures, commands, measure, memory, month, outages
 from lab.bench.agent import look_after
 from lab.bench.calls import CASES, count_cases
 from lab.bench.comparing.command import compare
 from lab.bench.comparing.rows import COMMIT, LEAST_RUNS, ROWS
 from lab.bench.control_plane import lose_some
 from lab.bench.drain import drain
-from lab.bench.outages import OUTAGES, outages
 from lab.bench.publish import publish
 from lab.bench.simulations import search_for_trouble, simulate
 from lab.bench.stored import about_run, load, store
@@ -110,7 +108,7 @@ def _parser() -> argparse.ArgumentParser:
         "--outages", action="store_true", help="measure how long pods are down, with all defaults"
     )
     parser.add_argument(
-        "--outage", action="append", choices=OUTAGES, help="with --outages: only this one"
+        "--outage", action="append", choices=outages.NAMES, help="with --outages: only this one"
     )
     parser.add_argument(
         "--calls", action="store_true", help="count calls, price a month, and write docs/calls.md"
@@ -204,13 +202,8 @@ def take_slow_shutdown(arguments: argparse.Namespace) -> Figures:
 
 
 def take_outages(arguments: argparse.Namespace) -> Figures:
-    """Measure outages in a new cluster of plain kubeadm. `--world` has no effect here."""
-    progress = Progress()
-    cluster = plain.up("bench-outages", delays="aws", workers=2, progress=progress)
-    try:
-        return about_run() | outages(cluster, arguments.outage or OUTAGES, progress.say)
-    finally:
-        cluster.world.down()
+    """Measure outages in new worlds. `--world` has no effect here."""
+    return about_run() | outages.take(arguments.outage or outages.NAMES)
 
 
 def take_calls(arguments: argparse.Namespace) -> Figures:

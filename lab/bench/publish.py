@@ -68,11 +68,19 @@ def _compared(figures: Figures) -> _Table:
             table[ROWS[name].title] = {REGROW: row[Contender.REGROW]}
             if Contender.PEER in row:
                 table[ROWS[name].title][_PEER] = row[Contender.PEER]
-    # Kubernetes sees the same in both cases: a kubelet that no longer renews its Lease.
-    if alone_s := figures.get("instant", {}).get("kubernetes_alone_s"):
-        for title in table.keys() & {_TERMINATED, ROWS["silent-host"].title}:
+    for title, alone_s in _alone_s(figures).items():
+        if title in table and alone_s is not None:
             table[title][_ALONE] = {"median": alone_s}
     return table
+
+
+def _alone_s(figures: Figures) -> dict[str, float | None]:
+    """Kubernetes sees the same after a termination and a dead host: a Lease that stands still."""
+    outages = figures.get("outages", {})
+    after_kill_s = figures.get("instant", {}).get("kubernetes_alone_s")
+    pods_s = outages.get("dead-host-alone", {}).get("pods_ready_s", after_kill_s)
+    volume_s = outages.get("dead-host-volume-alone", {}).get("impaired_to_attached_elsewhere_s")
+    return {_TERMINATED: pods_s, ROWS["silent-host"].title: pods_s, ROWS["volume"].title: volume_s}
 
 
 def _of_regrow(rows: Figures, names: Iterable[str]) -> list[str]:
