@@ -18,7 +18,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any
 
 # A cold start makes objects that all stay, so searching them for garbage only costs time.
-gc.set_threshold(50_000)
+gc.set_threshold(100_000)
 
 from chalice import Chalice, Rate
 from chalice.app import CloudWatchEvent, SQSEvent
