@@ -49,7 +49,8 @@ def test_an_unreadable_message_goes_to_the_dead_letters_and_blocks_no_other_mach
 ) -> None:
     one, other = scene.workers()
     passes = scene.journal("remediate")
-    # With this timeout, the unreadable message blocks the next message of its group for 25 seconds.
+    # With this timeout, the unreadable message becomes a dead letter after 25 seconds. The next
+    # message of its group comes with it the second time.
     with scene.pass_visibility(5):
         scene.send_pass("not a look", group=one)
         scene.send_pass(ReconcileRequest(InstanceId(one), "it stands behind").to_json(), group=one)
@@ -63,6 +64,8 @@ def test_an_unreadable_message_goes_to_the_dead_letters_and_blocks_no_other_mach
             if line["machine"] in (one, other)
         ]
         assert in_turn.index(other) < in_turn.index(one)
+        wait_for("the dead letter", lambda: bool(scene.ask({"do": "dead-letters"})["dead_letters"]))
+        assert len(passes.lines(message="pass", because="it stands behind")) == 1
     request = ReconcileRequest(InstanceId(other), "a pass that failed too often").to_json()
     scene.client("sqs").send_message(
         QueueUrl=scene.queue_url("pass-dead.fifo"),
