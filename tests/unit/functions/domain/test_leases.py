@@ -4,7 +4,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.leases import Lease, add_reading, late_leases
+from functions.domain.leases import Lease, LeaseReading, add_reading, late_leases
 from tests.unit.functions.builders import NOW
 
 SECOND = timedelta(seconds=1)
@@ -12,7 +12,7 @@ SECOND = timedelta(seconds=1)
 
 def watched(times_s, *, duration_s=40, version_of_other=lambda at_s: 100 + at_s):
     """Return the late Leases at the last of these times. Only `other` is renewed."""
-    readings = ()
+    readings: tuple[LeaseReading, ...] = ()
     for at_s in times_s:
         leases = [
             Lease("silent", 50, NOW, duration_s * SECOND),
@@ -52,7 +52,7 @@ def test_lower_versions_after_a_restore_of_etcd_do_not_count_as_silence():
 
 
 def test_the_readings_do_not_grow_without_end():
-    readings = ()
+    readings: tuple[LeaseReading, ...] = ()
     for at_s in range(0, 3600, 10):
         readings = add_reading(readings, [Lease("one", at_s, NOW)], NOW + at_s * SECOND)
     assert len(readings) == 34
