@@ -43,7 +43,7 @@ import json
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
-from secrets import choice, token_hex
+from secrets import choice, randbits, token_hex
 from typing import Any
 
 from functions.clients.table import Condition, Item, Table, to_item
@@ -456,7 +456,7 @@ class StateStore:
 
         The slots limit how many machines are cleaned up at the same time. Two passes can count the
         same cases, but only one of them can get a slot. All control planes share one slot.
-        Without `max_in_flight`, a worker gets a slot of its own, so it never waits.
+        Without `max_in_flight`, a worker gets a slot with a random number, so it never waits.
 
         It is success if the machine has a case already. Raises RefusedError if every slot is in
         use.
@@ -468,7 +468,7 @@ class StateStore:
         if case.role is Role.CONTROL_PLANE:
             slots = [_CONTROL_PLANE]
         elif max_in_flight is None:
-            slots = [f"{case.instance}-{token_hex(4)}"]
+            slots = [str(randbits(64))]
         else:
             slots = [str(slot) for slot in range(max_in_flight)]
         for slot in slots:
