@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Iterator
 from contextlib import contextmanager
 from threading import Lock
@@ -67,7 +68,13 @@ def _new_client(service: str, config: Config) -> Any:
         session = botocore.session.get_session()
         session.register_component("data_loader", QuickLoader())
         boto3.setup_default_session(botocore_session=session)
-    return boto3.client(service, config=config)
+    # The many objects of a model all stay, so the garbage collector need never search them.
+    gc.disable()
+    try:
+        return boto3.client(service, config=config)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 _CONFIGURATION_ERRORS = frozenset(

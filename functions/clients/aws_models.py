@@ -1,4 +1,4 @@
-"""Read botocore's own models of the AWS services, with less work than its loader does."""
+"""Read botocore's models of the AWS services, with less work than its loader does."""
 
 from __future__ import annotations
 
@@ -9,8 +9,11 @@ from typing import Any
 
 from botocore.loaders import JSONFileLoader, Loader
 
+# Only the package has this folder (infra/deployment/small_models.py).
+_SMALL_MODELS = Path(__file__).with_name("small_models")
 
-class _PlainFiles(JSONFileLoader):
+
+class _PlainFiles(JSONFileLoader):  # type: ignore[misc]
     def load_file(self, file_path: str) -> Any:
         """Read a model into dicts. botocore builds OrderedDicts, which takes twice as long."""
         if (plain := Path(f"{file_path}.json")).is_file():
@@ -20,9 +23,9 @@ class _PlainFiles(JSONFileLoader):
         return super().load_file(file_path)
 
 
-class QuickLoader(Loader):
+class QuickLoader(Loader):  # type: ignore[misc]
     def __init__(self) -> None:
-        super().__init__(file_loader=_PlainFiles())
+        super().__init__([str(_SMALL_MODELS)], _PlainFiles())
 
     def list_available_services(self, type_name: str) -> list[str]:  # noqa: ARG002
         """Return the names of all services, whether they have a model of this type or not.

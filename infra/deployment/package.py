@@ -22,6 +22,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+import botocore
 import chalice
 import chalice.app
 from chalice.deploy.packager import (
@@ -36,10 +37,11 @@ from chalice.utils import UI, OSUtils
 from infra.deployment.chalice_project import Project
 from infra.deployment.errors import DeploymentError
 from infra.deployment.lazy_imports import defer_imports
+from infra.deployment.small_models import write_small_models
 
 Say = Callable[[str], None]
 # This is part of every cache key. Change it when the content of a package changes.
-LAYOUT = "4"
+LAYOUT = "5"
 SIZE_LIMIT_MB = 15.0
 """The largest zip that `build_package` accepts, in millions of bytes."""
 EXCLUDED = {"tests", "test", "testing", "bin", "docs"}
@@ -52,8 +54,12 @@ UNUSED_DEPENDENCIES = (
     # cffi compiles bindings. cryptography needs only its runtime part, _cffi_backend.
     "cffi",
     "pycparser",
-    # A faster reader for files that no function reads.
-    "yaml/_yaml.*",
+    # `kubernetes` needs these only for kubeconfigs, manifests and streams (see lazy_imports.py).
+    "_yaml",
+    "oauthlib",
+    "requests_oauthlib",
+    "websocket",
+    "yaml",
 )
 """Parts of the requirements that nothing here imports. Together they have some megabytes."""
 RUNTIME = f"python{sys.version_info[0]}.{sys.version_info[1]}"
@@ -197,6 +203,7 @@ def _write_zip(path: Path, project: Project, dependencies: Path) -> None:
         shutil.copyfile(chalice_app, chalice_folder / "app.py")
         shutil.copyfile(project.directory / "app.py", app / "app.py")
         shutil.copytree(project.directory / "vendor", app, dirs_exist_ok=True)
+        write_small_models(app / "functions")
         _compile(app)
         with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED, compresslevel=9) as package:
             _add_files(package, app)
@@ -263,9 +270,9 @@ def _tree_digest(directory: Path, key: str) -> str:
     """Return the cache key of a project's package.
 
     It covers the names and contents of app.py and of all files in vendor/. It also covers `key`,
-    the cache key of the requirements.
+    the cache key of the requirements, and the version of botocore, which has the models of AWS.
     """
-    parts: list[str | bytes] = [key]
+    parts: list[str | bytes] = [key, botocore.__version__]
     vendored = _files(directory / "vendor")
     sources = [directory / "app.py", *vendored]
     for path in sources:

@@ -8,11 +8,13 @@ import sys
 import zipfile
 from pathlib import Path
 
+import kubernetes
 import pytest
 
 from infra.deploy import CHECKOUT
 from infra.deployment.chalice_project import Project, write_project
 from infra.deployment.errors import DeploymentError
+from infra.deployment.lazy_imports import defer_imports
 from infra.deployment.package import UNUSED_DEPENDENCIES, Package, build_package
 from tests.integration.deploy.conftest import Site
 
@@ -82,15 +84,20 @@ def test_the_package_runs_without_anything_else(site: Site, tmp_path: Path) -> N
     assert done.stdout.strip() == "1", done.stderr
 
 
-def test_functions_import_no_requirement_that_the_package_leaves_out() -> None:
+def test_functions_import_no_requirement_that_the_package_leaves_out(tmp_path: Path) -> None:
+    library = tmp_path / "kubernetes"
+    shutil.copytree(Path(kubernetes.__file__).parent, library)
+    defer_imports(library)
     code = (
-        "import importlib, pkgutil, sys, app, functions, kubernetes.client, cryptography.x509\n"
+        f"import sys; sys.path.insert(0, {str(tmp_path)!r})\n"
+        "import importlib, pkgutil, app, functions, cryptography.x509\n"
+        "import kubernetes.client.api.core_v1_api, requests.utils\n"
         "for found in pkgutil.walk_packages(functions.__path__, 'functions.'): "
         "importlib.import_module(found.name)\n"
         "print(*sys.modules)"
     )
     done = subprocess.run(
-        [sys.executable, "-c", code], cwd=CHECKOUT, capture_output=True, text=True, check=True
+        [sys.executable, "-B", "-c", code], cwd=CHECKOUT, capture_output=True, text=True, check=True
     )
     imported = [Path(*name.split(".")) for name in done.stdout.split()]
     assert Path("aws_lambda_powertools/logging") in imported
