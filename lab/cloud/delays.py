@@ -131,8 +131,9 @@ AWS = Delays(
     # This value is commonly seen. A clean shutdown of Linux takes most of it.
     shutting_down_s=30.0,
     # EC2 user guide, "Methods for terminating an instance": EC2 bypasses the shutdown of the
-    # operating system. AWS gives no figure, and none for a failed host. So this is an assumption:
-    # what remains of `shutting_down_s` without that shutdown.
+    # operating system. The SDKs' release notes of 2025-07-23 say that the state then changes
+    # sooner. AWS gives no figure, least of all for a failed host. So this is an assumption: what
+    # remains of `shutting_down_s` without that shutdown.
     shutting_down_skip_os_s=3.0,
     stopping_s=30.0,
     # EC2 user guide: EC2 forces the stop "after a few minutes".

@@ -36,11 +36,15 @@ def settings() -> Json:
     return {name: setting(name, default, values) for name, default, _ in rows}
 
 
-def setting(name: str, default: str, values: Iterable[str]) -> Json:
-    """Return which of these values a setting accepts, and whether its default is in effect."""
+def setting(name: str, default: str, values: Iterable[str], expected: Any = None) -> Json:
+    """Return which of these values a setting accepts, and whether its default is in effect.
+
+    `expected` has the settings with that default written out, if they differ from those without.
+    """
+    expected = expected or read({})
     return {
         "default": default,
-        "default is in effect": takes(name, default) and read({name: default}) == read({}),
+        "default is in effect": takes(name, default) and read({name: default}) == expected,
         "takes": [value for value in values if takes(name, value)],
     }
 

@@ -12,18 +12,20 @@ import pkgutil
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import chdir
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from functions.settings import Settings
 from tests.released import record
 from tests.released.data import written
 from tests.released.files import paths, rights, stacks_of, templates
 from tests.released.kubernetes_api import Json
 from tests.released.python_api import classes, described
 from tests.released.record import RELEASES, is_set, recorded, recorded_by
-from tests.released.settings import documented, setting
+from tests.released.settings import documented, read, setting
 from tests.released.story import Story, story
 from tests.released.terminal import operated
 from tests.released.words import source
@@ -157,11 +159,23 @@ CORRECTED_DEFAULTS = {"REGROW_LADDER_SILENT": "restart=90 reboot=420 replace"}
 """180 s were too short, because EC2 forces the reboot of a hanging machine only after minutes."""
 
 
+def with_default_written_out(name: str) -> Settings:
+    """Two settings also hold back a faster way if the operator has set them, to whatever value."""
+    usual: Settings = read({})
+    policy = usual.policy
+    if name == "REGROW_MAX_IN_FLIGHT":
+        policy = replace(policy, limits_cleanups=True)
+    if name == "REGROW_IMPAIRED_AFTER_S":
+        policy = replace(policy, repair=replace(policy.repair, is_impaired_after_set=True))
+    return replace(usual, policy=policy)
+
+
 @pytest.mark.parametrize("name", recorded("settings"))
 def test_each_setting_keeps_its_default_and_takes_the_same_values(name: str) -> None:
     before = recorded("settings")[name]
     default = CORRECTED_DEFAULTS.get(name, before["default"])
-    check(before | {"default": default}, setting(name, default, before["takes"]), name)
+    now = setting(name, default, before["takes"], with_default_written_out(name))
+    check(before | {"default": default}, now, name)
 
 
 def test_every_setting_is_still_documented() -> None:
