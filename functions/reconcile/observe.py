@@ -6,7 +6,7 @@ If a read fails, the fact becomes Unknown, with the reason.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from concurrent.futures import Executor
+from concurrent.futures import Executor, Future
 from dataclasses import replace
 from datetime import datetime, timedelta
 
@@ -74,9 +74,7 @@ def read_facts(
     """
     with ports.thread_pool(3) as pool:
         instance = pool.submit(read_or_unknown, lambda: ports.ec2.instance(machine))
-        fleet = pool.submit(
-            read_or_unknown, lambda: observe_fleet(cluster, ports, instance.result())
-        )
+        fleet = pool.submit(read_or_unknown, lambda: observe_fleet(cluster, ports, instance))
         stored = pool.submit(
             read_or_unknown, lambda: ports.store.load_instance_state(machine, now=now)
         )
@@ -201,15 +199,15 @@ def _add_health(facts: Facts, ports: Ports) -> Facts:
 
 
 def observe_fleet(
-    cluster: str, ports: Ports, instance: Instance | Absent | Unknown
+    cluster: str, ports: Ports, instance: Future[Instance | Absent | Unknown]
 ) -> ManagedGroups:
-    """Read the cluster's groups.
+    """Read the cluster's groups, while EC2 is still being asked for the instance.
 
     Only if EC2 does not know this instance, check whether it knows others. If not, the region or
     the account may be wrong.
     """
     groups = ports.autoscaling.groups(cluster)
-    if not isinstance(instance, Absent):
+    if not isinstance(instance.result(), Absent):
         return ManagedGroups(groups, ec2_knows_others=True)
     instances = ports.ec2.instances(cluster)
     return ManagedGroups(groups, ec2_knows_others=is_right_region(groups, instances))
