@@ -35,7 +35,7 @@ def intake(event):
     return ANSWER
 
 
-@app.on_sqs_message(queue=f"regrow-{cluster}-pass.fifo", batch_size=1)
+@app.on_sqs_message(queue=f"regrow-{cluster}-pass.fifo", batch_size=10)
 def remediate(event):
     return ANSWER
 
