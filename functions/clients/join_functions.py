@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from threading import Semaphore
 from typing import Any
 
 from botocore.exceptions import ConnectionClosedError
@@ -12,6 +13,11 @@ from functions.domain.resources import InstanceId
 from functions.errors import RetryableError
 from functions.reconcile.ports import JoinResult
 
+# Each call needs a function of its own, and an account may write three parameters a second. So the
+# passes of a batch take turns. They wait so briefly that they can still request the next pass.
+_CALLS_AT_ONCE = 2
+_TURN_WITHIN_S = 5.0
+
 
 class JoinFunctionsClient:
     """`client` is a boto3 Lambda client without retries.
@@ -20,10 +26,14 @@ class JoinFunctionsClient:
     may still finish its work. That is harmless, because both functions can be called again.
     """
 
-    def __init__(self, client: Any, *, mint: str, approve: str) -> None:
+    def __init__(
+        self, client: Any, *, mint: str, approve: str, turn_within_s: float = _TURN_WITHIN_S
+    ) -> None:
         self._client = client
         self._mint = mint
         self._approve = approve
+        self._turns = Semaphore(_CALLS_AT_ONCE)
+        self._turn_within_s = turn_within_s
 
     def mint(self, instance: InstanceId) -> JoinResult:
         """Let `mint` create or delete the machine's join token and its bundle."""
@@ -39,10 +49,14 @@ class JoinFunctionsClient:
 
         Raises RetryableError if the function fails, or if its answer lacks `did` or `reason`.
         """
-        with translate_errors("Lambda", f"Invoke {function}"):
-            payload = json.dumps(request).encode()
-            answer = self._invoke(function, payload)
-            text = answer["Payload"].read()
+        if not self._turns.acquire(timeout=self._turn_within_s):
+            raise RetryableError(f"{function} is busy with other machines")
+        try:
+            with translate_errors("Lambda", f"Invoke {function}"):
+                answer = self._invoke(function, json.dumps(request).encode())
+                text = answer["Payload"].read()
+        finally:
+            self._turns.release()
         if error := answer.get("FunctionError"):
             raise RetryableError(f"{function} failed ({error}): {text[:300]!r}")
         try:

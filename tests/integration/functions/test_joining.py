@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from io import BytesIO
+from threading import Event, Semaphore
 
 import pytest
 
@@ -35,6 +38,28 @@ def test_a_function_receives_the_instance_and_returns_what_it_did(name: str) -> 
     (request,) = server.requests
     assert f"/functions/regrow-drill-{name}/invocations" in request.path
     assert json.loads(request.body) == {"machine": ONE}
+
+
+def test_the_passes_of_a_batch_call_two_at_a_time():
+    begun, may_answer = Semaphore(0), Event()
+
+    class SlowLambda:
+        def invoke(self, **_):
+            begun.release()
+            may_answer.wait()
+            return {"Payload": BytesIO(b'{"did": "minted", "reason": "it may join"}')}
+
+    edge = JoinFunctionsClient(SlowLambda(), mint="mint", approve="approve", turn_within_s=0.01)
+    with ThreadPoolExecutor() as pool:
+        try:
+            for _ in range(2):
+                pool.submit(edge.mint, ONE)
+                assert begun.acquire(timeout=30)
+            with pytest.raises(RetryableError, match="busy"):
+                pool.submit(edge.mint, ONE).result(timeout=30)
+        finally:
+            may_answer.set()
+    assert edge.mint(ONE).did == "minted"
 
 
 def test_a_call_is_repeated_if_lambda_has_closed_the_connection():
