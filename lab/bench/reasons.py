@@ -29,6 +29,7 @@ _REASONS: Mapping[str, Mapping[str, str]] = {
         "autoscaling:DescribeInstanceRefreshes": "check for a running instance refresh",
         "autoscaling:TerminateInstanceInAutoScalingGroup": "replace an unhealthy machine",
         "ec2:DescribeInstanceStatus": "read scheduled maintenance and status checks",
+        "ec2:TerminateInstances": "end a dead host without waiting for its shutdown",
         "ec2:RebootInstances": "reboot an unhealthy machine",
         "ec2:DescribeInstances": "read the state of the instance, which proves that it is dead",
         "ec2:GetConsoleOutput": "find out why a machine did not join",
@@ -64,8 +65,8 @@ _REASONS: Mapping[str, Mapping[str, str]] = {
     },
     "sweep": {
         "autoscaling:DescribeAutoScalingGroups": "read all groups with their instances",
-        "dynamodb:GetItem": "read what was reported, and when problems began",
-        "dynamodb:PutItem": "write the first record of a healthy machine, and the sweep's time",
+        "dynamodb:GetItem": "read earlier Lease readings, and what was reported",
+        "dynamodb:PutItem": "write a Lease reading, its own time, and first records",
         "autoscaling:DescribeLifecycleHooks": "check how a group is set up",
         "elasticloadbalancing:DescribeTags": "check that Regrow may change its load balancers",
         "dynamodb:Query": "read cases, records, joins, repairs, circuit breakers and stored alerts",
