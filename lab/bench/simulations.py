@@ -1,7 +1,7 @@
 """Simulate situations that are too large or too long for a local world.
 
 The real decision code runs with fakes of AWS and Kubernetes, in simulated time. The same seed gives
-the same run. tests/faults/test_simulations.py runs the same simulations on a smaller scale.
+the same run. test_simulations.py and test_bursts.py in tests/faults run them on a smaller scale.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from hypothesis import HealthCheck, seed, settings
 from hypothesis.stateful import run_state_machine_as_test
 
 from lab.bench import Figures, Say
+from tests.faults.bursts import spot_is_interrupted, zone_is_terminated
 from tests.faults.simulations import (
     events_dropped,
     flapping,
     never_joins,
     zone_falls_silent,
-    zone_is_terminated,
 )
 from tests.faults.state_machine import Clusters
 
@@ -39,10 +39,20 @@ SEARCH = settings(
     suppress_health_check=list(HealthCheck),
 )
 MACHINES = 1000
-"""The size of the cluster in the two simulations in which a zone fails."""
+"""The size of the cluster in the simulations in which a zone fails."""
 IN_THE_ZONE = 500
 """How many of these machines are in the failing zone."""
 MISSING = (1, 2, 3)
+
+
+def zone_row(seed: int) -> Figures:
+    """Terminate a zone. The result has `all_tainted_s` and `all_cleaned_s`."""
+    return zone_is_terminated(MACHINES, IN_THE_ZONE, seed)
+
+
+def spot_row(seed: int) -> Figures:
+    """Interrupt a zone. The result has `all_cordoned_s`, and EC2's `calls` and `allowed_calls`."""
+    return spot_is_interrupted(MACHINES, IN_THE_ZONE, seed)
 
 
 def simulate(seeds: int, say: Say) -> Figures:
@@ -52,7 +62,8 @@ def simulate(seeds: int, say: Say) -> Figures:
     up the runs of each of these two.
     """
     silent = _run(say, "zone falls silent", zone_falls_silent, MACHINES, IN_THE_ZONE)
-    terminated = _run(say, "zone is terminated", zone_is_terminated, MACHINES, IN_THE_ZONE)
+    terminated = _run(say, "zone is terminated", zone_row, 1)
+    interrupted = _run(say, "spot is interrupted", spot_row, 1)
     day_seeds = range(1, seeds + 1)
     days = [_run(say, "24 hours of flapping", flapping, number) for number in day_seeds]
     joins = [_run(say, "never joins", never_joins, missing=missing) for missing in MISSING]
@@ -61,6 +72,7 @@ def simulate(seeds: int, say: Say) -> Figures:
     return {
         "zone falls silent": silent,
         "zone is terminated": terminated,
+        "spot is interrupted": interrupted,
         "flapping": _sum_of_days(days),
         "never joins": joins,
         "events dropped": _sum_of_drops(drops),

@@ -3,21 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from concurrent.futures import Future
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
+from typing import Any
 
-from functions.domain.requests import ALL_CONTROL_PLANES, ALL_LEASES, ReconcileRequest
+from functions.domain.requests import ALL_CONTROL_PLANES, ALL_LEASES, BATCH_SIZE, ReconcileRequest
+from functions.domain.resources import InstanceId
 from functions.errors import RegrowError
 from functions.events.intake import enqueue_passes
+from functions.reconcile.batch import run_batch
 from functions.reconcile.control_plane_pass import run_control_plane_pass
 from functions.reconcile.instance_pass import run_pass
 from functions.reconcile.lease_check import request_lease_checks, run_lease_check
+from functions.reconcile.ports import Ports
 from functions.reconcile.sweep import run_sweep
 from functions.settings import Settings
 from tests.unit.functions.builders import NOW, SETTINGS
 from tests.unit.functions.fake_world import Call, Crash, World
-from tests.unit.functions.fakes import outside_of
+from tests.unit.functions.fakes import FakeMessages, outside_of
+from tests.unit.functions.in_turn import InTurn
 from tests.unit.functions.worlds import settle
 
 # After this time, SQS delivers the message of a killed function again.
@@ -45,6 +51,37 @@ def one_pass(world: World, request: ReconcileRequest, settings: Settings = SETTI
         return
     run = run_control_plane_pass if request.instance == ALL_CONTROL_PLANES else run_pass
     run(request, outside_of(world), settings, lambda: world.now)
+
+
+def deliver_batch(
+    world: World, batch: list[ReconcileRequest], ports: Ports, settings: Settings
+) -> dict[InstanceId, datetime]:
+    """Invoke `remediate`. Return when each message group that stays in the queue comes again."""
+    timeouts = {request.instance: world.now + VISIBILITY for request in batch}
+    messages = FakeMessages(world, "queues", timeouts)
+    try:
+        failures = run_batch(batch, messages, ports, settings, lambda: world.now)
+    except Crash:
+        return messages.visible_at
+    for error in failures.values():
+        if not isinstance(error, RegrowError):
+            raise error
+    if not failures:
+        return {}
+    if done := messages.visible_at.keys() - failures.keys():
+        with suppress(RegrowError, Crash):
+            messages.delete(done)
+    return messages.visible_at
+
+
+class _InTurnUntilCrash(InTurn):
+    """A crash ends the whole function, so no further pass of its batch begins."""
+
+    def submit(self, fn: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        task = super().submit(fn, *args, **kwargs)
+        if isinstance(error := task.exception(), Crash):
+            raise error
+        return task
 
 
 def run_to_end(
@@ -112,9 +149,9 @@ class Drive:
             self.step()
 
     def step(self) -> None:
-        """Deliver one reconcile request, or let time pass until something is due."""
+        """Deliver one batch of reconcile requests, or let time pass until something is due."""
         if self.world.passes:
-            self._pass(self.world.passes.pop(self.choose(self.world.passes)))
+            self._run(self._receive())
             self.settles(self.world)
         else:
             ticks = (
@@ -128,22 +165,27 @@ class Drive:
         elif self.world.now >= self.next_sweep:
             self.next_sweep = self.world.now + _SWEEP_EVERY
 
-    def _pass(self, request: ReconcileRequest) -> None:
-        """Run one pass. If it raises or is killed, retry it after the visibility timeout.
+    def _receive(self) -> list[ReconcileRequest]:
+        waiting = self.world.passes
+        return [waiting.pop(self.choose(waiting)) for _ in range(min(len(waiting), BATCH_SIZE))]
+
+    def _run(self, batch: list[ReconcileRequest]) -> None:
+        """Run one batch. Messages that stay in the queue come again after their timeout.
 
         A request is delivered at most five times.
         """
-        calls = len(self.world.calls)
-        try:
-            one_pass(self.world, request, self.settings)
-            # A pass with at most one call was skipped, so it takes no time.
-            if request.instance == ALL_CONTROL_PLANES and len(self.world.calls) > calls + 1:
-                self.world.now += self.line_takes
-        except (RegrowError, Crash):
-            self.receives[request] = self.receives.get(request, 0) + 1
-            self.world.now += VISIBILITY
-            if self.receives[request] < MAX_RECEIVE_COUNT:
-                self.world.passes.append(request)
+        world, logged = self.world, len(self.world.told)
+        ports = replace(outside_of(world), thread_pool=_InTurnUntilCrash)
+        returning = deliver_batch(world, batch, ports, self.settings)
+        is_skipped = any(what == "seen_since" for what, _ in world.told[logged:])
+        if not is_skipped and any(request.instance == ALL_CONTROL_PLANES for request in batch):
+            world.now += self.line_takes
+        world.now = max([world.now, *returning.values()])
+        for request in batch:
+            if request.instance in returning:
+                self.receives[request] = self.receives.get(request, 0) + 1
+                if self.receives[request] < MAX_RECEIVE_COUNT:
+                    world.passes.append(request)
 
     def _deliver_due(self) -> None:
         due = [

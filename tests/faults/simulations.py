@@ -16,7 +16,7 @@ from typing import Any
 from functions.domain.health import LEASE_TIMEOUT
 from functions.domain.resources import Condition, InstanceId, InstanceState, Role
 from tests.faults.driving import Drive
-from tests.unit.functions.builders import NOW, SETTINGS, WORKERS, machine
+from tests.unit.functions.builders import SETTINGS, WORKERS, machine
 from tests.unit.functions.fake_world import World
 from tests.unit.functions.worlds import a_cluster, add_group, add_worker, kill, settle
 
@@ -97,16 +97,17 @@ def acts(world: World, kinds: frozenset[str] = ACTS) -> dict[str, int]:
 def zone_falls_silent(
     workers: int, in_the_dark: int, *, lasting: timedelta = timedelta(minutes=30)
 ) -> dict[str, Any]:
-    """Silence all kubelets of a zone at once, while EC2 reports their instances as running.
+    """Cut off all machines of a zone at once, while EC2 reports their instances as running.
 
     All of them except one come back later.
     """
     world, dark = a_large_cluster(workers, in_the_dark=in_the_dark)
-    drive = Drive(world, SETTINGS, weather=readiness)
+    drive = Drive(world, SETTINGS, weather=readiness, checks_leases=True)
     drive.run(timedelta(minutes=5))
     threshold = world.now + LEASE_TIMEOUT
     told = _noting_alerts(world)
     world.silent = dict.fromkeys(dark, world.now)
+    world.unreachable = set(dark)
     drive.run(lasting)
     figures: dict[str, Any] = {
         "machines": len(world.instances),
@@ -120,6 +121,7 @@ def zone_falls_silent(
     bad, *well = dark
     for one in well:
         del world.silent[one]
+        world.unreachable.remove(one)
     back_at, before = world.now, len(told)
     while world.now < back_at + timedelta(hours=1) and bad in world.nodes:
         drive.step()
@@ -127,47 +129,7 @@ def zone_falls_silent(
     drive.run(timedelta(minutes=15))
     figures["acts_after"] = acts(world)
     figures["alerts_after"] = len(told) - before
-    return figures | _end(world, workers)
-
-
-def zone_is_terminated(workers: int, in_the_dark: int) -> dict[str, Any]:
-    """Terminate all instances of a zone. Both EC2 and the Auto Scaling groups report it."""
-    world, dark = a_large_cluster(workers, in_the_dark=in_the_dark)
-    drive = Drive(world, SETTINGS, weather=readiness, settles=_SettlesEach(timedelta(seconds=2)))
-    drive.run(timedelta(minutes=5))
-    told, began = _noting_alerts(world), world.now
-    world.attachments = {f"csi-of-{one}": one for one in dark}
-    kill(world, *dark)
-    while world.now < began + timedelta(hours=24) and set(dark) & set(world.nodes):
-        drive.step()
-    cleaned = world.now - began
-    drive.run(timedelta(minutes=30))
-    return {
-        "machines": workers + 1,
-        "terminated": len(dark),
-        "most_in_flight": world.most_in_flight,
-        "ended_by_us": acts(world, ENDS),
-        "nodes_deleted": acts(world).get("delete node", 0),
-        "cleaned_after_s": int(cleaned.total_seconds()),
-        "passes": sum(what == "pass" for what, _ in world.told),
-        "alerts": len(told),
-    } | _end(world, workers)
-
-
-@dataclass
-class _SettlesEach:
-    """Lets the rest of the world act at an interval.
-
-    There are too many passes to let it act after each pass.
-    """
-
-    every: timedelta
-    last: datetime = NOW - timedelta(days=1)
-
-    def __call__(self, world: World) -> None:
-        if world.now - self.last >= self.every:
-            settle(world)
-            self.last = world.now
+    return figures | recovery(world, workers)
 
 
 # --- A day of flapping
@@ -180,7 +142,7 @@ class Flapping:
     A seed determines the faults. A kubelet is silent or reports NotReady for up to 170 s, and
     Regrow waits 180 s. Status checks fail for up to two hours. During that time, the kubelet is
     silent for less than the 120 s that Regrow then waits. Conditions of the node-problem-detector
-    appear and never clear.
+    appear and never clear. Every host answers probes, so no silent kubelet has a second witness.
     """
 
     random: random.Random
@@ -290,8 +252,9 @@ def flapping(
     for number, one in enumerate(sorted(world.instances)):
         world.instances[one] = replace(world.instances[one], zone=ZONES[number % 3])
     world.now += timedelta(seconds=chance.uniform(0, 60))
+    world.reachable = set(world.instances)
     weather = Flapping(chance, tuple(world.instances), world.now)
-    drive = Drive(world, SETTINGS, next_sweep=world.now, weather=weather)
+    drive = Drive(world, SETTINGS, next_sweep=world.now, weather=weather, checks_leases=True)
     drive.run(timedelta(hours=hours))
     return {
         "seed": seed,
@@ -345,7 +308,7 @@ def never_joins(*, lasting: timedelta = timedelta(hours=1), missing: int = 1) ->
         "alerts_of_the_brake": sum(alert.startswith("launches-suspended") for alert in alerts),
         "alerts_of_launches": sum(alert.startswith("launch-failed") for alert in alerts),
         "whole_after_s": int((world.now - began).total_seconds()),
-    } | _end(world, 3)
+    } | recovery(world, 3)
 
 
 def _with(weather: Callable[[World], None]) -> Callable[[World], None]:
@@ -391,7 +354,7 @@ def events_dropped(seed: int, *, deaths: int = 4, workers: int = 8) -> dict[str,
         "deaths": deaths,
         "found": len(found),
         "found_after_s_at_most": round(max(found.values()), 1),
-    } | _end(world, workers)
+    } | recovery(world, workers)
 
 
 def _deaf(world: World) -> None:
@@ -420,7 +383,7 @@ def _noting_alerts(world: World) -> list[tuple[datetime, str]]:
     return told
 
 
-def _end(world: World, workers: int) -> dict[str, Any]:
+def recovery(world: World, workers: int) -> dict[str, Any]:
     """Return whether the cluster has recovered, and the number of safety violations."""
     groups = [group for group in world.groups.values() if group.role is Role.WORKER]
     in_service = [member.id for group in groups for member in group.members if member.in_service]

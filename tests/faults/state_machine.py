@@ -113,6 +113,7 @@ class Clusters(RuleBasedStateMachine):
         self.pods(max(workers, groups))
         self.faults, self.broken, self.bad_image = Faults(), False, False
         self.ended_at: dict[InstanceId, datetime] = {}
+        self.behind_firewall: set[InstanceId] = set()
         self.seen_effects = self.seen_told = 0
         self.ends: Counter[str] = Counter()
         self.world.before, self.world.after = self._before, self._after
@@ -122,13 +123,16 @@ class Clusters(RuleBasedStateMachine):
             next_sweep=self.world.now + timedelta(seconds=begins_s),
             weather=self.weather,
             settles=self.settles,
+            checks_leases=True,
         )
         self.run(timedelta(minutes=2))
 
     def pods(self, workers: int) -> None:
-        """Create pods as `a_cluster` does: two on each worker, one of them with a volume."""
+        """Create pods as `a_cluster` does: two on each worker, a replica and one with a volume."""
         there = a_cluster(workers)
-        self.world.pods, self.world.attachments = there.pods, there.attachments
+        self.world.attachments = there.attachments
+        for pod, where in there.pods.items():
+            self.world.pods[replace(pod, is_replica=pod.name.endswith("-0"))] = where
         self.pod_names = {pod.name for pod in there.pods}
 
     def _before(self, call: Call) -> None:
@@ -166,6 +170,11 @@ class Clusters(RuleBasedStateMachine):
 
     def weather(self, world: World) -> None:
         readiness(world)
+        # A host that is back answers probes, and its kubelet ends the pods that were deleted.
+        world.unreachable &= world.silent.keys() | self.behind_firewall
+        for pod, where in list(world.pods.items()):
+            if pod.is_terminating and world.heard_at(InstanceId(where)) == world.now:
+                del world.pods[pod]
         takes_pods = sorted(
             node.name for node in world.nodes.values() if node.ready and not node.unschedulable
         )
@@ -286,6 +295,18 @@ class Clusters(RuleBasedStateMachine):
             one for one in self.world.nodes if self._runs(InstanceId(one)) and luck.random() < share
         ]:
             self.world.silent.setdefault(InstanceId(one), self.world.now)
+
+    @rule(number=pick, seconds=st.sampled_from([0, 60]))
+    def cut_off(self, number: int, seconds: int) -> None:
+        if one := self._in_service(number):
+            self.world.silent.setdefault(one, self.world.now)
+            self.world.unreachable.add(one)
+        self.run(timedelta(seconds=seconds))
+
+    @rule(blocked=st.booleans())
+    def block_probes(self, blocked: bool) -> None:
+        self.behind_firewall = set(self.world.instances) if blocked else set()
+        self.world.unreachable |= self.behind_firewall
 
     @rule(number=pick)
     def impair(self, number: int) -> None:
@@ -528,6 +549,8 @@ class Clusters(RuleBasedStateMachine):
             return
         self.faults.clear()
         self.bad_image = False
+        # The queues must become empty.
+        self.drive.checks_leases = False
         world = self.world
         world.pauses.clear()
         world.silent.clear()

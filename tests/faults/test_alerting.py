@@ -24,7 +24,7 @@ from functions.reconcile.notify import (
 )
 from functions.reconcile.sweep import run_sweep
 from functions.settings import AlertLevel
-from tests.faults.driving import run_for, run_to_end
+from tests.faults.driving import Drive, run_for, run_to_end
 from tests.unit.functions.builders import ONE, SETTINGS, TWO, WORKERS, control_plane_node, machine
 from tests.unit.functions.fake_world import Call, World
 from tests.unit.functions.fakes import outside_of
@@ -191,7 +191,8 @@ def drained(
     """
     world = a_cluster(max(3, len(machines)), volumes=False)
     world.passes += [announce(world, one) for one in machines]
-    run_for(world, timedelta(seconds=90), settings=replace(SETTINGS, alert_level=tell))
+    settings, next_sweep = replace(SETTINGS, alert_level=tell), world.now + timedelta(seconds=1)
+    Drive(world, settings, next_sweep=next_sweep).run(timedelta(seconds=90))
     return world
 
 

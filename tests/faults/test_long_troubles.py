@@ -13,7 +13,7 @@ from functions.domain.facts import Pause
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import GROUP_TAG, InstanceId, InstanceState, Transition
 from functions.errors import ConfigurationError, RetryableError
-from tests.faults.driving import run_for
+from tests.faults.driving import Drive, run_for
 from tests.unit.functions.builders import CLUSTER, ONE, SETTINGS, TWO, WORKERS, machine
 from tests.unit.functions.fake_world import Call, World
 from tests.unit.functions.worlds import (
@@ -71,8 +71,10 @@ def test_a_control_plane_that_died_joining_during_a_pause_makes_way_for_the_next
     world = a_cluster(2, volumes=False, control_planes=3)
     run_for(world, 11 * MINUTE)
     begin(world, machine(0xC2))
+    drive, gives_up_at = Drive(world, SETTINGS, sweeps=False), world.now + 10 * MINUTE
     while not any(member.is_learner and member.name for member in world.etcd.values()):
-        run_for(world, MINUTE / 60)
+        assert world.now < gives_up_at
+        drive.step()
     (learner,) = (InstanceId(member.name) for member in world.etcd.values() if member.is_learner)
     world.pauses[CLUSTER] = Pause(CLUSTER, world.now + 90 * MINUTE, "the network is looked at")
     world.instances[learner] = replace(

@@ -15,7 +15,6 @@ from tests.faults.simulations import (
     flapping,
     never_joins,
     zone_falls_silent,
-    zone_is_terminated,
 )
 from tests.unit.functions.builders import ONE, TWO, machine
 from tests.unit.functions.fake_world import World
@@ -42,20 +41,6 @@ def test_a_machine_that_stays_silent_after_its_zone_is_back_is_replaced(
     assert dark["acts_after"]["replace"] == 1
     assert dark["left_over_is_gone_after_s"] <= 15 * 60
     assert (dark["whole"], dark["violations"]) == (True, 0)
-
-
-def test_a_zone_that_ec2_calls_terminated_is_cleaned_up_at_once_without_an_alert() -> None:
-    figures = zone_is_terminated(40, 20)
-    assert figures["most_in_flight"] == 20
-    assert figures["ended_by_us"] == {}
-    assert figures["nodes_deleted"] == 20
-    assert figures["alerts"] == 0
-    assert (figures["whole"], figures["violations"]) == (True, 0)
-
-
-def test_the_number_of_passes_grows_linearly_with_the_number_of_dead_machines() -> None:
-    each = [zone_is_terminated(2 * dead, dead)["passes"] / dead for dead in (10, 30)]
-    assert each[1] < 1.5 * each[0]
 
 
 @pytest.mark.parametrize("seed", [1, 2])

@@ -28,7 +28,7 @@ def test_cases_without_a_limit_neither_wait_for_a_slot_nor_use_one_up(table: Sta
     table.close_case(THREE)
     stored = table.load_instance_state(ONE, now=NOW)
     assert stored.case == replace(case(ONE), phase=Phase.REPLACING)
-    assert (stored.in_flight, stored.case_count) == ({TWO}, 2)
+    assert (stored.in_flight, stored.case_count) == (frozenset({TWO}), 2)
 
 
 def test_control_planes_share_one_slot_even_without_a_limit(table: StateStore) -> None:

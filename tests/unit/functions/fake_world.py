@@ -50,11 +50,15 @@ class Crash(BaseException):
 
 @dataclass(frozen=True)
 class Call:
-    """One call to an external service. `number` counts from 1."""
+    """One call to an external service. `number` counts from 1.
+
+    `items` is how many things it handles, where only the arguments show that.
+    """
 
     number: int
     service: str
     method: str
+    items: int = 0
 
 
 def _nothing(call: Call) -> None:
@@ -160,6 +164,8 @@ class World:
     impaired: dict[InstanceId, datetime] = field(default_factory=dict)
     # Running machines that answer no probe, although their status checks may pass.
     unreachable: set[InstanceId] = field(default_factory=set)
+    # Machines that answer a probe even while their status checks fail.
+    reachable: set[InstanceId] = field(default_factory=set)
     lease_readings: tuple[LeaseReading, ...] = ()
     shared_claims: set[str] = field(default_factory=set)
     # The members in the latest answer from etcd.
@@ -242,7 +248,7 @@ class World:
         return min(self.silent.get(one, self.now), self.unserved.get(one, self.now))
 
     def answers_probes(self, one: InstanceId) -> bool:
-        return one not in self.unreachable and one not in self.impaired
+        return one not in self.unreachable and (one not in self.impaired or one in self.reachable)
 
     def delete_node(self, name: str) -> None:
         node = self.nodes[name]

@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Any
@@ -134,9 +134,9 @@ class _Edge:
     service: str
 
     @contextmanager
-    def call(self, method: str) -> Iterator[World]:
+    def call(self, method: str, items: int = 0) -> Iterator[World]:
         with self.world.lock:
-            call = Call(len(self.world.calls) + 1, self.service, method)
+            call = Call(len(self.world.calls) + 1, self.service, method, items)
             self.world.calls.append(call)
             self.world.mend()
         self.world.before(call)
@@ -193,8 +193,8 @@ class FakeEc2(_Edge):
         with self.call("instances") as world:
             return tuple(one for one in world.instances.values() if one.cluster == cluster)
 
-    def listed(self, instances: Iterable[InstanceId]) -> tuple[Instance, ...]:
-        with self.call("listed") as world:
+    def listed(self, instances: Sequence[InstanceId]) -> tuple[Instance, ...]:
+        with self.call("listed", len(instances)) as world:
             return tuple(world.instances[one] for one in instances if one in world.instances)
 
     def at_addresses(self, addresses: Iterable[str]) -> tuple[Instance, ...]:
@@ -429,7 +429,8 @@ class FakeJoining(_Edge):
             return JoinResult("nothing", "it has nothing to join with")
 
     def approve(self, instance: InstanceId | None) -> JoinResult:
-        with self.call("approve") as world:
+        may_have_asked = instance is not None and instance not in self.world.mute
+        with self.call("approve", int(may_have_asked)) as world:
             pending = [
                 one
                 for one, seen in world.approvals.items()
@@ -848,7 +849,8 @@ class FakeTable(_Edge):
         cases: Sequence[Case] | None = None,
         pauses: Sequence[Pause] | None = None,
     ) -> StoredState:
-        with self.call("load_instance_state") as world:
+        cases_read = len(self.world.cases) if cases is None else 0
+        with self.call("load_instance_state", cases_read) as world:
             opened = world.cases if cases is None else {case.instance: case for case in cases}
             flying = used_slots(opened.values())
             known = world.pauses.values() if pauses is None else pauses
@@ -1313,7 +1315,7 @@ class FakeCommands(_Edge):
 
 class FakeQueues(_Edge):
     def enqueue_now(self, *orders: QueuedRequest) -> None:
-        with self.call("enqueue_now") as world:
+        with self.call("enqueue_now", len(orders)) as world:
             for order in orders:
                 heard = world.deduplication.get(order.deduplication_id)
                 if heard is None or world.now - heard >= timedelta(minutes=5):
@@ -1327,6 +1329,23 @@ class FakeQueues(_Edge):
     def enqueue_when_due(self, *requests: ReconcileRequest, now: datetime) -> None:
         with self.call("enqueue_when_due") as world:
             world.later += requests
+
+
+@dataclass
+class FakeMessages(_Edge):
+    """The messages of one batch. `visible_at` has each message group that is not deleted."""
+
+    visible_at: dict[InstanceId, datetime] = field(default_factory=dict)
+
+    def hide(self, groups: Collection[InstanceId], *, lasting: timedelta) -> None:
+        with self.call("hide") as world:
+            for group in self.visible_at.keys() & groups:
+                self.visible_at[group] = world.now + lasting
+
+    def delete(self, groups: Collection[InstanceId]) -> None:
+        with self.call("delete_messages"):
+            for group in groups:
+                self.visible_at.pop(group, None)
 
 
 class FakeDeadLetters(_Edge):
