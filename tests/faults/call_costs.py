@@ -30,7 +30,7 @@ _INSTANCE_S, _NODE_S, _SMALL_ITEM_S = 0.003, 0.001, 0.0002
 
 # This errs on the high side, because a batch reads the hooks of a group only once.
 _FIND_HOOKS = ("DescribeAutoScalingInstances", "DescribeLifecycleHooks")
-_ACTIONS = {
+_ACTIONS: dict[str, dict[str, tuple[str, ...]]] = {
     "ec2": {
         "instance": ("DescribeInstances",),
         "instances": ("DescribeInstances",),
