@@ -418,6 +418,10 @@ Resources:
               - Effect: Allow
                 Action: lambda:InvokeFunction
                 Resource: !Sub arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:regrow-${ClusterName}-approve
+              # The checks of the Leases wait in the inbox until they are due.
+              - Effect: Allow
+                Action: sqs:SendMessage
+                Resource: !GetAtt InboxQueue.Arn
               # The sweep asks EC2 for Spot interruptions, because their events may be lost.
               - Effect: Allow
                 Action: ec2:DescribeSpotInstanceRequests

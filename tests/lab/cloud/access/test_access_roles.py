@@ -120,6 +120,7 @@ ALLOWED = [
     ("intake", "sqs", "send_message", SEND),
     ("intake", "sqs", "receive_message", {"QueueUrl": "$InboxQueueUrl"}),
     ("sweep", "sqs", "send_message", SEND),
+    ("sweep", "sqs", "send_message", SEND_LATER),
     ("sweep", "ec2", "describe_spot_instance_requests", {}),
     ("drill", "ec2", "describe_spot_instance_requests", {}),
     ("read", "ec2", "describe_spot_instance_requests", {}),
