@@ -39,13 +39,13 @@ class DrillResult:
     - `findings` has one entry for each promise. The drill has passed if all are kept.
     - `figures` are additional values for its record. A name that ends with `_s` means seconds.
       None means that the value could not be measured.
-    - `may_be_denied` has the IAM actions that AWS may refuse during this drill.
+    - `expected_denials` has the lines of AWS's log about calls that it had to refuse.
     """
 
     machine: str
     findings: tuple[Finding, ...]
     figures: dict[str, float | None] = field(default_factory=dict)
-    may_be_denied: tuple[str, ...] = ()
+    expected_denials: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)

@@ -38,7 +38,7 @@ class AwsLog:
 
 
 def judge_denials(lines: Iterable[str], *, besides: Collection[str] = ()) -> Finding:
-    """Return a finding that AWS refused no request, `besides` those for these actions.
+    """Return a finding that AWS refused no request, `besides` those in these lines.
 
     A request that the simulated IAM could not decide also counts as refused.
 
@@ -50,7 +50,7 @@ def judge_denials(lines: Iterable[str], *, besides: Collection[str] = ()) -> Fin
         if denied := _DENIED.search(line):
             _, _, session = denied["principal"].rpartition("/")
             request = f"{session} {denied['action']} {denied['resource']}"
-            if not _OWN_BUNDLE.fullmatch(request) and denied["action"] not in besides:
+            if not _OWN_BUNDLE.fullmatch(request) and line not in besides:
                 refused[request] += 1
         elif undecided := _UNDECIDED.search(line):
             refused[undecided["request"]] += 1

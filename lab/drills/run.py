@@ -77,7 +77,7 @@ def run(
     finally:
         witness.stop()
         subscriber.end()
-    findings += (judge_denials(aws_log.lines(), besides=result.may_be_denied),)
+    findings += (judge_denials(aws_log.lines(), besides=result.expected_denials),)
     healed = all(finding.kept for finding in findings)
     ended_at = datetime.now(UTC)
     needs_no_explanation = healed or kind.ends_world

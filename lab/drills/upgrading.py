@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import re
 import subprocess
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -14,6 +15,7 @@ from lab.cluster import Cluster, create_again, wait_for
 from lab.drills import setup
 from lab.drills.actions import REPLICAS, before_kill, change_template, invoke_drill, suspended
 from lab.drills.context import DrillContext, DrillResult
+from lab.drills.denials import AwsLog
 from lab.drills.findings import Finding
 from lab.drills.many_nodes import instances
 from lab.paths import CHECKOUT, CODE_TAG, VERSION_TAG, WorldError
@@ -22,8 +24,13 @@ from lab.progress import Progress
 RELEASED = "8a6e7b9"
 """The commit of the oldest version from which an upgrade is supported."""
 
-# Going back takes these rights away before it replaces the code. A sweep in between skips a check.
-_NEWER_READS = ("autoscaling:DescribeLifecycleHooks", "elasticloadbalancing:DescribeTags")
+# Going back takes these rights away before it replaces the code, which goes on without them.
+_NEWER_RIGHTS = re.compile(
+    r"action=(autoscaling:DescribeLifecycleHooks|elasticloadbalancing:DescribeTags)"
+    r"|-sweep action=sqs:SendMessage resource=\S+-inbox"
+    r"|-intake action=lambda:InvokeFunction"
+    r"|-remediate action=sqs:ChangeMessageVisibility"
+)
 
 
 def upgrade(drill: DrillContext) -> DrillResult:
@@ -36,7 +43,7 @@ def upgrade(drill: DrillContext) -> DrillResult:
     cluster = drill.cluster
     released = checkout_of(RELEASED)
     drill.show(f"deploying {RELEASED}, the released version")
-    _deploy(cluster, released)
+    expected_denials = _go_back(cluster, released)
     try:
         tags = {VERSION_TAG: cluster.kubernetes, CODE_TAG: str(released)}
         with workers_image(cluster, f"regrow-{RELEASED}", tags) as use_image:
@@ -55,7 +62,7 @@ def upgrade(drill: DrillContext) -> DrillResult:
         def go_back() -> None:
             """Deploy the released version over this checkout's version."""
             drill.show(f"going back to {RELEASED}")
-            _deploy(cluster, released)
+            expected_denials.extend(_go_back(cluster, released))
 
         newest = _launched_last(cluster, list(members))
         oldest = next(machine for machine in members if machine != newest)
@@ -71,7 +78,9 @@ def upgrade(drill: DrillContext) -> DrillResult:
     # Later drills use the programs of this version on each machine.
     drill.show(f"replacing {newest}, which has the released version's image")
     setup.replace(cluster, drill.witness, newest, within_s=drill.healed_within_s)
-    return DrillResult(victim, (*findings, keeps_its_image), may_be_denied=_NEWER_READS)
+    return DrillResult(
+        victim, (*findings, keeps_its_image), expected_denials=tuple(expected_denials)
+    )
 
 
 def checkout_of(commit: str) -> Path:
@@ -119,6 +128,13 @@ def _deploy(cluster: Cluster, checkout: Path) -> None:
     """Deploy the version of Regrow in this checkout, without showing the progress."""
     silent = Progress(io.StringIO())
     create_again(cluster, silent, checkout)
+
+
+def _go_back(cluster: Cluster, released: Path) -> list[str]:
+    """Deploy the released version, and return the lines of AWS's log about _NEWER_RIGHTS."""
+    aws_log = AwsLog(cluster.world.place.log / "aws.log")
+    _deploy(cluster, released)
+    return [line for line in aws_log.lines() if _NEWER_RIGHTS.search(line)]
 
 
 def _lose(
