@@ -14,6 +14,7 @@ from functions.domain import alert_texts, quorum
 from functions.domain.alerts import (
     ANY_CONTROL_PLANE,
     ANY_MACHINE,
+    THE_CLUSTER,
     AlertMessage,
     Finding,
     while_unhealthy,
@@ -149,7 +150,7 @@ def _unfinished(
     settings: Settings,
 ) -> set[str]:
     """Return for whom passes still run: machines, their Nodes' names, and the control planes."""
-    subjects = {while_unhealthy(machine) for machine in cluster.unhealthy}
+    subjects = {THE_CLUSTER, *map(while_unhealthy, cluster.unhealthy)}
     for decision in decisions:
         facts, verdict = decision.facts, decision.verdict
         if decision.plan.steps or facts.case or verdict.kind is VerdictKind.UNDECIDED:

@@ -22,6 +22,7 @@ from functions.domain.alerts import (
     ANY_CONTROL_PLANE,
     ANY_MACHINE,
     CRITICAL,
+    THE_CLUSTER,
     WARNING,
     AlertAttributes,
     AlertKind,
@@ -824,6 +825,17 @@ def node_leases_unreadable(cluster: str, error: str) -> AlertMessage:
     )
     subject = f"Cannot read Node leases of {cluster}"
     return AlertMessage("node-leases-unreadable", subject, text, HOUR)
+
+
+def leases_unchecked(cluster: str, error: str) -> AlertMessage:
+    """Return the alert that AWS refuses a call that the check of the Leases needs."""
+    text = (
+        f"Regrow cannot check the Leases every 10 seconds: {sentence(error)}Until this works "
+        "again, it moves no pods off a silent host. Everything else goes on.\n"
+        "Give the function's role this right. To restore its rights: regrow runbook upgrade"
+    )
+    subject = f"Cannot watch for silent hosts of {cluster}"
+    return AlertMessage("leases-unchecked", subject, text, DAY, recurrence=Recurrence(THE_CLUSTER))
 
 
 def invalid_pause(paused: str, source: str, error: str, *, holds: bool) -> AlertMessage:

@@ -11,6 +11,8 @@ MUST_LAST = timedelta(seconds=30)
 FAILING_FOR = timedelta(minutes=5)
 ANY_MACHINE = ""
 ANY_CONTROL_PLANE = "control planes"
+# Its work never ends.
+THE_CLUSTER = "the cluster"
 
 
 class AlertKind(Enum):
@@ -66,7 +68,7 @@ class Recurrence:
 
     The table keeps such an alert each time that its cause is seen. The cause is over if it is not
     seen again `within` this time, or as soon as nothing is left to do for the `subject`. That is a
-    machine, a Node, a group, ANY_CONTROL_PLANE or ANY_MACHINE.
+    machine, a Node, a group, ANY_CONTROL_PLANE, ANY_MACHINE or THE_CLUSTER.
     """
 
     subject: str

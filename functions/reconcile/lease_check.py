@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Mapping
 from datetime import datetime, timedelta
 
 from functions.domain import alert_texts
+from functions.domain.alerts import FAILING_FOR, Finding
 from functions.domain.circuit_breaker import InstanceHealth
 from functions.domain.leases import (
     CHECK_EVERY,
@@ -33,7 +34,7 @@ from functions.domain.silent_hosts import (
 )
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes, read_cluster
-from functions.reconcile.notify import notify
+from functions.reconcile.notify import notify, notify_of
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
 
@@ -57,7 +58,7 @@ def request_lease_checks(ports: Ports, settings: Settings, clock: Callable[[], d
         if any(one.is_recent for one in _read_late_leases(ports, clock)):
             ports.queues.enqueue_now(QueuedRequest(first, f"leases-{now_s}"))
     except (RetryableError, ConfigurationError) as error:
-        ports.log.info("leases_unchecked", reason=str(error))
+        _report_failure(error, ports, settings, now=clock())
 
 
 def run_lease_check(
@@ -78,7 +79,15 @@ def run_lease_check(
             silent_at = clock() + min(soon)
             ports.queues.enqueue_when_due(_check_at(int(silent_at.timestamp()) + 1), now=clock())
     except (RetryableError, ConfigurationError) as error:
-        ports.log.info("leases_unchecked", reason=str(error))
+        _report_failure(error, ports, settings, now=clock())
+
+
+def _report_failure(error: Exception, ports: Ports, settings: Settings, *, now: datetime) -> None:
+    """Alert only about a missing right. The sweep reports a service that does not answer."""
+    ports.log.info("leases_unchecked", reason=str(error))
+    if isinstance(error, ConfigurationError):
+        message = alert_texts.leases_unchecked(settings.cluster, str(error))
+        notify_of(ports, Finding(message, must_last=FAILING_FOR), now=now)
 
 
 def _check_at(due_s: int) -> ReconcileRequest:

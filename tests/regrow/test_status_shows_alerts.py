@@ -214,6 +214,7 @@ SCENARIOS = {
     "repair-exhausted": Scenario(
         after(without_repair, silent_kubelets(ONE)), ONE, "Regrow does not repair it"
     ),
+    "leases-unchecked": Scenario(denied("enqueue_when_due", probes_blocked), ONE),
     "probe-unanswered": Scenario(
         after(probes_blocked, silent_kubelets(ONE)), ONE, "TCP port 10250"
     ),

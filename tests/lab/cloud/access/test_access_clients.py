@@ -194,7 +194,7 @@ CALLS: dict[str, tuple[set[str], Call]] = {
     ),
     "read the boot log": ({"remediate"}, lambda edges: edges.ec2.console_output(edges.machine)),
     "schedule a later reconcile request": (
-        {"remediate", "drill"},
+        {"remediate", "sweep", "drill"},
         lambda edges: edges.queues.enqueue_later(
             ReconcileRequest(edges.machine, "a test"), now=NOW, after=timedelta(seconds=2)
         ),
