@@ -13,6 +13,7 @@ from lab.building.modules import (
     MACHINE,
     SOURCES,
     STORAGE,
+    TERMINATION_HANDLER,
     kubernetes_target,
     target_key,
 )
@@ -61,7 +62,14 @@ def test_the_reported_versions_match_the_pinned_modules():
 
 def test_every_module_is_built_and_pinned_by_checksums():
     folders = {folder.name for folder in SOURCES.iterdir()}
-    targets = (MACHINE, STORAGE, AUTHENTICATOR, CLOUD_CONTROLLER, kubernetes_target(COMPILED))
+    targets = (
+        MACHINE,
+        STORAGE,
+        AUTHENTICATOR,
+        CLOUD_CONTROLLER,
+        TERMINATION_HANDLER,
+        kubernetes_target(COMPILED),
+    )
     assert folders == {target.folder for target in targets}
     for folder in folders:
         assert (SOURCES / folder / "go.sum").stat().st_size

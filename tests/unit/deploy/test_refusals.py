@@ -6,7 +6,8 @@ from collections.abc import Iterator
 from datetime import date
 from pathlib import Path
 
-import boto3
+import boto3from dataclasses import replace
+
 import pytest
 
 from functions.join.token_decision import MINT_LOCK
@@ -132,6 +133,8 @@ WORDS = {
     "REGROW_DRAIN_EVICTION": "delete",
     "REGROW_DRAIN_SELECTOR": "app=web",
     "REGROW_DRAIN_BY_PRIORITY": "yes",
+    "REGROW_FAST_REPLACE": "yes",
+    "REGROW_MOVE_PODS": "no",
     "REGROW_REBALANCE": "drain",
     "REGROW_TELL": "all",
     "REGROW_SNAPSHOT_EVERY_S": "7777",
@@ -159,7 +162,11 @@ def test_the_documented_settings_and_defaults_are_those_of_the_deployment() -> N
     assert sorted(documented) == sorted(SETTINGS)
     unset = {"none", "each pod's own", "all pods", "for ever"}
     values = {name: default for name, default in documented.items() if default not in unset}
-    assert Settings.from_env({**GIVEN, **values}) == Settings.from_env(GIVEN)
+    usual = Settings.from_env(GIVEN)
+    # Two settings also hold back a faster way if the operator has set them, to whatever value.
+    repair = replace(usual.policy.repair, is_impaired_after_set=True)
+    policy = replace(usual.policy, repair=repair, limits_cleanups=True)
+    assert Settings.from_env({**GIVEN, **values}) == replace(usual, policy=policy)
 
 
 def _each(names: str, defaults: str) -> Iterator[tuple[str, str]]:

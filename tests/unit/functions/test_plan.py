@@ -489,10 +489,10 @@ PLANS: dict[str, tuple[Facts, list[type[Step]]]] = {
         spot(node=told(REBALANCE, drains=False), pods=PODS),
         [Cordon, Requeue],
     ),
-    "AWS interrupts it, empty": (spot(node=told(SPOT), pods=STAYS), [Requeue]),
+    "AWS interrupts it, empty": (spot(node=told(SPOT), pods=STAYS), []),
     "AWS interrupts it in ten seconds": (
         spot(observed_at=SPOT.until - timedelta(seconds=10), node=told(SPOT), pods=PODS),
-        [EvictPods, AlertDrainTimedOut, Requeue],
+        [EvictPods, AlertDrainTimedOut],
     ),
     "AWS interrupts it, and its group terminates it": (
         spot(fleet=WAITS, node=told(SPOT), pods=STAYS),
@@ -543,7 +543,7 @@ PLANS: dict[str, tuple[Facts, list[type[Step]]]] = {
     ),
     "AWS interrupts it, and no other takes pods": (
         spot(node=told(SPOT), other_workers=frozenset(), pods=STAYS),
-        [Requeue],
+        [],
     ),
     "AWS has advised to leave it": (
         spot(announced=None, node=told(REBALANCE, drains=False), pods=PODS),
