@@ -7,6 +7,7 @@ so that no turn inherits the work of another.
 from __future__ import annotations
 
 import io
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -21,6 +22,9 @@ from lab.drills.many_nodes import NAMESPACE, Crowd, crowd
 from lab.drills.storm import PODS_EACH, SPOT, recorded
 from lab.paths import CHECKOUT
 from lab.progress import Progress
+
+_PURGES_EVERY_S = 61.0
+"""SQS purges a queue at most once in 60 s."""
 
 
 def in_turns(contenders: Sequence[Contender], runs: int) -> Iterator[tuple[int, Contender]]:
@@ -41,7 +45,8 @@ class Turns:
         self._trees = {Contender.REGROW: CHECKOUT, Contender.COMMIT: commit}
         self._deployed = Contender.REGROW
         self._table = f"regrow-{cluster.name}"
-        self._switch_regrow_off()
+        self._may_purge_at = 0.0
+        self._switch_regrow(on=False)
         self._first_items = self._items()
 
     @contextmanager
@@ -50,19 +55,13 @@ class Turns:
 
         `grace_s` is the grace period of the pods.
         """
-        if contender not in (Contender.PEER, self._deployed):
-            # A deployment fails if it finds a disabled rule.
-            self._switch_regrow_on()
-            create_again(self.cluster, Progress(io.StringIO()), self._trees[contender])
-            self._deployed = contender
-            self._switch_regrow_off()
         name = f"turn-{uuid4().hex[:6]}"
         with crowd(self.cluster, name, machines, template=SPOT) as workers:
             self._prepare(workers, grace_s)
             looking_after = (
                 termination_handler(self.cluster, workers.machines)
                 if contender is Contender.PEER
-                else self._regrow(workers)
+                else self._regrow(contender, workers)
             )
             with workers.beating(), looking_after:
                 yield workers
@@ -102,35 +101,42 @@ class Turns:
         workers.run_pods(PODS_EACH, grace_s=grace_s)
 
     @contextmanager
-    def _regrow(self, workers: Crowd) -> Iterator[None]:
+    def _regrow(self, version: Contender, workers: Crowd) -> Iterator[None]:
         self._empty_queues()
         self._restore_table()
+        # A deployment fails if Regrow is switched off.
+        self._switch_regrow(on=True)
+        if version != self._deployed:
+            create_again(self.cluster, Progress(io.StringIO()), self._trees[version])
+            self._deployed = version
         self.retire_environments()
-        self._switch_regrow_on()
+        self.cluster.sweep()
+        wait_for(
+            "a record of each machine",
+            lambda: recorded(self.cluster).issuperset(workers.machines),
+            every_s=1.0,
+        )
         try:
-            self.cluster.sweep()
-            wait_for(
-                "a record of each machine",
-                lambda: recorded(self.cluster).issuperset(workers.machines),
-                every_s=1.0,
-            )
             yield
         finally:
-            self._switch_regrow_off()
+            self._switch_regrow(on=False)
 
-    def _switch_regrow_on(self) -> None:
+    def _switch_regrow(self, *, on: bool) -> None:
+        """Switch its rules, and its queues too, because a pass can send for the next one."""
+        events = self.cluster.client("events")
+        switch = events.enable_rule if on else events.disable_rule
         for rule in all_rules(self.cluster):
-            self.cluster.client("events").enable_rule(Name=rule)
-
-    def _switch_regrow_off(self) -> None:
-        for rule in all_rules(self.cluster):
-            self.cluster.client("events").disable_rule(Name=rule)
-        self._empty_queues()
+            switch(Name=rule)
+        functions = self.cluster.client("lambda")
+        for mapping in functions.list_event_source_mappings()["EventSourceMappings"]:
+            functions.update_event_source_mapping(UUID=mapping["UUID"], Enabled=on)
 
     def _empty_queues(self) -> None:
+        time.sleep(max(0, self._may_purge_at - time.monotonic()))
         sqs = self.cluster.client("sqs")
         for url in sqs.list_queues(QueueNamePrefix="regrow-")["QueueUrls"]:
             sqs.purge_queue(QueueUrl=url)
+        self._may_purge_at = time.monotonic() + _PURGES_EVERY_S
 
     def _items(self) -> list[dict[str, Any]]:
         pages = self.cluster.client("dynamodb").get_paginator("scan")

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lab import cluster as local_cluster
+from lab.bench import cold_start, memory, outages, simulations
 from lab.bench.comparing import announced
 from lab.bench.comparing.contenders import Turns, in_turns
 from lab.bench.comparing.rows import Contender, Runs
@@ -19,11 +20,12 @@ from lab.building.modules import TERMINATION_HANDLER, compiled
 from lab.cluster import Cluster
 from lab.drills.kinds import KINDS
 from lab.drills.run import run
-from lab.paths import WorldError
+from lab.paths import CHECKOUT, WorldError
 from lab.progress import Progress
 
 WORLD = "bench-peer"
 _LEAST_KILLS = 5
+_LEAST_COLD_STARTS = 7
 
 
 @dataclass(frozen=True)
@@ -106,10 +108,67 @@ def _taint(request: Request, progress: Progress) -> Results:
     yield "taint", {Contender.REGROW: waits_s}
 
 
+def _silent_host(request: Request, _progress: Progress) -> Results:
+    runs = outages.take(["dead-host"], rounds=request.runs)["dead-host"]["runs"]
+    yield "silent-host", {Contender.REGROW: [one["pods_ready_s"] for one in runs]}
+
+
+def _volume(request: Request, _progress: Progress) -> Results:
+    runs = outages.take(["dead-host-volume"], rounds=request.runs)["dead-host-volume"]["runs"]
+    yield "volume", {Contender.REGROW: [one["impaired_to_attached_elsewhere_s"] for one in runs]}
+
+
+def _lost_zone(request: Request, progress: Progress) -> Results:
+    with progress.watching(lambda: "500 machines are terminated in the model"):
+        runs = [simulations.zone_row(seed) for seed in range(request.runs)]
+    yield "zone-tainted", {Contender.REGROW: [one["all_tainted_s"] for one in runs]}
+    yield "zone-cleaned", {Contender.REGROW: [one["all_cleaned_s"] for one in runs]}
+
+
+def _interrupted_zone(request: Request, progress: Progress) -> Results:
+    with progress.watching(lambda: "500 machines are interrupted in the model"):
+        runs = [simulations.spot_row(seed) for seed in range(request.runs)]
+    yield "zone-cordoned", {Contender.REGROW: [one["all_cordoned_s"] for one in runs]}
+    shares = [100 * one["calls"] / one["allowed_calls"] for one in runs]
+    yield "zone-calls", {Contender.REGROW: shares}
+
+
+def _cold_start(request: Request, progress: Progress) -> Results:
+    trees = {Contender.REGROW: CHECKOUT, Contender.COMMIT: request.commit}
+    cpu_s = defaultdict(list)
+    for number, contender in in_turns(list(trees), max(request.runs, _LEAST_COLD_STARTS)):
+        cpu_s[contender].append(cold_start.measure(trees[contender])["cpu_s"])
+        progress.say(f"cold start, run {number}, {contender}: {cpu_s[contender][-1]:.2f} s")
+    yield "cold-start", cpu_s
+
+
+def _first_sweep(request: Request, progress: Progress) -> Results:
+    # A world cannot reach PyPI.
+    cold_start.package_of(CHECKOUT)
+    cluster = local_cluster.up(WORLD, delays="instant", workers=0, progress=progress)
+    sweeps = []
+    with (
+        _removed_afterwards(cluster),
+        memory.large_cluster(cluster, nodes=memory.NODES, say=progress.say) as large,
+    ):
+        for number in range(1, request.runs + 1):
+            sweeps.append(large.first_sweep(CHECKOUT))
+            progress.say(f"first sweep, run {number} of {request.runs}: {sweeps[-1]}")
+        shares = [100 * sweep["s"] / sweep["timeout_s"] for sweep in sweeps]
+        yield "first-sweep", {Contender.REGROW: shares}
+        yield "first-sweep-memory", {Contender.REGROW: [sweep["mib"] for sweep in sweeps]}
+
+
 Trial = Callable[[Request, Progress], Results]
 
 TRIALS: dict[Trial, tuple[str, ...]] = {
+    _lost_zone: ("zone-tainted", "zone-cleaned"),
+    _interrupted_zone: ("zone-cordoned", "zone-calls"),
+    _cold_start: ("cold-start",),
+    _silent_host: ("silent-host",),
     _announced: ("scale-in", "scale-in-quiet", "hook", "burst"),
     _taint: ("taint",),
+    _volume: ("volume",),
+    _first_sweep: ("first-sweep", "first-sweep-memory"),
 }
 """Each trial with the rows that it measures."""

@@ -12,6 +12,7 @@ from lab.bench.comparing.announced import p99_s
 from lab.bench.comparing.command import report
 from lab.bench.comparing.contenders import in_turns
 from lab.bench.comparing.rows import ROWS, Contender, misses, summary
+from lab.bench.comparing.trials import TRIALS
 from lab.bench.publish import files
 from lab.drills.storm import Storm
 from lab.paths import CHECKOUT
@@ -23,6 +24,10 @@ def measured(**runs):
 
 def page(**rows):
     return files({"peer": rows})[CHECKOUT / "lab/bench/README.md"]
+
+
+def test_each_row_has_one_trial():
+    assert sorted(name for names in TRIALS.values() for name in names) == sorted(ROWS)
 
 
 def test_every_second_run_has_the_reverse_order():
