@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import date
 from pathlib import Path
 
-import boto3from dataclasses import replace
-
+import boto3
 import pytest
 
 from functions.join.token_decision import MINT_LOCK
