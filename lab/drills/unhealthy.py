@@ -15,6 +15,7 @@ from typing import Any
 
 from kubernetes import client, config
 
+from lab.cloud.access import trail
 from lab.cluster import Cluster
 from lab.drills.actions import before_kill, first_in_service
 from lab.drills.context import DrillContext, DrillResult
@@ -120,7 +121,7 @@ class Replaced:
     """The times of all events when a machine was replaced, or None for a missing event.
 
     - `steps` are the steps in the machine's history.
-    - `replaced_at` is the time of Regrow's step `Replace`.
+    - `replaced_at` is when Regrow asked Auto Scaling to terminate the machine.
     - `shutting_down_at` and `terminated_at` are the times of EC2's events.
     - `tainted_at` is when the witness saw the taint out-of-service on the Node.
     - `first_gone_at` is when the first pod object of the machine disappeared.
@@ -235,7 +236,7 @@ def fail_a_worker(
             reached = drill.timeline.milestones
             return Replaced(
                 steps=steps_of(news.histories[victim]),
-                replaced_at=reached.get("replaced"),
+                replaced_at=_replacement_ordered_at(drill),
                 shutting_down_at=news.published_at.get((victim, "shutting-down")),
                 terminated_at=news.published_at.get((victim, "terminated")),
                 tainted_at=reached.get("tainted"),
@@ -268,6 +269,14 @@ def fail_a_worker(
         **drill.approval_figures(),
     }
     return DrillResult(victim, findings, figures)
+
+
+def _replacement_ordered_at(drill: DrillContext) -> datetime | None:
+    """Read the time from AWS's trail, because the step `Replace` may end after the instance."""
+    *lines, _ = (drill.cluster.world.place.log / "trail.log").read_text().split("\n")
+    orders = trail.read(line for line in lines if "TerminateInstanceInAutoScalingGroup" in line)
+    times = (datetime.fromisoformat(order.at) for order in orders)
+    return next((at for at in times if drill.timeline.seconds(at) > 0), None)
 
 
 def _repair_figures(reached: Mapping[str, float]) -> dict[str, float | None]:
