@@ -102,7 +102,7 @@ def measure(drill: ExistingDrill, witness: Witness, name: str) -> Figures:
     outage = OUTAGES[name]
     wait_for("a whole cluster", lambda: _is_whole(drill), within_s=_WITHIN_S, every_s=2)
     victim, before = _with_half_of_the_pods(drill, witness)
-    volume_outage.await_status_checks(cluster, victim)
+    volume_outage.await_normal_service(cluster, victim)
     drill.timeline.note(f"{name}: {victim} runs {len(before.pods)} of the pods")
     started = time.monotonic()
     outage.fault(cluster, victim)

@@ -100,7 +100,7 @@ def _alone(cluster: Cluster, progress: Progress) -> Iterator[None]:
 def _measure(cluster: Cluster, witness: Witness, volume: Ledger, say: Say) -> Figures:
     """Let the volume's host die. Raise WorldError if two pods have written at the same time."""
     writer, victim = writer_of(cluster)
-    await_status_checks(cluster, victim)
+    await_normal_service(cluster, victim)
     before = before_kill(witness, victim)
     say(f"the host of {victim} dies, which has the volume and {len(before.pods)} other pods")
     died_at = datetime.now(UTC)
@@ -129,8 +129,17 @@ def _measure(cluster: Cluster, witness: Witness, volume: Ledger, say: Say) -> Fi
     return figures
 
 
-def await_status_checks(cluster: Cluster, machine: str) -> None:
-    """EC2 checks an instance only some minutes after its launch."""
+def await_normal_service(cluster: Cluster, machine: str) -> None:
+    """Wait until EC2 checks the instance, and no circuit breaker is open.
+
+    Both take some minutes after the start of a cluster, whose API server did not answer at first.
+    """
+
+    def are_breakers_closed() -> bool:
+        ends = (datetime.fromisoformat(item["until"]["S"]) for item in cluster.query("brake"))
+        return all(end < datetime.now(UTC) for end in ends)
+
+    wait_for("closed circuit breakers", are_breakers_closed, within_s=_WITHIN_S, every_s=2)
     cluster.client("ec2").get_waiter("instance_status_ok").wait(
         InstanceIds=[machine], WaiterConfig={"Delay": 2, "MaxAttempts": 300}
     )
