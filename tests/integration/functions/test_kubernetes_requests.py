@@ -341,7 +341,7 @@ METADATA: dict[str, tuple[dict[str, Any], Pod]] = {
     ),
     "a ReplicaSet's": (
         {"ownerReferences": [CONTROLLER | {"kind": "ReplicaSet"}]},
-        replace(ONE_POD, owner="9"),
+        replace(ONE_POD, owner="9", is_replica=True),
     ),
     "one that a DaemonSet owns and does not control": (
         {
@@ -391,7 +391,7 @@ SPECS: dict[str, tuple[dict[str, Any], Pod]] = {
                 {"name": "c", "configMap": {}},
             ]
         },
-        ONE_POD,
+        replace(ONE_POD, claims=("a/data",)),
     ),
 }
 
