@@ -159,6 +159,9 @@ def _silence(facts: Facts) -> _KubeletFailure | None:
     if isinstance(found_at, Unknown):
         # A failed read does not show that the host is back.
         found_at = marked_at
+    if found_at is None and failure and marked_at:
+        marked = f"Regrow has cordoned it, because it answered no probe at {_time(marked_at)}"
+        return replace(failure, evidence=(*failure.evidence, marked))
     if found_at is None:
         return failure
     evidence = f"its Lease has stopped changing, and it answered no probe at {_time(found_at)}"

@@ -78,6 +78,7 @@ def test_the_volume_and_the_cordon_stay_while_the_host_is_silent():
     cut_off(world, ONE)
     drive.run(20 * MINUTE)
     assert world.attachments["csi-1"] == ONE
+    assert "Regrow has cordoned it, because it answered no probe" in world.alerts[-1][1]
     assert [what for what, _ in world.effects] == ["cordon", "delete pod"]
     assert world.violations == []
 

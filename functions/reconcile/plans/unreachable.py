@@ -38,4 +38,4 @@ def plan_move(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[Step, ...
         steps.append(MovePods(node.name, pods, verdict.reason))
     if not steps:
         return ()
-    return (*steps, Requeue(IMMEDIATELY, "a pod may have come just before the cordon"))
+    return (*steps, Requeue(IMMEDIATELY, "Regrow checks for pods that came before the cordon"))
