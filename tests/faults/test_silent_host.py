@@ -14,6 +14,7 @@ from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import MODE_TAG, REGROW_ANNOTATIONS, Pod, Toleration
 from functions.domain.silent_hosts import MOVE_PODS_TAG
 from functions.errors import ConfigurationError, RetryableError
+from functions.reconcile.decision import decide
 from tests.faults.driving import Drive, at, one_pass
 from tests.unit.functions.builders import CLUSTER, ONE, SETTINGS, TWO, WORKERS, machine, pause
 from tests.unit.functions.fake_world import Crash
@@ -78,7 +79,8 @@ def test_the_volume_and_the_cordon_stay_while_the_host_is_silent():
     cut_off(world, ONE)
     drive.run(20 * MINUTE)
     assert world.attachments["csi-1"] == ONE
-    assert "Regrow has cordoned it, because it answered no probe" in world.alerts[-1][1]
+    decision = decide(ReconcileRequest(ONE, "asked"), outside_of(world), SETTINGS, now=world.now)
+    assert "Regrow has cordoned it, because it answered no probe" in decision.verdict.reason
     assert [what for what, _ in world.effects] == ["cordon", "delete pod"]
     assert world.violations == []
 
