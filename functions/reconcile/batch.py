@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from concurrent.futures import Executor, Future, wait
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from threading import Lock
@@ -25,6 +26,7 @@ from functions.reconcile.instance_pass import carry_out, finish_pass, run_pass
 from functions.reconcile.lease_check import run_lease_check
 from functions.reconcile.message_hold import MessageHold
 from functions.reconcile.plan import DeleteRemainingPods, EvictPods
+from functions.reconcile.plans.burst import BURST_FROM, after_other_cordons
 from functions.reconcile.ports import Messages, Ports
 from functions.reconcile.shared_reads import share_reads
 from functions.settings import Settings
@@ -99,6 +101,7 @@ class _Workers:
         self, machines: Sequence[InstanceId], ports: Ports, settings: Settings, clock: Clock
     ) -> None:
         self._shared = share_reads(ports, machines) if len(machines) > 1 else None
+        self._is_burst = len(machines) >= BURST_FROM
         self._ports = ports
         self._settings = settings
         self._clock = clock
@@ -113,6 +116,8 @@ class _Workers:
         decision = decide(requests[0], self._shared, self._settings, now=self._clock())
         if decision.may_act and decision.plan.repair_action not in (None, RepairAction.RESTART):
             return partial(self._repair, requests)
+        if self._is_burst:
+            decision = replace(decision, plan=after_other_cordons(decision.plan, decision.facts))
         steps = decision.plan.steps if decision.may_act else ()
         if any(isinstance(step, EvictPods | DeleteRemainingPods) for step in steps):
             return partial(self._act, decision, requests)

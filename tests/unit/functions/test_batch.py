@@ -17,6 +17,7 @@ from functions.domain.resources import InstanceId, Node
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.batch import run_batch
 from functions.reconcile.message_hold import HELD_FOR, STEPS_BEGIN_WITHIN
+from functions.reconcile.plans.burst import CORDONS_TAKE
 from functions.reconcile.ports import Ports
 from functions.reconcile.shared_reads import share_reads
 from functions.settings import Settings
@@ -146,11 +147,27 @@ def test_several_messages_about_one_machine_cause_one_pass() -> None:
 def test_all_machines_are_cordoned_before_the_first_pod_is_evicted() -> None:
     world = a_cluster(4)
     run(world, interruptions(world, ONE))
-    world.now += timedelta(seconds=1)
+    world.now += CORDONS_TAKE
     world.effects.clear()
     run(world, checks(ONE) + interruptions(world, TWO, THREE))
     order = [what for what, _ in world.effects if what in ("cordon", "evict pod")]
     assert order == ["cordon", "cordon", "evict pod", "evict pod"]
+
+
+@pytest.mark.parametrize(
+    ("machines", "warned_ago_s", "waits"), [(3, 0, True), (2, 0, False), (3, 31, False)]
+)
+def test_evictions_leave_time_for_the_cordons_of_a_burst_if_they_can(machines, warned_ago_s, waits):
+    world = a_cluster(5)
+    requests = interruptions(world, *TEN[:machines])
+    world.now += timedelta(seconds=warned_ago_s)
+    run(world, requests)
+    assert (len(world.later), len(world.passes)) == ((machines, 0) if waits else (0, machines))
+    run(world, requests)
+    assert any(what == "evict pod" for what, _ in world.effects) != waits
+    world.now += CORDONS_TAKE
+    run(world, requests)
+    assert not cordoned(world) & set(world.pods.values())
 
 
 @pytest.mark.parametrize(("advised", "expected"), [(5, 5), (6, 0), (10, 0)])
