@@ -42,6 +42,7 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from copy import copy
 from datetime import UTC, datetime, timedelta
 from secrets import choice, randbits, token_hex
 from typing import Any
@@ -112,6 +113,13 @@ class StateStore:
 
     def __init__(self, client: Any, *, table: str) -> None:
         self._table = Table(client, table)
+
+    def reading_ahead(self, instances: Sequence[InstanceId]) -> StateStore:
+        """Return a store for `load_instance_state` that has read these machines' items at once."""
+        kinds = ("machine", "ended", "doubt", "admission")
+        store = copy(self)
+        store._table = self._table.reading_ahead([(pk, one) for one in instances for pk in kinds])
+        return store
 
     def load_instance_state(
         self,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Any
 
 from botocore.exceptions import ClientError
@@ -28,9 +28,28 @@ class Table:
     def __init__(self, client: Any, name: str) -> None:
         self._client = client
         self._name = name
+        self._read_ahead: dict[tuple[str, str], Item | None] = {}
+
+    def reading_ahead(self, keys: Collection[tuple[str, str]]) -> Table:
+        """Read at most 100 items in one call. Return a table whose `get` answers from them.
+
+        Keys that DynamoDB leaves unprocessed are read one by one later.
+        """
+        asked = {"Keys": [to_item({"pk": pk, "sk": sk}) for pk, sk in keys], "ConsistentRead": True}
+        with translate_errors("DynamoDB", "BatchGetItem"):
+            answer = self._client.batch_get_item(RequestItems={self._name: asked})
+        unread = answer.get("UnprocessedKeys", {}).get(self._name, {}).get("Keys", [])
+        unread_keys = {(key["pk"], key["sk"]) for key in map(_from_item, unread)}
+        items = map(_from_item, answer["Responses"].get(self._name, []))
+        found = {(item["pk"], item["sk"]): item for item in items}
+        table = Table(self._client, self._name)
+        table._read_ahead = {key: found.get(key) for key in keys if key not in unread_keys}
+        return table
 
     def get(self, pk: str, sk: str) -> Item | None:
         """Return the item with this key, or None. The item may have expired."""
+        if (pk, sk) in self._read_ahead:
+            return self._read_ahead[pk, sk]
         key = to_item({"pk": pk, "sk": sk})
         with translate_errors("DynamoDB", "GetItem"):
             answer = self._client.get_item(TableName=self._name, Key=key, ConsistentRead=True)

@@ -359,6 +359,9 @@ class Table(Protocol):
     functions/clients/state_store.py lists the items and their keys.
     """
 
+    def reading_ahead(self, instances: Sequence[InstanceId]) -> Table:
+        """Return a table for `load_instance_state` that has read these machines' items at once."""
+
     def load_instance_state(
         self,
         instance: InstanceId,

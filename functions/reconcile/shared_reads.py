@@ -17,7 +17,7 @@ from functions.domain.facts import Absent, StoredState
 from functions.domain.notice import Notice
 from functions.domain.repair_policy import FailedStatusCheck
 from functions.domain.resources import Instance, InstanceId
-from functions.errors import RegrowError
+from functions.errors import ConfigurationError, RegrowError
 from functions.reconcile.ports import AutoScaling, Ec2, Kubernetes, Ports, Table
 
 Answer = TypeVar("Answer")
@@ -31,7 +31,7 @@ def share_reads(ports: Ports, machines: Sequence[InstanceId]) -> Ports:
             AutoScaling, _Shared(ports.autoscaling, "groups", "own_hooks", "is_refreshing")
         ),
         kubernetes=cast(Kubernetes, _Shared(ports.kubernetes, "nodes", "lease_renewals")),
-        store=cast(Table, _SharedTable(ports.store, "cases", "pauses", "records")),
+        store=cast(Table, _SharedTable(ports.store, machines)),
     )
 
 
@@ -68,10 +68,18 @@ class _Shared:
 class _SharedTable(_Shared):
     _client: Table
 
+    def __init__(self, client: Table, machines: Sequence[InstanceId]) -> None:
+        super().__init__(client, "cases", "pauses", "records")
+        self._machines = machines
+
     def load_instance_state(self, instance: InstanceId, *, now: datetime) -> StoredState:
-        return self._client.load_instance_state(
-            instance, now=now, cases=self.cases(), pauses=self.pauses()
-        )
+        try:
+            store = self._once("ahead", partial(self._client.reading_ahead, self._machines))
+        except ConfigurationError:
+            # `chalice deploy` alone does not give a role the right to BatchGetItem.
+            store = self._client
+        cases, pauses = self.cases(), self.pauses()
+        return store.load_instance_state(instance, now=now, cases=cases, pauses=pauses)
 
 
 class _SharedEc2(_Shared):

@@ -1007,7 +1007,7 @@ Resources:
         Version: "2012-10-17"
         Statement:
           - Effect: Allow
-            Action: [dynamodb:GetItem, dynamodb:Query]
+            Action: [dynamodb:BatchGetItem, dynamodb:GetItem, dynamodb:Query]
             Resource: !GetAtt Table.Arn
 
 Outputs:

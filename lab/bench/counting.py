@@ -22,7 +22,7 @@ IDLE = "idle sweep"
 CHECKS = "Lease checks"
 """The same for all checks of the Leases that one sweep requests."""
 
-_READS = frozenset({"GetItem", "Query"})
+_READS = frozenset({"BatchGetItem", "GetItem", "Query"})
 """Each of these calls costs one read unit if there are few machines.
 
 It then reads at most 4 KB consistently.

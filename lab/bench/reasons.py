@@ -20,6 +20,7 @@ _REASONS: Mapping[str, Mapping[str, str]] = {
         "autoscaling:DescribeAutoScalingInstances": "check whether a lifecycle hook waits now",
         "autoscaling:DescribeLifecycleHooks": "find Regrow's own hooks",
         "autoscaling:RecordLifecycleActionHeartbeat": "extend the hook, every 20 s",
+        "dynamodb:BatchGetItem": "read the records of all machines of a batch",
         "dynamodb:DeleteItem": "delete a record that is no longer needed",
         "dynamodb:GetItem": "read the machine's records, its case, and earlier Lease readings",
         "dynamodb:PutItem": "write the history, a Lease reading and what was reported",

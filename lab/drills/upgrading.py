@@ -29,7 +29,7 @@ _NEWER_RIGHTS = re.compile(
     r"action=(autoscaling:DescribeLifecycleHooks|elasticloadbalancing:DescribeTags)"
     r"|-sweep action=sqs:SendMessage resource=\S+-inbox"
     r"|-intake action=lambda:InvokeFunction"
-    r"|-remediate action=sqs:ChangeMessageVisibility"
+    r"|-remediate action=(sqs:ChangeMessageVisibility|dynamodb:BatchGetItem)"
 )
 
 

@@ -841,6 +841,10 @@ def _cordoned(node: Node, at: datetime) -> dict[str, str]:
 
 
 class FakeTable(_Edge):
+    def reading_ahead(self, instances: Sequence[InstanceId]) -> FakeTable:
+        with self.call("reading_ahead"):
+            return self
+
     def load_instance_state(
         self,
         instance: InstanceId,

@@ -9,10 +9,11 @@ from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from itertools import count
 from threading import Barrier, Event
+from typing import Any
 
 import pytest
 
-from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
+from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.resources import InstanceId, Node
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.batch import run_batch
@@ -83,6 +84,20 @@ def test_ten_interruptions_are_cordoned_with_one_read_of_ec2_and_one_of_the_grou
     assert calls_to(world, "ec2") == {"listed": 1}
     assert calls_to(world, "autoscaling") == {"groups": 1}
     assert calls_to(world, "table")["cases"] == 1
+
+
+def test_a_role_without_the_right_to_read_ahead_still_cordons() -> None:
+    def deny(call: Call) -> None:
+        if call.method == "reading_ahead":
+            raise ConfigurationError("denied")
+
+    world = a_cluster(4)
+    world.before = deny
+    run(world, interruptions(world, ONE, TWO))
+    assert [entry["then"] for _, entry in world.history] == 2 * [
+        "its Node is cordoned, so the drain begins"
+    ]
+    assert calls_to(world, "table")["load_instance_state"] == 2
 
 
 def test_the_next_batch_reads_again() -> None:
@@ -207,15 +222,15 @@ def test_machines_that_decide_together_keep_the_limit_of_replacements(limit: int
 @pytest.mark.parametrize("error", [RetryableError("SQS refuses"), KeyError("a bug")])
 def test_only_the_machine_whose_pass_fails_is_returned(error: Exception) -> None:
     class RefusingOne(FakeQueues):
-        def enqueue_now(self, *orders: QueuedRequest) -> None:
-            if orders[0].request.instance == TWO:
+        def enqueue_later(self, request: ReconcileRequest, **when: Any) -> None:
+            if request.instance == TWO:
                 raise error
-            super().enqueue_now(*orders)
+            super().enqueue_later(request, **when)
 
     world = a_cluster(4)
     ports = replace(outside_of(world), queues=RefusingOne(world, "queues"))
     assert run(world, interruptions(world, ONE, TWO, THREE), ports=ports) == {TWO: error}
-    assert [request.instance for request in world.passes] == [ONE, THREE]
+    assert [request.instance for request in world.later] == [ONE, THREE]
 
 
 def with_slow_node(world: World, slow: InstanceId, until: Callable[[], bool]) -> Ports:

@@ -267,6 +267,10 @@ CALLS: dict[str, tuple[set[str], Call]] = {
         {"remediate", "sweep", "drill", "read"},
         lambda edges: edges.table.load_instance_state(edges.machine, now=NOW),
     ),
+    "read the items of a batch at once": (
+        {"remediate", "sweep", "drill", "read"},
+        lambda edges: edges.table.reading_ahead([edges.machine]),
+    ),
     "read its join records": (set(FUNCTIONS), lambda edges: edges.table.joins_of(edges.machine)),
     "read what was written down of machines": (
         {"remediate", "sweep", "drill", "read", "approve"},
