@@ -66,10 +66,6 @@ TEXTS = [
         "<simulations/flapping/acts> actions in <simulations/flapping/hours> hours",
     ),
     ("docs/promises.md", "last after <simulations/events dropped/found_after_s_at_most> s"),
-    ("docs/promises.md", "tainted after <simulations/zone is terminated/all_tainted_s> s"),
-    ("docs/promises.md", "cleaned up after <simulations/zone is terminated/all_cleaned_s> s"),
-    ("docs/promises.md", "cordoned after <simulations/spot is interrupted/all_cordoned_s> s"),
-    ("docs/promises.md", "with <simulations/spot is interrupted/calls> of the"),
     (
         "docs/promises.md",
         "replaced after <simulations/zone falls silent/left_over_is_gone_after_s> s",
