@@ -40,6 +40,7 @@ SETTINGS = (
     _setting("API_SERVER", "", "the https address of an existing cluster's API server"),
     _setting("API_CA", "", "the certificate authority of that cluster, in base64"),
     _setting("EKS_CLUSTER", "", "the cluster's name in EKS"),
+    _setting("CONTROL_PLANES", "off", "control planes that join by your script: off, save or heal"),
     _setting("SNAPSHOT_EVERY_S", "3600", "how often Regrow takes a snapshot of etcd"),
     _setting("RESTORE", "ask", "what Regrow restores by itself: ask, survivor or snapshot"),
     _setting("AUTHORITIES_KEY", "", "the KMS key with which certificate authorities are saved"),

@@ -16,7 +16,7 @@ from typing import TypeVar
 
 from functions.domain.circuit_breaker import Limits
 from functions.domain.drain_policy import DrainPolicy, OnDeadline, PodRule
-from functions.domain.policy import Mode, Policy, Rebalance, RestoreMode
+from functions.domain.policy import Mode, Policy, Protection, Rebalance, RestoreMode
 from functions.domain.printable import quoted
 from functions.domain.repair_policy import (
     REPAIR_STEPS_FORMAT,
@@ -208,6 +208,10 @@ class Settings:
         """
         max_in_flight = reader.optional_number("REGROW_MAX_IN_FLIGHT", 1, 100)
         restore = reader.choice("REGROW_RESTORE", RestoreMode.ASK)
+        protection = reader.choice("REGROW_CONTROL_PLANES", Protection.OFF)
+        if protection is not Protection.OFF:
+            # Regrow restores such clusters only when the operator asks.
+            restore = RestoreMode.ASK
         broken_wait = reader.seconds("REGROW_REPLACE_BROKEN_AFTER_S", 900, 30, 43_200)
         return cls(
             cluster=reader.required(
@@ -256,6 +260,7 @@ class Settings:
                 moves_pods=reader.choice("REGROW_MOVE_PODS", _Switch.YES) is _Switch.YES,
                 limits_cleanups=max_in_flight is not None,
                 restore=restore,
+                protection=protection,
                 replaces_broken_after=None if restore is RestoreMode.ASK else broken_wait,
                 limits=Limits(
                     group_percent=reader.either(

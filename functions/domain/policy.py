@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import timedelta
 from enum import Enum
@@ -9,7 +10,7 @@ from enum import Enum
 from functions.domain.circuit_breaker import Limits
 from functions.domain.drain_policy import DrainPolicy
 from functions.domain.repair_policy import RepairPolicy
-from functions.domain.resources import MODE_TAG, Group
+from functions.domain.resources import MODE_TAG, Group, Role
 
 # A drain should end this long before the maintenance begins.
 MAINTENANCE_MARGIN = timedelta(minutes=1)
@@ -34,6 +35,17 @@ class RestoreMode(Enum):
     SURVIVOR = "survivor"
     # Also restore from a snapshot.
     SNAPSHOT = "snapshot"
+
+
+class Protection(Enum):
+    """What Regrow does for control planes that join by the operator's own script."""
+
+    # Regrow manages no control planes here, or it lets them join itself.
+    OFF = "off"
+    # Take snapshots, send alerts about etcd, and restore it when the operator asks.
+    SAVE = "save"
+    # Also clean up after dead control planes, drain leaving ones, and hold launches.
+    HEAL = "heal"
 
 
 class Mode(Enum):
@@ -76,6 +88,26 @@ class Policy:
     restore: RestoreMode = RestoreMode.ASK
     # A new control plane serves this long before the next one is renewed.
     renew_settle: timedelta = timedelta(minutes=5)
+    protection: Protection = Protection.OFF
+
+    @property
+    def is_protected(self) -> bool:
+        """Whether Regrow looks after control planes that join by the operator's own script."""
+        return self.protection is not Protection.OFF
+
+    def acts_on(self, group: Group | None, role: Role | None = None) -> bool:
+        """Return whether Regrow may change a machine. `role` is needed only without a group."""
+        if not self.is_protected or (group.role if group else role) is not Role.CONTROL_PLANE:
+            return self.mode.acts_on(group)
+        is_allowed = self.mode.acts_on(group) if group else self.mode is not Mode.OBSERVE
+        return is_allowed and self.protection is Protection.HEAL
+
+    def heals_control_planes(self, groups: Iterable[Group]) -> bool:
+        """Regrow heals all control planes or none, because they share one etcd."""
+        of_control_planes = [group for group in groups if group.role is Role.CONTROL_PLANE]
+        if not of_control_planes:
+            return self.acts_on(None, Role.CONTROL_PLANE)
+        return all(self.acts_on(group) for group in of_control_planes)
 
     @property
     def maintenance_lead_time(self) -> timedelta:

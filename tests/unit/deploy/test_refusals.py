@@ -145,6 +145,7 @@ WORDS = {
     "REGROW_REPAIR_IMPAIRED": "reboot",
     "REGROW_REPAIR_SILENT": "none",
     "REGROW_MODE": "observe",
+    "REGROW_CONTROL_PLANES": "save",
     "REGROW_RESTORE": "survivor",
     "REGROW_AUTHORITIES_KEY": "alias/backups",
     "REGROW_API_SERVER": "https://10.0.0.1:6443",
