@@ -100,7 +100,7 @@ def _check_groups(
     Groups with a stored alert are read first, so that `status` shows their repair at once.
     """
     suspects = {message.attributes.group for message in stored}
-    healed = [group for group in cluster.groups if settings.policy.mode.acts_on(group)]
+    healed = [group for group in cluster.groups if settings.policy.acts_on(group)]
     chosen = sorted(healed, key=lambda group: group.name not in suspects)[:_MAX_GROUPS_READ]
     with ports.thread_pool(2) as pool:
         answers = [pool.submit(check_group, group, ports, settings) for group in chosen]

@@ -223,7 +223,7 @@ def _explain(
         known_history = () if isinstance(history, Unknown) else history
         return explained_report(explained, known_history)
     overview = explain_cluster(admin.ports, settings, now=now)
-    return overview_report(overview, cluster=settings.cluster, at=now)
+    return overview_report(overview, admin.ports.ec2, cluster=settings.cluster, at=now)
 
 
 def _pause(

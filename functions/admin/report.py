@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
+from functions.admin.control_planes import control_planes_report
 from functions.admin.dead_letters import InspectedLetter
 from functions.admin.explain import Explanation, Overview
 from functions.admin.renewal_report import is_kept, outdated_report, renewals_report, window_report
@@ -16,9 +17,10 @@ from functions.domain.assess import missing_capacity
 from functions.domain.facts import UNTIL_CORRECTED, Pause, Unknown
 from functions.domain.policy import Policy
 from functions.domain.repair_policy import repair_policy_of
-from functions.domain.resources import Group, Node, instance_id
+from functions.domain.resources import Group, Node, Role, instance_id
 from functions.reconcile.decision import Decision
 from functions.reconcile.plan import Requeue
+from functions.reconcile.ports import Ec2
 
 _BODY_SHOWN = 1000
 
@@ -63,12 +65,12 @@ def explained_report(
     return report
 
 
-def overview_report(overview: Overview, *, cluster: str, at: datetime) -> dict[str, Any]:
+def overview_report(overview: Overview, ec2: Ec2, *, cluster: str, at: datetime) -> dict[str, Any]:
     """Return a summary of each machine, and what concerns several machines, such as pauses.
 
     - `held`: why Regrow does nothing at all, or None.
     - `in_flight`: the dead workers that use a slot for their clean-up.
-    - `control_plane_nodes`: the Nodes of control planes that the operator manages.
+    - `control_plane_nodes` and `control_planes`: see `control_planes_report`, which needs `ec2`.
     - `other_nodes`: the Nodes of workers that Regrow does not manage.
     - `pauses`: the current pauses. It is None if the table could not be read.
     - `suspended`: the groups that have suspended processes.
@@ -96,7 +98,8 @@ def overview_report(overview: Overview, *, cluster: str, at: datetime) -> dict[s
         ],
         "alerts": [_alert(finding) for finding in overview.alerts],
         "groups": [
-            _stage(group, overview.policy) | window_report(group, at) for group in snapshot.groups
+            _stage(group, snapshot.groups, overview.policy) | window_report(group, at)
+            for group in snapshot.groups
         ],
         "open_cases": [to_json_data(case) for case in snapshot.cases.values()],
         "joining": [to_json_data(join) for join in joins],
@@ -106,9 +109,7 @@ def overview_report(overview: Overview, *, cluster: str, at: datetime) -> dict[s
         "missing_capacity": [
             missing_capacity(group) for group in snapshot.groups if group.missing_count
         ],
-        "control_plane_nodes": [
-            {"node": node.name, "ready": node.ready} for node in snapshot.others_control_planes
-        ],
+        **control_planes_report(snapshot, overview.control_plane, overview.policy, ec2),
         "other_nodes": [
             {"node": node.name, "ready": node.ready} for node in snapshot.others_workers
         ],
@@ -138,12 +139,14 @@ def _alert(finding: Finding) -> dict[str, Any]:
     }
 
 
-def _stage(group: Group, policy: Policy) -> dict[str, Any]:
-    heals = policy.mode.acts_on(group)
+def _stage(group: Group, groups: Iterable[Group], policy: Policy) -> dict[str, Any]:
+    is_protected = policy.is_protected and group.role is Role.CONTROL_PLANE
+    heals = policy.heals_control_planes(groups) if is_protected else policy.acts_on(group)
     repair = repair_policy_of(group, policy.repair)
     return {
         "group": group.name,
         "heals": heals,
+        "protected": is_protected,
         "repairs": heals and bool(repair.silent or repair.impaired),
         "decides_joins": heals and not group.joins_by_itself,
     }

@@ -8,6 +8,7 @@ from typing import Any
 from functions.admin.shown import to_json_data
 from functions.domain.etcd import StoredSnapshot
 from functions.domain.facts import Unknown
+from functions.domain.policy import RestoreMode
 from functions.domain.restore import (
     ControlPlane,
     Evidence,
@@ -89,11 +90,11 @@ def readiness_report(evidence: Evidence, settings: Settings) -> dict[str, Any]:
     """
     members = [machine for machine in evidence.machines if not machine.is_replacement]
     old_images = [machine.id for machine in members if isinstance(machine.state, OldImage)]
-    against_both = []
-    if not evidence.is_initialised:
-        against_both.append("`regrow create` has not initialised this cluster")
-    if not all(settings.policy.mode.acts_on(group) for group in evidence.groups):
-        against_both.append("Regrow only observes the control planes")
+    is_protected = settings.policy.is_protected
+    against_both = [] if is_protected else _against_both(evidence, settings)
+    against_snapshot = _against_snapshot(evidence.snapshot, members)
+    if is_protected:
+        against_snapshot = ["only by hand, in a cluster that Regrow did not create"]
     against_survivor = [
         f"{machine.id} would block it, because {silence(machine)}"
         for machine in members
@@ -107,13 +108,22 @@ def readiness_report(evidence: Evidence, settings: Settings) -> dict[str, Any]:
     count = max(evidence.desired, len(members))
     warnings = [zone_warning(zone, in_zone, count) for zone, in_zone in zones.items()]
     return {
-        "setting": settings.policy.restore.value,
+        "setting": (RestoreMode.ASK if is_protected else settings.policy.restore).value,
         "saves_authorities": bool(settings.authorities_key),
         "old_images": old_images,
         "against_survivor": against_both + against_survivor,
-        "against_snapshot": against_both + _against_snapshot(evidence.snapshot, members),
+        "against_snapshot": against_both + against_snapshot,
         "warnings": [warning for warning in warnings if warning],
     }
+
+
+def _against_both(evidence: Evidence, settings: Settings) -> list[str]:
+    against = []
+    if not evidence.is_initialised:
+        against.append("`regrow create` has not initialised this cluster")
+    if not all(settings.policy.mode.acts_on(group) for group in evidence.groups):
+        against.append("Regrow only observes the control planes")
+    return against
 
 
 def _against_snapshot(snapshot: StoredSnapshot | None, members: list[ControlPlane]) -> list[str]:

@@ -28,8 +28,8 @@ from functions.settings import Settings
 
 _NOT_CREATED = NoRemedy(
     Obstacle.NOT_CREATED,
-    "Regrow restores only clusters that `regrow create` made, and this one is from "
-    "`regrow install`. Restore it with the tool that made it",
+    "this cluster is from `regrow install`, and `regrow protect` has not run here. That command "
+    "needs a working cluster, so restore etcd by hand: regrow runbook etcd",
 )
 
 
@@ -37,13 +37,15 @@ def preview_restore(admin: AdminPorts, settings: Settings, *, now: datetime) -> 
     """Return the evidence, and the remedy or why there is none.
 
     `accept` is what a request for this remedy must contain. `restore` is the latest restore. While
-    it is under way, the machines are not asked, and all other fields are None.
+    it is under way, the machines are not asked, and all other fields are None. `protected` means
+    that the control planes join by the operator's own script.
     """
     last = admin.table.restore()
     answer: dict[str, Any] = {"cluster": settings.cluster, "at": now.isoformat()}
     answer |= dict.fromkeys(("evidence", "readiness", "remedy", "accept", "refused"))
+    answer["protected"] = settings.policy.is_protected
     answer["restore"] = restore_report(last) if last else None
-    if settings.api_server:
+    if _is_unprotected(settings):
         return answer | {"refused": refusal_report(_NOT_CREATED)}
     if _is_under_way(last):
         return answer
@@ -67,7 +69,7 @@ def request_restore(
     again. `after` in the answer is the number of the last restore that does not answer the request.
     """
     request = _request_of(accept, now)
-    if settings.api_server:
+    if _is_unprotected(settings):
         raise RefusedError(_NOT_CREATED.reason)
     last = admin.table.restore()
     if _is_under_way(last):
@@ -90,6 +92,10 @@ def request_restore(
 def restore_progress(admin: AdminPorts, *, now: datetime) -> dict[str, Any]:
     last = admin.table.restore()
     return {"at": now.isoformat(), "restore": restore_report(last) if last else None}
+
+
+def _is_unprotected(settings: Settings) -> bool:
+    return bool(settings.api_server) and not settings.policy.is_protected
 
 
 def _is_under_way(last: Restore | None) -> bool:

@@ -5,6 +5,7 @@ A drill terminates it without a shutdown. A replacement drains it first.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import datetime
 from typing import Any
 
@@ -13,7 +14,7 @@ from functions.domain.alert_texts import sentence
 from functions.domain.assess import missing_readiness
 from functions.domain.facts import ManagedGroups
 from functions.domain.pause_settings import pauses_of
-from functions.domain.policy import Mode
+from functions.domain.policy import Mode, Policy
 from functions.domain.printable import command_line, printable
 from functions.domain.resources import Group, InstanceId, Role
 from functions.errors import RefusedError
@@ -54,7 +55,7 @@ def start_drill(
     if not worker_groups:
         raise RefusedError(f"cluster {settings.cluster} has no group that is tagged as its workers")
     worker, group = _choose_worker(machine, worker_groups, settings.policy.mode)
-    _refuse_if_observed(group, settings.policy.mode)
+    _refuse_if_observed(group, groups, settings.policy)
     _refuse_if_paused(worker, group, admin, settings, now)
     answer = {
         "group": group.name,
@@ -84,7 +85,7 @@ def replace_machine(
     group, member = membership
     if not member.in_service:
         raise RefusedError(f"{machine} is {member.lifecycle_state} in {group.name}, not InService")
-    _refuse_if_observed(group, settings.policy.mode)
+    _refuse_if_observed(group, groups, settings.policy)
     if blocker := suspended_blocker(group):
         continues = sentence(f"It continues when {blocker.continues_when}").rstrip()
         raise RefusedError(f"{blocker.reason}. {continues}")
@@ -100,12 +101,13 @@ def replace_machine(
     return {"did": "replace", **answer}
 
 
-def _refuse_if_observed(group: Group, mode: Mode) -> None:
+def _refuse_if_observed(group: Group, groups: Iterable[Group], policy: Policy) -> None:
     """Raise RefusedError if Regrow only observes the group.
 
     Regrow would then neither drain the machine nor clean up after it.
     """
-    if not mode.acts_on(group):
+    is_protected = policy.is_protected and group.role is Role.CONTROL_PLANE
+    if not (policy.heals_control_planes(groups) if is_protected else policy.acts_on(group)):
         heal = command_line("regrow", "heal", group.name)
         raise RefusedError(f"Regrow only observes {printable(group.name)}. Run first: {heal}")
 

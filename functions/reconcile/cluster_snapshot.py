@@ -104,8 +104,8 @@ class ClusterSnapshot:
     instance_health: tuple[InstanceHealth, ...] = ()
     # Names of Nodes that are not Ready and belong to no known machine.
     nodes_without_machine: tuple[str, ...] = ()
-    # Nodes of control planes that the operator manages.
-    others_control_planes: tuple[Node, ...] = ()
+    # Nodes of all control planes, whoever manages them.
+    control_plane_nodes: tuple[Node, ...] = ()
     # Nodes of other workers that Regrow does not manage, such as those of Karpenter.
     others_workers: tuple[Node, ...] = ()
     # Nodes whose providerID names no instance in a form that Regrow can read.
@@ -273,7 +273,7 @@ def read_cluster(ports: Ports, cluster: str, *, now: datetime) -> ClusterSnapsho
     snapshot = replace(
         snapshot,
         nodes=managed,
-        others_control_planes=tuple(node for node in left_out if node.control_plane),
+        control_plane_nodes=tuple(node for node in every_node if node.control_plane),
         others_workers=tuple(node for node in left_out if not node.control_plane),
     )
     health = instance_health_of(snapshot, now)

@@ -84,14 +84,16 @@ def inspect(
 
     `name` is the cluster's name. Machines that need something are read in full, so their entries
     also have `steps`. Control planes and machines that `regrow install` leaves out get no verdict.
-    The answer only says whether their Nodes are Ready.
+    The answer only says whether their Nodes and etcd pods are Ready.
     """
     cluster, ports = _open(name, kubernetes, account)
     settings = _settings(name)
     overview = explain_cluster(ports, settings, now=now)
     decisions = tuple(map(_as_if_it_healed, overview.decisions))
-    overview = replace(overview, decisions=decisions, alerts=_without_actions(overview.alerts))
-    report = overview_report(overview, cluster=name, at=now)
+    snapshot = replace(overview.cluster, control_plane_nodes=cluster.control_planes)
+    alerts = _without_actions(overview.alerts)
+    overview = replace(overview, cluster=snapshot, decisions=decisions, alerts=alerts)
+    report = overview_report(overview, ports.ec2, cluster=name, at=now)
     details: dict[str, dict[str, Any]] = {}
     for decision in overview.decisions:
         if decision.plan.has_side_effects:
@@ -102,13 +104,8 @@ def inspect(
     for summary in report["machines"]:
         explained = details.get(summary["machine"])
         machines.append(_with_details(summary, explained))
-    control_planes = [{"node": node.name, "ready": node.ready} for node in cluster.control_planes]
     others = [{"node": node.name, "ready": node.ready} for node in cluster.other_nodes]
-    return report | {
-        "machines": machines,
-        "control_plane_nodes": control_planes,
-        "other_nodes": others,
-    }
+    return report | {"machines": machines, "other_nodes": others}
 
 
 def inspect_machine(
@@ -231,7 +228,7 @@ def find_machines(
     workers = tuple(node for node in nodes if not _is_server(node))
     ids = {node.instance for node in workers if node.instance}
     named = ec2.listed(sorted(ids))
-    by_address = _machines_at_addresses(name, nodes, named, ec2)
+    by_address = machines_at_addresses(name, nodes, named, ec2)
     of_nodes = [*named, *by_address]
     instances = {instance.id: instance for instance in of_nodes}
     group_names = {instance.group for instance in of_nodes if instance.group}
@@ -263,7 +260,7 @@ def _is_server(node: Node) -> bool:
     return node.control_plane or _ETCD_LABEL in node.labels
 
 
-def _machines_at_addresses(
+def machines_at_addresses(
     name: str, nodes: Iterable[Node], named: Iterable[Instance], ec2: Ec2Client
 ) -> list[Instance]:
     """Return the machines of the workers whose Nodes name no instance.
@@ -365,9 +362,8 @@ def _ports(
     read_groups: Any = _ReadOnly(autoscaling, "is_refreshing", groups=lambda _: groups)
     read_kubernetes: Any = _ReadOnly(
         kubernetes,
-        "node pods_on attachments_of lease_renewed_at lease_renewals",
+        "node pods_on attachments_of lease_renewed_at lease_renewals static_pods",
         nodes=lambda: cluster.nodes,
-        static_pods=lambda: (),
     )
     read_balancing: Any = _ReadOnly(balancing, "targets health")
     records: Any = _NoRecords()

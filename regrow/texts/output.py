@@ -20,7 +20,7 @@ NOT_INSTALLED = "Regrow is not installed here. Your own rights were used."
 
 _WIDTH_OF_A_PIPE = 10_000
 """The width for a program that reads the text, so that it gets each row in one line."""
-_TO_COPY = ("MACHINE", "ID")
+_TO_COPY = ("MACHINE", "CONTROL PLANE", "ID")
 """Columns that stay in one piece on a narrow terminal."""
 _COLOURS = {"healthy": "green", "dead": "red", "doubtful": "yellow", "held": "yellow"}
 

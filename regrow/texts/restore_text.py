@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 
 from functions.domain.alert_texts import sentence
 from functions.domain.durations import duration_text
+from regrow.advice import follow_up
 from regrow.texts.words import Answer
 
 _REMEDIES = {
@@ -52,7 +53,8 @@ def plan(preview: Answer) -> str:
     remedy = preview["remedy"]
     lines = [evidence(preview), "", f"Remedy: {_REMEDIES[remedy['kind']]}."]
     lines.append(f"Reason: {remedy['reason']}.")
-    lines += [f"  {number}. {step}" for number, step in enumerate(_steps(remedy), start=1)]
+    steps = _steps(remedy, is_protected=bool(preview.get("protected")))
+    lines += [f"  {number}. {step}" for number, step in enumerate(steps, start=1)]
     lines += ["", f"What you lose: {remedy['loss']}."]
     if pause := preview["evidence"]["pause"]:
         lines.append(f"{sentence(pause)}Your request overrides that only for the restore itself.")
@@ -65,7 +67,7 @@ def plan(preview: Answer) -> str:
     return "\n".join(lines)
 
 
-def _steps(remedy: Answer) -> Iterator[str]:
+def _steps(remedy: Answer, *, is_protected: bool) -> Iterator[str]:
     machines = ", ".join(remedy["machines"])
     if remedy["kind"] == "start-instances":
         if broken := ", ".join(remedy["broken_hosts"]):
@@ -81,9 +83,13 @@ def _steps(remedy: Answer) -> Iterator[str]:
         newer = ", or from the snapshot if that is newer" if remedy["snapshot"] else ""
         yield f"Make a new etcd of one member from {best} database of {survivors}{newer}."
     yield "Start the API server. After that, there is no way back."
+    others = f"all of {machines}, except the machine that has the new etcd"
     if len(remedy["machines"]) > 1:
-        yield f"Terminate all of {machines}, except the machine that has the new etcd."
-    yield "Take a snapshot, and let new control planes join."
+        yield f"Leave {others}, for you to terminate." if is_protected else f"Terminate {others}."
+    if is_protected:
+        yield "Take a snapshot. New control planes then join by your own script."
+    else:
+        yield "Take a snapshot, and let new control planes join."
 
 
 def refusal(refused: Answer) -> str:
@@ -130,6 +136,8 @@ def readiness(preview: Answer) -> str:
         keys = "yes"
     elif ready["saves_authorities"]:
         keys = "not for the last snapshot"
+    elif preview.get("protected"):
+        keys = f"no; {follow_up('regrow', 'protect', '--back-up-authorities')}"
     else:
         keys = "no; set back_up_authorities = true in the cluster's file"
     rows = [
@@ -140,9 +148,13 @@ def readiness(preview: Answer) -> str:
             _age(snapshot, preview["at"]) if snapshot else "none",
         ),
         ("authorities' keys saved", keys),
-        ("too old an image", ", ".join(ready["old_images"]) or "none"),
-        (f'restore = "{ready["setting"]}"', f"by itself: {_BY_ITSELF[ready['setting']]}"),
     ]
+    by_itself = _BY_ITSELF[ready["setting"]]
+    if preview.get("protected"):
+        rows.append(("restore by itself", by_itself))
+    else:
+        rows.append(("too old an image", ", ".join(ready["old_images"]) or "none"))
+        rows.append((f'restore = "{ready["setting"]}"', f"by itself: {by_itself}"))
     return "\n".join([*_columns(rows), *(f"Warning: {warning}" for warning in ready["warnings"])])
 
 

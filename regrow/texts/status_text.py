@@ -25,7 +25,7 @@ from rich.text import Text
 from functions.domain.alert_texts import named
 from regrow.advice import follow_up
 from regrow.errors import IN_TROUBLE, NOT_READ
-from regrow.texts import etcd_text, renewal_text, restore_text
+from regrow.texts import control_planes_text, etcd_text, renewal_text, restore_text
 from regrow.texts.output import NOT_INSTALLED, indented, state_of, table, waits
 from regrow.texts.words import (
     FINE,
@@ -183,8 +183,8 @@ def status(overview: Answer, *, region: str, installed: bool) -> RenderableType:
 def _status(overview: Answer, region: str, installed: bool) -> Iterator[RenderableType]:
     """Yield the parts of `regrow status` from top to bottom. An empty text is a blank line.
 
-    The order is: heading, groups, problems of the cluster, single machines, outdated ones, alerts,
-    pauses, and suspended processes.
+    The order is: heading, groups, control planes, problems of the cluster, single machines,
+    outdated ones, alerts, pauses, and suspended processes.
     """
     yield _title(overview, region)
     if not installed:
@@ -194,6 +194,8 @@ def _status(overview: Answer, region: str, installed: bool) -> Iterator[Renderab
     if knows_machines:
         yield ""
         yield _groups(overview, installed)
+        if planes := overview.get("control_planes"):
+            yield from control_planes_text.in_status(planes, installed=installed)
     if problems := _cluster_problems(overview):
         yield ""
         yield from problems
@@ -251,14 +253,14 @@ def _machines_and_nodes(overview: Answer, installed: bool) -> Iterator[Renderabl
         yield _heading(machine)
         for line in _details(machine, installed=installed):
             yield indented(line)
-    for node in _control_planes_not_ready(overview):
+    for node, trouble in _control_planes_in_trouble(overview).items():
         yield ""
-        yield f"Control plane {node} is not Ready. Regrow leaves it to you."
+        yield f"Control plane {node} {trouble}. Regrow leaves it to you."
     if others := _not_ready(overview.get("other_nodes", ())):
         yield ""
         yield "These Nodes are not Ready. Regrow does not manage them:"
         yield indented(named(others))
-    for node in overview.get("nodes_without_machine", ()):
+    for node in _nodes_without_machine(overview):
         yield ""
         yield f"Node {node} is not Ready, and no known machine belongs to it."
         yield indented(f"If its machine is gone: {follow_up('kubectl', 'delete', 'node', node)}")
@@ -295,7 +297,7 @@ def _groups(overview: Answer, installed: bool) -> Table:
 
 def _stage(group: Answer) -> str:
     if not group["heals"]:
-        return "observed"
+        return "saved, not healed" if group.get("protected") else "observed"
     repair = "with repair" if group["repairs"] else "without repair"
     joins = ", secure joins" if group["decides_joins"] else ""
     return f"healed {repair}{joins}"
@@ -430,9 +432,7 @@ def _next_step(machine: Answer, *, installed: bool) -> str:
 
 def _count_in_trouble(overview: Answer) -> int:
     """Count the machines in trouble, and the Nodes that are not Ready and left to the operator."""
-    nodes_without_machine = overview.get("nodes_without_machine", ())
-    control_planes = _control_planes_not_ready(overview)
-    count = len(nodes_without_machine) + len(control_planes)
+    count = len(_nodes_without_machine(overview)) + len(_control_planes_in_trouble(overview))
     for machine in _machines_to_show(overview):
         if _is_in_trouble(machine, datetime.fromisoformat(overview["at"])):
             count += 1
@@ -452,9 +452,17 @@ def _is_in_trouble(machine: Answer, now: datetime) -> bool:
     return _must_wait(machine) or "GiveUpLaunch" in machine["planned"]
 
 
-def _control_planes_not_ready(overview: Answer) -> list[str]:
-    """Return the Nodes of control planes that the operator manages and that are not Ready."""
-    return _not_ready(overview.get("control_plane_nodes", ()))
+def _control_planes_in_trouble(overview: Answer) -> dict[str, str]:
+    """Return what is wrong with the control planes that the operator manages, by their Nodes."""
+    not_ready = dict.fromkeys(_not_ready(overview.get("control_plane_nodes", ())), "is not Ready")
+    return not_ready | control_planes_text.in_trouble(overview.get("control_planes"))
+
+
+def _nodes_without_machine(overview: Answer) -> list[str]:
+    """Leave out control planes. Deleting such a Node would hide its dead etcd member."""
+    control_planes = _control_planes_in_trouble(overview)
+    nodes = overview.get("nodes_without_machine", ())
+    return [node for node in nodes if node not in control_planes]
 
 
 def _not_ready(nodes: Iterable[Answer]) -> list[str]:

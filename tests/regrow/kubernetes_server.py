@@ -81,6 +81,17 @@ class Objects:
         self.leases.append({"metadata": {"name": name}, "spec": {"renewTime": heard}})
         return name
 
+    def add_etcd_pod(self, node: str, *, ready: bool = True) -> None:
+        metadata = {
+            "name": f"etcd-{node}",
+            "namespace": "kube-system",
+            "uid": f"uid-etcd-{node}",
+            "labels": {"tier": "control-plane", "component": "etcd"},
+            "annotations": {"kubernetes.io/config.mirror": "1"},
+        }
+        status = {"conditions": [{"type": "Ready", "status": str(ready)}]}
+        self.pods.append({"metadata": metadata, "spec": {"nodeName": node}, "status": status})
+
     def answer(self, path: str, query: str) -> Any:
         if path in self.replaced:
             return self.replaced[path]
@@ -99,6 +110,9 @@ class Objects:
         if path == CLUSTER_INFO:
             cluster = {"server": API, "certificate-authority-data": AUTHORITY}
             return {"data": {"kubeconfig": json.dumps({"clusters": [{"cluster": cluster}]})}}
+        if path == "/api/v1/namespaces/kube-system/pods" and "control-plane" in query:
+            static = [pod for pod in self.pods if "tier" in pod["metadata"].get("labels", ())]
+            return {"metadata": {}, "items": static}
         if path == "/api/v1/pods":
             pods = [pod for pod in self.pods if pod["spec"]["nodeName"] in query]
             return {"metadata": {}, "items": pods}

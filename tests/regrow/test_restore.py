@@ -224,7 +224,7 @@ def test_a_cluster_that_regrow_did_not_create_is_refused(functions):
     served(functions, replace(ASK, api_server="https://api.example.org")).lose(SECOND, THIRD)
     result = run("restore", "--yes")
     assert (result.exit_code, result.stdout) == (1, "")
-    assert "only clusters that `regrow create` made" in result.stderr
+    assert "`regrow protect` has not run here" in result.stderr
 
 
 def test_older_functions_leave_the_run_book_and_still_show_etcd(functions):

@@ -286,3 +286,61 @@ def test_provider_ids_that_cannot_be_read_are_not_blamed_on_the_region(account: 
     result = account.run("status", region="eu-west-1")
     assert result.exit_code == 3
     assert "cannot read the providerID of any Node of prod, such as 'other://" in result.output
+
+
+def three_control_planes(account: Account, *, silent_minutes: int = 0) -> list[str]:
+    """Make the group `web` the control planes. Their Nodes name no instance."""
+    names = []
+    for machine in (*account.groups["web"], *account.groups["batch"]):
+        is_silent = machine == account.groups["web"][0]
+        names.append(
+            account.objects.add_node(
+                account.instances[machine],
+                NOW,
+                silent_for=timedelta(minutes=silent_minutes * is_silent),
+                control_plane=machine in account.groups["web"],
+            )
+        )
+        del account.objects.nodes[-1]["spec"]["providerID"]
+    return names[:3]
+
+
+def test_each_control_plane_is_shown_with_its_zone_and_its_etcd_pod(account: Account) -> None:
+    nodes = three_control_planes(account)
+    for node in nodes:
+        account.objects.add_etcd_pod(node)
+    result = account.run("status")
+    assert result.exit_code == 0, result.output
+    rows = [line.split() for line in result.output.splitlines()]
+    for machine, node in zip(account.groups["web"], nodes, strict=True):
+        assert [machine, "us-east-1a", node, "Ready", "Ready"] in rows
+    assert "1 control plane may fail before etcd loses its quorum" in result.output
+    seen = json.loads(account.run("status", "-o", "json").output)
+    assert seen["control_plane_nodes"] == [{"node": node, "ready": True} for node in nodes]
+    assert {one["group"] for one in seen["control_planes"]["machines"]} == {"web"}
+
+
+def test_the_etcd_pod_of_a_silent_control_plane_does_not_count(account: Account) -> None:
+    nodes = three_control_planes(account, silent_minutes=2)
+    for node in nodes:
+        account.objects.add_etcd_pod(node)
+    result = account.run("status")
+    assert result.exit_code == 1
+    assert "No control plane may fail" in result.output
+    assert f"Control plane {nodes[0]} is not Ready." in result.output
+
+
+def test_an_etcd_pod_that_is_not_ready_is_trouble(account: Account) -> None:
+    nodes = three_control_planes(account)
+    for node in nodes:
+        account.objects.add_etcd_pod(node, ready=node != nodes[1])
+    result = account.run("status")
+    assert result.exit_code == 1
+    assert f"Control plane {nodes[1]} has an etcd pod that is not Ready." in result.output
+
+
+def test_with_an_external_etcd_no_number_is_guessed(account: Account) -> None:
+    three_control_planes(account)
+    result = account.run("status")
+    assert result.exit_code == 0
+    assert "How many may fail is not known, because none has an etcd pod." in result.output
