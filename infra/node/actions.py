@@ -1,59 +1,35 @@
-"""The actions that Regrow may request on a control plane. Each argument has an exact form.
-
-The output is one JSON object: the result, or {"error": ...} with exit code 1. A removal that is
-refused because of the quorum is a result, and has exit code 0. Regrow reads these objects in
-functions/clients/command_answers.py.
-"""
+"""The actions on a control plane with Regrow's image. `action_calls` reads their arguments."""
 
 from __future__ import annotations
 
-import json
-import re
 import sys
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from functools import partial
-from typing import Any
 
+from .action_calls import (
+    BUCKET,
+    INSTANCE_ARN,
+    KEY,
+    NUMBER,
+    Action,
+    Result,
+    common_actions,
+    main,
+    request,
+)
 from .backups import Authorities, configurations
 from .certificates import Certificates
 from .configuration import API_PORT
 from .etcd_members import Etcd
-from .failures import NodeError
+from .machine_services import MachineServices
+from .replacement import Replacement
 from .restore import Restore
-from .restore_record import FREEZING, RESTORING, STARTING, THAWING, Request
+from .restore_record import RESTORING, RecordFile
 from .snapshots import Snapshots
+from .static_pods import StaticPods
 from .this_machine import on_this_machine
 
-LONGEST_ANSWER = 20_000
-"""In characters. Systems Manager keeps 24,000 of a command's output (GetCommandInvocation)."""
 
-_Result = dict[str, Any]
-"""The JSON object that an action prints."""
-
-MEMBER_ID = r"[0-9a-f]{1,16}"
-PEER_URL = r"https?://(?:[0-9]{1,3}(?:\.[0-9]{1,3}){3}|\[[0-9a-f:]{2,39}\]):[0-9]{1,5}"
-BUCKET = r"[a-z0-9][a-z0-9-]{1,61}[a-z0-9]"
-KEY = r"(?!.{257})[A-Za-z0-9][A-Za-z0-9._-]*(?:/[A-Za-z0-9][A-Za-z0-9._-]*)*"
-INSTANCE_ARN = r"arn:aws[a-z-]{0,12}:ec2:[a-z0-9-]{1,32}:[0-9]{12}:instance/i-[0-9a-f]{8,17}"
-KMS_KEY = r"(?:arn:aws[a-z-]{0,12}:kms:[a-z0-9-]{1,32}:[0-9]{12}:)?(?:key|alias)/[\w/-]{1,250}"
-NUMBER = ("NUMBER", r"[1-9][0-9]{0,5}")
-
-
-@dataclass(frozen=True)
-class Action:
-    """An action that Regrow may request.
-
-    `arguments` has the name of each argument, and a regular expression that the whole value must
-    match. `run` gets the values in this order, and returns the JSON object to print.
-    """
-
-    description: str
-    run: Callable[..., _Result]
-    arguments: tuple[tuple[str, str], ...] = ()
-
-
-def snapshot(bucket: str, key: str) -> _Result:
+def snapshot(bucket: str, key: str) -> Result:
     """Store a verified snapshot of this machine's etcd member in S3.
 
     The result has `bucket`, `key` and the size as `bytes`. It also has the snapshot's `hash`, its
@@ -68,23 +44,12 @@ def snapshot(bucket: str, key: str) -> _Result:
     return {**taken, **snapshots.describe(taken, machine, Authorities(), read)}
 
 
-def back_up_authorities(kms_key: str) -> _Result:
+def back_up_authorities(kms_key: str) -> Result:
     machine, api = on_this_machine()
     return {"authorities": Authorities().back_up(machine, api, kms_key)}
 
 
-def request(phase: str, number: str, *snapshot_location: str) -> _Result:
-    """Ask for a phase of a restore, and return the machine's state. A refusal is a result."""
-    return Restore().request(Request(phase, int(number), "/".join(snapshot_location)))
-
-
-def continue_restore() -> _Result:
-    restore = Restore()
-    restore.work()
-    return restore.state()
-
-
-def upload_certificates(instance_arn: str) -> _Result:
+def upload_certificates(instance_arn: str) -> Result:
     """Let the joining control plane `instance_arn` fetch the cluster's authorities.
 
     The result says when the upload expires, as `expires_at`. An earlier upload is deleted first,
@@ -94,7 +59,7 @@ def upload_certificates(instance_arn: str) -> _Result:
     return Certificates().upload(machine, api, instance_arn)
 
 
-def forget_certificates(instance_arn: str) -> _Result:
+def forget_certificates(instance_arn: str) -> Result:
     """Delete what `upload_certificates` has left for this instance.
 
     That is the key, the Secret with the certificates, and the token that owns the Secret. They may
@@ -104,22 +69,12 @@ def forget_certificates(instance_arn: str) -> _Result:
     return Certificates().forget(machine, api, instance_arn)
 
 
+def restore() -> Restore:
+    return Restore(RecordFile(), StaticPods(), Etcd, MachineServices(), Replacement())
+
+
 ACTIONS = {
-    "members": Action(
-        "etcd's members, each with its own status, and the alarms",
-        lambda: Etcd().members().document(),
-    ),
-    "remove": Action(
-        "remove a member, unless that would risk the quorum",
-        lambda member_id, peer_url: Etcd().remove(member_id, peer_url),
-        (("MEMBER_ID", MEMBER_ID), ("PEER_URL", PEER_URL)),
-    ),
-    "move-leader": Action(
-        "let this member lead",
-        lambda member_id: Etcd().move_leader(member_id),
-        (("MEMBER_ID", MEMBER_ID),),
-    ),
-    "snapshot": Action("store a verified snapshot", snapshot, (("BUCKET", BUCKET), ("KEY", KEY))),
+    **common_actions(Etcd, restore, snapshot, back_up_authorities),
     "upload-certificates": Action(
         "let this instance, and no other, read the cluster's authorities",
         upload_certificates,
@@ -128,109 +83,13 @@ ACTIONS = {
     "forget-certificates": Action(
         "delete that upload and its key", forget_certificates, (("INSTANCE_ARN", INSTANCE_ARN),)
     ),
-    "back-up-authorities": Action(
-        "store the cluster's authorities, encrypted with this key",
-        back_up_authorities,
-        (("KMS_KEY", KMS_KEY),),
-    ),
-    "inspect": Action("whether this machine has data, and how far a restore is", Restore().state),
-    "freeze": Action(
-        "stop the control plane and examine its database", partial(request, FREEZING), (NUMBER,)
-    ),
-    "restore": Action(
-        "start a new etcd alone, from this machine's database",
-        partial(request, RESTORING),
-        (NUMBER,),
-    ),
     "restore-snapshot": Action(
         "start a new etcd alone, from a snapshot",
-        partial(request, RESTORING),
+        partial(request, restore, RESTORING),
         (NUMBER, ("BUCKET", BUCKET), ("KEY", KEY)),
-    ),
-    "start": Action(
-        "start the control plane on the new etcd; there is no way back",
-        partial(request, STARTING),
-        (NUMBER,),
-    ),
-    "thaw": Action(
-        "put everything back as it was before the freeze", partial(request, THAWING), (NUMBER,)
-    ),
-    "continue-restore": Action(
-        "do the recorded step of a restore and print its log; the actions above run this as a unit",
-        continue_restore,
     ),
 }
 
 
-def usage() -> str:
-    """Return the text for --help, with one line for each action."""
-    lines = [
-        "usage: etcd.py ACTION [ARGUMENT ...], as root on a control plane; prints one JSON object",
-        "",
-    ]
-    for name, action in ACTIONS.items():
-        argument_names = [argument for argument, _ in action.arguments]
-        call = " ".join([name, *argument_names])
-        lines.append(f"  {call:<34} {action.description}")
-    return "\n".join(lines)
-
-
-def parse(given: Sequence[str]) -> tuple[Action, list[str]]:
-    """Return the action and its arguments.
-
-    Empty arguments at the end do not count, because an SSM document always passes all its
-    parameters. Raises NodeError for an unknown action, and for arguments of the wrong number or
-    form.
-    """
-    words = list(given)
-    while words and not words[-1]:
-        words.pop()
-    if not words or words[0] not in ACTIONS:
-        raise NodeError(f"no such action; there are {', '.join(ACTIONS)}")
-    name, *arguments = words
-    action = ACTIONS[name]
-    _check_arguments(name, action, arguments)
-    return action, arguments
-
-
-def _check_arguments(name: str, action: Action, arguments: Sequence[str]) -> None:
-    """Raise NodeError unless the arguments have the number and the form that the action needs.
-
-    The message names the expected form. It does not repeat the refused value.
-    """
-    if len(arguments) != len(action.arguments):
-        argument_names = [argument for argument, _ in action.arguments]
-        expected = " ".join(argument_names) or "no argument"
-        raise NodeError(f"{name} takes {expected}, not {len(arguments)} arguments")
-    for value, (argument, form) in zip(arguments, action.arguments):
-        if not re.fullmatch(form, value, re.ASCII):
-            raise NodeError(f"{name}: that is not a valid {argument}, which has the form {form}")
-
-
-def main(given: Sequence[str] | None = None) -> int:
-    """Run one action, print its result as JSON, and return the exit code.
-
-    A result that is too long for Run Command is reported as an error, although the action has run.
-    """
-    if given is None:
-        given = sys.argv[1:]
-    words = list(given)
-    if words in (["--help"], ["-h"]):
-        print(usage())
-        return 0
-    try:
-        action, arguments = parse(words)
-        answer = action.run(*arguments)
-        result = json.dumps(answer)
-        if len(result) > LONGEST_ANSWER:
-            raise NodeError(f"the answer has {len(result)} characters, more than Run Command keeps")
-    except (NodeError, OSError) as problem:
-        end_of_message = str(problem)[-2000:]
-        print(json.dumps({"error": end_of_message}))
-        return 1
-    print(result)
-    return 0
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(ACTIONS, sys.argv[1:]))

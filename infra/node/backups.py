@@ -65,6 +65,12 @@ def _fingerprint(pair: str) -> str:
     return hashlib.sha256(pair.encode()).hexdigest()
 
 
+def shares_certificate(authority: bytes, other: bytes) -> bool:
+    """Whether `other` contains a certificate of this file, which has two during a rotation."""
+    certificates = authority.split(b"-----END CERTIFICATE-----")[:-1]
+    return any(certificate.strip() in other for certificate in certificates)
+
+
 @dataclass(frozen=True)
 class Description:
     """The object KEY.json. `hash` and `revision` tie it to the snapshot KEY.

@@ -29,6 +29,7 @@ from .machine import (
     run_loudly,
     write_secret,
 )
+from .retrying import SETTLED_WITHIN_S, retry_until
 
 STARTED = STATE_FOLDER / "init-started"
 INITIALISED = STATE_FOLDER / "initialised"
@@ -50,8 +51,6 @@ FORGOTTEN_AFTER_S = 600.0
 
 EC2 may also not know a new machine yet, but only for a shorter time.
 """
-SETTLED_WITHIN_S = 900.0
-"""A load balancer needs minutes before it sends requests to its first target."""
 READY_PAUSE_S = 2.0
 KUBECTL = ["kubectl", "--kubeconfig", str(ADMIN_KUBECONFIG)]
 
@@ -339,27 +338,6 @@ def wait_until_ready(machine: Machine) -> None:
             log(f"waiting: {reason}")
             logged_reason = reason
         time.sleep(READY_PAUSE_S)
-
-
-def retry_until(step: Callable[[], Any], within_s: float = SETTLED_WITHIN_S) -> Any:
-    """Repeat the step until it succeeds, or raise its error when the time is over.
-
-    The API server may still be starting, and AWS refuses calls of a new role for a while. Nothing
-    else would boot this machine again, and Regrow does not run yet.
-    """
-    deadline = time.monotonic() + within_s
-    logged_reason = ""
-    while True:
-        try:
-            return step()
-        except NodeError as problem:
-            if time.monotonic() >= deadline:
-                raise
-            reason = str(problem).splitlines()[-1]
-        if reason != logged_reason:
-            log(f"not yet: {reason}")
-            logged_reason = reason
-        time.sleep(0.5)
 
 
 def publish_that_it_exists(machine: Machine, api: Api) -> None:

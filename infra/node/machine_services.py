@@ -13,14 +13,10 @@ from .agent.services import ServiceState
 from .backups import versions_of_the_image
 from .configuration import API_PORT
 from .failures import NodeError
-from .init_cluster import retry_until
 from .machine import CLUSTER_FILE, run
+from .restore import start_unit
+from .retrying import retry_until
 
-WORKER = (
-    "systemd-run", "--no-block", "--collect", "--property=SyslogIdentifier=regrow-restore",
-    sys.executable, str(Path(__file__).with_name("etcd.py")), "continue-restore",
-)  # fmt: skip
-"""The unit has no fixed name, because a second one may have to wait for the first."""
 UNIT_GONE_WITHIN_S = 10.0
 
 
@@ -39,8 +35,11 @@ class MachineServices:
     def versions(self) -> dict[str, str] | None:
         return versions_of_the_image() if self.prepared.exists() else None
 
+    def before_freeze(self) -> None:
+        """Regrow's image has all that a restore needs."""
+
     def start_worker(self) -> None:
-        run(list(WORKER), timeout_s=roles.SYSTEMD_S)
+        start_unit(sys.executable, str(Path(__file__).with_name("etcd.py")))
 
     def restart_kubelet(self) -> None:
         """Let the kubelet forget its back-off, which delays a pod that crashed by up to 5 min."""

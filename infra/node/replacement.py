@@ -10,11 +10,10 @@ from functools import partial
 
 from . import init_cluster, roles
 from .aws import Api
-from .backups import Authorities, Description, minor, versions_of_the_image
+from .backups import Authorities, Description, minor, shares_certificate, versions_of_the_image
 from .configuration import API_PORT, restored_configuration
 from .failures import NodeError
 from .function_credentials import OF_THE_SWEEP
-from .init_cluster import retry_until
 from .join import ControlPlaneKubeadm
 from .machine import (
     ADMIN_KUBECONFIG,
@@ -25,6 +24,7 @@ from .machine import (
     run_loudly,
     target_group_of_this_machine,
 )
+from .retrying import retry_until
 from .static_pods import StaticPods
 from .this_machine import on_this_machine
 
@@ -126,9 +126,3 @@ def require_same_cluster(machine: Machine, api: Api, authority: bytes) -> None:
         raise NodeError(
             f"the snapshot is of another cluster: its authority is not the one in {parameter}"
         )
-
-
-def shares_certificate(authority: bytes, other: bytes) -> bool:
-    """Whether `other` contains a certificate of this file, which has two during a rotation."""
-    certificates = authority.split(b"-----END CERTIFICATE-----")[:-1]
-    return any(certificate.strip() in other for certificate in certificates)

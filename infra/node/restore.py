@@ -9,19 +9,17 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
-from .backups import Authorities, Description
+from .aws import Api
+from .backups import Authorities, Description, shares_certificate
 from .etcd_data import ETCDUTL_S, EtcdData
 from .etcd_members import Etcd, require_space
 from .failures import NodeError
-from .init_cluster import retry_until
-from .machine import log, remove_folder
-from .machine_services import MachineServices
-from .replacement import Replacement, shares_certificate
+from .machine import Machine, log, remove_folder, run
 from .restore_record import (
     FREEZING,
     FROZEN,
@@ -35,6 +33,7 @@ from .restore_record import (
     Request,
     after,
 )
+from .retrying import retry_until
 from .snapshots import DatabaseStatus, status_of
 from .static_pods import ETCD, StaticPods
 
@@ -44,17 +43,50 @@ LONGEST_ERROR = 1000
 KUBE_SYSTEM = "/registry/namespaces/kube-system"
 ROOT_CA = "/registry/configmaps/kube-system/kube-root-ca.crt"
 ENCRYPTED = b"k8s:enc:"
+SYSTEMD_S = 30.0
+
+
+class Services(Protocol):
+    """`MachineServices` is the one of Regrow's image."""
+
+    def versions(self) -> dict[str, str] | None: ...
+    def before_freeze(self) -> None: ...
+    def start_worker(self) -> None: ...
+    def restart_kubelet(self) -> None: ...
+    def require_api_server(self) -> None: ...
+    def stop_boot(self) -> None: ...
+    def resume_boot(self) -> None: ...
+
+
+class Joining(Protocol):
+    """How far this machine has joined. With Regrow's image, `Replacement` can do the rest."""
+
+    @property
+    def connect(self) -> Callable[[], tuple[Machine, Api]]: ...
+    @property
+    def tagged_within_s(self) -> float: ...
+    def has_joined(self) -> bool: ...
+    def is_unfinished(self) -> bool: ...
+    def prepare(self, description: Description) -> None: ...
+    def undo(self) -> None: ...
+    def finish(self) -> None: ...
+
+
+def start_unit(*program: str) -> None:
+    """The unit has no fixed name, because a second one may have to wait for the first."""
+    unit = ["systemd-run", "--no-block", "--collect", "--property=SyslogIdentifier=regrow-restore"]
+    run([*unit, *program, "continue-restore"], timeout_s=SYSTEMD_S)
 
 
 @dataclass(frozen=True)
 class Restore:
     """`up_within_s` is for etcd and for the API server, whose images may have to be pulled."""
 
-    records: RecordFile = field(default_factory=RecordFile)
-    pods: StaticPods = field(default_factory=StaticPods)
-    etcd: Etcd = field(default_factory=Etcd)
-    services: MachineServices = field(default_factory=MachineServices)
-    replacement: Replacement = field(default_factory=Replacement)
+    records: RecordFile
+    pods: StaticPods
+    etcd: Callable[[], Etcd]
+    services: Services
+    replacement: Joining
     up_within_s: float = 180.0
 
     @property
@@ -146,6 +178,7 @@ class Restore:
         return replace(record, kept="")
 
     def _freeze(self, record: Record) -> Record:
+        self.services.before_freeze()
         record = self._undo(record)
         if not self.data.exists():
             return record
@@ -173,13 +206,13 @@ class Restore:
 
     def _checked(self, record: Record, revision: int, content: DatabaseStatus) -> Record:
         """Require that etcd answers alone, with the restored data of this cluster."""
-        membership = retry_until(self.etcd.confirmed, self.up_within_s)
+        membership = retry_until(lambda: self.etcd().confirmed(), self.up_within_s)
         if [member.id for member in membership.members] != [membership.own]:
             raise NodeError(f"the restored etcd has {len(membership.members)} members, not one")
         alarms = sorted({kind for _, kind in membership.alarms})
         if "CORRUPT" in alarms:
             raise NodeError("the restored etcd has the alarm CORRUPT")
-        namespace, current = self.etcd.get(KUBE_SYSTEM)
+        namespace, current = self.etcd().get(KUBE_SYSTEM)
         if current < revision:
             raise NodeError(f"etcd answers with revision {current}, but {revision} was restored")
         if namespace is None:
@@ -190,7 +223,7 @@ class Restore:
 
     def _is_of_this_cluster(self, snapshot: str, content: DatabaseStatus) -> bool:
         """Ask the data itself if possible, because snapshots of old images have no description."""
-        published, _ = self.etcd.get(ROOT_CA)
+        published, _ = self.etcd().get(ROOT_CA)
         if published is not None and not published.startswith(ENCRYPTED):
             return shares_certificate((self.pods.pki / "ca.crt").read_bytes(), published)
         own = Authorities(self.pods.pki).fingerprints()

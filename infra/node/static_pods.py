@@ -34,13 +34,27 @@ class StaticPods:
 
     @property
     def data(self) -> Path:
-        return Path(self._etcd_flags().get("data-dir", self.default_data))
+        return Path(self.flags(ETCD).get("data-dir", self.default_data))
 
     def etcd_flag(self, name: str) -> str:
-        flags = self._etcd_flags()
+        flags = self.flags(ETCD)
         if name not in flags:
             raise NodeError(f"this machine has no manifest of etcd with --{name}")
         return flags[name]
+
+    def flags(self, pod: str) -> dict[str, str]:
+        return dict(re.findall(r"""--([a-z-]+)=([^\s"']+)""", self.manifest_text(pod)))
+
+    def manifest_text(self, pod: str) -> str:
+        """Return the manifest without its comments, or an empty text if there is none."""
+        # The first place is read again, because another process may move the file meanwhile.
+        for manifest in (self._manifest(pod), self.frozen / f"{pod}.yaml", self._manifest(pod)):
+            try:
+                lines = manifest.read_text().splitlines()
+            except FileNotFoundError:
+                continue
+            return "".join(f"{line}\n" for line in lines if not line.lstrip().startswith("#"))
+        return ""
 
     def etcd_runs(self) -> bool:
         """Whether etcd runs, or the kubelet may start it."""
@@ -76,17 +90,6 @@ class StaticPods:
 
     def _manifest(self, name: str) -> Path:
         return self.folder / "manifests" / f"{name}.yaml"
-
-    def _etcd_flags(self) -> dict[str, str]:
-        # The first place is read again, because another process may move the file meanwhile.
-        for manifest in (self._manifest(ETCD), self.frozen / "etcd.yaml", self._manifest(ETCD)):
-            try:
-                text = manifest.read_text()
-            except FileNotFoundError:
-                continue
-            lines = [line for line in text.splitlines() if not line.lstrip().startswith("#")]
-            return dict(re.findall(r"""--([a-z-]+)=([^\s"']+)""", "\n".join(lines)))
-        return {}
 
     def _is_of(self, names: Sequence[str], process: processes.Process) -> bool:
         """A workload may run its own etcd on this machine, but not with kubeadm's files."""

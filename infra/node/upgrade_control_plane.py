@@ -19,11 +19,12 @@ from . import prepare_image
 from .backups import kubernetes_version
 from .etcd_members import Etcd
 from .failures import NodeError
-from .init_cluster import KUBECTL, retry_until
+from .init_cluster import KUBECTL
 from .machine import ETCD_MANIFEST, STATE_FOLDER, Image, read_image, replace_file, run, run_loudly
 from .packages import EtcdTools, Package, Packages
 from .prepare_image import System, Versions
 from .requirements import COMMAND_S, Requirement
+from .retrying import retry_until
 from .rpm import RpmPackages
 
 API_MANIFEST = ETCD_MANIFEST.with_name("kube-apiserver.yaml")

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import itertools
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -20,13 +21,13 @@ from infra.node import processes
 from infra.node.aws import Api
 from infra.node.etcd_members import Etcd
 from infra.node.failures import NodeError
-from infra.node.init_cluster import retry_until
 from infra.node.machine import Image, Machine
 from infra.node.machine_services import MachineServices
 from infra.node.metadata import Identity
 from infra.node.replacement import Replacement
 from infra.node.restore import KUBE_SYSTEM, ROOT_CA, Restore
 from infra.node.restore_record import RecordFile, Request
+from infra.node.retrying import retry_until
 from infra.node.static_pods import CLIENTS, StaticPods
 from tests.lab.local.etcd_processes import free_ports
 
@@ -69,7 +70,7 @@ class Joined(Replacement):
 class Plane:
     def __init__(self, root: Path, pki: Path, api: Api) -> None:
         self.root = root
-        self.pods = StaticPods(root / "kubernetes", root / "etcd")
+        self.pods = StaticPods(root / "etc/kubernetes", root / "var/lib/etcd")
         shutil.copytree(pki, self.pods.pki / "etcd")
         shutil.copy(pki / "healthcheck-client.key", self.pods.pki / "etcd/peer.key")
         shutil.copy(pki / "ca.crt", self.pods.pki)
@@ -79,7 +80,7 @@ class Plane:
         self.restore = Restore(
             RecordFile(root / "state/restore.json", root / "run"),
             self.pods,
-            self.etcd,
+            lambda: self.etcd,
             Services(
                 str(root / "boot.py"),
                 root / "each-boot",
@@ -109,13 +110,20 @@ class Plane:
             "peer-key-file": pki / "peer.key",
             "unsafe-no-fsync": "true",
         }
+        client = [
+            "-c",
+            "read line",
+            f"--client-ca-file={pki}/ca.crt",
+            "--advertise-address=127.0.0.1",
+        ]
         commands = {
             "etcd": [f"--{name}={value}" for name, value in flags.items()],
-            **{name: ["-c", "read line", f"--client-ca-file={pki}/ca.crt"] for name in CLIENTS},
+            **dict.fromkeys(CLIENTS, client),
         }
         (self.pods.folder / "manifests").mkdir()
         for name, words in commands.items():
             text = "".join(f"    - {word}\n" for word in [name, *words])
+            text += f"    image: registry.k8s.io/{name}:1\n"
             (self.pods.folder / "manifests" / f"{name}.yaml").write_text(text)
         self.run_pods()
 
@@ -132,7 +140,7 @@ class Plane:
                 self.run_pod(manifest)
 
     def run_pod(self, manifest: Path) -> subprocess.Popen[bytes]:
-        command = [line.removeprefix("    - ") for line in manifest.read_text().splitlines()]
+        command = re.findall(r"^    - (.*)", manifest.read_text(), re.M)
         # The other pods are shells that wait for a line, which never comes.
         never = self.root / "never"
         if not never.exists():

@@ -22,9 +22,9 @@ import pytest
 from infra.node.aws import Api
 from infra.node.backups import Authorities
 from infra.node.etcd_data import BUMP
-from infra.node.init_cluster import retry_until
 from infra.node.restore import KUBE_SYSTEM, ROOT_CA
 from infra.node.restore_record import WHEN_DONE
+from infra.node.retrying import retry_until
 from infra.node.snapshots import Snapshots
 from infra.node.static_pods import CLIENTS
 from lab.building import build
@@ -154,7 +154,7 @@ def test_a_freeze_ends_the_boot_and_its_kubeadm_but_not_the_etcd_of_a_workload(
         "subprocess.run(['sh', '-c', 'echo joining; exec sleep 600'])\n"
         "print('reset', flush=True)\n"
     )
-    each_boot = plane.restore.services.each_boot
+    each_boot = plane.root / "each-boot"
     each_boot.write_text(f"#!/bin/sh\ntouch {plane.root}/resumed\n")
     each_boot.chmod(0o700)
     with subprocess.Popen([sys.executable, str(program)], stdout=subprocess.PIPE) as boot:

@@ -13,7 +13,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from infra.node import actions
-from infra.node.actions import ACTIONS, main, parse
+from infra.node.action_calls import Action, main, parse
+from infra.node.actions import ACTIONS
 from infra.node.failures import NodeError
 
 PROGRAM = Path(actions.__file__).with_name("etcd.py")
@@ -73,7 +74,7 @@ def places() -> list[tuple[str, int]]:
 @pytest.mark.parametrize("name", ACTIONS)
 @pytest.mark.parametrize("unused", [[], [""], ["", ""]])
 def test_every_action_accepts_the_parameters_of_its_document(name: str, unused: list[str]) -> None:
-    action, arguments = parse([name, *CALLS[name], *unused[len(CALLS[name]) :]])
+    action, arguments = parse(ACTIONS, [name, *CALLS[name], *unused[len(CALLS[name]) :]])
     assert action is ACTIONS[name]
     assert arguments == CALLS[name]
 
@@ -84,13 +85,13 @@ def test_an_invalid_argument_is_refused(name: str, place: int, hostile: str) -> 
     call = [*CALLS[name]]
     call[place] = hostile
     with pytest.raises(NodeError, match=f"^{name}"):
-        parse([name, *call])
+        parse(ACTIONS, [name, *call])
 
 
 @pytest.mark.parametrize("text", NO_IDS)
 def test_an_invalid_member_id_is_refused(text: str) -> None:
     with pytest.raises(NodeError, match="that is not a valid MEMBER_ID"):
-        parse(["move-leader", text])
+        parse(ACTIONS, ["move-leader", text])
 
 
 @pytest.mark.parametrize(
@@ -98,16 +99,16 @@ def test_an_invalid_member_id_is_refused(text: str) -> None:
 )
 def test_no_other_action_exists(words: list[str]) -> None:
     with pytest.raises(NodeError, match="no such action; there are members, remove"):
-        parse(words)
+        parse(ACTIONS, words)
 
 
 @pytest.mark.parametrize("name", ACTIONS)
 def test_an_action_with_too_many_or_too_few_arguments_is_refused(name: str) -> None:
     with pytest.raises(NodeError, match=f"{name} takes"):
-        parse([name, *CALLS[name], "more"])
+        parse(ACTIONS, [name, *CALLS[name], "more"])
     if CALLS[name]:
         with pytest.raises(NodeError, match=f"{name} takes"):
-            parse([name, *CALLS[name][:-1]])
+            parse(ACTIONS, [name, *CALLS[name][:-1]])
 
 
 @given(st.sampled_from(places()), st.text())
@@ -118,7 +119,7 @@ def test_accepted_arguments_are_harmless_to_a_shell_and_never_options(
     call = [*CALLS[name]]
     call[place] = text
     try:
-        _, arguments = parse([name, *call])
+        _, arguments = parse(ACTIONS, [name, *call])
     except NodeError:
         return
     assert arguments[place].isascii()
@@ -128,7 +129,7 @@ def test_accepted_arguments_are_harmless_to_a_shell_and_never_options(
 
 
 def test_a_refusal_is_one_json_object_and_an_exit_code(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["remove", "$(reboot)", PEER]) == 1
+    assert main(ACTIONS, ["remove", "$(reboot)", PEER]) == 1
     (line,) = capsys.readouterr().out.splitlines()
     assert set(json.loads(line)) == {"error"}
 
@@ -137,15 +138,15 @@ def test_an_error_of_the_system_is_one_json_object_too(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     missing = tmp_path / "missing.json"
-    reading = actions.Action("read a file", lambda: json.loads(missing.read_text()))
+    reading = Action("read a file", lambda: json.loads(missing.read_text()))
     monkeypatch.setitem(ACTIONS, "read", reading)
-    assert main(["read"]) == 1
+    assert main(ACTIONS, ["read"]) == 1
     assert str(missing) in json.loads(capsys.readouterr().out)["error"]
 
 
 @pytest.mark.parametrize("words", [["--help"], ["-h"]])
 def test_help_lists_every_action(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(words) == 0
+    assert main(ACTIONS, words) == 0
     explained = capsys.readouterr().out
     assert all(f"  {name}" in explained for name in ACTIONS)
 
