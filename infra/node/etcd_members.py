@@ -329,7 +329,7 @@ class Etcd:
         """
         try:
             answer = self._query(["member", "list", f"--consistency={consistency}"])
-            return _membership(answer)
+            return read_membership(answer)
         except NodeError as problem:
             if "unknown flag: --consistency" not in str(problem):
                 raise
@@ -406,7 +406,7 @@ def require_space(what: str, size_bytes: int, folder: Path) -> None:
         )
 
 
-def _membership(answer: Any) -> Membership:
+def read_membership(answer: Any) -> Membership:
     """Read etcdctl's member list, which has ids as decimal numbers and leaves out empty values.
 
     Raises NodeError if the answer has another form.

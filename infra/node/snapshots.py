@@ -113,7 +113,8 @@ def status_of(file: Path, *, timeout_s: float) -> DatabaseStatus:
         return DatabaseStatus(
             hash=f"{status['hash']:x}",
             revision=int(status["revision"]),
-            keys=int(status["totalKey"]),
+            # etcd 3.5 also counts its own records, which have no revision.
+            keys=int(status["totalKey"]) if status["revision"] else 0,
             version=status.get("version", ""),
         )
     except (ValueError, KeyError, TypeError) as problem:

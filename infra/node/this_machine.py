@@ -9,18 +9,18 @@ from .metadata import Metadata
 METADATA_WAIT_S = 5.0
 
 
-def on_this_machine() -> tuple[Machine, Api]:
+def on_this_machine(cluster: str = "") -> tuple[Machine, Api]:
     """Return this machine, and a client for AWS with the machine's role.
 
-    The cluster's data comes from the file that the boot wrote. Raises NodeError if that file is
-    missing, or if the metadata service does not answer.
+    Without `cluster`, the cluster's data comes from the file that the boot wrote. Raises NodeError
+    if that file is missing, or if the metadata service does not answer.
     """
     image = read_image()
     metadata = Metadata(wait_s=METADATA_WAIT_S)
     identity = metadata.identity()
     endpoint_url = endpoint_override(image.aws_endpoint_url)
     api = Api(identity.region, metadata.credentials, endpoint_url)
-    cluster, endpoint, group = cluster_of_this_machine()
+    cluster, endpoint, group = (cluster, "", "") if cluster else cluster_of_this_machine()
     machine = Machine(
         identity=identity, image=image, cluster=cluster, endpoint=endpoint, group=group
     )

@@ -1,0 +1,134 @@
+"""The scripts that bring Regrow's programs to a plain kubeadm control plane, run and remove them.
+
+The programs are part of an SSM document, so a machine needs no bucket and no right to get them.
+Each version has a folder with the name of its SHA-256. `root` is the machine's file system.
+"""
+
+from __future__ import annotations
+
+import ast
+import base64
+import hashlib
+import json
+import zlib
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+import infra.node
+from infra.node.plain_control_plane import LOCKS, PROGRAMS, STATE
+
+MISSING = "programs missing: this machine has not received this version yet"
+_NODE = Path(infra.node.__file__).parent
+_PYTHONS = " ".join(["python3", *(f"python3.{minor}" for minor in range(15, 8, -1))])
+_MAIN = """import pathlib, sys
+from node.plain_actions import main
+sys.exit(main(pathlib.Path(__file__).resolve().parent, sys.argv[1:]))
+"""
+_INSTALL = """for python in {pythons} none; do
+  "$python" -Ic 'import sys; sys.exit(sys.version_info < (3, 9))' 2> /dev/null && break
+done
+if [ "$python" = none ]; then
+  echo '{{"error": "Python 3.9 or newer is missing; install it as python3 or as python3.N"}}'
+  exit 1
+fi
+exec "$python" -I - '{root}/{programs}' {digest} '{cluster}' << 'END'
+{unpack}
+main("{archive}")
+END"""
+# A machine that is frozen needs its record to get its pods back. A mount is left of a killed call.
+_REMOVE = """set -e
+cd '{root}/'
+if grep -qsvE '"phase": "(started|thawed)"' {state}/restore.json; then
+  echo '{{"error": "a restore holds this machine; finish the restore, or terminate the machine"}}'
+  exit 1
+fi
+if grep -qsF '{root}/{programs}/tools/image ' /proc/mounts; then
+  ctr --namespace=k8s.io images unmount --rm '{root}/{programs}/tools/image' > /dev/null
+fi
+if [ -L {state}/data ]; then
+  rm -rf {state}/data/before-restore-*
+fi
+if [ -e {state}/restore.json ] && [ -d etc/kubernetes/frozen ]; then
+  rmdir etc/kubernetes/frozen
+fi
+rm -rf {programs} {state} {locks}
+echo '{{"removed": true}}'"""
+
+
+def programs_document(cluster: str, root: str = "") -> dict[str, Any]:
+    """It answers with `installed`, `joined` and `lacks`, and may be sent any number of times."""
+    script = _INSTALL.format(
+        pythons=_PYTHONS,
+        root=root,
+        programs=PROGRAMS,
+        digest=programs_hash(),
+        cluster=cluster,
+        unpack=_without_prose(_NODE / "unpack.py").strip(),
+        archive=base64.b64encode(zlib.compress(_files(), 9)).decode(),
+    )
+    return _document("Puts Regrow's programs for etcd on a control plane", "install", script)
+
+
+def command(arguments: str, root: str = "") -> str:
+    """Return the shell line that runs an action. The caller quotes the `arguments`."""
+    folder = f"{root}/{PROGRAMS}/{programs_hash()}"
+    missing = f"echo '{json.dumps({'error': MISSING})}'; exit 1"
+    run = f"exec {folder}/python -I {folder} {arguments}"
+    return f"if [ -x {folder}/python ]; then {run}; else {missing}; fi"
+
+
+def removal_script(root: str = "") -> str:
+    return _REMOVE.format(root=root, programs=PROGRAMS, state=STATE, locks=LOCKS)
+
+
+def removal_document() -> dict[str, Any]:
+    return _document("Removes Regrow's files from a control plane", "remove", removal_script())
+
+
+def programs_hash() -> str:
+    return hashlib.sha256(_files()).hexdigest()
+
+
+def _document(description: str, step: str, script: str) -> dict[str, Any]:
+    inputs = {"timeoutSeconds": "120", "runCommand": [script]}
+    return {
+        "schemaVersion": "2.2",
+        "description": description,
+        "mainSteps": [{"action": "aws:runShellScript", "name": step, "inputs": inputs}],
+    }
+
+
+@cache
+def _files() -> bytes:
+    """Return the paths and texts of `plain_actions` and of all that it imports, between NULs."""
+    files = {"__main__.py": _MAIN}
+    waiting = [_NODE / "plain_actions.py"]
+    while waiting:
+        path = waiting.pop()
+        name = f"node/{path.relative_to(_NODE).as_posix()}"
+        if name not in files:
+            files[name] = _without_prose(path)
+            waiting += [path.with_name("__init__.py"), *_imported_by(path)]
+    return "\0".join(part for file in sorted(files.items()) for part in file).encode()
+
+
+def _imported_by(path: Path) -> list[Path]:
+    found = []
+    for statement in ast.parse(path.read_text()).body:
+        if isinstance(statement, ast.ImportFrom) and statement.level:
+            names = [statement.module] if statement.module else [a.name for a in statement.names]
+            package = path.parents[statement.level - 1]
+            found += [package / f"{name.replace('.', '/')}.py" for name in names]
+    return found
+
+
+def _without_prose(path: Path) -> str:
+    """Empty the docstrings, because a document may have 64 KB. The lines keep their numbers."""
+    text = path.read_text()
+    lines = text.split("\n")
+    for node in ast.walk(ast.parse(text)):
+        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
+            first, last = node.lineno - 1, node.end_lineno or node.lineno
+            lines[first:last] = [lines[first][: node.col_offset] + '""', *[""] * (last - first - 1)]
+    return "\n".join(lines)

@@ -1,0 +1,208 @@
+"""A control plane that plain kubeadm has made. Its manifests say all that Regrow knows of it."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NoReturn
+
+from . import service_restarts
+from .backups import KUBECTL_S, minor
+from .etcd_35 import Etcd35
+from .etcd_data import EtcdData
+from .etcd_members import Etcd
+from .etcd_tools import EtcdTools
+from .failures import NodeError
+from .machine import run, search_path
+from .restore import Restore, start_unit
+from .restore_record import RecordFile
+from .static_pods import ETCD, StaticPods
+
+PROGRAMS = "opt/regrow-etcd"
+STATE = "var/lib/regrow-etcd"
+LOCKS = "run/regrow-etcd"
+"""Regrow's only folders on such a machine."""
+API_SERVER = "kube-apiserver"
+
+
+class PlainPods(StaticPods):
+    @property
+    def data(self) -> Path:
+        """After a restore by hand, often only the volume names another folder of the machine."""
+        flag, manifest = super().data, self.manifest_text(ETCD)
+        mounted = re.search(r"mountPath: (/\S*)\s+name: etcd-data\s", manifest)
+        volume = re.search(r"\spath: (/\S*)\s+(?:type: \S+\s+)?name: etcd-data\s", manifest)
+        if mounted and volume and flag.is_relative_to(mounted[1]):
+            return volume[1] / flag.relative_to(mounted[1])
+        return flag
+
+    @property
+    def etcd_image(self) -> str:
+        found = re.search(r"""^[ -]*image: ["']?([^\s"']+)""", self.manifest_text(ETCD), re.M)
+        if found is None:
+            raise NodeError("this machine has no manifest of etcd with an image")
+        return found[1]
+
+    @property
+    def etcd_url(self) -> str:
+        """kubeadm names the loopback address first. Its certificate also has the other one."""
+        return self.etcd_flag("listen-client-urls").split(",")[0].replace("0.0.0.0", "127.0.0.1")  # noqa: S104
+
+    @property
+    def api_url(self) -> str:
+        flags = self.flags(API_SERVER)
+        if "advertise-address" not in flags:
+            raise NodeError(f"this machine has no manifest of {API_SERVER} with its address")
+        address = flags["advertise-address"]
+        host = f"[{address}]" if ":" in address else address
+        return f"https://{host}:{flags.get('secure-port', '6443')}"
+
+    @property
+    def kubeconfig(self) -> Path:
+        return self.folder / "admin.conf"
+
+    def has_joined(self) -> bool:
+        has_pods = all(map(self.manifest_text, (ETCD, API_SERVER)))
+        return has_pods and (self.folder / "kubelet.conf").exists()
+
+    def require_kubeadms_layout(self) -> None:
+        """A freeze takes the peer key away, and a restore replaces one folder."""
+        peer_key = self.pki / "etcd/peer.key"
+        if self.etcd_flag("peer-key-file") != str(peer_key):
+            raise NodeError(f"etcd's --peer-key-file is not {peer_key}; move the key there")
+        if "wal-dir" in self.flags(ETCD):
+            raise NodeError("etcd has a --wal-dir; keep its log in its data directory")
+
+
+@dataclass(frozen=True)
+class PlainControlPlane:
+    """`programs` is the folder of this version, below `PROGRAMS`."""
+
+    programs: Path
+
+    @property
+    def root(self) -> Path:
+        return self.programs.parents[2]
+
+    @property
+    def cluster(self) -> str:
+        return (self.programs.parent / "cluster").read_text()
+
+    @property
+    def pods(self) -> PlainPods:
+        return PlainPods(self.root / "etc/kubernetes", self.root / "var/lib/etcd")
+
+    @property
+    def tools(self) -> EtcdTools:
+        database = EtcdData(self.pods.data).database
+        storage = self.root / "var/lib/containers/storage"
+        return EtcdTools(self.programs.parent / "tools", database, storage)
+
+    def running_etcd(self) -> Etcd:
+        if not self.tools.copy_from_running_etcd():
+            raise NodeError(f"no etcd runs on this machine with the data in {self.pods.data}")
+        kind = Etcd35 if minor(self.tools.version()) == (3, 5) else Etcd
+        return kind(self.pods.etcd_url, self.pods.pki / "etcd")
+
+    def restore(self) -> Restore:
+        pods = self.pods
+        return Restore(
+            RecordFile(self.root / STATE / "restore.json", self.root / LOCKS),
+            pods,
+            self.running_etcd,
+            _Services(self),
+            _OwnJoin(pods),
+        )
+
+    def lacks(self) -> list[str]:
+        """Say what would stop a snapshot or a restore, each with its remedy."""
+        lacking = [
+            f"{program} is missing; install it"
+            for program in ("kubectl", "systemctl", "systemd-run")
+            if not shutil.which(program, path=search_path())
+        ]
+        pods = self.pods
+        if not pods.has_joined():
+            return lacking
+        phases = {
+            pods.kubeconfig: "kubeconfig admin",
+            pods.pki / "etcd/healthcheck-client.key": "certs etcd-healthcheck-client",
+        }
+        lacking += [
+            f"{file} is missing; `kubeadm init phase {phase}` writes it"
+            for file, phase in phases.items()
+            if not file.exists()
+        ]
+        for check in (pods.require_kubeadms_layout, self.provide_tools):
+            try:
+                check()
+            except NodeError as problem:
+                lacking.append(str(problem))
+        return lacking
+
+    def provide_tools(self) -> None:
+        self.tools.provide(self.pods.etcd_image)
+        self.tools.require_etcdutl()
+
+
+@dataclass(frozen=True)
+class _OwnJoin:
+    """The user's script joins this machine. So only a survivor restores, from its own data."""
+
+    pods: PlainPods
+    tagged_within_s: float = 0.0
+
+    def has_joined(self) -> bool:
+        return self.pods.has_joined() and any(self.pods.data.glob("*/snap/db"))
+
+    def is_unfinished(self) -> bool:
+        return False
+
+    def undo(self) -> None:
+        """Nothing was prepared."""
+
+    def connect(self, *_: object) -> NoReturn:
+        raise NodeError("without Regrow's image, only a machine that has joined can restore etcd")
+
+    prepare = finish = connect
+
+
+@dataclass(frozen=True)
+class _Services:
+    plane: PlainControlPlane
+
+    def versions(self) -> None:
+        """They only matter for a restore from a snapshot."""
+
+    def before_freeze(self) -> None:
+        pods = self.plane.pods
+        if not EtcdData(pods.data).exists() or not pods.manifest_text(ETCD):
+            return
+        pods.require_kubeadms_layout()
+        self.plane.provide_tools()
+        # The removal of the programs finds the copies of old data by this link.
+        link = self.plane.root / STATE / "data"
+        link.unlink(missing_ok=True)
+        link.symlink_to(pods.data)
+
+    def start_worker(self) -> None:
+        start_unit(sys.executable, "-I", str(self.plane.programs))
+
+    def restart_kubelet(self) -> None:
+        restarts = service_restarts.RestartLog(self.plane.root / LOCKS / "restarts.json")
+        service_restarts.restart(service_restarts.KUBELET, ledger=restarts)
+
+    def require_api_server(self) -> None:
+        """The API server may refuse anonymous requests."""
+        pods = self.plane.pods
+        flags = [f"--kubeconfig={pods.kubeconfig}", f"--server={pods.api_url}"]
+        run(["kubectl", "get", "--raw=/readyz", *flags], timeout_s=KUBECTL_S)
+
+    def stop_boot(self) -> None:
+        """The user's own boot is not Regrow's to stop."""
+
+    def resume_boot(self) -> None:
+        """Nothing was stopped."""
