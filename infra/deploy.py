@@ -36,7 +36,13 @@ from infra.deployment.package import Package
 from infra.deployment.previous import Origin, read_previous
 from infra.deployment.progress import Progress as Progress
 from infra.deployment.runtimes import ended_runtime
-from infra.deployment.settings import OF_EXISTING_CLUSTERS, SETTINGS, read_settings
+from infra.deployment.settings import (
+    AUTHORITIES_KEY,
+    CONTROL_PLANES,
+    OF_EXISTING_CLUSTERS,
+    SETTINGS,
+    read_settings,
+)
 from infra.deployment.stack import describe, remove_stack
 from infra.deployment.verify import Deployed
 from infra.monitoring.limits import Limit, read_limits
@@ -110,6 +116,8 @@ def deploy(
     reject_ended_runtime(session, sys.version_info[:2])
     with single_deployment(project):
         previous = read_previous(cluster, session)
+        if CONTROL_PLANES in kept_settings and CONTROL_PLANES in previous.settings:
+            kept_settings = (*kept_settings, AUTHORITIES_KEY)
         if settings is not None:
             kept = {
                 name: value for name, value in previous.settings.items() if name in kept_settings

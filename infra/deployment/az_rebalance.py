@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, Role
+from functions.clients.aws import read_tags
+from functions.domain.resources import CLUSTER_TAG, JOINS_TAG, ROLE_TAG, Role
 from infra.deployment.changes import Action, Change
 
 PROCESS = "AZRebalance"
@@ -19,7 +20,8 @@ PROCESS = "AZRebalance"
 def rebalancing_changes(cluster: str, autoscaling: Any) -> Iterator[Change]:
     """Suspend AZRebalance for all control-plane groups of the cluster that still have it.
 
-    The groups are found by their tags for cluster and role, not by their names.
+    The groups are found by their tags for cluster and role, not by their names. Groups whose
+    machines join by themselves are the user's own, so their processes stay.
     """
     of_control_planes = [
         {"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster]},
@@ -30,7 +32,7 @@ def rebalancing_changes(cluster: str, autoscaling: Any) -> Iterator[Change]:
         for group in page["AutoScalingGroups"]:
             processes = group.get("SuspendedProcesses", [])
             suspended = {process["ProcessName"] for process in processes}
-            if PROCESS not in suspended:
+            if PROCESS not in suspended and read_tags(group).get(JOINS_TAG) != "by-itself":
                 yield _suspension(group["AutoScalingGroupName"], autoscaling)
 
 

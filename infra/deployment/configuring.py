@@ -20,7 +20,7 @@ from infra.deployment.hook_timeouts import reject_long_deadlines
 from infra.deployment.patience import patiently
 from infra.deployment.previous import PreviousDeployment
 from infra.deployment.progress import Say
-from infra.deployment.settings import MODE
+from infra.deployment.settings import AUTHORITIES_KEY, CONTROL_PLANES, MODE, rights_parameters
 from infra.deployment.stack import ensure_stack, outputs, standing
 from infra.deployment.stack_changes import stack_changes
 from infra.monitoring.limits import Limit, changed_of_machines
@@ -40,14 +40,25 @@ def settings_changes(
     """
     previous.refuse_files()
     changed = _with(previous.settings, settings)
-    # A new mode cannot make a deadline wrong, and nothing may keep the user from observing.
-    if settings.keys() != {MODE}:
+    # A new stage cannot make a deadline wrong, and nothing may keep the user from observing.
+    if not settings.keys() <= {MODE, CONTROL_PLANES, AUTHORITIES_KEY}:
         reject_long_deadlines(previous.cluster, changed, previous.session)
-    if MODE in settings and previous.stack:
-        formation = previous.session.client("cloudformation")
-        mode = {"Mode": changed.get(MODE, "heal")}
-        yield from stack_changes(previous.stack["StackName"], previous.stack, None, mode, formation)
+    if MODE in settings:
+        yield from rights_changes(previous, "Mode", changed)
     yield from _variable_changes(previous, settings)
+
+
+def rights_changes(
+    previous: PreviousDeployment, parameter: str, settings: Mapping[str, str]
+) -> Iterator[Change]:
+    """Yield what sets one parameter of the remediator's stack as these settings need it.
+
+    A plan may have only one such change, because each keeps the others as they were planned.
+    """
+    if stack := previous.stack:
+        formation = previous.session.client("cloudformation")
+        value = {parameter: rights_parameters(settings)[parameter]}
+        yield from stack_changes(stack["StackName"], stack, None, value, formation)
 
 
 def limits_changes(previous: PreviousDeployment, limits: Sequence[Limit]) -> Iterator[Change]:

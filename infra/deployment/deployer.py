@@ -10,7 +10,6 @@ from pathlib import Path
 
 from botocore.exceptions import ClientError
 
-from functions.domain.policy import Mode
 from functions.domain.printable import command_line
 from infra.deployment import chalice_run, names
 from infra.deployment.account_rules import AccountRules
@@ -46,7 +45,7 @@ from infra.deployment.package import RUNTIME, Package, build_package
 from infra.deployment.previous import Origin, PreviousDeployment
 from infra.deployment.progress import Say
 from infra.deployment.resource_tags import tag_changes
-from infra.deployment.settings import API_SERVER, MODE
+from infra.deployment.settings import API_SERVER, rights_parameters
 from infra.deployment.slack_webhook import slack_changes
 from infra.deployment.stack import describe, outputs
 from infra.deployment.stack_changes import stack_changes
@@ -124,7 +123,7 @@ class Deployer:
             raise DeploymentError(f"the installation is incomplete; to finish it, run: {install}")
         parameters = {
             "ClusterName": previous.cluster,
-            "Mode": self._settings.get(MODE, Mode.HEAL.value),
+            **rights_parameters(self._settings),
             "ExistingCluster": "yes" if is_existing else "no",
             **self.listeners.parameters(),
             **self._rules.parameters(),

@@ -12,7 +12,7 @@ from enum import Enum, auto
 from functools import cached_property
 from typing import Any
 
-from functions.domain.policy import Mode
+from functions.domain.policy import Mode, Protection
 from infra.deployment import names
 from infra.deployment.alert_targets import AlertTargets
 from infra.deployment.chalice_project import (
@@ -25,7 +25,7 @@ from infra.deployment.chalice_project import (
 from infra.deployment.deployed_limits import ChangedLimits, read_changed_limits
 from infra.deployment.errors import DeploymentError
 from infra.deployment.function_configuration import Configuration
-from infra.deployment.settings import API_SERVER, MODE, SETTINGS
+from infra.deployment.settings import API_SERVER, MODE, SETTINGS, protection_of
 from infra.deployment.stack import Stack, outputs, parameters_of, standing
 from infra.deployment.version import VERSION_VARIABLE, is_older
 from infra.monitoring.limits import Limit, limits_with
@@ -89,6 +89,11 @@ class PreviousDeployment:
         if not self.functions:
             return Mode.OBSERVE
         return Mode(self.settings.get(MODE, Mode.HEAL.value))
+
+    @property
+    def protection(self) -> Protection:
+        """What the functions do for the control planes of an existing cluster."""
+        return protection_of(self.settings)
 
     @property
     def version(self) -> str:

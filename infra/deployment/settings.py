@@ -5,8 +5,9 @@ The functions have the defaults and check the values.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
+from functions.domain.policy import Mode, Protection
 from functions.domain.printable import quoted
 from functions.settings import Settings
 from infra.deployment.errors import DeploymentError
@@ -19,8 +20,23 @@ API_SERVER = "REGROW_API_SERVER"
 """A deployment with this setting is for an existing cluster, as `regrow install` makes it."""
 API_CA = "REGROW_API_CA"
 EKS_CLUSTER = "REGROW_EKS_CLUSTER"
-OF_EXISTING_CLUSTERS = (MODE, API_SERVER, API_CA, EKS_CLUSTER)
-"""`regrow install` and `regrow heal` choose these. Without them, Regrow would heal all groups."""
+CONTROL_PLANES = "REGROW_CONTROL_PLANES"
+AUTHORITIES_KEY = "REGROW_AUTHORITIES_KEY"
+OF_EXISTING_CLUSTERS = (MODE, API_SERVER, API_CA, EKS_CLUSTER, CONTROL_PLANES)
+"""`install`, `protect` and `heal` choose these. Without them, Regrow would heal all groups."""
+PROTECTS = "ProtectsControlPlanes"
+
+
+def protection_of(settings: Mapping[str, str]) -> Protection:
+    return Protection(settings.get(CONTROL_PLANES, Protection.OFF.value))
+
+
+def rights_parameters(settings: Mapping[str, str]) -> dict[str, str]:
+    """Return the parameters of the remediator's stack that give the rights for these settings."""
+    return {
+        "Mode": settings.get(MODE, Mode.HEAL.value),
+        PROTECTS: "no" if protection_of(settings) is Protection.OFF else "yes",
+    }
 
 
 def read_settings(given: Iterable[str]) -> dict[str, str]:

@@ -23,6 +23,11 @@ Parameters:
   Default: "no"
   AllowedValues: ["no", "yes", "files"]
   Description: Whether others made the cluster, and whether this template comes from `regrow install --write`.
+ ProtectsControlPlanes:
+  Type: String
+  Default: "no"
+  AllowedValues: ["no", "yes"]
+  Description: Only `regrow protect` sets this. It lets the functions run Regrow's documents on control planes.
  SlackWorkspaceId:
   Type: String
   Default: ""
@@ -60,6 +65,8 @@ Conditions:
  HealsByGroup: !Equals [!Ref Mode, by-group]
  IsInstalled: !Not [!Equals [!Ref ExistingCluster, "no"]]
  IsCreated: !Equals [!Ref ExistingCluster, "no"]
+ Protects: !Equals [!Ref ProtectsControlPlanes, "yes"]
+ SendsNoCommands: !And [!Equals [!Ref Mode, observe], !Equals [!Ref ProtectsControlPlanes, "no"]]
  HasAlarmEmail: !Not [!Equals [!Ref AlarmEmail, ""]]
  HasSlack: !And [!Not [!Equals [!Ref SlackWorkspaceId, ""]], !Not [!Equals [!Ref SlackChannelId, ""]]]
  HasWebhook: !Not [!Equals [!Ref WebhookUrl, ""]]
@@ -788,12 +795,32 @@ Resources:
       - ssm:GetParameter
       - ssm:GetParameters
       - ssm:PutParameter
+      # The next statement and NoCommands limit these two.
+      - ssm:SendCommand
+      - ssm:GetCommandInvocation
       # Lambda itself needs these actions for functions in a VPC.
       - ec2:CreateNetworkInterface
       - ec2:DeleteNetworkInterface
       - ec2:AssignPrivateIpAddresses
       - ec2:UnassignPrivateIpAddresses
       Resource: "*"
+    - Effect: Deny
+      Action: ssm:SendCommand
+      Resource: !Sub arn:${AWS::Partition}:ec2:*:*:instance/*
+      Condition:
+       StringNotEquals: {"ssm:resourceTag/regrow:role": control-plane}
+
+ # Until `regrow protect`, an observing Regrow runs nothing on any machine.
+ NoCommands:
+  Type: AWS::IAM::Policy
+  Condition: SendsNoCommands
+  Properties:
+   PolicyName: no-commands
+   Roles: [!Ref RemediateRole, !Ref DrillRole, !Ref ReadRole]
+   PolicyDocument:
+    Version: "2012-10-17"
+    Statement:
+    - {Effect: Deny, Action: ["ssm:SendCommand", "ssm:GetCommandInvocation"], Resource: "*"}
 
  # If the operator lets Regrow heal single groups, its functions can change nothing in all other
  # groups.
@@ -1075,6 +1102,36 @@ Resources:
     - Effect: Allow
       Action: s3:DeleteObjectTagging
       Resource: !Sub arn:${AWS::Partition}:s3:::regrow-${ClusterName}-${AWS::AccountId}-snapshots/etcd/*
+
+ # After `regrow protect`, these functions find out what is left of etcd.
+ InspectProtected:
+  Type: AWS::IAM::Policy
+  Condition: Protects
+  Properties:
+   PolicyName: inspect-protected
+   Roles: [!Ref RemediateRole, !Ref DrillRole, !Ref ReadRole]
+   PolicyDocument:
+    Version: "2012-10-17"
+    Statement:
+    - Effect: Allow
+      Action: ssm:SendCommand
+      Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:document/regrow-${ClusterName}-inspect
+
+ # `remediate` brings Regrow's programs to new control planes, and restores etcd from a survivor.
+ ProtectEtcd:
+  Type: AWS::IAM::Policy
+  Condition: Protects
+  Properties:
+   PolicyName: protect-etcd
+   Roles: [!Ref RemediateRole]
+   PolicyDocument:
+    Version: "2012-10-17"
+    Statement:
+    - Effect: Allow
+      Action: ssm:SendCommand
+      Resource:
+      - !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:document/regrow-${ClusterName}-programs
+      - !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:document/regrow-${ClusterName}-restore
 
  # These functions read the identity for the Kubernetes API that a control plane has published.
  KubernetesIdentity:

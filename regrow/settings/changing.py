@@ -22,7 +22,14 @@ from infra.deployment.changes import Plan
 from infra.deployment.configuring import limits_changes, settings_changes
 from infra.deployment.deployed_limits import as_changes
 from infra.deployment.previous import Origin, PreviousDeployment
-from infra.deployment.settings import API_CA, API_SERVER, EKS_CLUSTER, MODE
+from infra.deployment.settings import (
+    API_CA,
+    API_SERVER,
+    AUTHORITIES_KEY,
+    CONTROL_PLANES,
+    EKS_CLUSTER,
+    MODE,
+)
 from infra.monitoring.limits import Limit, limits_with, read_limits
 from regrow.advice import in_code
 from regrow.existing.group_tags import tag_changes, tag_deletions
@@ -30,12 +37,12 @@ from regrow.installation import Account
 from regrow.settings.listing import NO_ALARM, Kind, chosen, find, names_of, read_groups
 
 _RESTORE = "REGROW_RESTORE"
-_AUTHORITIES_KEY = "REGROW_AUTHORITIES_KEY"
 _OF_RESTORES = (_RESTORE, "REGROW_REPLACE_BROKEN_AFTER_S")
 _HEAL_OR_OBSERVE = "`regrow heal` or `regrow observe`"
 _SET_ELSEWHERE = {
     **dict.fromkeys((API_SERVER, API_CA, EKS_CLUSTER), "`regrow install`"),
-    _AUTHORITIES_KEY: "back_up_authorities in the cluster's file",
+    AUTHORITIES_KEY: "back_up_authorities in the cluster's file, or `regrow protect`",
+    CONTROL_PLANES: "`regrow protect`, `regrow heal` or `regrow observe`",
     MODE_TAG: _HEAL_OR_OBSERVE,
     JOINS_TAG: "`regrow secure-joins`",
     HOLD_LAUNCHES_TAG: "`regrow heal --hold-launches`",
@@ -116,7 +123,7 @@ def _refuse_without_effect(name: str, value: str | None, previous: PreviousDeplo
             f"Regrow in {previous.cluster} is older than {name}. To update it: "
             "regrow runbook upgrade"
         )
-    if (name, value) == (_RESTORE, "snapshot") and _AUTHORITIES_KEY not in previous.settings:
+    if (name, value) == (_RESTORE, "snapshot") and AUTHORITIES_KEY not in previous.settings:
         raise click.ClickException(
             f"{name}=snapshot needs back_up_authorities = true in the cluster's file."
         )

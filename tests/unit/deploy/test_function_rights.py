@@ -74,7 +74,7 @@ def test_only_drill_and_remediate_may_terminate_and_only_workers_of_their_cluste
 
 def test_remediate_may_not_terminate_while_regrow_only_observes() -> None:
     policy = resources(REMEDIATOR)["ObserveOnly"]
-    (denial,) = policy["Properties"]["PolicyDocument"]["Statement"]
+    denial, _ = policy["Properties"]["PolicyDocument"]["Statement"]
 
     def is_denied(action: str) -> bool:
         return not any(fnmatchcase(action, pattern) for pattern in denial["NotAction"])

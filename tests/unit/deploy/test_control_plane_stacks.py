@@ -1,0 +1,33 @@
+"""The templates of `regrow protect` follow the template of Regrow's own clusters."""
+
+from __future__ import annotations
+
+import json
+
+from infra.deployment.control_plane_stacks import control_planes_template, programs_template
+from infra.deployment.machine_programs import programs_hash
+from infra.deployment.template_files import REMEDIATOR, resources
+from tests.unit.deploy.test_function_rights import who_may
+
+
+def test_the_programs_fit_into_a_template_without_a_bucket() -> None:
+    assert len(programs_template("a" * 28)) <= 51_200  # CloudFormation user guide, "Quotas"
+
+
+def test_each_document_runs_only_the_programs_of_this_version() -> None:
+    made = json.loads(control_planes_template(back_up_authorities=False))["Resources"]
+    documents = [one["Properties"] for one in made.values() if one["Type"] == "AWS::SSM::Document"]
+    assert len(documents) == 4
+    for document in documents:
+        (step,) = document["Content"]["mainSteps"]
+        (command,) = step["inputs"]["runCommand"]
+        assert programs_hash() in command
+        assert "/opt/regrow/" not in command
+
+
+def test_while_regrow_only_observes_no_function_may_send_a_command() -> None:
+    denial = resources(REMEDIATOR)["NoCommands"]["Properties"]
+    (statement,) = denial["PolicyDocument"]["Statement"]
+    assert (statement["Effect"], statement["Resource"]) == ("Deny", "*")
+    assert "ssm:SendCommand" in statement["Action"]
+    assert set(denial["Roles"]) == who_may("ssm:SendCommand")
