@@ -9,7 +9,7 @@ from click.core import ParameterSource
 
 from functions.domain.printable import command_line
 
-_CHANGE_THE_CLUSTER = ("install", "heal", "observe", "secure-joins", "uninstall")
+_CHANGE_THE_CLUSTER = ("install", "protect", "heal", "observe", "secure-joins", "uninstall")
 
 
 def follow_up(*words: str) -> str:

@@ -63,6 +63,37 @@ def install(
 
 
 @click.command()
+@click.option(
+    "--back-up-authorities/--no-back-up-authorities",
+    default=None,
+    help="Also save the keys of the certificate authorities, under a KMS key. Default: as before, "
+    "and at first no.",
+)
+@click.option("--undo", is_flag=True, help="Stop, and remove all of it but the backups.")
+@ask_first
+@of_a_cluster
+@with_context
+def protect(
+    target: Target, confirmation: Confirmation, *, back_up_authorities: bool | None, undo: bool
+) -> None:
+    """Let Regrow save etcd each hour, and show its members. For kubeadm with stacked etcd.
+
+    Regrow may then run its fixed SSM documents as root on the control planes. It installs no
+    package and restarts nothing. `regrow heal control-planes` is the next stage.
+
+    Run it again after an update of Regrow, and for a new control plane outside any group.
+    """
+    if undo and back_up_authorities is not None:
+        raise click.UsageError("--undo goes with no other choice. The backups stay.")
+    from regrow.existing import protecting
+
+    if undo:
+        protecting.undo(target, confirmation)
+    else:
+        protecting.protect(target, confirmation, back_up_authorities=back_up_authorities)
+
+
+@click.command()
 @click.argument("group")
 @click.option("--repair", is_flag=True, help="Also reboot and replace unhealthy machines.")
 @click.option(
@@ -79,6 +110,9 @@ def heal(
     """Let Regrow act on one group. It shows what it would have done there until now.
 
     Each option changes only its own part. Without an option, the command switches repair off.
+
+    A group of control planes, or the word `control-planes`, stands for all control planes. They
+    need `regrow protect` first.
     """
     from regrow.existing import healing
 
@@ -92,7 +126,11 @@ def heal(
 @of_a_cluster
 @with_context
 def observe(target: Target, group: str, confirmation: Confirmation, *, now: bool) -> None:
-    """Let Regrow only report about a group from now on."""
+    """Let Regrow only report about a group from now on.
+
+    A group of control planes, or the word `control-planes`, stands for all control planes. Regrow
+    goes on saving their etcd.
+    """
     from regrow.existing import healing
 
     healing.observe(target, group, confirmation, now=now)
@@ -160,7 +198,7 @@ def secure_joins(
     help="Remove only what is in AWS, without Kubernetes. Use this if the cluster is gone.",
 )
 def uninstall(target: Target, *, now: bool, aws_only: bool, confirmation: Confirmation) -> None:
-    """Remove what `regrow install` has added. The functions' logs are kept."""
+    """Remove Regrow from your cluster. The functions' logs and the backups of etcd are kept."""
     from regrow.existing import uninstalling
 
     if aws_only:

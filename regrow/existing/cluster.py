@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any
+from typing import Any, Self
 
 import click
 from kubernetes.dynamic import DynamicClient
@@ -47,6 +47,8 @@ class ExistingCluster:
     - `network` is where the functions must run, or None to keep their present network.
     - `left_out` names the other groups, each with the reason.
     - `nodes` are all its Nodes.
+    - `control_plane_groups` are the groups of its control planes.
+    - `control_plane_instances` are their members, and the control planes outside any group.
     - `place` has the rows that tell the user in a plan which cluster this is.
     """
 
@@ -59,6 +61,15 @@ class ExistingCluster:
     left_out: tuple[str, ...] = ()
     nodes: tuple[Node, ...] = ()
     place: Mapping[str, str] = field(default_factory=dict)
+    control_plane_groups: tuple[Group, ...] = ()
+    control_plane_instances: tuple[Instance, ...] = ()
+
+    @property
+    def control_planes(self) -> Self:
+        """The cluster with the groups and instances of control planes in place of the workers'."""
+        return replace(
+            self, groups=self.control_plane_groups, instances=self.control_plane_instances
+        )
 
     @property
     def admits_machines(self) -> bool:

@@ -12,19 +12,33 @@ from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
 from functions.clients.kubernetes_api import node_of
 from functions.domain.printable import command_line, excerpt
-from functions.domain.resources import CLUSTER_TAG, Node
+from functions.domain.resources import (
+    CLUSTER_TAG,
+    ROLE_TAG,
+    Group,
+    Instance,
+    InstanceState,
+    Node,
+    Role,
+)
 from infra.deployment.previous import PreviousDeployment, read_previous
 from infra.deployment.settings import API_CA, API_SERVER
 from regrow.advice import follow_up
 from regrow.errors import UserMustActError
 from regrow.existing.api_server import find_api_server, is_loopback
 from regrow.existing.cluster import ConnectedCluster, cluster_name
-from regrow.existing.inspection import find_machines, refuse_wrong_region
+from regrow.existing.inspection import (
+    Cluster,
+    find_machines,
+    machines_at_addresses,
+    refuse_wrong_region,
+)
 from regrow.existing.kubeconfig import api_client, find_context
 from regrow.installation import Target
 
 _CHOOSE_AGAIN = "Choose another --context, or give this cluster a name of its own with --cluster."
 _MANAGED_BY_AWS = "eks:nodegroup-name"
+_ENDED = (InstanceState.SHUTTING_DOWN, InstanceState.TERMINATED)
 
 
 def connect_cluster(
@@ -45,9 +59,13 @@ def connect_cluster(
     core = client.CoreV1Api(api)
     nodes = _nodes(core)
     autoscaling = AutoScalingClient(account.client("autoscaling"))
-    found = find_machines(name, nodes, Ec2Client(account.client("ec2")), autoscaling)
+    ec2 = Ec2Client(account.client("ec2"))
+    found = find_machines(name, nodes, ec2, autoscaling)
     refuse_wrong_region(found, account)
-    groups = tuple(group for group in found.groups if _MANAGED_BY_AWS not in group.tags)
+    # The Node of a control plane looks like a worker's until its join has ended.
+    of_workers = [one for one in found.groups if one.tags.get(ROLE_TAG) != Role.CONTROL_PLANE.value]
+    groups = tuple(group for group in of_workers if _MANAGED_BY_AWS not in group.tags)
+    control_plane_groups, control_plane_instances = _control_planes(found, ec2, autoscaling)
     members = {member.id for group in groups for member in group.members}
     version = excerpt(client.VersionApi(api).get_code().git_version)
     api_server = find_api_server(context, core, version, found.instances, account)
@@ -61,10 +79,12 @@ def connect_cluster(
         instances=tuple(instance for instance in found.instances if instance.id in members),
         network=None,
         left_out=tuple(
-            f"{group.name}: AWS manages this group" for group in found.groups if group not in groups
+            f"{group.name}: AWS manages this group" for group in of_workers if group not in groups
         ),
         nodes=tuple(nodes),
         place={"cluster": name, "context": context.name, "API": context.server},
+        control_plane_groups=control_plane_groups,
+        control_plane_instances=control_plane_instances,
         kubernetes_api=api,
         account=account,
         previous=previous or read_previous(name, account.session),
@@ -73,6 +93,25 @@ def connect_cluster(
     _refuse_another_cluster(cluster)
     _refuse_machines_of_another_cluster(cluster)
     return cluster if address else _with_deployed_address(cluster)
+
+
+def _control_planes(
+    found: Cluster, ec2: Ec2Client, autoscaling: AutoScalingClient
+) -> tuple[tuple[Group, ...], tuple[Instance, ...]]:
+    """Find their groups and living instances by their Nodes, and by the tags of `protect`."""
+    nodes = found.control_planes
+    named = ec2.listed(sorted({node.instance for node in nodes if node.instance}))
+    # The search by address leaves out Nodes with the label of a control plane.
+    unlabelled = [replace(node, labels={}) for node in nodes]
+    by_address = machines_at_addresses(found.name, unlabelled, (*named, *found.instances), ec2)
+    tagged = [one for one in ec2.instances(found.name) if one.role is Role.CONTROL_PLANE]
+    known = {one.id: one for one in (*named, *by_address, *tagged) if one.state not in _ENDED}
+    names = {one.name for one in autoscaling.groups(found.name) if one.role is Role.CONTROL_PLANE}
+    names |= {one.group for one in known.values() if one.group}
+    groups = autoscaling.named(sorted(names), found.name)
+    members = {member.id for group in groups for member in group.members}
+    others = [one for one in ec2.listed(sorted(members - known.keys())) if one.state not in _ENDED]
+    return tuple(groups), tuple(sorted((*known.values(), *others), key=lambda one: one.id))
 
 
 def _nodes(core: Any) -> list[Node]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -30,6 +30,7 @@ from functions.domain.resources import (
     OWN_HOOK_PREFIX,
     ROLE_TAG,
     Group,
+    Instance,
     InstanceId,
     InstanceState,
     Role,
@@ -55,12 +56,12 @@ _OURS = (
 _OF_INSTANCES = (CLUSTER_TAG, ROLE_TAG, MODE_TAG)
 
 
-def tags_of(cluster: str) -> dict[str, str]:
+def tags_of(cluster: str, role: Role = Role.WORKER) -> dict[str, str]:
     """Return the tags by which Regrow finds a group and its machines.
 
-    They also say that the machines are workers and join by the user's own script.
+    They also say that the machines join by the user's own script.
     """
-    return {CLUSTER_TAG: cluster, ROLE_TAG: Role.WORKER.value, JOINS_TAG: "by-itself"}
+    return {CLUSTER_TAG: cluster, ROLE_TAG: role.value, JOINS_TAG: "by-itself"}
 
 
 def missing_tags(group: Group, cluster: str) -> Mapping[str, str]:
@@ -157,6 +158,45 @@ def _tag_machines(machines: set[InstanceId], tags: Mapping[str, str], ec2: Any) 
     instance_tags = [{"Key": key, "Value": tags[key]} for key in _OF_INSTANCES if key in tags]
     if machines and instance_tags:
         ec2.create_tags(Resources=sorted(machines), Tags=instance_tags)
+
+
+def standalone_tag_changes(
+    instances: Iterable[Instance], tags: Mapping[str, str], account: Account
+) -> Iterator[Change]:
+    """Yield what gives these tags to the instances that belong to no group."""
+    lacking = [one.id for one in instances if not one.group and tags.items() - one.tags.items()]
+    if lacking:
+        yield Change(
+            Action.UPDATE,
+            f"tags of {', '.join(lacking)}",
+            lambda _: _tag_machines(set(lacking), tags, account.client("ec2")),
+            [f"tag {key}={value}" for key, value in tags.items()],
+        )
+
+
+def standalone_tag_removals(instances: Iterable[Instance], account: Account) -> Iterator[Change]:
+    if tagged := [one.id for one in instances if not one.group and one.cluster]:
+        keys = [{"Key": key} for key in _OF_INSTANCES]
+        yield Change(
+            Action.DELETE,
+            f"Regrow's tags of {', '.join(tagged)}",
+            lambda _: account.client("ec2").delete_tags(Resources=tagged, Tags=keys),
+        )
+
+
+def tag_removals(group: Group, account: Account) -> Iterator[Change]:
+    """Yield what removes all of Regrow's tags from the group, its machines and load balancers."""
+    ec2 = account.client("ec2")
+
+    def untag(_: Say) -> None:
+        untag_load_balancers(group, account)
+        remove_tags(group, ec2, account.client("autoscaling"))
+
+    members = Ec2Client(ec2).listed([member.id for member in group.members])
+    tagged = [one for one in members if one.cluster and one.state is not InstanceState.TERMINATED]
+    if CLUSTER_TAG in group.tags or tagged:
+        details = ["also on its machines and load balancers"]
+        yield Change(Action.DELETE, f"Regrow's tags of {group.name}", untag, details)
 
 
 def remove_tags(group: Group, ec2: Any, autoscaling: Any) -> None:

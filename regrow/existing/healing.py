@@ -6,22 +6,23 @@ hooks. After `regrow create` or `regrow deploy`, they only set the group's tag.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from dataclasses import replace
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from datetime import timedelta
 
 import click
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG
-from functions.domain.policy import Mode
+from functions.domain.policy import Mode, Protection
 from functions.domain.repair_policy import NEWER_TAGS, repair_policy_of
-from functions.domain.resources import MODE_TAG, Group
+from functions.domain.resources import MODE_TAG, Group, Role
 from functions.settings import Settings
-from infra.deployment.changes import Plan
+from infra.deployment.changes import Change, Plan
+from infra.deployment.configuring import settings_changes
 from infra.deployment.hook_timeouts import Hook, reject_long_deadlines
 from infra.deployment.previous import Origin, PreviousDeployment, read_previous
-from infra.deployment.settings import API_SERVER
+from infra.deployment.settings import API_SERVER, CONTROL_PLANES
 from regrow.advice import follow_up, in_code
 from regrow.asking import Confirmation, carry_out
 from regrow.errors import UserMustActError
@@ -38,6 +39,14 @@ from regrow.existing.group_tags import (
     tag_deletions,
     tags_to_heal,
 )
+from regrow.existing.protecting import (
+    AS_ROOT,
+    document_changes,
+    healed_control_planes,
+    names_control_planes,
+    protected_groups,
+    require_protected,
+)
 from regrow.existing.stages import mode_changes, version_notes
 from regrow.existing.stopping import (
     await_cleanups,
@@ -46,8 +55,11 @@ from regrow.existing.stopping import (
     refuse_if_renewing,
     stop_changes,
 )
-from regrow.installation import Target
+from regrow.installation import Installation, Target
 from regrow.texts import history_text
+
+_ONLY_REPORTS = "report unhealthy machines (with --repair it also reboots and replaces them)"
+_SURVIVE_A_DEATH = 3
 
 
 def heal(
@@ -64,6 +76,13 @@ def heal(
         _tag_only(target, previous, name, Mode.HEAL, confirmation)
         return
     cluster = connect_cluster(target, previous)
+    if names_control_planes(cluster, name):
+        plan = _plan_to_heal_control_planes(cluster, repair=repair, hold_launches=hold_launches)
+        confirmation.about(target.account, cluster.place).approve(plan)
+        carry_out(plan)
+        undo = follow_up("regrow", "observe", name)
+        click.echo(f"Regrow heals the control planes of {cluster.name}. To undo: {undo}")
+        return
     group = cluster.installed_group(name)
     plan = _plan_to_heal(cluster, group, repair=repair, hold_launches=hold_launches)
     if name not in healed_groups(cluster):
@@ -75,39 +94,103 @@ def heal(
     click.echo(f"Regrow heals {name}. To undo: {follow_up('regrow', 'observe', name)}")
 
 
-def _plan_to_heal(
+@dataclass(frozen=True)
+class _Healing:
+    """What lets Regrow act on one group. `group` has the tags that it will have.
+
+    The launch hook must come last, because Regrow completes no hook of a group that it observes.
+    """
+
+    group: Group
+    changes: Sequence[Change]
+    launch_hook: Sequence[Change]
+
+
+def _healing(
     cluster: ConnectedCluster, group: Group, *, repair: bool, hold_launches: bool
-) -> Plan:
-    account, previous = cluster.account, cluster.previous
-    previous.refuse_files()
+) -> _Healing:
+    account = cluster.account
+    holds = hold_launches or group.role is Role.CONTROL_PLANE
     autoscaling = account.client("autoscaling")
     hooks = {
         name: list(hook_changes(group, name, autoscaling))
-        for name in (TERMINATE_HOOK, *([LAUNCH_HOOK] if hold_launches else ()))
+        for name in (TERMINATE_HOOK, *([LAUNCH_HOOK] if holds else ()))
     }
     timeout = timedelta(seconds=HOOK_TIMEOUT_S)
     new_hooks = [
         Hook(group.name, name, TRANSITIONS[name], timeout) for name in hooks if hooks[name]
     ]
-    reject_long_deadlines(cluster.name, previous.settings, account.session, new_hooks)
-    tags = tags_to_heal(repair=repair, hold_launches=hold_launches)
+    reject_long_deadlines(cluster.name, cluster.previous.settings, account.session, new_hooks)
+    tags = tags_to_heal(repair=repair, hold_launches=holds)
     # Older functions know only the older names of these tags, and the newer names would win.
     outdated = list(NEWER_TAGS.values())
     if hold_launches and not repair:
         tags, outdated = _without_repair_tags(tags, group), []
     changes = [
-        *mode_changes(cluster, Mode.HEAL if previous.mode is Mode.HEAL else Mode.BY_GROUP),
         *hooks[TERMINATE_HOOK],
         *load_balancer_changes(group, account),
         *tag_changes(group, tags, account),
         *(change for key in outdated for change in tag_deletions(group, key, account)),
-        # This comes after the tags, because Regrow completes no hook of a group that it observes.
-        *hooks.get(LAUNCH_HOOK, ()),
     ]
     kept = {key: value for key, value in group.tags.items() if key not in outdated}
-    healed = replace(group, tags=kept | tags)
-    notes = [*_notes_on_healing(cluster, group, healed), *version_notes(cluster)]
-    return Plan(changes, _what_regrow_will_do(healed, previous), notes)
+    return _Healing(replace(group, tags=kept | tags), changes, hooks.get(LAUNCH_HOOK, ()))
+
+
+def _rights_to_heal(cluster: ConnectedCluster) -> Iterator[Change]:
+    return mode_changes(cluster, Mode.HEAL if cluster.previous.mode is Mode.HEAL else Mode.BY_GROUP)
+
+
+def _plan_to_heal(
+    cluster: ConnectedCluster, group: Group, *, repair: bool, hold_launches: bool
+) -> Plan:
+    cluster.previous.refuse_files()
+    healing = _healing(cluster, group, repair=repair, hold_launches=hold_launches)
+    changes = [*_rights_to_heal(cluster), *healing.changes, *healing.launch_hook]
+    notes = [
+        *_notes_on_repair(cluster, group, healing.group),
+        *_notes_on_rights(cluster, group),
+        *version_notes(cluster),
+    ]
+    return Plan(changes, _what_regrow_will_do(healing.group, cluster.previous), notes)
+
+
+def _plan_to_heal_control_planes(
+    cluster: ConnectedCluster, *, repair: bool, hold_launches: bool
+) -> Plan:
+    """Regrow heals all control planes or none, because they share one etcd."""
+    require_protected(cluster)
+    previous, groups = cluster.previous, cluster.control_plane_groups
+    if repair and not groups:
+        raise click.UsageError("Regrow repairs no control plane outside a group.")
+    healings = [
+        _healing(cluster, one, repair=repair, hold_launches=hold_launches) for one in groups
+    ]
+    changes = [
+        *document_changes(cluster, Protection.HEAL),
+        *_rights_to_heal(cluster),
+        *(change for healing in healings for change in healing.changes),
+        *settings_changes(previous, {CONTROL_PLANES: Protection.HEAL.value}),
+        *(change for healing in healings for change in healing.launch_hook),
+    ]
+    lines = [
+        f"From now on Regrow will, for all control planes of {cluster.name}:",
+        "remove the etcd member and the Node of a terminated machine, if the quorum allows it",
+    ]
+    notes = [AS_ROOT, *_notes_on_rights(cluster), *version_notes(cluster)]
+    if groups:
+        lines += [
+            "drain a leaving machine, and remove its etcd member",
+            "hold a launch until etcd has no dead member and no other control plane joins",
+            *(_repairs(healings[0].group, previous) or [_ONLY_REPORTS]),
+        ]
+        notes += _notes_on_repair(cluster.control_planes, groups[0], healings[0].group)
+        notes.append(
+            "A hook does not delay user data. Joins are in order only if your script waits until "
+            "its instance is InService in its group."
+        )
+    if sum(node.control_plane for node in cluster.nodes) < _SURVIVE_A_DEATH:
+        notes.append("With fewer than three control planes, one death costs etcd its quorum.")
+    return Plan(changes, "\n  ".join(lines), notes)
 
 
 def _without_repair_tags(tags: Mapping[str, str], group: Group) -> dict[str, str]:
@@ -139,28 +222,28 @@ def _what_regrow_will_do(group: Group, previous: PreviousDeployment) -> str:
         launches = (
             "hold new machines until they are Ready, and replace those that miss the deadline"
         )
-    only_reports = "report unhealthy machines (with --repair it also reboots and replaces them)"
     lines = [
         f"From now on Regrow will, in {group.name}:",
         "clean up after terminated machines",
         "drain machines before scale-in, Spot interruptions and maintenance",
         "move stateless pods off a host that has died silently",
-        *(_repairs(group, previous) or [only_reports]),
+        *(_repairs(group, previous) or [_ONLY_REPORTS]),
         launches,
     ]
     return "\n  ".join(lines)
 
 
-def _notes_on_healing(cluster: ConnectedCluster, before: Group, after: Group) -> Iterator[str]:
+def _notes_on_repair(cluster: ConnectedCluster, before: Group, after: Group) -> Iterator[str]:
     previous = cluster.previous
     was_healed = before.name in healed_groups(cluster)
     if was_healed and _repairs(before, previous) and not _repairs(after, previous):
         yield "Without an option, this command switches repair off. To keep it on, add --repair."
-    if previous.mode is Mode.OBSERVE:
+
+
+def _notes_on_rights(cluster: ConnectedCluster, named: Group | None = None) -> Iterator[str]:
+    if cluster.previous.mode is Mode.OBSERVE:
         yield "Kubernetes cannot limit the right to change Nodes and pods to one group."
-        others = [
-            one.name for one in cluster.groups if one != before and Mode.BY_GROUP.acts_on(one)
-        ]
+        others = [one.name for one in cluster.groups if one != named and Mode.BY_GROUP.acts_on(one)]
         if others:
             yield f"Regrow will also heal {', '.join(others)}, because of the tag {MODE_TAG}=heal."
 
@@ -172,13 +255,16 @@ def observe(target: Target, name: str, confirmation: Confirmation, *, now: bool)
         _tag_only(target, previous, name, Mode.OBSERVE, confirmation)
         return
     cluster = connect_cluster(target, previous)
+    if names_control_planes(cluster, name):
+        _observe_control_planes(cluster, installation, confirmation, now=now)
+        return
     group = cluster.installed_group(name)
     refuse_if_machines_need_regrow(group, target.account)
     refuse_if_renewing(group, cluster.instances, cluster.nodes)
     healed = healed_groups(cluster)
     changes = list(stop_changes(cluster, group, installation))
     notes = [in_code(f"set the tag {MODE_TAG}=observe")]
-    if healed <= {name}:
+    if healed <= {name} and previous.protection is not Protection.HEAL:
         changes += mode_changes(cluster, Mode.OBSERVE)
         if previous.origin is Origin.FILES and previous.mode is not Mode.OBSERVE:
             notes.append("Also deploy your stack with the parameter Mode=observe.")
@@ -188,6 +274,28 @@ def observe(target: Target, name: str, confirmation: Confirmation, *, now: bool)
         await_cleanups(installation, healed & {name})
     carry_out(plan)
     click.echo(f"Regrow only observes {name}.")
+
+
+def _observe_control_planes(
+    cluster: ConnectedCluster, installation: Installation, confirmation: Confirmation, *, now: bool
+) -> None:
+    """Go back to the stage of `regrow protect`. The functions stop first, their rights go last."""
+    require_protected(cluster, in_full=False)
+    changes = list(settings_changes(cluster.previous, {CONTROL_PLANES: Protection.SAVE.value}))
+    for group in protected_groups(cluster.control_plane_groups):
+        refuse_if_renewing(group, cluster.control_plane_instances, cluster.nodes)
+        changes += stop_changes(cluster.control_planes, group, installation)
+    changes += document_changes(cluster, Protection.SAVE)
+    if not healed_groups(cluster):
+        changes += mode_changes(cluster, Mode.OBSERVE)
+    undo = follow_up("regrow", "protect", "--undo")
+    saves = f"It goes on saving etcd. To end that too: {undo}"
+    plan = Plan(changes, "Regrow will no longer heal the control planes.", [saves])
+    confirmation.about(cluster.account, cluster.place).approve(plan, scripts_go_on=True)
+    if not now:
+        await_cleanups(installation, healed_control_planes(cluster))
+    carry_out(plan)
+    click.echo(f"Regrow no longer heals the control planes of {cluster.name}. {saves}")
 
 
 def _tag_only(

@@ -4,21 +4,23 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from ipaddress import ip_address
 from typing import Any
 from urllib.parse import urlsplit
 
+import click
 from kubernetes import client
 
+from functions.domain.printable import printable_lines
 from functions.domain.resources import OWN_HOOK_PREFIX
 from infra.deploy import reject_ended_runtime
 from infra.deployment.chalice_project import Network
 from infra.deployment.errors import DeploymentError
 from infra.deployment.way_out import refuse_closed_subnets
 from regrow.advice import follow_up
-from regrow.errors import NotReadError, aws_errors
+from regrow.errors import NotReadError, UserMustActError, aws_errors
 from regrow.existing.aws_rights import denied_actions
 from regrow.existing.cluster import ExistingCluster
 from regrow.existing.eks import CONFIG_MAP_ONLY, EksCluster
@@ -36,7 +38,7 @@ _OTHER_HEALERS = ("aws-node-termination-handler", "karpenter", "descheduler")
 
 @dataclass(frozen=True)
 class Check:
-    """A result that `install` shows before it changes anything. A `fail` ends the installation.
+    """A result that a command shows before it changes anything. A `fail` ends the command.
 
     `result` is ok, note or fail. `text` says what was found. `fix` says what the user can do, and
     may have several lines.
@@ -45,6 +47,17 @@ class Check:
     result: str
     text: str
     fix: str = ""
+
+
+def require_checks(subject: str, results: Iterable[Check]) -> None:
+    """Show the result of each check, and raise an error if one failed."""
+    click.echo(f"Checking {subject}\n", err=True)
+    results = list(results)
+    for check in results:
+        fix = "".join(f"\n        {line}" for line in check.fix.splitlines())
+        click.echo(printable_lines(f"  {check.result:<4}  {check.text}{fix}"), err=True)
+    if any(check.result == "fail" for check in results):
+        raise UserMustActError("Nothing was changed. Run the command again after the fix.")
 
 
 def checks(cluster: ExistingCluster, api: Any, account: Account) -> Iterator[Check]:

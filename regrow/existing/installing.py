@@ -13,7 +13,7 @@ from pathlib import Path
 
 import click
 
-from functions.domain.policy import Mode
+from functions.domain.policy import Mode, Protection
 from infra.deployment import names
 from infra.deployment.account_rules import AccountRules
 from infra.deployment.build_folder import project_of, single_deployment
@@ -31,7 +31,7 @@ from regrow.existing.api_server import refuse_users_own_way
 from regrow.existing.cluster import ConnectedCluster, ExistingCluster
 from regrow.existing.connecting import connect_cluster
 from regrow.existing.group_tags import missing_tags, tag_changes
-from regrow.existing.install_checks import OUTSIDE_VPC, checks
+from regrow.existing.install_checks import OUTSIDE_VPC, checks, require_checks
 from regrow.existing.network import network_of
 from regrow.existing.stages import access_changes, rights_to_give, rights_to_take, settings_of
 from regrow.existing.stopping import healed_groups
@@ -78,10 +78,11 @@ def install(target: Target, options: Options, confirmation: Confirmation) -> Non
         carry_out(plan, progress)
         deployer.verify()
     if not plan.is_empty:
-        _sweep(cluster)
+        sweep_now(cluster)
     machines = _await_machines(require_installation(cluster.account, cluster.name), cluster)
     progress.say(f"the function answers: {machines} machines seen")
-    does = "observes" if previous.mode is Mode.OBSERVE else "is up to date in"
+    only_observes = previous.mode is Mode.OBSERVE and previous.protection is Protection.OFF
+    does = "observes" if only_observes else "is up to date in"
     first_group = cluster.groups[0].name
     click.echo(
         f"\nRegrow {does} {cluster.name}.\n"
@@ -109,7 +110,17 @@ def _plan(cluster: ConnectedCluster, deployer: Deployer) -> Plan:
     if heals:
         healed = ", ".join(sorted(healed_groups(cluster))) or "no group"
         summary = f"Regrow will be updated. It goes on healing {healed}."
-    return Plan(changes, summary, [*_network_notes(cluster), *deployment.notes])
+    notes = [*_network_notes(cluster), *deployment.notes]
+    if cluster.previous.protection is not Protection.OFF:
+        heals_them = cluster.previous.protection is Protection.HEAL
+        healed = ", ".join(sorted(healed_groups(cluster))) or "no group of workers"
+        summary = (
+            f"Regrow will be updated. It goes on {'healing' if heals_them else 'saving'} the "
+            f"control planes, and healing {healed}."
+        )
+        protect = follow_up("regrow", "protect")
+        notes.append(f"To update Regrow's programs on the control planes too: {protect}")
+    return Plan(changes, summary, notes)
 
 
 def _choices(cluster: ConnectedCluster, options: Options) -> Choices:
@@ -157,11 +168,11 @@ def renew(target: Target, options: Options, confirmation: Confirmation) -> None:
     confirmation.about(target.account, cluster.place).approve(plan, scripts_go_on=True)
     carry_out(plan)
     if "sweep" in cluster.previous.functions:
-        _sweep(cluster)
+        sweep_now(cluster)
     click.echo(f"The functions for {cluster.name} have new tokens.")
 
 
-def _sweep(cluster: ConnectedCluster) -> None:
+def sweep_now(cluster: ConnectedCluster) -> None:
     """The first sweep records which Node belongs to which machine, before a machine can die."""
     cluster.account.client("lambda").invoke(
         FunctionName=names.function(cluster.name, "sweep"),
@@ -182,7 +193,7 @@ def _connect(target: Target, options: Options) -> ConnectedCluster:
 def _checked(cluster: ConnectedCluster, options: Options) -> ConnectedCluster:
     """Return the cluster with the functions' network, if all checks pass."""
     cluster = replace(cluster, network=_network(cluster, options))
-    _check(cluster)
+    require_checks(cluster.name, checks(cluster, cluster.kubernetes_api, cluster.account))
     return cluster
 
 
@@ -195,19 +206,6 @@ def _network(cluster: ConnectedCluster, options: Options) -> Network:
     if "remediate" in cluster.previous.functions:
         return cluster.previous.network
     return network_of(cluster.groups, cluster.api.eks, cluster.account.client("ec2"))
-
-
-def _check(cluster: ConnectedCluster) -> None:
-    """Show the result of each check, and raise an error if one failed."""
-    click.echo(f"Checking {cluster.name}\n", err=True)
-    results = list(checks(cluster, cluster.kubernetes_api, cluster.account))
-    for check in results:
-        fix_lines = check.fix.splitlines()
-        fix = "".join(f"\n        {line}" for line in fix_lines)
-        click.echo(f"  {check.result:<4}  {check.text}{fix}", err=True)
-    has_failed = any(check.result == "fail" for check in results)
-    if has_failed:
-        raise UserMustActError("Nothing was changed. Run the command again after the fix.")
 
 
 def _await_machines(installation: Installation, cluster: ExistingCluster) -> int:

@@ -205,7 +205,11 @@ def finish(target: Target, confirmation: Confirmation) -> None:
         changes.append(Change(Action.DELETE, subject, partial(delete_token, token)))
     for group in cluster.groups:
         changes += tag_deletions(group, JOINS_TAG, cluster.account)
-    plan = Plan(changes, "After this, only machines that Regrow lets in can join.")
+    notes = [
+        f"A new control plane of {group.name} then needs a token and an approval from you."
+        for group in cluster.control_plane_groups
+    ]
+    plan = Plan(changes, "After this, only machines that Regrow lets in can join.", notes)
     confirmation.about(cluster.account, cluster.place).approve(plan)
     carry_out(plan)
     click.echo(

@@ -5,8 +5,9 @@ The plan has only what still exists, so an interrupted command can be run again.
 1. Stop healing and remove the hooks. Without the functions, each hook would delay a scale-in until
    its timeout.
 2. Remove the functions, then the marks that they have left on Nodes.
-3. Remove the tokens, the access entries, the workers' role and the rights in the cluster.
-4. Remove the tags. If the command is interrupted earlier, they still name the cluster.
+3. Remove what `regrow protect` has added, except the backups.
+4. Remove the tokens, the access entries, the workers' role and the rights in the cluster.
+5. Remove the tags. If the command is interrupted earlier, they still name the cluster.
 """
 
 from __future__ import annotations
@@ -19,14 +20,14 @@ import click
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
 from functions.domain.policy import Mode
-from functions.domain.resources import CLUSTER_TAG, MODE_TAG, Group, InstanceState
+from functions.domain.resources import CLUSTER_TAG, MODE_TAG, Group, Role
 from infra.cluster.backups import authorities_path
 from infra.create import delete_parameters
 from infra.deploy import remove
 from infra.deployment import names
 from infra.deployment.changes import Action, Change, Plan
 from infra.deployment.previous import Origin, PreviousDeployment, read_previous
-from infra.deployment.progress import Progress, Say
+from infra.deployment.progress import Progress
 from infra.deployment.settings import EKS_CLUSTER
 from infra.deployment.stack import describe, remove_stack
 from regrow.advice import follow_up
@@ -38,12 +39,17 @@ from regrow.existing.connecting import connect_cluster
 from regrow.existing.eks import entry_deletions
 from regrow.existing.group_tags import (
     hook_deletions,
-    remove_tags,
     tag_changes,
-    untag_load_balancers,
+    tag_removals,
 )
 from regrow.existing.launch_advice import advice_to_undo
 from regrow.existing.launch_templates import profile_of, templates_of
+from regrow.existing.protecting import (
+    healed_control_planes,
+    kept_backups,
+    protected_groups,
+    protection_removals,
+)
 from regrow.existing.stopping import (
     as_user,
     await_cleanups,
@@ -64,11 +70,14 @@ def uninstall(target: Target, confirmation: Confirmation, *, now: bool) -> None:
         refuse_if_machines_need_regrow(group, account)
         refuse_if_renewing(group, cluster.instances, cluster.nodes)
         refuse_if_role_is_in_use(group, cluster, account)
-    plan = _plan(list(_changes(cluster)), cluster.previous, account)
+    for group in protected_groups(cluster.control_plane_groups):
+        refuse_if_renewing(group, cluster.control_plane_instances, cluster.nodes)
+    backups = kept_backups(cluster.name, account)
+    plan = _plan(list(_changes(cluster)), cluster.previous, account, backups)
     confirmation.about(account, cluster.place).approve(plan)
     if not now and (installation := installed_clusters(account).get(cluster.name)):
-        await_cleanups(installation, healed_groups(cluster))
-    _finish(plan, cluster.name)
+        await_cleanups(installation, healed_groups(cluster) | healed_control_planes(cluster))
+    _finish(plan, cluster.name, backups)
 
 
 def uninstall_from_aws(target: Target, confirmation: Confirmation) -> None:
@@ -83,8 +92,14 @@ def uninstall_from_aws(target: Target, confirmation: Confirmation) -> None:
     if eks_cluster := previous.settings.get(EKS_CLUSTER):
         changes += entry_deletions(name, eks_cluster, account.client("eks"))
     changes += _function_deletions(previous)
+    of_control_planes = protected_groups(groups)
+    tagged = Ec2Client(account.client("ec2")).instances(name)
+    control_planes = [one for one in tagged if one.role is Role.CONTROL_PLANE]
+    changes += protection_removals(name, of_control_planes, control_planes, account)
     changes += _credential_deletions(name, account)
-    changes += [change for group in groups for change in _tag_deletions(group, account)]
+    for group in groups:
+        if group not in of_control_planes:
+            changes += tag_removals(group, account)
     rest = follow_up("regrow", "uninstall", "--cluster", name)
     notes = [f"If the cluster still exists, Regrow's rights and marks stay there until: {rest}"]
     notes += [
@@ -92,9 +107,10 @@ def uninstall_from_aws(target: Target, confirmation: Confirmation) -> None:
         for group in groups
         if not group.joins_by_itself
     ]
-    plan = _plan(changes, previous, account, notes)
+    backups = kept_backups(name, account)
+    plan = _plan(changes, previous, account, [*notes, *backups])
     confirmation.about(account, {"cluster": name}).approve(plan)
-    _finish(plan, name)
+    _finish(plan, name, backups)
 
 
 def _connect(target: Target) -> ConnectedCluster:
@@ -146,13 +162,13 @@ def _plan(
     return Plan(changes, summary, notes if changes else [f"Regrow is not installed for {place}."])
 
 
-def _finish(plan: Plan, cluster: str) -> None:
+def _finish(plan: Plan, cluster: str, backups: Sequence[str]) -> None:
     if not plan.is_empty:
         carry_out(plan)
         logs = f"/aws/lambda/{names.function(cluster, '*')}"
-        click.echo(
-            f"In AWS, only the functions' logs are left: {logs}. They expire after 180 days."
-        )
+        left = "Apart from that, only" if backups else "In AWS, only"
+        logs_stay = f"{left} the functions' logs are left: {logs}. They expire after 180 days."
+        click.echo("\n".join([*backups, logs_stay]))
 
 
 def _changes(cluster: ConnectedCluster) -> Iterator[Change]:
@@ -160,6 +176,8 @@ def _changes(cluster: ConnectedCluster) -> Iterator[Change]:
     for group in cluster.groups:
         is_known = CLUSTER_TAG in group.tags
         yield from stop_changes(cluster, group) if is_known else hook_deletions(group, account)
+    for group in protected_groups(cluster.control_plane_groups):
+        yield from stop_changes(cluster.control_planes, group)
     yield from _function_deletions(cluster.previous)
     marked = [node.name for node in cluster.nodes if node.has_regrow_marks]
     if marked or cluster.previous.functions:
@@ -169,12 +187,15 @@ def _changes(cluster: ConnectedCluster) -> Iterator[Change]:
             lambda _: restore_all_nodes(as_user(cluster.kubernetes_api)),
             [f"Regrow's marks are removed from {', '.join(marked) or 'any that has them by then'}"],
         )
+    yield from protection_removals(
+        cluster.name, cluster.control_plane_groups, cluster.control_plane_instances, account
+    )
     yield from _credential_deletions(cluster.name, account)
     if eks := cluster.api.eks:
         yield from entry_deletions(cluster.name, eks.name, account.client("eks"))
     yield from object_deletions(cluster, objects_of(cluster, heals=True, joins=True))
     for group in cluster.groups:
-        yield from _tag_deletions(group, account)
+        yield from tag_removals(group, account)
 
 
 def _stop_in_aws(group: Group, account: Account) -> Iterator[Change]:
@@ -218,20 +239,6 @@ def _credential_deletions(cluster: str, account: Account) -> Iterator[Change]:
     if describe(formation, role_stack):
         delete = partial(remove_stack, formation, role_stack, iam=account.client("iam"))
         yield Change(Action.DELETE, f"stack {role_stack}", delete)
-
-
-def _tag_deletions(group: Group, account: Account) -> Iterator[Change]:
-    ec2 = account.client("ec2")
-
-    def untag(_: Say) -> None:
-        untag_load_balancers(group, account)
-        remove_tags(group, ec2, account.client("autoscaling"))
-
-    members = Ec2Client(ec2).listed([member.id for member in group.members])
-    tagged = [one for one in members if one.cluster and one.state is not InstanceState.TERMINATED]
-    if CLUSTER_TAG in group.tags or tagged:
-        details = ["also on its machines and load balancers"]
-        yield Change(Action.DELETE, f"Regrow's tags of {group.name}", untag, details)
 
 
 def refuse_if_role_is_in_use(group: Group, cluster: ExistingCluster, account: Account) -> None:

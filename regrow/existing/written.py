@@ -19,6 +19,7 @@ from infra.deployment.chalice_project import CHECKOUT, Network, Project, write_p
 from infra.deployment.package import build_package
 from infra.deployment.previous import read_previous
 from infra.deployment.progress import Progress
+from infra.deployment.settings import AUTHORITIES_KEY, CONTROL_PLANES
 from infra.deployment.version import VERSION_VARIABLE, own_version
 from infra.deployment.whole_template import CODE, whole_template
 from infra.monitoring.limits import read_limits
@@ -33,6 +34,8 @@ if TYPE_CHECKING:
     from regrow.installation import Account
 
 _TEMPLATE = "regrow.json"
+_OF_PROTECT = (CONTROL_PLANES, AUTHORITIES_KEY)
+"""The files have neither the documents nor the bucket that these settings need."""
 
 
 def write_files(
@@ -47,7 +50,8 @@ def write_files(
     caller = account.client("sts").get_caller_identity()["Arn"]
     _, partition, _, _, account_id, *_ = caller.split(":")
     topic = f"arn:{partition}:sns:{account.region_name}:{account_id}:regrow-{cluster.name}-alarms"
-    deployed = read_previous(cluster.name, account.session).settings
+    settings = read_previous(cluster.name, account.session).settings
+    deployed = {key: value for key, value in settings.items() if key not in _OF_PROTECT}
     template = whole_template(
         cluster.name,
         app=CHECKOUT / "app.py",
@@ -112,7 +116,8 @@ def _instructions(cluster: ExistingCluster, alarm_email: str) -> str:
     return f"""# Regrow for {name}
 
 `regrow install --write` has written these files. They install the same as `regrow install`. For a
-new version, write them again and repeat the steps.
+new version, write them again and repeat the steps. They cover workers only: `regrow protect`
+does not work with them.
 
 Did `regrow install` itself install Regrow before? Then first run
 `{uninstall}`, and delete the log groups `/aws/lambda/regrow-{name}-*`.

@@ -37,6 +37,24 @@ class RecordingCloud(Cloud):
     def __init__(self) -> None:
         super().__init__(ListedMachines(), replace(QUICK, hook_second_s=1.0), lambda _: None)
         self.changes: list[Call] = []
+        self._refused: set[tuple[str, str]] | None = None
+
+    @contextmanager
+    def refusing_each_change_once(self) -> Iterator[None]:
+        """Only the first function and the last are refused, because all are changed alike."""
+        self._refused = set()
+        try:
+            yield
+        finally:
+            self._refused = None
+
+    def _refuses(self, call: Call) -> bool:
+        if self._refused is None:
+            return False
+        thing = re.sub(r"function (?!intake|webhook)\w+", "function intake", _thing_in_aws(call))
+        is_new = (call.action, thing) not in self._refused
+        self._refused.add((call.action, thing))
+        return is_new
 
     def record(self) -> None:
         assert self._server
@@ -47,6 +65,9 @@ class RecordingCloud(Cloud):
             assert signed
             call = calls.read(environ, signed, ACCOUNT)
             if not _READS.match(call.operation) and not _DATA_OF_FUNCTIONS.match(call.action):
+                if self._refuses(call):
+                    start_response("400 Bad Request", [("Content-Length", "0")])
+                    return []
                 self.changes.append(call)
             return inner(environ, start_response)
 
@@ -156,6 +177,11 @@ def planned(plan: dict[str, Any]) -> set[str]:
             continue
         if several := re.fullmatch("(function|token|log group)s(?: of)? (.+)", subject):
             things |= {f"write {several[1]} {name}" for name in several[2].split(", ")}
+        elif subject.startswith("programs on "):
+            verb = "delete" if action == "delete" else "write"
+            things |= {f"{verb} programs on {one}" for one in re.findall(r"i-\w+", subject)}
+        elif " tags of " in f" {subject}":
+            things.add(f"write tags of {subject.rpartition(' of ')[2]}")
         elif action == "delete" or subject.startswith("stack "):
             things.add(f"{action} {subject}")
         else:
@@ -184,14 +210,32 @@ def _thing_in_aws(call: Call) -> str:
             return f"write log group {_short(given['logGroupName'])}"
         case "ssm", "PutParameter" if "/kubeconfig/" in given["Name"]:
             return f"write token {given['Name'].rpartition('/')[2]}"
+        case "ssm", "SendCommand":
+            action = "delete" if given["DocumentName"] == "AWS-RunShellScript" else "write"
+            return f"{action} programs on {given['InstanceIds'][0]}"
+        case "iam", "AttachRolePolicy":
+            return f"write role {given['RoleName']}"
+        case "iam", "DetachRolePolicy" if given["PolicyArn"].endswith("-control-planes"):
+            return f"delete stack regrow-{CLUSTER}-control-planes"
         case "autoscaling" | "ec2", "CreateOrUpdateTags" | "CreateTags" | "DeleteTags":
-            return f"write tags of {GROUP}"
+            return f"write tags of {_tagged(text)}"
         case "autoscaling", "PutLifecycleHook" | "DeleteLifecycleHook":
             action = "write" if call.operation.startswith("Put") else "delete"
-            return f"{action} hook {given['LifecycleHookName']} of {GROUP}"
+            return f"{action} hook {given['LifecycleHookName']} of {given['AutoScalingGroupName']}"
         case "elasticloadbalancing", "AddTags":
             return f"write load balancers of {GROUP}"
     return f"{call.action} {text[:200]}"
+
+
+def _tagged(request: str) -> str:
+    """Return the group that a request tags or whose machines it tags, or else the machine."""
+    machine = re.search(r"\bi-[0-9a-f]+", request)
+    for group in boto3.client("autoscaling").describe_auto_scaling_groups()["AutoScalingGroups"]:
+        name, members = group["AutoScalingGroupName"], group["Instances"]
+        if f'"{name}"' in request or any(one["InstanceId"] in request for one in members):
+            return str(name)
+    assert machine
+    return machine[0]
 
 
 def _thing_in_cluster(method: str, path: str, body: Any) -> str:

@@ -1,0 +1,115 @@
+"""Bring Regrow's programs to control planes and remove them, with the user's own rights."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any
+
+from functions.domain.resources import Instance, InstanceId, InstanceState
+from infra.deployment import machine_programs, run_command
+from infra.deployment.changes import Action, Change
+from infra.deployment.control_plane_stacks import programs_name
+from infra.deployment.progress import Say
+from infra.node.plain_control_plane import PROGRAMS, STATE
+from regrow.errors import UserMustActError
+
+AGENT_FIX = (
+    "Install and start the SSM Agent there and in the image. It must reach Systems Manager on TCP "
+    "port 443. If it runs already, restart it, so that it uses the rights of its role."
+)
+_FOLDERS = (f"/{PROGRAMS}", f"/{STATE}")
+_AGENTS_WITHIN_S = 90.0
+_ASK_EVERY_S = 3.0
+
+
+def running(instances: Sequence[Instance]) -> list[InstanceId]:
+    return sorted(one.id for one in instances if one.state is InstanceState.RUNNING)
+
+
+def online(machines: Sequence[InstanceId], ssm: Any) -> set[str]:
+    """Return those of the machines whose SSM Agent is connected."""
+    if not machines:
+        return set()
+    paginator = ssm.get_paginator("describe_instance_information")
+    pages = paginator.paginate(Filters=[{"Key": "InstanceIds", "Values": list(machines)}])
+    return set(pages.search("InstanceInformationList[?PingStatus == 'Online'].InstanceId"))
+
+
+def delivery(cluster: str, machines: Sequence[InstanceId], ssm: Any, *, is_new: bool) -> Change:
+    """Only a machine knows whether it has the programs. So they are sent in any case."""
+    return Change(
+        Action.CREATE if is_new else Action.CHECK,
+        f"programs on {', '.join(machines)}",
+        partial(_deliver, cluster, machines, ssm),
+        [f"files below {_FOLDERS[0]}; each machine says what it lacks"],
+    )
+
+
+def _deliver(cluster: str, machines: Sequence[InstanceId], ssm: Any, say: Say) -> None:
+    """Raise an error with all that any machine lacks."""
+    reached = _await_agents(machines, ssm, say)
+    problems = []
+    for machine in machines:
+        lacks = [f"Systems Manager does not reach it. {AGENT_FIX}"]
+        if machine in reached:
+            answer = _answer(run_command.run(ssm, programs_name(cluster), machine, {}))
+            lacks = [answer["error"]] if "error" in answer else answer["lacks"]
+        problems += [f"  {machine}: {lack}" for lack in lacks]
+    _refuse("These control planes lack something:", problems)
+
+
+def _await_agents(machines: Sequence[InstanceId], ssm: Any, say: Say) -> set[str]:
+    """An agent may have got its rights just now."""
+    deadline = time.monotonic() + _AGENTS_WITHIN_S
+    reached = online(machines, ssm)
+    if missing := [machine for machine in machines if machine not in reached]:
+        say(f"waiting up to {_AGENTS_WITHIN_S:.0f} s for the SSM Agent of {', '.join(missing)}")
+    while len(reached) < len(machines) and time.monotonic() < deadline:
+        time.sleep(_ASK_EVERY_S)
+        reached = online(machines, ssm)
+    return reached
+
+
+def program_removals(instances: Sequence[Instance], ssm: Any) -> Iterator[Change]:
+    """A machine that cannot be reached does not stop the removal, but the user is told."""
+    reached = sorted(online(running(instances), ssm))
+    others = [one.id for one in instances if one.id not in reached]
+    details = [
+        f"Systems Manager does not reach {machine}. Delete {' and '.join(_FOLDERS)} there."
+        for machine in others
+    ]
+
+    def remove(say: Say) -> None:
+        script = {"commands": machine_programs.removal_script()}
+        problems = []
+        for machine in reached:
+            answer = _answer(run_command.run(ssm, "AWS-RunShellScript", machine, script))
+            if "error" in answer:
+                problems.append(f"  {machine}: {answer['error']}")
+        _refuse("Regrow's files are still on these control planes:", problems)
+        for line in details:
+            say(line)
+
+    if instances:
+        subject = f"programs on {', '.join(reached) or 'no machine'}"
+        yield Change(Action.DELETE, subject, remove, details)
+
+
+def _answer(invocation: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the JSON object that the command has printed, or one with an `error`."""
+    try:
+        answer = dict(json.loads(invocation["StandardOutputContent"]))
+    except (ValueError, TypeError):
+        answer = {}
+    if "error" in answer or (answer and invocation["Status"] == "Success"):
+        return answer
+    return {"error": run_command.failure_of("the command gave no answer", invocation)}
+
+
+def _refuse(heading: str, problems: Sequence[str]) -> None:
+    if problems:
+        again = "Run the command again after the fix. It continues where it stopped."
+        raise UserMustActError("\n".join([heading, *problems, again]))

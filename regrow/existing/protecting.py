@@ -1,0 +1,342 @@
+"""Let Regrow save the etcd of an existing kubeadm cluster, and undo that.
+
+The functions get their rights when every control plane has the programs. Their setting comes last,
+because a restore must find every control plane by its tags. The stack `control-planes` is made
+first after the bucket, and removed last. So it shows that a command may have left something.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import partial
+
+import click
+
+from functions.domain.policy import Mode, Protection
+from functions.domain.printable import command_line, excerpt
+from functions.domain.resources import (
+    CLUSTER_TAG,
+    MODE_TAG,
+    ROLE_TAG,
+    STANDALONE,
+    Group,
+    Instance,
+    InstanceState,
+    Role,
+)
+from infra.cluster.backups import PROTECT, is_protected, key_alias, what_stays
+from infra.deployment import names
+from infra.deployment.account_rules import AccountRules
+from infra.deployment.changes import Action, Change, Plan
+from infra.deployment.configuring import rights_changes, settings_changes
+from infra.deployment.control_plane_stacks import (
+    STAGE,
+    control_planes_template,
+    policy_name,
+    programs_template,
+)
+from infra.deployment.previous import Origin, read_previous
+from infra.deployment.settings import AUTHORITIES_KEY, CONTROL_PLANES, PROTECTS
+from infra.deployment.stack import describe, remove_stack, standing
+from infra.deployment.stack_changes import stack_changes
+from infra.deployment.template_files import SNAPSHOTS
+from infra.deployment.version import is_older, own_version
+from regrow.advice import follow_up, in_code
+from regrow.asking import Confirmation, carry_out
+from regrow.errors import UserMustActError
+from regrow.existing.cluster import ConnectedCluster
+from regrow.existing.connecting import connect_cluster
+from regrow.existing.control_plane_checks import checks, profiles_of, refuse_other_kinds
+from regrow.existing.control_plane_programs import delivery, program_removals, running
+from regrow.existing.control_plane_roles import MachineRole, attachments, roles_of
+from regrow.existing.group_tags import (
+    hook_deletions,
+    standalone_tag_changes,
+    standalone_tag_removals,
+    tag_changes,
+    tag_removals,
+    tags_of,
+)
+from regrow.existing.install_checks import require_checks
+from regrow.existing.installing import sweep_now
+from regrow.installation import Account, Target, find_installation
+
+ALL = "control-planes"
+"""`regrow heal` and `regrow observe` accept this in place of a group's name."""
+AS_ROOT = (
+    "This lets Regrow's functions run their fixed SSM documents as root on the control planes."
+)
+_STACK = "control-planes"
+
+
+def protect(
+    target: Target, confirmation: Confirmation, *, back_up_authorities: bool | None
+) -> None:
+    cluster = _connect(target)
+    refuse_other_kinds(cluster)
+    _refuse_other_installations(cluster)
+    _refuse_other_versions(cluster)
+    profiles = profiles_of(cluster)
+    roles = roles_of(set().union(*profiles.values()), cluster.name, cluster.account.client("iam"))
+    require_checks(f"the control planes of {cluster.name}", checks(cluster, profiles, roles))
+    if back_up_authorities is None:
+        back_up_authorities = AUTHORITIES_KEY in cluster.previous.settings
+    plan = _plan(cluster, roles.values(), back_up_authorities=back_up_authorities)
+    confirmation.about(target.account, cluster.place).approve(plan)
+    carry_out(plan)
+    if not plan.is_empty:
+        sweep_now(cluster)
+    lines = [
+        f"\nRegrow saves the etcd of {cluster.name}.",
+        f"To see its members and its last snapshot:  {follow_up('regrow', 'etcd')}",
+    ]
+    if cluster.previous.protection is not Protection.HEAL:
+        undoing = follow_up("regrow", "protect", "--undo")
+        lines += [
+            f"To let Regrow heal the control planes:     {follow_up('regrow', 'heal', ALL)}",
+            f"To undo:                                   {undoing}",
+        ]
+    click.echo("\n  ".join(lines))
+
+
+def _plan(
+    cluster: ConnectedCluster, roles: Iterable[MachineRole], *, back_up_authorities: bool
+) -> Plan:
+    name, account, previous = cluster.name, cluster.account, cluster.previous
+    is_new = previous.protection is Protection.OFF
+    stage = Protection.SAVE if is_new else previous.protection
+    snapshots = standing(names.stack(name, "snapshots"), account.client("cloudformation"))
+    # The key stays, because nobody could read the saved authorities without it.
+    has_key = back_up_authorities or is_protected(snapshots)
+    of_backups = {"ClusterName": name, PROTECT: "yes" if has_key else "no"}
+    documents = control_planes_template(back_up_authorities=back_up_authorities)
+    programs = list(_stack_changes(cluster, "programs", programs_template(name), {}))
+    machines = running(cluster.control_plane_instances)
+    key = key_alias(name) if back_up_authorities else None
+    changes = [
+        *_stack_changes(cluster, "snapshots", SNAPSHOTS.read_text(), of_backups),
+        *_stack_changes(cluster, _STACK, documents, {"ClusterName": name, STAGE: stage.value}),
+        *programs,
+        *attachments(roles, account.client("iam")),
+        delivery(name, machines, account.client("ssm"), is_new=is_new or bool(programs)),
+        *rights_changes(previous, PROTECTS, {CONTROL_PLANES: stage.value}),
+        *_tag_changes(cluster),
+        *settings_changes(previous, {CONTROL_PLANES: stage.value, AUTHORITIES_KEY: key}),
+    ]
+    lines = [
+        f"From now on Regrow will, on the control planes of {name}:",
+        "store a verified snapshot of etcd each hour, and keep it for 30 days",
+        *(["save the keys of the certificate authorities"] if back_up_authorities else []),
+        "watch etcd's members, and send alerts",
+        "restore etcd from a survivor, but only if you run `regrow restore`",
+    ]
+    notes = [AS_ROOT, "They install no package and restart nothing. Snapshots contain all Secrets."]
+    if has_key and not is_protected(snapshots):
+        notes.append(
+            f"The KMS key {key_alias(name)} costs about $1 a month. With it, only the person in a "
+            "snapshot's tags can read the snapshot: see `regrow runbook etcd`."
+        )
+    if is_new and cluster.control_plane_groups:
+        notes.append(in_code("set the tags"))
+    if stage is Protection.HEAL and any(map(_is_untagged, cluster.control_plane_groups)):
+        heal = follow_up("regrow", "heal", ALL)
+        notes.append(f"Regrow heals no control plane until it heals the new group too: {heal}")
+    return Plan(changes, "\n  ".join(lines), notes)
+
+
+def _stack_changes(
+    cluster: ConnectedCluster, part: str, template: str | None, parameters: Mapping[str, str]
+) -> Iterator[Change]:
+    formation = cluster.account.client("cloudformation")
+    name = names.stack(cluster.name, part)
+    tags = AccountRules().over(cluster.previous.stack).tags
+    return stack_changes(name, standing(name, formation), template, parameters, formation, tags)
+
+
+def document_changes(cluster: ConnectedCluster, stage: Protection) -> Iterator[Change]:
+    """Yield what lets the documents accept the actions of this stage. The programs stay."""
+    if _has_documents(cluster):
+        yield from _stack_changes(cluster, _STACK, None, {STAGE: stage.value})
+
+
+def _has_documents(cluster: ConnectedCluster) -> bool:
+    formation = cluster.account.client("cloudformation")
+    return standing(names.stack(cluster.name, _STACK), formation) is not None
+
+
+def _tag_changes(cluster: ConnectedCluster) -> Iterator[Change]:
+    tags = tags_of(cluster.name, Role.CONTROL_PLANE)
+    for group in cluster.control_plane_groups:
+        mode = {MODE_TAG: Mode.OBSERVE.value} if _is_untagged(group) else {}
+        yield from tag_changes(group, tags | mode, cluster.account)
+    of_instances = {key: tags[key] for key in (CLUSTER_TAG, ROLE_TAG)}
+    yield from standalone_tag_changes(
+        cluster.control_plane_instances, of_instances, cluster.account
+    )
+
+
+def _is_untagged(group: Group) -> bool:
+    return CLUSTER_TAG not in group.tags
+
+
+def undo(target: Target, confirmation: Confirmation) -> None:
+    cluster = _connect(target)
+    _refuse_other_installations(cluster)
+    previous, account = cluster.previous, cluster.account
+    groups = cluster.control_plane_groups
+    # An interrupted `heal` or `observe` may have left hooks, which nobody would complete.
+    has_hooks = any(any(hook_deletions(group, account)) for group in protected_groups(groups))
+    if previous.protection is Protection.HEAL or has_hooks:
+        observe = follow_up("regrow", "observe", ALL)
+        raise UserMustActError(f"Regrow heals the control planes. Run first: {observe}")
+    instances = cluster.control_plane_instances
+    changes = [
+        *settings_changes(previous, {CONTROL_PLANES: None, AUTHORITIES_KEY: None}),
+        # The tags go at once. Otherwise the functions would send alerts that they cannot ask etcd.
+        *_tag_removals(groups, instances, account),
+        *(rights_changes(previous, PROTECTS, {}) if PROTECTS in previous.parameters else ()),
+        *_stack_removals(cluster.name, instances, account),
+    ]
+    backups = kept_backups(cluster.name, account)
+    summary = "Regrow will take no more snapshots, and loses its right to run commands there."
+    plan = Plan(changes, summary, backups if changes else ())
+    confirmation.about(account, cluster.place).approve(plan)
+    carry_out(plan)
+    click.echo("\n".join([f"Regrow leaves the control planes of {cluster.name} alone.", *backups]))
+
+
+def protection_removals(
+    cluster: str, groups: Sequence[Group], instances: Sequence[Instance], account: Account
+) -> Iterator[Change]:
+    """Yield what removes all that `protect` has added, except the backups and the setting.
+
+    The tags stay until the files are gone, because only they name the machines without Kubernetes.
+    """
+    left = [one for one in instances if one.state is not InstanceState.TERMINATED]
+    removals = list(_stack_removals(cluster, left, account))
+    if removals or protected_groups(groups):
+        yield from removals[:-1]
+        yield from _tag_removals(groups, left, account)
+        yield from removals[-1:]
+
+
+def _tag_removals(
+    groups: Sequence[Group], instances: Sequence[Instance], account: Account
+) -> Iterator[Change]:
+    for group in groups:
+        if group.role is not Role.WORKER:
+            yield from tag_removals(group, account)
+    yield from standalone_tag_removals(instances, account)
+
+
+def _stack_removals(
+    cluster: str, instances: Sequence[Instance], account: Account
+) -> Iterator[Change]:
+    """Yield what removes the documents, the files on the machines and the policy.
+
+    The document `programs` goes before the files, so that no function can bring them back. The
+    policy goes last, because the machines' agents may need it.
+    """
+    formation, iam = account.client("cloudformation"), account.client("iam")
+    programs, documents = names.stack(cluster, "programs"), names.stack(cluster, _STACK)
+    if describe(formation, programs):
+        yield Change(Action.DELETE, f"stack {programs}", partial(remove_stack, formation, programs))
+    if describe(formation, documents):
+        yield from program_removals(instances, account.client("ssm"))
+        yield Change(
+            Action.DELETE,
+            f"stack {documents}",
+            partial(remove_stack, formation, documents, iam=iam),
+            [f"the policy {policy_name(cluster)} is detached from all roles"],
+        )
+
+
+def kept_backups(cluster: str, account: Account) -> list[str]:
+    stays = what_stays(cluster, account.client("cloudformation"))
+    heading = "The backups stay. Each snapshot expires 30 days after it was taken."
+    return [heading, *(f"  {line}" for line in stays)] if stays else []
+
+
+def protected_groups(groups: Iterable[Group]) -> list[Group]:
+    """Return the groups that `protect` has tagged."""
+    return [
+        one
+        for one in groups
+        if tags_of(one.cluster, Role.CONTROL_PLANE).items() <= one.tags.items()
+    ]
+
+
+def healed_control_planes(cluster: ConnectedCluster) -> set[str]:
+    """Return the names of their groups as Regrow's records have them, if Regrow heals them."""
+    if cluster.previous.protection is not Protection.HEAL:
+        return set()
+    return {STANDALONE, *(group.name for group in cluster.control_plane_groups)}
+
+
+def names_control_planes(cluster: ConnectedCluster, name: str) -> bool:
+    if any(group.name == name for group in cluster.groups):
+        return False
+    return name == ALL or any(group.name == name for group in cluster.control_plane_groups)
+
+
+def require_protected(cluster: ConnectedCluster, *, in_full: bool = True) -> None:
+    """Raise an error unless `protect` has run. With `in_full`, it must know every control plane."""
+    if cluster.previous.protection is Protection.OFF:
+        refuse_other_kinds(cluster)
+        _refuse_other_installations(cluster)
+    elif not in_full or (_has_documents(cluster) and not any(_tag_changes(cluster))):
+        return
+    raise UserMustActError(
+        f"Regrow does not protect {'all' if in_full else 'the'} control planes of {cluster.name} "
+        f"yet. To let it: {follow_up('regrow', 'protect')}"
+    )
+
+
+def _connect(target: Target) -> ConnectedCluster:
+    """A cluster of `regrow create` is refused first, because its user may have no kubeconfig."""
+    installed = find_installation(target.account, target.cluster)
+    previous = read_previous(installed.cluster, target.account.session) if installed else None
+    if previous and previous.origin is Origin.DEPLOY:
+        raise _already_managed(previous.cluster)
+    return connect_cluster(target, previous)
+
+
+def _already_managed(cluster: str) -> UserMustActError:
+    return UserMustActError(
+        f"The control planes of {cluster} join through Regrow, so it saves and heals them already."
+    )
+
+
+def _refuse_other_installations(cluster: ConnectedCluster) -> None:
+    if cluster.previous.origin is Origin.FILES:
+        raise UserMustActError(
+            f"Regrow in {cluster.name} comes from the files of `regrow install --write`, and those "
+            "cannot protect control planes."
+        )
+    if "remediate" not in cluster.previous.functions:
+        install = follow_up("regrow", "install")
+        raise UserMustActError(f"Regrow is not installed for {cluster.name}. Run first: {install}")
+    for one in (*cluster.control_plane_groups, *cluster.control_plane_instances):
+        if (owner := one.tags.get(CLUSTER_TAG, cluster.name)) != cluster.name:
+            raise UserMustActError(
+                f"These control planes belong to Regrow's cluster {excerpt(owner)}. "
+                f"Use {command_line('--cluster', owner)}, or remove the tag {CLUSTER_TAG} first."
+            )
+    for group in cluster.control_plane_groups:
+        if group.role is Role.CONTROL_PLANE and not group.joins_by_itself:
+            raise _already_managed(cluster.name)
+
+
+def _refuse_other_versions(cluster: ConnectedCluster) -> None:
+    """Older functions lack the setting, and an older command would bring older programs."""
+    previous = cluster.previous
+    if is_older(own_version(), than=previous.version):
+        raise UserMustActError(
+            f"{cluster.name} has Regrow {previous.version}, which is newer than {own_version()}. "
+            "Update this command."
+        )
+    if PROTECTS not in previous.parameters or is_older(previous.version, than=own_version()):
+        install = follow_up("regrow", "install")
+        raise UserMustActError(
+            f"Regrow in {cluster.name} is older than this command. Run first: {install}"
+        )

@@ -1,0 +1,229 @@
+"""Control planes go through their stages and back. Each command keeps to its plan.
+
+The tests follow one installation through its life, so they run in the order of this file.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
+
+import boto3
+import pytest
+
+from lab.cloud.extension import ACCOUNT
+from tests.integration.deploy.computer import Computer, computer, copy_of_regrow
+from tests.integration.deploy.control_planes import GROUP, ROLE, ControlPlanes, control_planes
+from tests.integration.deploy.recorded import Recorded, planned, recorded
+from tests.lab.cloud.access.account import Account, outcome
+from tests.released.installing import CLUSTER
+
+pytestmark = pytest.mark.before_release
+INSTALL = "install --subnet-ids none"
+NOTHING = "There is nothing to change."
+HEALERS_ROLE = "/apis/rbac.authorization.k8s.io/v1/clusterroles/regrow:remediate"
+SNAPSHOT, REMOVE = {"action": ["snapshot"]}, {"action": ["remove"]}
+
+
+@dataclass(frozen=True)
+class User:
+    world: Recorded
+    computer: Computer
+    planes: ControlPlanes
+
+    def runs_as_planned(self, line: str) -> str:
+        self.world.changed()
+        plan = self.computer.plan(line)
+        assert self.world.changed() == set(), "a dry run changes nothing"
+        self.computer.run(f"{line} --yes")
+        # A second `protect` asks each machine whether it still has the programs.
+        checked = {f"write programs on {machine}" for machine in self.planes.all}
+        assert self.world.changed() - checked == planned(plan) - checked != set()
+        assert NOTHING in self.computer.run(line).stderr
+        assert self.world.changed() <= (checked if line.startswith("protect") else set())
+        return str(plan["plan"])
+
+    def runs_with_interruptions(self, line: str) -> int:
+        """End the command at each call that it has not made before. Return how often it ran."""
+        runs = 1
+        with self.world.cloud.refusing_each_change_once():
+            while self.computer.run(f"{line} --yes", None).exit_code:
+                runs += 1
+                assert runs < 40
+        assert NOTHING in self.computer.run(line).stderr
+        return runs
+
+    def sends(self, function: str, document: str, machine: str, **parameters: Any) -> str:
+        """Return what AWS answers if the function sends this document."""
+        (stack,) = boto3.client("cloudformation").describe_stacks(
+            StackName=f"regrow-{CLUSTER}-remediator"
+        )["Stacks"]
+        outputs = {one["OutputKey"]: one["OutputValue"] for one in stack["Outputs"]}
+        account = Account(self.world.cloud, outputs, "")
+        return outcome(
+            account.client("ssm", account.function(function)),
+            "send_command",
+            DocumentName=f"regrow-{CLUSTER}-{document}",
+            InstanceIds=[machine],
+            Parameters=parameters,
+        )
+
+    def setting(self, name: str) -> set[str | None]:
+        functions = self.world.functions().values()
+        return {one["Environment"]["Variables"].get(f"REGROW_{name}") for one in functions}
+
+    def tags(self, machine: str) -> dict[str, str]:
+        of_machine = [{"Name": "resource-id", "Values": [machine]}]
+        tags = boto3.client("ec2").describe_tags(Filters=of_machine)["Tags"]
+        return {tag["Key"]: tag["Value"] for tag in tags if tag["Key"].startswith("regrow:")}
+
+
+def hooks() -> set[str]:
+    found = boto3.client("autoscaling").describe_lifecycle_hooks(AutoScalingGroupName=GROUP)
+    return {hook["LifecycleHookName"] for hook in found["LifecycleHooks"]}
+
+
+def policies() -> list[str]:
+    found = boto3.client("iam").list_attached_role_policies(RoleName=ROLE)["AttachedPolicies"]
+    return [policy["PolicyArn"] for policy in found]
+
+
+def actions_of_the_machines() -> str:
+    iam = boto3.client("iam")
+    (arn,) = policies()
+    version = iam.get_policy(PolicyArn=arn)["Policy"]["DefaultVersionId"]
+    found = iam.get_policy_version(PolicyArn=arn, VersionId=version)["PolicyVersion"]["Document"]
+    return json.dumps([one["Action"] for one in found["Statement"] if one["Effect"] == "Allow"])
+
+
+@pytest.fixture(scope="module")
+def user(tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
+    folder = tmp_path_factory.mktemp("protecting")
+    with (
+        recorded(folder) as world,
+        control_planes(world) as planes,
+        computer(copy_of_regrow(folder / "regrow"), **world.of_functions) as own,
+    ):
+        assert "Run first: regrow install" in own.run("protect", 3).stderr
+        own.run(f"{INSTALL} --yes")
+        yield User(world, own, planes)
+
+
+def test_control_planes_are_healed_only_after_they_are_protected(user: User) -> None:
+    assert "regrow protect" in user.computer.run(f"heal {GROUP} --yes", 3).stderr
+    assert user.tags(user.planes.standalone) == {}
+
+
+def test_protect_names_what_each_machine_lacks_and_gives_regrow_no_right(user: User) -> None:
+    one, other = user.planes.members
+    user.planes.lacks = {one: ["kubectl is missing; install it"], other: ["etcd has a --wal-dir"]}
+    said = user.computer.run("protect --yes", 3).stderr
+    user.planes.lacks = {}
+    assert f"the role {ROLE} lacks Regrow's policy" in said
+    assert f"{one}: kubectl is missing; install it" in said
+    assert f"{other}: etcd has a --wal-dir" in said
+    assert user.setting("CONTROL_PLANES") == {None}
+    tags = {"regrow:cluster": CLUSTER, "regrow:role": "control-plane"}
+    listed = [{"Key": key, "Value": value} for key, value in tags.items()]
+    boto3.client("ec2").create_tags(Resources=[one], Tags=listed)
+    for function in ("remediate", "read", "drill"):
+        assert user.sends(function, "etcd-members", one) == "AccessDeniedException"
+
+
+def test_undo_removes_what_a_failed_protect_has_left(user: User) -> None:
+    user.runs_as_planned("protect --undo")
+    assert (user.planes.with_programs, policies()) == (set(), [])
+
+
+def test_protect_says_that_regrow_runs_documents_as_root(user: User) -> None:
+    plan = user.runs_as_planned("protect")
+    assert "fixed SSM documents as root on the control planes" in plan
+    assert user.planes.with_programs == user.planes.all
+    assert policies() == [f"arn:aws:iam::{ACCOUNT}:policy/regrow-{CLUSTER}-control-planes"]
+    assert "s3:PutObject" in actions_of_the_machines()
+    assert "s3:GetObject" not in actions_of_the_machines()
+    assert "ssm:PutParameter" not in actions_of_the_machines()
+    assert {user.tags(one)["regrow:role"] for one in user.planes.all} == {"control-plane"}
+    assert (user.setting("CONTROL_PLANES"), user.setting("MODE")) == ({"save"}, {"observe"})
+    assert hooks() == set()
+    assert HEALERS_ROLE not in user.world.site.api.objects
+
+
+def test_while_it_saves_regrow_removes_no_member_and_reaches_no_worker(user: User) -> None:
+    machine = user.planes.standalone
+    answer = boto3.client("autoscaling").describe_auto_scaling_groups(AutoScalingGroupNames=["web"])
+    worker = answer["AutoScalingGroups"][0]["Instances"][0]["InstanceId"]
+    assert user.sends("remediate", "control-plane", machine, **SNAPSHOT) == "ok"
+    assert user.sends("remediate", "control-plane", machine, **REMOVE) == "InvalidParameters"
+    assert user.sends("remediate", "restore", machine, action=["freeze"], number=["1"]) == "ok"
+    assert user.sends("remediate", "programs", machine) == "ok"
+    assert user.sends("remediate", "programs", worker) == "AccessDeniedException"
+    for function in ("read", "drill"):
+        assert user.sends(function, "etcd-members", machine) == "ok"
+        assert user.sends(function, "inspect", machine) == "ok"
+        assert user.sends(function, "programs", machine) == "AccessDeniedException"
+
+
+def test_saved_authorities_stay_on_until_an_option_switches_them_off(user: User) -> None:
+    assert "$1 a month" in user.runs_as_planned("protect --back-up-authorities")
+    assert user.setting("AUTHORITIES_KEY") == {f"alias/regrow-{CLUSTER}-backups"}
+    assert "ssm:PutParameter" in actions_of_the_machines()
+    for line in ("protect", INSTALL):
+        assert NOTHING in user.computer.plan(line)["plan"]
+    deploy = user.computer.plan(f"deploy -c {CLUSTER} --setting REGROW_TELL=all")["plan"]
+    assert "REGROW_TELL" in deploy
+    assert "-> not set" not in deploy
+    assert (
+        "snapshots"
+        not in user.computer.plan("protect --no-back-up-authorities")["changes"][0]["subject"]
+    )
+
+
+def test_heal_lets_regrow_remove_members_and_hold_launches(user: User) -> None:
+    plan = user.runs_as_planned(f"heal {GROUP}")
+    assert "as root on the control planes" in plan
+    assert "A hook does not delay user data" in plan
+    assert (user.setting("CONTROL_PLANES"), user.setting("MODE")) == ({"heal"}, {"by-group"})
+    assert hooks() == {"regrow-launch", "regrow-terminate"}
+    assert user.sends("remediate", "control-plane", user.planes.standalone, **REMOVE) == "ok"
+    assert NOTHING in user.computer.plan("protect")["plan"]
+    assert "regrow observe control-planes" in user.computer.run("protect --undo --yes", 3).stderr
+
+
+def test_observing_the_last_workers_keeps_the_rights_for_control_planes(user: User) -> None:
+    user.computer.run("observe web --yes")
+    assert user.setting("MODE") == {"by-group"}
+    assert HEALERS_ROLE in user.world.site.api.objects
+
+
+def test_observe_goes_back_to_saving(user: User) -> None:
+    user.runs_as_planned("observe control-planes")
+    assert (user.setting("CONTROL_PLANES"), user.setting("MODE")) == ({"save"}, {"observe"})
+    assert hooks() == set()
+    assert HEALERS_ROLE not in user.world.site.api.objects
+    refusal = user.sends("remediate", "control-plane", user.planes.standalone, **REMOVE)
+    assert refusal == "InvalidParameters"
+
+
+def test_each_stage_continues_after_an_interruption_at_any_call(user: User) -> None:
+    assert user.runs_with_interruptions("protect --undo") > 5
+    assert [user.tags(one) for one in user.planes.all] == [{}] * 3
+    assert user.setting("CONTROL_PLANES") == user.setting("AUTHORITIES_KEY") == {None}
+    assert user.runs_with_interruptions("protect") > 5
+    assert user.runs_with_interruptions("heal control-planes") > 5
+    assert user.setting("CONTROL_PLANES") == {"heal"}
+    assert hooks() == {"regrow-launch", "regrow-terminate"}
+    assert user.planes.with_programs == user.planes.all
+
+
+def test_uninstall_removes_the_files_and_keeps_the_backups(user: User) -> None:
+    aws_only = user.computer.plan("uninstall --aws-only")
+    assert {f"delete programs on {one}" for one in user.planes.all} <= planned(aws_only)
+    said = user.computer.run("uninstall --yes").stdout
+    assert "The backups stay" in said
+    assert f"regrow-{CLUSTER}-{ACCOUNT}-snapshots" in said
+    assert user.world.left_in_aws() == [f"regrow-{CLUSTER}-snapshots"]
+    assert (user.planes.with_programs, policies(), hooks()) == (set(), [], set())
+    assert NOTHING in user.computer.run("uninstall").stderr
