@@ -41,6 +41,7 @@ nav:
   - Install:
       - docs/choosing.md
       - docs/existing-cluster.md
+      - docs/protecting.md
       - docs/terraform.md
       - docs/install.md
       - docs/images.md

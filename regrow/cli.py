@@ -47,6 +47,7 @@ SECTIONS = {
     ),
     "Add Regrow to your cluster": (
         existing.install,
+        existing.protect,
         existing.heal,
         existing.observe,
         existing.secure_joins,
