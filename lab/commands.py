@@ -65,6 +65,7 @@ def up(arguments: argparse.Namespace) -> int:
             name,
             delays=arguments.delays,
             workers=cluster.WORKERS,
+            control_planes=arguments.control_planes or cluster.CONTROL_PLANES,
             services=arguments.services,
             progress=Progress(),
         )

@@ -20,6 +20,8 @@ WORLD_NAME = re.compile(r"[a-z0-9-]{1,20}")
 CHECKOUT = Path(__file__).resolve().parents[1]
 PROGRAMS = "/opt/regrow/bin"
 """The directory of the programs inside each machine. The host can keep them in any directory."""
+ALL_PROGRAMS = "/opt/lab"
+"""A machine of a plain image has the programs here too, with the tools for etcd, for drills."""
 SERVICE_IMAGES = "service-images"
 """The folder beside the programs with the images that Services need. Most worlds have none."""
 
@@ -31,6 +33,8 @@ PROGRAMS_TAG = "regrow:local-programs"
 The first tag has the version of Kubernetes. The others exist only on local images. They can name
 another checkout of Regrow, and another directory with the programs of Kubernetes.
 """
+PLAIN_TAG = "regrow:local-plain"
+"""A local image with this tag has none of Regrow's files, and no tools for etcd in its PATH."""
 
 
 class WorldError(Exception):

@@ -10,7 +10,16 @@ import json
 from base64 import b64encode
 from typing import Any
 
-from lab.cluster import FLANNEL_NETWORK, Cluster, empty_world, enter, ready_nodes, wait_for
+from lab import plain_group
+from lab.cluster import (
+    API_ADDRESS,
+    FLANNEL_NETWORK,
+    Cluster,
+    empty_world,
+    enter,
+    ready_nodes,
+    wait_for,
+)
 from lab.machines.files import image_settings
 from lab.paths import WorldError
 from lab.progress import Progress
@@ -31,18 +40,30 @@ exec kubeadm init --config /tmp/init.json
 
 
 def up(
-    name: str, *, delays: str, workers: int, services: bool = False, progress: Progress
+    name: str,
+    *,
+    delays: str,
+    workers: int,
+    control_planes: int = 1,
+    services: bool = False,
+    progress: Progress,
 ) -> Cluster:
-    """Start a world with such a cluster, and wait until all its Nodes are Ready."""
+    """Start a world with such a cluster, and wait until all its Nodes are Ready.
+
+    A single control plane is in no group. For several, see `lab.plain_group`.
+    """
+    if control_planes > 1:
+        plain_group.require_curl()
     world = empty_world(name, delays=delays, services=services, progress=progress)
     try:
         cluster = enter(world)
         progress.say("a cluster by plain kubeadm, without Regrow")
-        _start_machines(cluster, workers)
         with progress.watching(lambda: "waiting for the Nodes"):
+            _start_machines(cluster, workers, control_planes)
             if services:
                 wait_for("flannel's manifest, applied", lambda: _apply_flannel(cluster), every_s=2)
-            wait_for("Ready Nodes", lambda: _ready_nodes(cluster) == workers + 1)
+            machines = workers + control_planes
+            wait_for("Ready Nodes", lambda: _ready_nodes(cluster) == machines, every_s=1)
     except BaseException:
         world.down()
         raise
@@ -66,52 +87,59 @@ def _ready_nodes(cluster: Cluster) -> int:
         return 0
 
 
-def _start_machines(cluster: Cluster, workers: int) -> None:
-    """Launch the control plane at a fixed address, and create the group of workers.
+def _start_machines(cluster: Cluster, workers: int, control_planes: int) -> None:
+    """Start the control planes, and create the group of workers.
 
     The user data of the machines runs `kubeadm init` or `kubeadm join`.
     """
     ec2 = cluster.client("ec2")
-    own_images = ec2.describe_images(Owners=["self"])["Images"]
-    image = own_images[0]["ImageId"]
     of_world = {"Name": "tag:Name", "Values": ["regrow"]}
     subnets = ec2.describe_subnets(Filters=[of_world])["Subnets"]
-    (first_subnet,) = [
-        subnet["SubnetId"] for subnet in subnets if subnet["CidrBlock"].startswith("10.77.1.")
-    ]
-    security_group = _default_security_group(ec2, subnets[0]["VpcId"])
+    subnets.sort(key=lambda subnet: str(subnet["CidrBlock"]))
+    subnet_ids = [subnet["SubnetId"] for subnet in subnets]
+    launch = {
+        "ImageId": ec2.describe_images(Owners=["self"])["Images"][0]["ImageId"],
+        "InstanceType": "t3.medium",
+        "SecurityGroupIds": [_default_security_group(ec2, subnets[0]["VpcId"])],
+    }
     settings = image_settings(cluster.kubernetes, services=cluster.services)
-    ec2.run_instances(
-        ImageId=image,
-        InstanceType="t3.medium",
-        MinCount=1,
-        MaxCount=1,
-        SubnetId=first_subnet,
-        PrivateIpAddress=CONTROL_PLANE,
-        SecurityGroupIds=[security_group],
-        UserData=_INIT.format(configuration=_configuration(cluster, settings)),
-    )
+    if control_planes == 1:
+        address = CONTROL_PLANE
+        init = {"localAPIEndpoint": {"advertiseAddress": address}}
+        ec2.run_instances(
+            **launch,
+            MinCount=1,
+            MaxCount=1,
+            SubnetId=subnet_ids[0],
+            PrivateIpAddress=address,
+            UserData=_INIT.format(configuration=_configuration(cluster, settings, address, init)),
+        )
+    else:
+        address = API_ADDRESS
+        launch["ImageId"] = plain_group.register_image(ec2)
+        scripts = plain_group.scripts(
+            _configuration(cluster, settings, address, plain_group.OWN_SETTINGS),
+            _registration(settings),
+            TOKEN,
+        )
+        plain_group.create(cluster, launch, subnets, scripts)
+        plain_group.grow(cluster, control_planes)
     join = _JOIN.format(
-        address=CONTROL_PLANE,
+        address=address,
         token=TOKEN,
         cri_socket=settings["cri_socket"],
         ignored=",".join(settings["ignore_preflight_errors"]),
     )
     ec2.create_launch_template(
         LaunchTemplateName=GROUP,
-        LaunchTemplateData={
-            "ImageId": image,
-            "InstanceType": "t3.medium",
-            "SecurityGroupIds": [security_group],
-            "UserData": b64encode(join.encode()).decode(),
-        },
+        LaunchTemplateData=launch | {"UserData": b64encode(join.encode()).decode()},
     )
     cluster.client("autoscaling").create_auto_scaling_group(
         AutoScalingGroupName=GROUP,
         MinSize=0,
         MaxSize=9,
         DesiredCapacity=workers,
-        VPCZoneIdentifier=",".join(subnet["SubnetId"] for subnet in subnets),
+        VPCZoneIdentifier=",".join(subnet_ids),
         LaunchTemplate={"LaunchTemplateName": GROUP, "Version": "$Latest"},
     )
 
@@ -124,24 +152,33 @@ def _default_security_group(ec2: Any, vpc: str) -> str:
     return str(groups[0]["GroupId"])
 
 
-def _configuration(cluster: Cluster, settings: dict[str, Any]) -> str:
-    """Return the configuration file of `kubeadm init`, which changes only some defaults."""
+def _registration(settings: dict[str, Any]) -> dict[str, Any]:
+    return {
+        "criSocket": settings["cri_socket"],
+        "ignorePreflightErrors": settings["ignore_preflight_errors"],
+        "imagePullPolicy": settings["image_pull_policy"],
+    }
+
+
+def _configuration(
+    cluster: Cluster, settings: dict[str, Any], address: str, own: dict[str, Any]
+) -> str:
+    """Return the configuration file of `kubeadm init`, which changes only some defaults.
+
+    `address` is that of the API. `own` has further fields of the InitConfiguration.
+    """
     kubeadm = {"apiVersion": "kubeadm.k8s.io/v1beta4"}
     init = {
         "kind": "InitConfiguration",
         "bootstrapTokens": [{"token": TOKEN, "ttl": "0s"}],
-        "localAPIEndpoint": {"advertiseAddress": CONTROL_PLANE},
-        "nodeRegistration": {
-            "criSocket": settings["cri_socket"],
-            "ignorePreflightErrors": settings["ignore_preflight_errors"],
-            "imagePullPolicy": settings["image_pull_policy"],
-        },
+        **own,
+        "nodeRegistration": _registration(settings),
         "skipPhases": settings["skip_phases"],
     }
     cluster_configuration: dict[str, Any] = {
         "kind": "ClusterConfiguration",
         "clusterName": cluster.name,
-        "controlPlaneEndpoint": f"{CONTROL_PLANE}:6443",
+        "controlPlaneEndpoint": f"{address}:6443",
         "kubernetesVersion": cluster.kubernetes,
     }
     kubelet = {

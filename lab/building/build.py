@@ -25,6 +25,7 @@ LOADER = Path("/lib64/ld-linux-x86-64.so.2")
 IN_CONTAINERS = (
     "etcd",
     "etcdctl",
+    "etcdutl",
     "kube-apiserver",
     "kube-controller-manager",
     "kube-scheduler",

@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 from lab.drills.findings import Finding, judge_none
 from lab.drills.timeline import Timeline
 from lab.drills.witness import SeenNode
-from lab.paths import WorldError
+from lab.paths import ALL_PROGRAMS, WorldError
 from lab.worlds.world import World
 
 EVERY_S = 1.0
@@ -28,6 +28,7 @@ EVERY_S = 1.0
 
 _PKI = "/etc/kubernetes/pki/etcd"
 _ETCDCTL = (
+    f"env PATH={ALL_PROGRAMS}:$PATH "
     "etcdctl --endpoints=https://127.0.0.1:2379 --dial-timeout=1s --command-timeout=2s "
     f"--write-out=json --cacert={_PKI}/ca.crt --cert={_PKI}/healthcheck-client.crt "
     f"--key={_PKI}/healthcheck-client.key"

@@ -13,7 +13,7 @@ from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
 from lab.network.plan import AWS_ENDPOINT, pod_subnet
-from lab.paths import PROGRAMS
+from lab.paths import CHECKOUT, PROGRAMS
 from lab.versions import PAUSE_IMAGE
 
 IMAGE = "/opt/regrow/image"
@@ -42,6 +42,7 @@ _KUBELET: Mapping[str, Any] = {
 
 POD_NETWORK_FILE = "etc/cni/net.d/10-pods.conflist"
 """It has the addresses of one machine's pods, so it must not get into an image."""
+ETCD_TOOLS = (f"{PROGRAMS}/etcdctl", f"{PROGRAMS}/etcdutl")
 
 
 @dataclass(frozen=True)
@@ -55,6 +56,8 @@ class Identity:
     """The version of Kubernetes on the machine, such as v1.34.3."""
     services: bool = False
     """Whether the machine has the images of kube-proxy, CoreDNS and flannel."""
+    plain: bool = False
+    """Whether its image lacks Regrow's files."""
 
 
 def files(machine: Identity, *, may_raise_limits: bool) -> dict[str, str]:
@@ -81,7 +84,18 @@ def files(machine: Identity, *, may_raise_limits: bool) -> dict[str, str]:
     pods = pod_subnet(machine.address)
     if pods and not machine.services:
         texts[POD_NETWORK_FILE] = json.dumps(pod_network(pods), indent=1) + "\n"
+    if machine.plain:
+        del texts["etc/regrow/image.json"]
+        texts |= agent_modules()
     return texts
+
+
+def agent_modules() -> dict[str, str]:
+    """Return what the local SSM Agent imports on a machine without Regrow's files."""
+    return {
+        f"opt/amazon/ssm/node/{name}": (CHECKOUT / "infra/node" / name).read_text()
+        for name in ("__init__.py", "failures.py", "metadata.py", "signing.py")
+    }
 
 
 def image_settings(kubernetes: str, *, services: bool = False) -> dict[str, Any]:

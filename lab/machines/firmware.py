@@ -18,7 +18,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 
 from lab.machines import root
-from lab.machines.files import ENVIRONMENT, IMAGE, Identity, files
+from lab.machines.files import ENVIRONMENT, ETCD_TOOLS, IMAGE, Identity, files
 from lab.paths import PROGRAMS, MachinePaths, has_services
 
 
@@ -39,6 +39,7 @@ def main(settings_path: str) -> None:
         address=IPv4Address(settings["address"]),
         kubernetes=settings["kubernetes"],
         services=has_services(settings["shown"].get(PROGRAMS)),
+        plain=settings["plain"],
     )
     python, prefix = root.interpreter()
     etc_files = files(machine, may_raise_limits=root.may_raise_limits())
@@ -47,6 +48,7 @@ def main(settings_path: str) -> None:
         paths,
         files=etc_files,
         shown=shown,
+        masked=ETCD_TOOLS if machine.plain else (),
         state=Path(settings["state"]),
         python=python,
         prefix=prefix,

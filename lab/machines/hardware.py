@@ -29,6 +29,8 @@ class MachineSpec:
     kubernetes: str = ""
     disk: str = ""
     """The directory with the files of the machine's image. Such a machine sees no checkout."""
+    plain: bool = False
+    """Whether its image has `PLAIN_TAG`."""
 
 
 class Hardware(Protocol):

@@ -30,7 +30,7 @@ from lab.machines.exec import into_machine
 from lab.machines.files import IMAGE
 from lab.machines.hardware import MachineSpec
 from lab.network import bridge
-from lab.paths import CHECKOUT, PROGRAMS, MachinePaths, WorldPaths, take_lock
+from lab.paths import ALL_PROGRAMS, CHECKOUT, PROGRAMS, MachinePaths, WorldPaths, take_lock
 from lab.versions import chosen
 
 START_WITHIN_S = 30.0
@@ -259,8 +259,11 @@ class Machines:
         The machine's own code and programs replace the directories of the world. If `spec` names no
         version of Kubernetes, the version from `chosen` applies.
         """
-        hidden = _SHOWN_FROM_CHECKOUT if spec.disk else {}
+        hidden = _SHOWN_FROM_CHECKOUT if spec.disk or spec.plain else {}
         shown = {name: str(path) for name, path in self._shown.items() if name not in hidden}
+        shown |= _own_programs(spec)
+        if spec.plain and PROGRAMS in shown:
+            shown[ALL_PROGRAMS] = shown[PROGRAMS]
         kubernetes = spec.kubernetes or chosen().version
         settings = {
             "instance_id": spec.instance_id,
@@ -270,7 +273,8 @@ class Machines:
             "kubernetes": kubernetes,
             "started_at": time.time(),
             "state": str(self._world.state),
-            "shown": shown | _own_programs(spec),
+            "shown": shown,
+            "plain": spec.plain,
         }
         text = json.dumps(settings, indent=1) + "\n"
         paths.settings.write_text(text)

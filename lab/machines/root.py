@@ -10,10 +10,11 @@ write them.
 
 from __future__ import annotations
 
+import os
 import shutil
 import sys
 import uuid
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from lab.linux import cgroups, namespaces
@@ -51,6 +52,7 @@ def build(
     *,
     files: Mapping[str, str],
     shown: Mapping[str, Path],
+    masked: Sequence[str],
     state: Path,
     python: Path,
     prefix: Path,
@@ -61,6 +63,7 @@ def build(
 
     - `files` has the text of each file to write, by its path below /.
     - `shown` maps directories in the machine to directories of the host, which are read-only there.
+    - `masked` has programs in these directories that the machine cannot run.
     - `state` is the host's directory with the state of all worlds, which is hidden.
     - `python` becomes the machine's `python3`. This interpreter is installed under `prefix`.
     """
@@ -72,6 +75,9 @@ def build(
     for target, source in shown.items():
         mount_point = root / target.lstrip("/")
         _show(source, mount_point)
+    for name in masked:
+        if (program := root / name.lstrip("/")).exists():
+            bind(Path(os.devnull), program)
     if _is_hidden(prefix, root):
         installation = root / prefix.relative_to("/")
         _show(prefix, installation)

@@ -19,8 +19,8 @@ import tempfile
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
+from lab.machines.files import agent_modules
 from lab.machines.root import HIDDEN
-from lab.paths import CHECKOUT
 from lab.versions import ETCD, OFFERED, PAUSE_IMAGE, UPGRADED_FROM, Kubernetes
 
 MIRROR = "/srv/mirror"
@@ -59,7 +59,6 @@ server = socket.socket(socket.AF_UNIX)
 server.bind("/run/containerd/containerd.sock")
 server.listen()
 while True: server.accept()[0].close()'"""
-_OF_THE_AGENT = ("__init__.py", "failures.py", "metadata.py", "signing.py")
 
 
 def write_stock(disk: Path) -> None:
@@ -70,14 +69,10 @@ def write_stock(disk: Path) -> None:
         os.setxattr(disk / name, "trusted.overlay.opaque", b"y")
     for name in _DIRECTORIES:
         (disk / name).mkdir(parents=True)
-    for name, text in _FILES.items():
+    for name, text in (_FILES | agent_modules()).items():
         (disk / name).parent.mkdir(parents=True, exist_ok=True)
         (disk / name).write_text(text)
     _write_script(disk / "usr/local/bin/cloud-init", _CLOUD_INIT)
-    agent = disk / "opt/amazon/ssm/node"
-    agent.mkdir(parents=True)
-    for name in _OF_THE_AGENT:
-        shutil.copy(CHECKOUT / "infra/node" / name, agent)
     mirror = disk / MIRROR.lstrip("/")
     write_repository(mirror, _packages())
     for version in ETCD.values():

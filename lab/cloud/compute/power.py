@@ -18,7 +18,7 @@ from lab.cloud.events.payloads import Location, state_change
 from lab.cloud.services import Services
 from lab.machines.fake_machines import ON_PAPER_TAG
 from lab.machines.hardware import MachineSpec
-from lab.paths import CODE_TAG, PROGRAMS_TAG, VERSION_TAG
+from lab.paths import CODE_TAG, PLAIN_TAG, PROGRAMS_TAG, VERSION_TAG
 
 log = logging.getLogger(__name__)
 
@@ -283,6 +283,7 @@ class Power:
             code=image_tags.get(CODE_TAG, ""),
             programs=image_tags.get(PROGRAMS_TAG, ""),
             kubernetes=image_tags.get(VERSION_TAG, ""),
+            plain=PLAIN_TAG in image_tags,
         )
         if disk := self._ec2.images.disk_of(instance.image_id):
             return replace(spec, disk=disk.path, programs=disk.programs, kubernetes=disk.kubernetes)

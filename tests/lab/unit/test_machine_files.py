@@ -60,3 +60,10 @@ def test_the_sandbox_image_is_protected_from_garbage_collection() -> None:
     assert settings["plugins"]["io.containerd.cri.v1.images"]["pinned_images"] == {
         "sandbox": PAUSE_IMAGE
     }
+
+
+def test_a_plain_image_has_no_settings_of_regrow_but_what_its_ssm_agent_needs() -> None:
+    assert "etc/regrow/image.json" in files(MACHINE, may_raise_limits=True)
+    paths = files(replace(MACHINE, plain=True), may_raise_limits=True)
+    assert not [path for path in paths if "regrow" in path]
+    assert "opt/amazon/ssm/node/signing.py" in paths
