@@ -6,11 +6,12 @@ Regrow observes the cluster or heals it, and is removed at the end.
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from datetime import UTC, datetime
@@ -29,6 +30,8 @@ from lab.drills.timeline import Timeline
 from lab.paths import WorldError
 
 _REGROW = (sys.executable, "-m", "regrow")
+_STEP = re.compile(r"\] (creat|updat|delet|check)ing .*")
+_MOST_STEPS = 60
 _REPLICAS = 20
 """The number of pods in the workload that `install` applies."""
 
@@ -78,6 +81,32 @@ class ExistingDrill:
         `progress` is a part of a line in the output. Raise WorldError if the command ends without
         this line.
         """
+        output = self._kill_at(lambda line: progress in line, arguments)
+        if output is not None:
+            command = " ".join(["regrow", *arguments])
+            raise WorldError(f"`{command}` ended before {progress!r}:\n{output}")
+
+    def kill_at_each_step(self, *arguments: str) -> int:
+        """Run the command until it succeeds, and kill it whenever it announces a new step.
+
+        Return how often it was killed. Raise WorldError if it fails by itself.
+        """
+        steps: set[str] = set()
+
+        def is_new_step(line: str) -> bool:
+            step = _STEP.search(line)
+            if step is None or step[0] in steps:
+                return False
+            steps.add(step[0])
+            return True
+
+        while self._kill_at(is_new_step, arguments) is None:
+            if len(steps) > _MOST_STEPS:
+                raise WorldError(f"`regrow {arguments[0]}` finds no end: {sorted(steps)}")
+        return len(steps)
+
+    def _kill_at(self, is_reached: Callable[[str], bool], arguments: Sequence[str]) -> str | None:
+        """Return None if the command was killed at such a line, and its output if it succeeded."""
         command = " ".join(["regrow", *arguments])
         shown = []
         with subprocess.Popen(
@@ -91,14 +120,18 @@ class ExistingDrill:
         ) as process:
             try:
                 for line in process.stdout or ():
-                    if progress in line:
+                    if is_reached(line):
                         self.timeline.note(f"{command} is killed after: {line.strip()}")
-                        return
+                        return None
                     shown.append(line)
+                process.wait()
             finally:
-                os.killpg(process.pid, signal.SIGKILL)
+                if process.returncode is None:
+                    os.killpg(process.pid, signal.SIGKILL)
         output = "".join(shown)
-        raise WorldError(f"`{command}` ended before {progress!r}:\n{output}")
+        if process.returncode:
+            raise WorldError(f"`{command}` ended with {process.returncode}:\n{output}")
+        return output
 
     def check(self, promise: str, holds: Callable[[], bool]) -> None:
         """Wait until the promise is kept or the time is over. Add a finding with the result.
@@ -314,7 +347,7 @@ def reuse_the_address(drill: ExistingDrill) -> None:
     autoscaling = drill.cluster.client("autoscaling")
     launches = {"AutoScalingGroupName": plain.GROUP, "ScalingProcesses": ["Launch"]}
     autoscaling.suspend_processes(**launches)
-    _leave_no_free_address(drill, autoscaling)
+    leave_no_free_address(drill, plain.GROUP, drill.workers()[0])
     drill.regrow("pause", plain.GROUP, "--for", "1h", "--reason", "a drill")
     dead = drill.workers()[0]
     node = drill.terminate()
@@ -345,12 +378,11 @@ def _judge_left_alone(drill: ExistingDrill, node: str, uid_before: str) -> Findi
     return Finding("Regrow has left the successor's Node and pods alone", kept, f"uid {uid}")
 
 
-def _leave_no_free_address(drill: ExistingDrill, autoscaling: Any) -> None:
-    """Limit the workers' group to the subnet of its first worker, and fill this subnet."""
-    first_worker = drill.workers()[0]
-    subnet = drill.instance(first_worker)["SubnetId"]
-    autoscaling.update_auto_scaling_group(
-        AutoScalingGroupName=plain.GROUP, VPCZoneIdentifier=subnet
+def leave_no_free_address(drill: ExistingDrill, group: str, machine: str) -> None:
+    """Limit the group to the subnet of this machine, and fill this subnet."""
+    subnet = drill.instance(machine)["SubnetId"]
+    drill.cluster.client("autoscaling").update_auto_scaling_group(
+        AutoScalingGroupName=group, VPCZoneIdentifier=subnet
     )
     _hold_free_addresses(drill.cluster.client("ec2"), subnet)
 
@@ -391,7 +423,7 @@ def uninstall(drill: ExistingDrill) -> None:
 def leftovers_of(cluster: Cluster) -> Iterator[str]:
     """Yield the names of everything that Regrow has left in the account and in the cluster.
 
-    Every function, stack, parameter, group tag and hook of the workers counts, whatever its name.
+    Every function, stack, parameter, group tag and lifecycle hook counts, whatever its name.
     In the cluster, only objects with `regrow` in their name count.
     """
     functions = cluster.client("lambda").list_functions()
@@ -406,9 +438,12 @@ def leftovers_of(cluster: Cluster) -> Iterator[str]:
     autoscaling = cluster.client("autoscaling")
     for tag in autoscaling.describe_tags()["Tags"]:
         yield f"the tag {tag['Key']}"
-    hooks = autoscaling.describe_lifecycle_hooks(AutoScalingGroupName=plain.GROUP)
-    for hook in hooks["LifecycleHooks"]:
-        yield f"the hook {hook['LifecycleHookName']}"
+    for group in autoscaling.describe_auto_scaling_groups()["AutoScalingGroups"]:
+        name = group["AutoScalingGroupName"]
+        for hook in autoscaling.describe_lifecycle_hooks(AutoScalingGroupName=name)[
+            "LifecycleHooks"
+        ]:
+            yield f"the hook {hook['LifecycleHookName']}"
     kinds = "clusterroles,clusterrolebindings,validatingadmissionpolicies"
     listing = cluster.kubectl("get", kinds, "-o", "name")
     for name in listing.splitlines():

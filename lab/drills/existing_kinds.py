@@ -5,6 +5,9 @@ from __future__ import annotations
 from lab.drills.existing import ExistingKind, heal_and_remove, reuse_the_address
 from lab.drills.from_nothing import create_use_and_destroy, empty_account
 from lab.drills.observing import observe_only
+from lab.drills.own_cluster import three_control_planes
+from lab.drills.own_control_planes import lose_control_planes
+from lab.drills.own_quorum_lost import lose_the_quorum
 from lab.drills.renewing_installed import renew_after_installing
 from lab.drills.securing import secure_the_joins
 from lab.drills.terraform import install_with_opentofu
@@ -47,6 +50,20 @@ KINDS = {
             "OpenTofu installs Regrow on such a cluster, upgrades it, and destroys it",
             "a worker heals, the next plan is empty, and only logs are left",
             install_with_opentofu,
+        ),
+        ExistingKind(
+            "own-control-planes",
+            "such a cluster loses control planes in four ways with Regrow, and one without it",
+            "a replacement votes within 90 s and no write is lost; without Regrow, it never joins",
+            lose_control_planes,
+            three_control_planes,
+        ),
+        ExistingKind(
+            "own-quorum-lost",
+            "`protect` and `heal` are killed at each step; then two of three control planes die",
+            "a snapshot can be restored, and only `regrow restore` brings the cluster back",
+            lose_the_quorum,
+            three_control_planes,
         ),
         ExistingKind(
             "from-nothing",
