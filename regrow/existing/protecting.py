@@ -316,8 +316,9 @@ def _refuse_other_installations(cluster: ConnectedCluster) -> None:
     if "remediate" not in cluster.previous.functions:
         install = follow_up("regrow", "install")
         raise UserMustActError(f"Regrow is not installed for {cluster.name}. Run first: {install}")
-    for one in (*cluster.control_plane_groups, *cluster.control_plane_instances):
-        if (owner := one.tags.get(CLUSTER_TAG, cluster.name)) != cluster.name:
+    of_groups = [group.tags for group in cluster.control_plane_groups]
+    for tags in (*of_groups, *(one.tags for one in cluster.control_plane_instances)):
+        if (owner := tags.get(CLUSTER_TAG, cluster.name)) != cluster.name:
             raise UserMustActError(
                 f"These control planes belong to Regrow's cluster {excerpt(owner)}. "
                 f"Use {command_line('--cluster', owner)}, or remove the tag {CLUSTER_TAG} first."
