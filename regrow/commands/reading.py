@@ -142,6 +142,8 @@ def etcd(target: Target) -> None:
     control_plane = overview["control_plane"]
     if control_plane is None:
         reason = overview["held"] or "Regrow manages no control plane of this cluster."
+        if not overview["held"] and overview.get("control_planes"):
+            reason += f" To let it read and save etcd: {follow_up('regrow', 'protect')}"
         raise NotReadError(printable(reason))
     etcd_state = control_plane["etcd"]
     if "members" not in etcd_state:

@@ -54,6 +54,7 @@ def test_control_planes_without_provider_id_stay_in_the_status(functions: Server
     for machine, node in zip(machines, nodes, strict=True):
         assert [machine, "us-east-1a", node, "Ready", "Ready"] in rows(result.stdout)
     assert "takes no snapshots of etcd. To let it: regrow protect" in result.stdout
+    assert "To let it read and save etcd: regrow protect" in run("etcd").stderr
 
 
 def test_a_machine_in_another_vpc_is_not_taken_for_a_control_plane(functions: Server) -> None:
