@@ -200,7 +200,7 @@ def test_alert_targets_have_the_parameter_names_of_the_template() -> None:
     told = AlertTargets("ops@example.com", "T012AB/C012AB", "https://example.com/hook").parameters()
     assert (told["SlackWorkspaceId"], told["SlackChannelId"]) == ("T012AB", "C012AB")
     others = {"ClusterName", "ExistingCluster", "Mode", "PermissionsBoundary", "RolePath"}
-    assert told.keys() | others == parameters(REMEDIATOR).keys()
+    assert told.keys() | others | {"ProtectsControlPlanes"} == parameters(REMEDIATOR).keys()
 
 
 @pytest.mark.parametrize("slack", ["T012AB", "T012AB/", "/C012AB"])
