@@ -100,7 +100,11 @@ def remediate(event: SQSEvent) -> None:
             cordon_early(ReconcileRequest.from_json(body), _ports(log), _settings(), _now)
             return
         messages = _queues().received((record.body, record.receipt_handle) for record in event)
-        ports = replace(_ports(log), autoscaling=BatchAutoScalingClient(_client("autoscaling")))
+        ports = replace(
+            _ports(log),
+            autoscaling=BatchAutoScalingClient(_client("autoscaling")),
+            commands=_commands(delivers_programs=True),
+        )
         failures = run_batch(messages.requests, messages, ports, _settings(), _now)
         messages.raise_failures(failures)
         _create_ahead(_client("ec2"), _client("autoscaling"), _client("dynamodb"))
@@ -330,6 +334,16 @@ def _table() -> StateStore:
 
 
 @cache
+def _commands(*, delivers_programs: bool) -> SsmCommandsClient:
+    return SsmCommandsClient(
+        LazyClient("ssm"),
+        cluster=_settings().cluster,
+        beside_arn=_settings().topic_arn,
+        delivers_programs=delivers_programs,
+    )
+
+
+@cache
 def _ports(log: Log, identity: str = "remediate") -> Ports:
     settings = _settings()
     return Ports(
@@ -343,9 +357,7 @@ def _ports(log: Log, identity: str = "remediate") -> Ports:
             approve=settings.approve_function,
         ),
         store=_table(),
-        commands=SsmCommandsClient(
-            LazyClient("ssm"), cluster=settings.cluster, beside_arn=settings.topic_arn
-        ),
+        commands=_commands(delivers_programs=False),
         queues=_queues(),
         alerts=AlertsClient(
             LazyClient("sns"), topic_arn=settings.topic_arn, cluster=settings.cluster

@@ -120,7 +120,7 @@ def explain_machine(
         return Explanation(replace(decision, refusal=refusal), outdated=cluster)
     state = None
     if is_control_plane:
-        view = read_or_unknown(lambda: _read_control_planes(cluster, ports, now))
+        view = read_or_unknown(lambda: _read_control_planes(cluster, ports, settings, now))
         fleet = ManagedGroups(cluster.groups, ec2_knows_others=True)
         notice = facts_of(machine, cluster, settings.cluster, now, fleet).announced
         facts = read_facts(
@@ -167,7 +167,7 @@ def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overv
     control_plane_ids = frozenset(control_planes(cluster))
     view = None
     if control_plane_ids:
-        view = read_or_unknown(lambda: _read_control_planes(cluster, ports, now))
+        view = read_or_unknown(lambda: _read_control_planes(cluster, ports, settings, now))
     stored_pauses = read_or_unknown(ports.store.pauses)
     all_facts = tuple(_facts(cluster, stored_pauses, ports, settings, now))
     pauses = stored_pauses
@@ -235,11 +235,11 @@ class _ControlPlaneView:
 
 
 def _read_control_planes(
-    cluster: ClusterSnapshot, ports: Ports, now: datetime
+    cluster: ClusterSnapshot, ports: Ports, settings: Settings, now: datetime
 ) -> _ControlPlaneView:
     """Read the state of all control planes, and find out whether something blocks all of them."""
     probe = probe_for_explanation(cluster, ports)
-    state = control_plane_state(cluster, probe, ports, now=now)
+    state = control_plane_state(cluster, probe, ports, settings.policy, now=now)
     blocker = f"unknown: {cluster.read_error}" if cluster.read_error else None
     if isinstance(state.etcd, Etcd) and quorum.is_lost(state.etcd):
         blocker = "etcd has lost its quorum. Restore it: regrow restore"

@@ -91,6 +91,7 @@ def _restore_of(record: dict[str, Any]) -> Restore:
             broken_hosts=tuple(remedy["broken_hosts"]),
             survivors=tuple(remedy["survivors"]),
             snapshot=_snapshot_of(remedy["snapshot"]),
+            keeps_instances=remedy.get("keeps_instances", False),
         ),
         lost_since=datetime.fromisoformat(record["lost_since"]),
         begins_at=datetime.fromisoformat(record["begins_at"]),

@@ -1,7 +1,8 @@
 """SSM Run Command: run actions on machines, each with the SSM document for its kind.
 
 Two documents only read, one changes control planes, one restores etcd, and one restarts services.
-They run the programs in infra/node, which print one JSON object.
+They run the programs in infra/node, which print one JSON object. A further document brings
+these programs to control planes whose image lacks them.
 
 The whole output is never logged. If a command fails, the error message has only the program's own
 error or the end of the last line.
@@ -61,11 +62,13 @@ The timeouts are short enough for the actions of one pass.
 _DOCUMENTS = {
     "members": "etcd-members",
     "inspect": "inspect",
+    "programs": "programs",
     "restart-kubelet": "machine",
     "restart-runtime": "machine",
     **{action.value: "restore" for action in Action},
 }
 _UNKNOWN_ACTION = "no such action"
+_PROGRAMS_MISSING = "programs missing"
 # SendCommand accepts at most this many instances (Systems Manager API reference).
 _MOST_INSTANCES = 50
 _FIRST_POLL_AFTER_S = 0.2
@@ -91,6 +94,8 @@ class SsmCommandsClient:
 
     `beside_arn` is any ARN in the same partition, region and account as the machines. After a
     timeout, a command may still finish. That is harmless, because the programs can run again.
+
+    With `delivers_programs`, a machine that lacks the programs gets them for the next attempt.
     """
 
     def __init__(
@@ -99,12 +104,14 @@ class SsmCommandsClient:
         *,
         cluster: str,
         beside_arn: str,
+        delivers_programs: bool = False,
         clock: Callable[[], float] = time.monotonic,
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
         self._client = client
         self._instances_arn = instance_arn(beside_arn)
         self._cluster = cluster
+        self._delivers_programs = delivers_programs
         self._clock = clock
         self._sleep = sleep
 
@@ -135,6 +142,10 @@ class SsmCommandsClient:
                 return ()
         half = min(len(instances) // 2, _MOST_INSTANCES)
         return self.restart_kubelets(instances[:half]) + self.restart_kubelets(instances[half:])
+
+    def deliver_programs(self, instance: InstanceId) -> None:
+        """Send the command without waiting."""
+        self._send([instance], "programs")
 
     def etcd(self, instance: InstanceId) -> Etcd:
         """Return the members of etcd, as this control plane sees them."""
@@ -203,7 +214,7 @@ class SsmCommandsClient:
         try:
             invocation = self._ended(instance, "inspect")
         except ConfigurationError as error:
-            advice = "`regrow create FILE` adds the document and the right"
+            advice = "`regrow create FILE` or `regrow protect` adds the document and the right"
             raise ConfigurationError(f"{error}; {advice}") from error
         output = invocation.get("StandardOutputContent", "")
         if (_reported_error(output) or "").startswith(_UNKNOWN_ACTION):
@@ -237,6 +248,9 @@ class SsmCommandsClient:
                 f"{action} on {instance}: {status} after {timeout_s:.0f} s, "
                 "so Regrow stopped waiting"
             )
+        error = _reported_error(invocation.get("StandardOutputContent", "")) or ""
+        if self._delivers_programs and error.startswith(_PROGRAMS_MISSING):
+            self.deliver_programs(instance)
         return invocation
 
     def _send(self, instances: Sequence[InstanceId], action: str, *arguments: str) -> str:
@@ -253,8 +267,7 @@ class SsmCommandsClient:
                     f"{action} on {instance}: {document} does not accept the argument {argument!r}"
                 )
         parameters: dict[str, list[str]] = {}
-        # The documents that only read have no parameters.
-        if action not in ("members", "inspect"):
+        if action not in ("members", "inspect", "programs"):
             parameters["action"] = [action]
             is_restore = document_kind == "restore"
             names = ("number", "bucket", "key") if is_restore else ("first", "second")

@@ -6,7 +6,7 @@ Control planes share one queue, because a change to one depends on all others.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 
 from functions.domain.etcd import COMPONENTS, Etcd, EtcdMember, MemberLink, StaticPod
@@ -28,6 +28,13 @@ class ControlPlaneState:
     - `healthy_targets`: machines that the API's load balancer sends requests to.
     - `snapshot_at`: the time of the last snapshot, None if there is none.
     - `admission`: the permission to join that all control planes share, None if there is none.
+
+    With `is_protected`, the machines join by the operator's own script. A machine is then `joining`
+    during its turn, or while its member has no vote. `healthy_targets` are the machines with a
+    Ready API server. Only then are these fields filled:
+
+    - `outside_groups`: running machines with a Node that are in no group.
+    - `replacement_at_address`: for each dead machine with a Node, the new one with its address.
     """
 
     at: datetime
@@ -42,6 +49,13 @@ class ControlPlaneState:
     healthy_targets: frozenset[InstanceId] | Unknown = frozenset()
     snapshot_at: datetime | Unknown | None = None
     admission: Admission | Unknown | None = None
+    is_protected: bool = False
+    outside_groups: frozenset[InstanceId] = frozenset()
+    replacement_at_address: Mapping[InstanceId, InstanceId] = field(
+        default_factory=dict, hash=False
+    )
+    # False if Regrow removes no member, so that the operator must hear of dead ones.
+    removes_members: bool = True
 
     @property
     def known_links(self) -> tuple[MemberLink, ...]:
@@ -105,7 +119,8 @@ class ControlPlaneState:
     def unhealthy_members(self, running: Collection[InstanceId]) -> tuple[EtcdMember, ...]:
         """Return all members with an alarm, and members that do not answer although they should.
 
-        A member should answer if its machine runs, or if its machine is unknown and may run.
+        A member should answer if its machine runs, or if its machine is unknown and may run. If
+        Regrow removes no member, every voter should.
         """
         if isinstance(self.etcd, Unknown):
             return ()
@@ -114,6 +129,8 @@ class ControlPlaneState:
             for link in self.known_links
             if link.instance is None and not link.is_orphan
         }
+        if not self.removes_members:
+            should_respond |= {voter.id for voter in self.etcd.voters}
         for instance, member in self.member_by_instance.items():
             if instance in self.joined and instance in running:
                 should_respond.add(member.id)

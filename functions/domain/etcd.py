@@ -30,8 +30,9 @@ from functions.domain.resources import (
 )
 
 ETCD = "etcd"
+API_SERVER = "kube-apiserver"
 # kubeadm runs these components as static pods.
-COMPONENTS = (ETCD, "kube-apiserver", "kube-controller-manager", "kube-scheduler")
+COMPONENTS = (ETCD, API_SERVER, "kube-controller-manager", "kube-scheduler")
 # A kubelet writes the status of its Node every 5 minutes, even if nothing has changed.
 _MAX_REPORT_AGE = timedelta(minutes=6)
 
@@ -62,6 +63,15 @@ class EtcdMember:
     def voter(self) -> bool:
         """Return whether the member counts for the quorum. A learner does not."""
         return not self.is_learner
+
+    @property
+    def is_joining(self) -> bool:
+        """Return whether it is a learner, or has never started."""
+        return self.is_learner or not self.name
+
+    @property
+    def peer_addresses(self) -> frozenset[str]:
+        return _hosts(self.peer_urls)
 
     @property
     def healthy(self) -> bool:

@@ -93,6 +93,7 @@ class ControlPlane:
     - `was_admitted`: it got a join token, was in service, or has created the cluster.
     - `host_failed_since`: since when EC2's system status check fails.
     - `is_retired`: its data is of a replaced cluster. It is never thawed or restored.
+    - `joins_by_itself`: it needs no token of Regrow, so only its own answer shows if it has data.
     """
 
     id: InstanceId
@@ -102,15 +103,18 @@ class ControlPlane:
     state: MachineState | OldImage | Unknown
     host_failed_since: datetime | None = None
     is_retired: bool = False
+    joins_by_itself: bool = False
 
     def is_in(self, *states: InstanceState) -> bool:
         return self.instance is not None and self.instance.state in states
 
     @property
     def is_replacement(self) -> bool:
-        """Return whether it waits for its first join token, so that it cannot have etcd's data."""
+        """Return whether it has not begun to join, so that it cannot have etcd's data."""
         state = self.state
         has_etcd = isinstance(state, MachineState) and (state.has_data or state.etcd_runs)
+        if self.joins_by_itself:
+            return isinstance(state, MachineState) and not has_etcd
         is_pending = self.member is not None and self.member.pending
         return is_pending and not self.was_admitted and not has_etcd
 
@@ -147,6 +151,7 @@ class Remedy:
     - `survivors`: the machines whose databases may be restored.
     - `snapshot`: a snapshot that may be restored. Unless `kind` is SNAPSHOT, it is used only if its
       revision is higher than that of the best survivor.
+    - `keeps_instances`: Regrow terminates none of the others, but leaves that to the operator.
     """
 
     kind: RemedyKind
@@ -156,6 +161,7 @@ class Remedy:
     broken_hosts: tuple[InstanceId, ...] = ()
     survivors: tuple[InstanceId, ...] = ()
     snapshot: StoredSnapshot | None = None
+    keeps_instances: bool = False
 
 
 class Obstacle(Enum):
@@ -321,11 +327,12 @@ class Evidence:
 
     - `groups`: the groups of control planes.
     - `machines`: all control planes that are not proven to be terminated.
-    - `is_initialised`: the parameter `initialised-by` exists.
+    - `is_initialised`: the parameter `initialised-by` exists, or the control planes are protected.
     - `has_quorum`: a machine reports that etcd has a quorum.
     - `lost_since`: when a pass first saw this loss, or `at` if none has.
     - `pause`: a pause of the cluster, of one of these groups or of one of these machines.
     - `last`: the stored restore, which may be open.
+    - `counted`: how many control planes there should be, if the groups alone do not tell.
     """
 
     at: datetime
@@ -337,10 +344,11 @@ class Evidence:
     snapshot: StoredSnapshot | None = None
     pause: Pause | None = None
     last: Restore | None = None
+    counted: int = 0
 
     @property
     def desired(self) -> int:
-        return sum(group.desired_machines for group in self.groups)
+        return self.counted or sum(group.desired_machines for group in self.groups)
 
     @property
     def damaged(self) -> tuple[InstanceId, ...]:

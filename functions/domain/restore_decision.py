@@ -4,6 +4,8 @@
 2. Restore from the database of a survivor.
 3. Restore from the newest snapshot.
 
+Control planes that join by the operator's own script get only the second remedy.
+
 A restore needs an answer from every machine that could run etcd, because two clusters must never
 accept writes. This needs no list of etcd's members, which could be out of date.
 """
@@ -35,12 +37,15 @@ from functions.domain.restore import (
 AUTOMATIC_EVERY = timedelta(hours=24)
 _YOU_ASK = "you run: regrow restore"
 _BY_HAND = "you restore by hand: regrow runbook etcd"
+_HAS_QUORUM = NoRemedy(Obstacle.HAS_QUORUM, "etcd has a quorum")
 
 
 def choose_remedy(evidence: Evidence | Unknown, policy: Policy) -> Remedy | NoRemedy:
     """Return what Regrow does if the operator asks. Neither a pause nor a wait stops that."""
     if isinstance(evidence, Unknown):
         return NoRemedy(Obstacle.UNKNOWN, evidence.reason, "Regrow can read this")
+    if policy.is_protected:
+        return _protected_remedy(evidence)
     return (
         _scope_blocker(evidence, policy)
         or _start_instances(evidence, by_itself=False)
@@ -52,6 +57,12 @@ def automatic_remedy(
     evidence: Evidence, policy: Policy, snapshot_every: timedelta
 ) -> Remedy | NoRemedy:
     """Return what Regrow does by itself. `restore_opening.py` decides when."""
+    if policy.is_protected:
+        possible = _protected_remedy(evidence)
+        if isinstance(possible, NoRemedy):
+            return possible
+        reason = f"{possible.reason}, but it restores this cluster only when you ask"
+        return NoRemedy(Obstacle.SETTING, reason, _YOU_ASK)
     remedy = (
         _scope_blocker(evidence, policy)
         or _start_instances(evidence, by_itself=True)
@@ -118,9 +129,20 @@ def _ids(machines: Iterable[ControlPlane]) -> tuple[InstanceId, ...]:
     return tuple(sorted(machine.id for machine in machines))
 
 
+def _protected_remedy(evidence: Evidence) -> Remedy | NoRemedy:
+    """Regrow starts and stops none of the operator's instances, and cannot set up a new one."""
+    if evidence.has_quorum:
+        return _HAS_QUORUM
+    remedy = _restore(replace(evidence, snapshot=None))
+    if isinstance(remedy, NoRemedy) and remedy.obstacle is Obstacle.NO_SNAPSHOT:
+        reason = "no control plane with intact data is left, and here Regrow needs a survivor"
+        return replace(remedy, reason=reason)
+    return replace(remedy, keeps_instances=True) if isinstance(remedy, Remedy) else remedy
+
+
 def _scope_blocker(evidence: Evidence, policy: Policy) -> NoRemedy | None:
     if evidence.has_quorum:
-        return NoRemedy(Obstacle.HAS_QUORUM, "etcd has a quorum")
+        return _HAS_QUORUM
     if not evidence.groups or not evidence.is_initialised:
         reason = "Regrow finds no control planes here that `regrow create` has initialised"
         return NoRemedy(Obstacle.NOT_CREATED, reason, "you use the cluster's region and account")

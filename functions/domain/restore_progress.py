@@ -199,10 +199,10 @@ def _thaw(
     if left and not (is_hopeless and now - restore.stage_since >= _THAWED_WITHIN):
         return _send(Action.THAW, left, "; ".join(_status(one, number) for one in left))
     if left:
-        note = (
-            f"etcd may still be stopped on {names(one.id for one in left)}. To start it, run "
-            f"there as root: python3 /opt/regrow/node/etcd.py thaw {number}"
-        )
+        how = f"run there as root: python3 /opt/regrow/node/etcd.py thaw {number}"
+        if restore.remedy.keeps_instances:
+            how = f"send the SSM document regrow-CLUSTER-restore with action=thaw,number={number}"
+        note = f"etcd may still be stopped on {names(one.id for one in left)}. To start it, {how}"
         restore = replace(restore, notes=(*restore.notes, note))
     return restore.entering(Stage.FAILED, restore.steps[-1].text, now)
 

@@ -114,6 +114,8 @@ def report(restore: Restore) -> str:
 def _result(restore: Restore) -> list[str]:
     took = duration_text(restore.stage_since - restore.lost_since)
     then = "Regrow now replaces the control planes that are dead or leaving, unless it is paused."
+    if restore.remedy.keeps_instances:
+        then = "New control planes can join now. Terminate those whose script has given up."
     source = restore.source
     if source is None:
         started = names(restore.remedy.machines)
@@ -146,7 +148,8 @@ def _plan(remedy: Remedy) -> str:
         data = f"the snapshot {remedy.snapshot.key}"
     if len(remedy.machines) == 1:
         return f"restore etcd on {remedy.machines[0]} from {data}"
-    return f"restore etcd from {data}, keep one of {names(remedy.machines)} and terminate the rest"
+    rest = "leave the rest stopped" if remedy.keeps_instances else "terminate the rest"
+    return f"restore etcd from {data}, keep one of {names(remedy.machines)} and {rest}"
 
 
 def authorities_not_saved(reason: str, valid_for: timedelta) -> AlertMessage:

@@ -96,4 +96,6 @@ def _problem_of(member: EtcdMember, state: ControlPlaneState) -> str:
         return f"{member} has raised {', '.join(member.alarms)}"
     link = next(link for link in state.known_links if link.member.id == member.id)
     reason = "its instance is running" if link.instance else link.reason
+    if link.instance and not state.removes_members:
+        reason = f"it belongs to {link.instance}. Regrow removes no member here"
     return f"{member} does not answer, and {reason}"

@@ -11,6 +11,8 @@ A pass goes through these stages:
 4. Correct the targets of the API's load balancer.
 5. Read the whole cluster, and carry out the plans in the order of their urgency.
 6. Order the next pass.
+
+If Regrow only saves the control planes, the pass extends no hook and plans only the snapshot.
 """
 
 from __future__ import annotations
@@ -31,7 +33,6 @@ from functions.domain.facts import (
     read_or_unknown,
 )
 from functions.domain.interruptions import effective_notice
-from functions.domain.policy import Mode
 from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
 from functions.domain.resources import Group, GroupInstance, InstanceId, Role
 from functions.errors import ConfigurationError, RetryableError
@@ -64,6 +65,7 @@ from functions.reconcile.pass_record import record_pass
 from functions.reconcile.plan import (
     IMMEDIATELY,
     SOON,
+    CloseCase,
     DeleteNode,
     DeletePods,
     DeregisterTargets,
@@ -78,6 +80,7 @@ from functions.reconcile.plan import (
 from functions.reconcile.planner import make_plan, plan_heartbeats
 from functions.reconcile.plans.control_plane import (
     downtime_blocker,
+    is_left_alone,
     needs_pass,
     plan_control_plane,
     plan_orphan,
@@ -86,7 +89,9 @@ from functions.reconcile.plans.control_plane import (
     urgency,
 )
 from functions.reconcile.plans.joining import has_open_join
+from functions.reconcile.plans.protected_join import is_joining, plan_protected_join
 from functions.reconcile.ports import Ports
+from functions.reconcile.protected_upkeep import keep_up, record_machines
 from functions.reconcile.restore_pass import continue_restore, recover_if_lost
 from functions.reconcile.restore_steps import Restorer
 from functions.settings import Settings
@@ -109,36 +114,44 @@ def run_control_plane_pass(
     Raises RetryableError if not even the next pass can be ordered. The message then stays in the
     queue.
     """
-    now = clock()
+    now, policy = clock(), settings.policy
     if request.due_s and _already_covered(request.due_s, ports):
         ports.log.info("seen_since", reason=request.reason)
         return
     try:
         groups = ports.autoscaling.groups(settings.cluster)
-        if not _acts_on_control_planes(groups, settings.policy.mode):
+        heals = policy.heals_control_planes(groups)
+        if not heals and not policy.is_protected:
             ports.log.info("control_planes_observed", reason=request.reason)
             return
         # Extend the lifecycle hooks first, because the calls after this may fail.
-        _send_heartbeats(_control_plane_members(groups), ports, settings, clock)
+        if heals:
+            _send_heartbeats(_control_plane_members(groups), ports, settings, clock)
         own_groups = [group for group in groups if group.role is Role.CONTROL_PLANE]
         restorer = Restorer(ports.store.restore(), own_groups, ports, settings, clock, now)
         if restorer.stored and restorer.stored.holds_machines:
             _requeue(request, [continue_restore(restorer)], ports, now=clock())
             return
         probe = probe_without_kubernetes(groups, ports, settings.cluster)
+        if policy.is_protected:
+            keep_up(probe, ports, now=clock())
         if outcome := recover_if_lost(probe, restorer):
             _requeue(request, [outcome], ports, now=clock())
             return
-        correct_api_targets(probe, ports, settings.cluster, now=now)
+        if heals:
+            correct_api_targets(probe, ports, settings.cluster, now=now)
         cluster = read_cluster(ports, settings.cluster, now=now)
     except (RetryableError, ConfigurationError) as error:
         _requeue(request, [unknown_result(error)], ports, now=clock())
         return
-    _send_heartbeats(_misplaced_control_planes(cluster), ports, settings, clock)
+    if heals:
+        _send_heartbeats(_misplaced_control_planes(cluster), ports, settings, clock)
     if cluster.read_error:
         outcomes = [unknown_result(cluster.read_error)]
     else:
-        state = control_plane_state(cluster, probe, ports, now=now)
+        state = control_plane_state(cluster, probe, ports, policy, now=now)
+        if policy.is_protected:
+            record_machines(state, cluster, ports)
         outcomes = _heal(cluster, state, request, ports, settings, clock, now=now)
     _requeue(request, outcomes, ports, now=clock())
     has_work_left = any(
@@ -175,17 +188,6 @@ def _heal(
     broken = read_broken(cluster, state, ports, settings.policy)
     outcomes.append(announce(broken, state, ports, settings.policy))
     return outcomes
-
-
-def _acts_on_control_planes(groups: Iterable[Group], mode: Mode) -> bool:
-    """Return whether Regrow may act on control planes. It acts on all of them or on none.
-
-    Without a group of control planes, the rule for machines without a group decides.
-    """
-    control_plane_groups = tuple(group for group in groups if group.role is Role.CONTROL_PLANE)
-    if not control_plane_groups:
-        return mode.acts_on(None)
-    return all(mode.acts_on(group) for group in control_plane_groups)
 
 
 def _run_in_order(
@@ -269,6 +271,27 @@ def decisions(
     and a regular snapshot comes last.
     """
     managed = ManagedGroups(cluster.groups, ec2_knows_others=bool(cluster.instances))
+    if state.removes_members:
+        yield from _healing_decisions(cluster, state, managed, ports, settings, now)
+    else:
+        yield from _closing_decisions(cluster, managed, settings, now)
+    plan = plan_snapshot(state, settings.snapshot_every)
+    if plan.steps:
+        verdict = Verdict(VerdictKind.HEALTHY, "there is nothing else to do")
+        snapshot = _cluster_decision(plan, verdict, managed, ports, settings, now)
+        # A refused snapshot needs no alert, because it stays due.
+        if snapshot.refusal is None:
+            yield snapshot
+
+
+def _healing_decisions(
+    cluster: ClusterSnapshot,
+    state: ControlPlaneState,
+    managed: ManagedGroups,
+    ports: Ports,
+    settings: Settings,
+    now: datetime,
+) -> Iterator[Decision]:
     orphans = () if state.unknown_reason else state.orphan_members
     for orphan in orphans:
         plan = plan_orphan(orphan, state, settings.snapshot_every)
@@ -299,13 +322,16 @@ def decisions(
             queue=Role.CONTROL_PLANE,
         )
         yield decide_control_plane(read, state, cluster, ports, settings)
-    plan = plan_snapshot(state, settings.snapshot_every)
-    if plan.steps:
-        verdict = Verdict(VerdictKind.HEALTHY, "there is nothing else to do")
-        snapshot = _cluster_decision(plan, verdict, managed, ports, settings, now)
-        # A refused snapshot needs no alert, because it stays due.
-        if snapshot.refusal is None:
-            yield snapshot
+
+
+def _closing_decisions(
+    cluster: ClusterSnapshot, managed: ManagedGroups, settings: Settings, now: datetime
+) -> Iterator[Decision]:
+    """Close the cases from a time when Regrow healed the control planes."""
+    for machine in sorted(cluster.cases.keys() & control_planes(cluster)):
+        facts, verdict = _quick_assessment(machine, cluster, managed, settings, now)
+        closing = CloseCase(machine, "Regrow only takes snapshots of the control planes")
+        yield Decision(facts, verdict, Plan((closing,)), None)
 
 
 def decide_control_plane(
@@ -323,6 +349,12 @@ def decide_control_plane(
     verdict = assess(facts, Role.CONTROL_PLANE)
     broken = read_broken(cluster, state, ports, settings.policy)
     match verdict.kind:
+        case _ if is_left_alone(verdict, facts, settings.policy):
+            plan = Plan(release_admission(facts, state))
+        case _ if state.is_protected and verdict.group and is_joining(verdict, facts, state):
+            plan = plan_protected_join(
+                verdict.group, verdict, facts, state, settings.policy, settings.snapshot_every
+            )
         case VerdictKind.HEALTHY | VerdictKind.UNHEALTHY if (
             broken and broken.instance == facts.instance_id and broken.is_due(state.at)
         ):

@@ -31,6 +31,7 @@ from functions.reconcile.plan import (
     DeleteRemainingPods,
     DeleteRepairRecord,
     DeregisterTargets,
+    EndAdmission,
     EvictPods,
     ExtendJoinDeadline,
     FreeCleanupSlot,
@@ -212,6 +213,8 @@ def _run_step(
             return etcd.upload_certificates(step, ports, at=at)
         case DeleteJoinCertificates():
             return etcd.delete_certificates(step, ports)
+        case EndAdmission():
+            ports.store.end_admission(step.instance)
         case TakeSnapshot():
             return etcd.take_snapshot(step, ports, settings, at=at)
         case MoveEtcdLeader():

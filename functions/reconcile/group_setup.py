@@ -146,7 +146,7 @@ def _tag_problems(
             f"The tag {MODE_TAG}={lost_mode} is missing, so Regrow {now_does} the group.",
             command_line("regrow", "observe", group.name) if heals else _heal(group),
         )
-    if not heals:
+    if not settings.policy.acts_on(group):
         return
     repair_tags = (name_in_use(tag, group) for tag in (REPAIR_SILENT_TAG, REPAIR_IMPAIRED_TAG))
     missing = [tag for tag in repair_tags if tag not in group.tags]
@@ -161,7 +161,8 @@ def _tag_problems(
             f"The tag {JOINS_TAG} is missing, so Regrow tries to give new machines join tokens.",
             alert_texts.set_group_tags(group.name, {JOINS_TAG: "by-itself"}),
         )
-    if group.role is Role.CONTROL_PLANE and not group.load_balancers:
+    registers_targets = group.role is Role.CONTROL_PLANE and not settings.policy.is_protected
+    if registers_targets and not group.load_balancers:
         yield (
             f"The tag {API_TARGET_GROUP_TAG} is missing, so new control planes get no API "
             "requests. Set it to the ARN of the API's target group.",

@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 
 from functions.domain.alert_texts import action_postponed, sentence
 from functions.domain.alerts import AlertMessage, NodeEvent
-from functions.domain.assess import Verdict, VerdictKind
+from functions.domain.assess import Verdict, VerdictKind, claimed_roles
 from functions.domain.circuit_breaker import LEASES_SCOPE, ClusterHealth
 from functions.domain.facts import UNTIL_CORRECTED, Facts, ManagedGroups, StoredState, Unknown
 from functions.domain.interruptions import early_drain_blocker
@@ -87,7 +87,10 @@ def guard(
         return _mode_blocker(verdict, facts, policy) if depends_on_mode else None
     # The token is Regrow's own. So Regrow also deletes it in a group that it only observes now.
     deletes_own_token = plan.only_revokes_token and policy.mode is not Mode.OBSERVE
-    mode_refusal = None if deletes_own_token else _mode_blocker(verdict, facts, policy)
+    only_saves = plan.only_takes_snapshot and policy.is_protected
+    mode_refusal = (
+        None if deletes_own_token or only_saves else _mode_blocker(verdict, facts, policy)
+    )
     refusal = (
         mode_refusal
         or _pause_blocker(plan, verdict, facts)
@@ -118,6 +121,9 @@ def _mode_blocker(verdict: Verdict, facts: Facts, policy: Policy) -> Refusal | N
 
     If the group was deleted, Regrow finishes the clean-up that it has begun there.
     """
+    is_control_plane = Role.CONTROL_PLANE in claimed_roles(facts, verdict.group)
+    if policy.is_protected and (is_control_plane or facts.instance_id == ALL_CONTROL_PLANES):
+        return _protection_blocker(facts, policy)
     if facts.case and verdict.group is None and policy.mode is Mode.BY_GROUP:
         return None
     groups = (verdict.group,) if verdict.group else _control_plane_groups(facts)
@@ -130,6 +136,14 @@ def _mode_blocker(verdict: Verdict, facts: Facts, policy: Policy) -> Refusal | N
         advice = "you remove what is left of it"
         return Refusal(f"Regrow only observes {facts.cluster}", None, advice, observed=True)
     return None
+
+
+def _protection_blocker(facts: Facts, policy: Policy) -> Refusal | None:
+    """Without the groups, no plan changes anything, and an open case must stay."""
+    if isinstance(facts.fleet, Unknown) or policy.heals_control_planes(facts.fleet.groups):
+        return None
+    reason = "Regrow only takes snapshots of the control planes"
+    return Refusal(reason, None, "you let Regrow heal all of them", observed=True)
 
 
 def _pause_blocker(plan: Plan, verdict: Verdict, facts: Facts) -> Refusal | None:

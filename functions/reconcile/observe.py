@@ -309,9 +309,9 @@ def _own_node(facts: Facts, ports: Ports) -> Node | Absent | Unknown:
     notices the silence of the dead machine late. So a machine without the cluster's tag counts only
     while the Node is updated. Otherwise a database server could keep the Node for years.
 
-    A new control plane does not take over the Node. It joins only under its instance id, and only
-    after the dead one is cleaned up. A Node that is being deleted is of no use to a new machine,
-    and must be gone before that joins.
+    A new control plane does not take over the Node. It can join only after the dead one's etcd
+    member is removed, so waiting for it would never end. A Node that is being deleted is of no use
+    to a new machine, and must be gone before that joins.
     """
     node = facts.node
     if not isinstance(node, Node) or instance_id(node.name):

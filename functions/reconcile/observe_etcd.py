@@ -8,18 +8,20 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from functools import partial
 
 from functions.domain import quorum
 from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import Etcd, StoredSnapshot, link_members
+from functions.domain.etcd import Etcd, MemberLink, StoredSnapshot, link_members
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.join_records import Admission
+from functions.domain.policy import Policy
 from functions.domain.resources import Group, Instance, InstanceId, InstanceState, Role
 from functions.errors import RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
+from functions.reconcile.observe_protected import as_protected, link_protected_members
 from functions.reconcile.ports import Ports
 
 # How many control planes are asked about etcd, which recommends at most seven members. All but the
@@ -98,7 +100,12 @@ def probe_for_explanation(cluster: ClusterSnapshot, ports: Ports) -> ControlPlan
 
 
 def control_plane_state(
-    cluster: ClusterSnapshot, probe: ControlPlaneProbe, ports: Ports, *, now: datetime
+    cluster: ClusterSnapshot,
+    probe: ControlPlaneProbe,
+    ports: Ports,
+    policy: Policy,
+    *,
+    now: datetime,
 ) -> ControlPlaneState:
     """Add to the probe what Kubernetes and the table know about the control planes.
 
@@ -118,21 +125,14 @@ def control_plane_state(
     # A worker stays a worker, although its Node may have the label of a control plane.
     workers = cluster.group_of.keys() - members.keys()
     with_node = frozenset(machines).intersection(cluster.nodes) - workers
-    nodes = [cluster.nodes[machine] for machine in machines if machine in cluster.nodes]
-    records = [cluster.records[machine] for machine in machines if machine in cluster.records]
-    joins = [join for machine in machines for join in cluster.joins.get(machine, ())]
-    member_links = link_members(
-        probe.etcd,
-        cluster.etcd_pods,
-        nodes,
-        cluster.instances.values(),
-        records=records,
-        joins=joins,
-    )
+    if policy.is_protected:
+        member_links = link_protected_members(probe.etcd, cluster, ports, now=now)
+    else:
+        member_links = _link_members(probe.etcd, cluster, machines)
     snapshot = read_or_unknown(ports.store.stored_snapshot)
     joined = (with_node & in_service) - cluster.joining
     standby = (with_node & running) - in_rotation
-    return ControlPlaneState(
+    state = ControlPlaneState(
         at=now,
         etcd=probe.etcd,
         queried_instance=probe.queried_instance,
@@ -145,6 +145,23 @@ def control_plane_state(
         healthy_targets=_targets(probe.registered, lambda state: state == "healthy"),
         snapshot_at=snapshot.at if isinstance(snapshot, StoredSnapshot) else snapshot,
         admission=read_or_unknown(lambda: _admission(ports)),
+    )
+    if not policy.is_protected:
+        return state
+    state = replace(state, removes_members=policy.heals_control_planes(cluster.groups))
+    return as_protected(state, cluster)
+
+
+def _link_members(
+    etcd: Etcd | Unknown, cluster: ClusterSnapshot, machines: Sequence[InstanceId]
+) -> tuple[MemberLink, ...] | Unknown:
+    return link_members(
+        etcd,
+        cluster.etcd_pods,
+        [cluster.nodes[machine] for machine in machines if machine in cluster.nodes],
+        cluster.instances.values(),
+        records=[cluster.records[machine] for machine in machines if machine in cluster.records],
+        joins=[join for machine in machines for join in cluster.joins.get(machine, ())],
     )
 
 

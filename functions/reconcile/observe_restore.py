@@ -15,10 +15,19 @@ from functions.domain.assess import MIN_RECORD_AGE
 from functions.domain.etcd import Etcd
 from functions.domain.facts import Pause, Unknown, is_right_region, read_or_unknown
 from functions.domain.pause_settings import pauses_from_tags
-from functions.domain.resources import Group, GroupInstance, InstanceId, InstanceState, Role
+from functions.domain.protected_members import may_run
+from functions.domain.resources import (
+    STANDALONE,
+    Group,
+    GroupInstance,
+    InstanceId,
+    InstanceState,
+    Role,
+)
 from functions.domain.restore import ControlPlane, Evidence, Restore
 from functions.errors import RetryableError
 from functions.reconcile.observe_etcd import ControlPlaneProbe, probe_without_kubernetes
+from functions.reconcile.observe_protected import read_first_seen, read_untagged
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
 
@@ -33,58 +42,95 @@ def read_evidence(ports: Ports, settings: Settings, *, now: datetime) -> Evidenc
     def read() -> Evidence:
         groups = ports.autoscaling.groups(settings.cluster)
         probe = probe_without_kubernetes(groups, ports, settings.cluster)
-        return evidence_of(probe, ports.store.restore(), ports, settings.cluster, now=now)
+        return evidence_of(probe, ports.store.restore(), ports, settings, now=now)
 
     return read_or_unknown(read)
 
 
 def evidence_of(
-    probe: ControlPlaneProbe, last: Restore | None, ports: Ports, cluster: str, *, now: datetime
+    probe: ControlPlaneProbe,
+    last: Restore | None,
+    ports: Ports,
+    settings: Settings,
+    *,
+    now: datetime,
 ) -> Evidence:
     """Raises RetryableError or ConfigurationError if AWS or the table cannot be read."""
-    first = ports.backups.first_control_plane()
-    machines = read_control_planes(probe.groups, last, ports, cluster, now=now, first=first)
+    is_protected = settings.policy.is_protected
+    first = first_control_plane(ports, settings)
+    others = _untagged_members(probe, ports, now) if is_protected else ()
+    machines = read_control_planes(
+        probe.groups, last, ports, settings, now=now, known=(*filter(None, [first]), *others)
+    )
     return Evidence(
         at=now,
         groups=probe.groups,
         machines=_with_failed_hosts(machines, ports, now),
-        is_initialised=first is not None,
+        is_initialised=is_protected or first is not None,
         has_quorum=isinstance(probe.etcd, Etcd) and not quorum.is_lost(probe.etcd),
         lost_since=ports.store.flag_set_at(LOST_SINCE, now=now) or now,
         snapshot=ports.store.stored_snapshot(),
-        pause=pause_of(probe.groups, machines, ports, cluster, now=now),
+        pause=pause_of(probe.groups, machines, ports, settings.cluster, now=now),
         last=last,
+        counted=_count(probe, ports) if is_protected else 0,
     )
+
+
+def first_control_plane(ports: Ports, settings: Settings) -> InstanceId | None:
+    """Return the machine that has initialised a cluster which Regrow has created."""
+    return None if settings.policy.is_protected else ports.backups.first_control_plane()
+
+
+def _untagged_members(
+    probe: ControlPlaneProbe, ports: Ports, now: datetime
+) -> tuple[InstanceId, ...]:
+    """Return instances that may run a member, although they lack the tags of a control plane."""
+    members = probe.etcd.members if isinstance(probe.etcd, Etcd) else ()
+    first_seen = read_first_seen(members, ports, now=now)
+    return tuple(
+        instance.id
+        for instance in read_untagged(members, probe.fleet, ports)
+        if any(may_run(instance, member, first_seen.get(member.id)) for member in members)
+    )
+
+
+def _count(probe: ControlPlaneProbe, ports: Ports) -> int:
+    """Return how many voters etcd has. If no member answers, count groups and records."""
+    if isinstance(probe.etcd, Etcd):
+        return len(probe.etcd.voters)
+    records = (record for record in ports.store.records() if record.role is Role.CONTROL_PLANE)
+    outside_groups = sum(record.group == STANDALONE for record in records)
+    return outside_groups + sum(group.desired_machines for group in probe.groups)
 
 
 def read_control_planes(
     groups: Sequence[Group],
     last: Restore | None,
     ports: Ports,
-    cluster: str,
+    settings: Settings,
     *,
     now: datetime,
-    first: InstanceId | None,
+    known: Iterable[InstanceId],
 ) -> tuple[ControlPlane, ...]:
     """Return every control plane that is not proven to be terminated, each with its own answer.
 
-    `first` has initialised the cluster. An instance that has lost its tags is found by its id.
+    The `known` machines may have etcd's data. An instance that lacks its tags is found by its id.
     Raises RetryableError if EC2 knows nothing of the cluster, because the region may be wrong.
     """
-    tagged = ports.ec2.instances(cluster)
+    tagged = ports.ec2.instances(settings.cluster)
     if not is_right_region(groups, tagged):
         raise RetryableError("EC2 finds none of this cluster's instances: wrong region or account?")
     members = {member.id: member for group in groups for member in group.members}
     known_since: dict[InstanceId, datetime] = {}
     retired = last.retired if last else ()
-    admitted = {first, *retired}
+    admitted = {*known, *retired}
     for machine, at, was_admitted in _recorded(last, ports):
         known_since[machine] = min(at, known_since.get(machine, at))
         if was_admitted:
             admitted.add(machine)
     instances = {instance.id: instance for instance in tagged}
     ids = {instance.id for instance in tagged if instance.role is Role.CONTROL_PLANE}
-    ids |= {*members, *known_since, *filter(None, admitted)}
+    ids |= {*members, *known_since, *admitted}
     if untagged := sorted(ids - instances.keys()):
         instances |= {instance.id: instance for instance in ports.ec2.listed(untagged)}
     machines = []
@@ -96,7 +142,10 @@ def read_control_planes(
             is_gone = _is_forgotten(member, known_since.get(machine), now)
         if not is_gone:
             found = ControlPlane(machine, instance, member, machine in admitted, _NOT_ASKED)
-            machines.append(replace(found, is_retired=machine in retired))
+            by_itself = settings.policy.is_protected
+            machines.append(
+                replace(found, is_retired=machine in retired, joins_by_itself=by_itself)
+            )
     with ports.thread_pool(len(machines) or 1) as pool:
         return tuple(pool.map(partial(_inspected, ports=ports), machines))
 

@@ -496,6 +496,18 @@ class DeleteJoinCertificates(_Step):
 
 
 @dataclass(frozen=True)
+class EndAdmission(_Step):
+    """End the turn of a control plane that joins by itself, so that the next one may join."""
+
+    NAME = "EndAdmission"
+    WORDS = "let the next control plane join"
+    JSON_FIELDS = "instance reason"
+
+    instance: InstanceId
+    reason: str
+
+
+@dataclass(frozen=True)
 class TakeSnapshot(_Step):
     """Take a snapshot of etcd, or check the one that is running.
 
@@ -795,6 +807,7 @@ Step = (
     | AdmitToEtcd
     | UploadJoinCertificates
     | DeleteJoinCertificates
+    | EndAdmission
     | TakeSnapshot
     | MoveEtcdLeader
     | RemoveEtcdMember
@@ -879,6 +892,10 @@ class Plan:
     def only_revokes_token(self) -> bool:
         """Return whether the plan only deletes the token and the bundle of a machine."""
         return all(isinstance(step, RevokeJoinToken | Requeue) for step in self.steps)
+
+    @property
+    def only_takes_snapshot(self) -> bool:
+        return all(isinstance(step, TakeSnapshot) for step in self.steps)
 
     @property
     def sends_heartbeats(self) -> bool:

@@ -373,6 +373,9 @@ class Commands(Protocol):
     def restart_kubelets(self, on: Sequence[InstanceId]) -> tuple[InstanceId, ...]:
         """Send the command without waiting. Return the machines that SSM cannot reach."""
 
+    def deliver_programs(self, on: InstanceId) -> None:
+        """Send Regrow's programs to a control plane whose image lacks them, without waiting."""
+
     def etcd(self, on: InstanceId) -> Etcd:
         """Return the members of etcd, with the state that each one reports about itself.
 

@@ -66,11 +66,11 @@ def _evidence_of_loss(probe: ControlPlaneProbe, restorer: Restorer) -> Evidence 
 
     A member that starts without a quorum serves no client. So silence may mean a loss too.
     """
-    ports, cluster = restorer.ports, restorer.settings.cluster
-    read = partial(evidence_of, probe, restorer.stored, ports, cluster, now=restorer.clock())
+    ports, settings = restorer.ports, restorer.settings
+    read = partial(evidence_of, probe, restorer.stored, ports, settings, now=restorer.clock())
     if isinstance(probe.etcd, Etcd):
         return read_or_unknown(read) if quorum.is_lost(probe.etcd) else None
-    if not probe.groups:
+    if not probe.groups and not (settings.policy.is_protected and probe.fleet):
         return None
     with ports.thread_pool(1) as pool:
         # The API server reads a single object from etcd's quorum, even to say that there is none.
@@ -86,7 +86,7 @@ def _abandon_dead_launches(evidence: Evidence, restorer: Restorer) -> None:
 
     Auto Scaling checks no health before an instance is in service, and a snapshot needs a machine.
     """
-    if evidence.pause or not evidence.is_initialised:
+    if evidence.pause or not evidence.is_initialised or restorer.settings.policy.is_protected:
         return
     ports = restorer.ports
     abandon = partial(ports.autoscaling.complete_hooks, abandon=True)

@@ -22,7 +22,12 @@ from functions.domain.restore_progress import CleanUp, Send, Wait, next_move
 from functions.errors import ConflictError
 from functions.reconcile.api_targets import keep_only_target
 from functions.reconcile.notify import notify, notify_or_raise
-from functions.reconcile.observe_restore import LOST_SINCE, pause_of, read_control_planes
+from functions.reconcile.observe_restore import (
+    LOST_SINCE,
+    first_control_plane,
+    pause_of,
+    read_control_planes,
+)
 from functions.reconcile.plan import TakeSnapshot
 from functions.reconcile.ports import Ports
 from functions.reconcile.steps.etcd import SNAPSHOT_ENDS_WITHIN, take_snapshot
@@ -107,9 +112,11 @@ class Restorer:
         source = restore.source
         if source and restore.stage is Stage.SAVING:
             return self._take_snapshot(restore, source)
-        first = ports.backups.first_control_plane()
+        first = first_control_plane(ports, self.settings)
         machines: Sequence[ControlPlane]
-        machines = read_control_planes(self.groups, restore, ports, cluster, now=now, first=first)
+        machines = read_control_planes(
+            self.groups, restore, ports, self.settings, now=now, known=[first] if first else []
+        )
         pause = pause_of(self.groups, machines, ports, cluster, now=now)
         move = next_move(restore, machines, pause, self.clock())
         if isinstance(move, Send):
@@ -121,7 +128,7 @@ class Restorer:
         if isinstance(move, Restore):
             notes = self._revoke(restore) if move.stage is Stage.FAILED else []
             return replace(move, notes=(*move.notes, *notes))
-        if not pause:
+        if not pause and not restore.remedy.keeps_instances:
             self._start_stopped(restore, machines)
         return Wait(move.reason)
 
@@ -176,7 +183,8 @@ class Restorer:
             return Wait(f"the new etcd on {source.machine} confirms no read")
         # All Leases are old now, although the kubelets work.
         chores = [partial(ports.store.save_open_breaker, leases_unreadable(now))]
-        chores += [partial(self._terminate, spare) for spare in spares]
+        if not restore.remedy.keeps_instances:
+            chores += [partial(self._terminate, spare) for spare in spares]
         results = [read_or_unknown(chore) for chore in chores]
         failures = [f"A clean-up has failed: {one.reason}" for one in results if one]
         failures += self._revoke(restore)
@@ -184,7 +192,9 @@ class Restorer:
             return Wait(failures[0])
         notes = [*restore.notes, *failures]
         retired = tuple(spare.id for spare in spares)
-        if retired:
+        if retired and restore.remedy.keeps_instances:
+            notes.append(f"Terminate {names(retired)}, where etcd stays stopped with the old data.")
+        elif retired:
             notes.append(f"Regrow terminates {names(retired)}.")
         newest = ports.store.stored_snapshot()
         if newest and source.snapshot is None and newest.revision > source.revision:

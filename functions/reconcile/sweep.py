@@ -42,6 +42,7 @@ from functions.reconcile.notify import (
 )
 from functions.reconcile.observing import end_observations
 from functions.reconcile.ports import Ports
+from functions.reconcile.protected_upkeep import request_first_snapshot
 from functions.reconcile.steps.joining import remember_suspension
 from functions.reconcile.steps.node import remove_overdue_finalizers
 from functions.reconcile.sweep_rules import SweepResult, find_work
@@ -88,6 +89,9 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
             for request in found.requests
         ]
         ports.queues.enqueue_now(*queued)
+    if settings.policy.is_protected:
+        # If this fails, the regular check of etcd takes the snapshot.
+        read_or_unknown(partial(request_first_snapshot, ports, now=now))
     _open_breakers(found.open_breakers, ports, settings, now=now)
     saved_count = _save_records(found.records, ports)
     if isinstance(cluster.lease_renewals, Unknown):
@@ -103,7 +107,7 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
     due = [entry for entry in found.stuck if not _was_sent(entry.key, ports, now=now)]
     _alert(stuck_findings(due, partial(last_wait, ports=ports)), ports, now=now)
     mode = settings.policy.mode
-    healed = tuple(group for group in cluster.groups if mode.acts_on(group))
+    healed = tuple(group for group in cluster.groups if settings.policy.acts_on(group))
     # A group may have been suspended before its tag said `observe`. In the other modes, Regrow has
     # no right to resume launches there.
     resumable = cluster.groups if mode is Mode.HEAL else healed

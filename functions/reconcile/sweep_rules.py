@@ -100,13 +100,16 @@ def find_work(
             needing_pass.append((facts, verdict, reason))
     max_dead = _DEAD_PER_SLOT * max_in_flight
     requests = list(_requests_for(needing_pass, policy, max_dead=max_dead, now=now))
+    new_records = tuple(_new_records(unblocked, control_plane_ids, now))
     if control_plane_ids:
         reason = _control_plane_reason(assessed_control_planes, cluster, policy, now)
+        if policy.is_protected and any(one.role is Role.CONTROL_PLANE for one in new_records):
+            # The pass sends the programs, and records the etcd member.
+            reason = reason or "a control plane is new"
         if reason:
             for_control_planes = ReconcileRequest(ALL_CONTROL_PLANES, f"the sweep: {reason}")
             requests.insert(0, for_control_planes)
     nodes_ready = {machine: node.ready for machine, node in cluster.nodes.items()}
-    new_records = tuple(_new_records(unblocked, control_plane_ids, now))
     return SweepResult(
         checked_count,
         (*requests, *_renewal_request(cluster, policy, now)),
@@ -120,7 +123,7 @@ def find_work(
 def _renewal_request(
     cluster: ClusterSnapshot, policy: Policy, now: datetime
 ) -> tuple[ReconcileRequest, ...]:
-    healed = [group for group in cluster.groups if policy.mode.acts_on(group)]
+    healed = [group for group in cluster.groups if policy.acts_on(group)]
     if cluster.is_renewing:
         reason = "a renewal is not over"
     elif any(read_renewal_tags(group.tags).is_open(now) for group in healed):
@@ -267,8 +270,9 @@ def _control_plane_reason(
 
     Even without a problem, they get a pass every _ETCD_EVERY_MIN minutes.
     """
+    only_saves = policy.is_protected and not policy.heals_control_planes(cluster.groups)
     for facts, verdict in assessed:
-        if needs_pass(facts, verdict, policy):
+        if facts.case if only_saves else needs_pass(facts, verdict, policy):
             return f"{facts.instance_id} is {verdict.kind.value}: {verdict.reason}"
     if reason := may_be_unhealthy(cluster.etcd_pods, cluster.nodes.values(), at=now):
         return reason

@@ -17,8 +17,8 @@ from functions.domain import quorum
 from functions.domain.assess import Verdict, VerdictKind
 from functions.domain.control_plane import ControlPlaneState
 from functions.domain.durations import duration_text
-from functions.domain.etcd import Etcd, EtcdMember
-from functions.domain.facts import Facts, ManagedGroups, Phase, Unknown
+from functions.domain.etcd import EtcdMember
+from functions.domain.facts import Absent, Facts, ManagedGroups, Phase, Unknown
 from functions.domain.health import kubelet_silent_for, problem_conditions
 from functions.domain.join_records import Admission
 from functions.domain.notice import Cause
@@ -44,9 +44,9 @@ from functions.reconcile.plan import (
     DeleteJoinCertificates,
     DeleteNode,
     DeregisterTargets,
+    EndAdmission,
     FreeCleanupSlot,
     IssueJoinToken,
-    MoveEtcdLeader,
     OpenCase,
     Plan,
     RebootInstance,
@@ -56,12 +56,12 @@ from functions.reconcile.plan import (
     Requeue,
     RevokeJoinToken,
     Step,
-    TakeSnapshot,
     UploadJoinCertificates,
     WaitForDetach,
 )
 from functions.reconcile.plans.dead import plan_cleanup
 from functions.reconcile.plans.drain import deregister
+from functions.reconcile.plans.etcd_changes import cut_after_block, due_snapshot, remove_member
 from functions.reconcile.plans.hooks import heartbeats
 from functions.reconcile.plans.joining import (
     extend_deadline,
@@ -75,11 +75,6 @@ from functions.reconcile.plans.unhealthy import plan_recovery, plan_repair
 _NEVER = datetime.max.replace(tzinfo=UTC)
 # If a machine waits longer than this for its turn, the operator gets an alert.
 _ALERT_AFTER = timedelta(minutes=15)
-# Regular snapshots begin with a sweep, and the time between two sweeps varies by up to this much.
-_SWEEP_JITTER = timedelta(minutes=1)
-# After its leader has died, etcd elects a new one within this time. Its own timeouts are only a few
-# seconds.
-_ELECTION_TAKES = timedelta(minutes=1)
 
 
 def plan_control_plane(
@@ -124,7 +119,7 @@ def plan_orphan(orphan: EtcdMember, state: ControlPlaneState, snapshot_every: ti
         wait = Requeue(LATER, f"{orphan} may belong to {joining}, which is joining")
         return Plan((wait,))
     because = "it belongs to no machine"
-    removal = _remove_member(orphan, state, because, snapshot_every, subject=str(orphan), dead=True)
+    removal = remove_member(orphan, state, because, snapshot_every, subject=str(orphan), dead=True)
     return Plan(removal)
 
 
@@ -150,6 +145,16 @@ def urgency(verdict: Verdict, facts: Facts) -> int:
     return rank_of_kind if is_started else rank_of_kind + 1
 
 
+def is_left_alone(verdict: Verdict, facts: Facts, policy: Policy) -> bool:
+    """Return whether this is a protected control plane outside any group that may still run.
+
+    Nothing would replace it. So Regrow only cleans up after its termination.
+    """
+    changes = (VerdictKind.DEAD, VerdictKind.LEAVING, VerdictKind.JOINING, VerdictKind.UNHEALTHY)
+    is_ungrouped = policy.is_protected and facts.is_user_provisioned
+    return is_ungrouped and verdict.kind in changes and not verdict.terminated
+
+
 def needs_pass(
     facts: Facts, verdict: Verdict, policy: Policy, state: ControlPlaneState | None = None
 ) -> bool:
@@ -163,8 +168,10 @@ def needs_pass(
     """
     if facts.case or has_open_join(facts) or verdict.has_conflicting_data:
         return True
-    if state and release_admission(facts, state):
+    if state and (release_admission(facts, state) or facts.instance_id in state.joining):
         return True
+    if is_left_alone(verdict, facts, policy):
+        return False
     has_node = isinstance(facts.node, Node)
     match verdict.kind:
         case VerdictKind.DEAD:
@@ -208,7 +215,10 @@ def release_admission(facts: Facts, state: ControlPlaneState) -> tuple[Step, ...
     machine = facts.instance_id
     if not isinstance(state.admission, Admission) or state.admission.instance != machine:
         return ()
-    return (DeleteJoinCertificates(machine, state.queried_instance, "it does not join any more"),)
+    reason = "it does not join any more"
+    if state.is_protected:
+        return (EndAdmission(machine, reason),)
+    return (DeleteJoinCertificates(machine, state.queried_instance, reason),)
 
 
 def _plan_dead(
@@ -222,9 +232,16 @@ def _plan_dead(
     - The machine leaves its load balancers first, and its admission ends.
     - Its etcd member is removed if its data is lost. A stopped machine normally keeps its member.
     - If etcd blocks the removal, all later steps wait.
+
+    A replacement with the same address may join by itself and take over the Node, as soon as the
+    member is gone. So such a Node is deleted before the member. If that join has already begun, the
+    Node is left to the replacement.
     """
     machine = facts.instance_id
     member = state.member_by_instance.get(machine)
+    replacement = state.replacement_at_address.get(machine)
+    if replacement in state.member_by_instance and not member:
+        facts = replace(facts, node=Absent())
     steps = plan_cleanup(verdict, facts).steps
     # A stopped machine that waits in a lifecycle hook ends with the hook. Its data is lost then, so
     # its member goes too.
@@ -236,7 +253,7 @@ def _plan_dead(
             opening = OpenCase(machine, group, member.name or None, verdict.reason)
             steps = (opening, *steps)
         since = facts.case.opened_at if facts.case else facts.observed_at
-        removal = _remove_member(
+        removal = remove_member(
             member,
             state,
             verdict.reason,
@@ -249,13 +266,8 @@ def _plan_dead(
             # Remove a dead learner without a case, because it never had a vote. The control plane
             # that has the slot may wait for this.
             return (*removal, Requeue(SOON, "a dead learner is removed first"))
-        after_removal = (
-            WaitForDetach,
-            DeleteNode,
-            CompleteLifecycleAction,
-            FreeCleanupSlot,
-            Requeue,
-        )
+        of_node = () if replacement else (WaitForDetach, DeleteNode)
+        after_removal = (*of_node, CompleteLifecycleAction, FreeCleanupSlot, Requeue)
         steps = _insert_before(steps, after_removal, removal)
     elif facts.case and facts.case.phase is Phase.CLEANING and verdict.terminated:
         because = "etcd has no member of it, so the next control plane can join"
@@ -266,7 +278,7 @@ def _plan_dead(
     deregistration = [step for step in steps if isinstance(step, DeregisterTargets)]
     others = [step for step in steps if not isinstance(step, OpenCase | DeregisterTargets)]
     release = release_admission(facts, state)
-    return _cut_after_block((*cases, *deregistration, *release, *others))
+    return cut_after_block((*cases, *deregistration, *release, *others))
 
 
 def _plan_leaving(
@@ -306,7 +318,7 @@ def _plan_leaving(
     is_interrupted = (
         notice is not None and notice.cause is Cause.SPOT and notice.action == "terminate"
     )
-    removal = _remove_member(
+    removal = remove_member(
         member, state, verdict.reason, snapshot_every, subject=machine, dead=False
     )
     blocker = api_blocker or replacement_blocker(verdict, facts, state, member)
@@ -323,7 +335,7 @@ def _plan_leaving(
         targets = deregister(verdict, facts) if _contains(removal, RemoveEtcdMember) else ()
         others = [step for step in steps if not isinstance(step, DeregisterTargets)]
         with_removal = _insert_before(others, (CompleteLifecycleAction,), (*targets, *removal))
-        return _cut_after_block(with_removal)
+        return cut_after_block(with_removal)
     if facts.draining_since is None:
         return steps
     is_retained = verdict.member is not None and verdict.member.retained
@@ -332,7 +344,7 @@ def _plan_leaving(
     is_retained_and_may_leave = is_retained and _is_empty(facts) and not blocker
     if is_drained_for_interruption or is_retained_and_may_leave:
         with_removal = _insert_before(steps, (Requeue,), removal)
-        return _cut_after_block(with_removal)
+        return cut_after_block(with_removal)
     return steps
 
 
@@ -362,7 +374,7 @@ def _plan_joining(
         executor = state.queried_instance
         blocker = join_blocker(verdict, facts, state)
         if blocker or executor is None:
-            wait = _wait_to_join(facts, state, blocker or "no control plane answers for etcd")
+            wait = wait_to_join(facts, state, blocker or "no control plane answers for etcd")
             return (*heartbeats(verdict, facts), *extensions, wait)
         admit = _admit(executor, facts, state, already_admitted=stored is not None)
         steps = _insert_before(steps, (IssueJoinToken,), admit)
@@ -392,7 +404,7 @@ def _plan_joining(
     return steps
 
 
-def _wait_to_join(facts: Facts, state: ControlPlaneState, blocker: str) -> Step:
+def wait_to_join(facts: Facts, state: ControlPlaneState, blocker: str) -> Step:
     """Return the step with which a machine waits to join. A long wait may cause an alert."""
     others = _joining_before(facts, state)
     admission = state.admission
@@ -464,11 +476,9 @@ def _give_up_launch(
         steps = (deregistration, *steps)
     if member:
         because = "its launch is given up"
-        removal = _remove_member(
-            member, state, because, snapshot_every, subject=machine, dead=False
-        )
+        removal = remove_member(member, state, because, snapshot_every, subject=machine, dead=False)
         steps = _insert_before(steps, (CompleteLifecycleAction, Requeue), removal)
-    return _cut_after_block(_delete_certificates(steps, facts, state))
+    return cut_after_block(_delete_certificates(steps, facts, state))
 
 
 def _plan_unhealthy(
@@ -505,7 +515,7 @@ def _silenced_by(verdict: Verdict, facts: Facts, state: ControlPlaneState) -> st
     member = state.member_by_instance.get(facts.instance_id)
     if member and not member.healthy:
         return f"its own etcd member {_member_problem(member)}"
-    if _is_unhealthy_target(facts, state):
+    if not state.is_protected and _is_unhealthy_target(facts, state):
         return "its own API server is not healthy for the load balancer"
     return None
 
@@ -566,7 +576,7 @@ def replacement_blocker(
         joining = ", ".join(sorted(others))
         return f"{joining} is joining"
     answering = sum(voter.responds for voter in state.etcd.voters)
-    desired = _desired_count(facts)
+    desired = _desired_count(facts) + len(state.outside_groups)
     if answering < desired:
         return (
             f"only {answering} of {desired} voters answer, so it stays until a new one has joined"
@@ -589,6 +599,8 @@ def only_api_server(facts: Facts, state: ControlPlaneState) -> str | None:
         return f"unknown: {state.healthy_targets.reason}"
     if state.healthy_targets - {facts.instance_id}:
         return None
+    if state.is_protected:
+        return "no other control plane has a Ready API server"
     return "the API's load balancer has no other healthy target"
 
 
@@ -665,110 +677,17 @@ def missing_to_serve(
     return None
 
 
-def _remove_member(
-    member: EtcdMember,
-    state: ControlPlaneState,
-    because: str,
-    snapshot_every: timedelta,
-    *,
-    subject: str,
-    dead: bool,
-    since: datetime | None = None,
-) -> tuple[Step, ...]:
-    """Return the steps that remove a member, or a step that reports why it has to stay.
-
-    A snapshot comes first if one is due. A living leader then hands over to another member. A
-    member that does not answer counts as dead, even if `dead` is false.
-
-    `subject` names the machine or the member in the alert. `since` is when the clean-up began.
-    Until an election is over, a missing leader causes no alert.
-    """
-    etcd = state.etcd
-    executor = _executor(member, state)
-    if isinstance(etcd, Unknown) or executor is None:
-        reason = state.unknown_reason or "no other control plane answers for etcd"
-        return (BlockedByEtcd(subject, f"unknown: {reason}"),)
-    is_dead = dead or not member.responds
-    if blocker := _removal_blocker(etcd, member, state, dead=is_dead):
-        is_new = since is not None and state.at - since < _ELECTION_TAKES
-        is_electing = is_new and quorum.leader_blocker(etcd, besides=member) is not None
-        return (BlockedByEtcd(subject, blocker, sends_alert=not is_electing),)
-    steps: list[Step] = []
-    if snapshot := _snapshot(state, snapshot_every, "an etcd member will be removed"):
-        steps.append(snapshot)
-    if member.is_leader and not is_dead:
-        new_leader = quorum.best_new_leader(etcd, member)
-        if new_leader:
-            reason = f"{member.name} leads etcd, and leaves"
-            steps.append(MoveEtcdLeader(executor, new_leader, reason))
-    steps.append(RemoveEtcdMember(member, executor, is_dead, because))
-    return tuple(steps)
-
-
-def _executor(member: EtcdMember, state: ControlPlaneState) -> InstanceId | None:
-    """Return the control plane that is asked to change etcd, or None if there is none.
-
-    No machine removes its own member. If the machine that answered for etcd owns the member,
-    another healthy voter is asked.
-    """
-    members = state.member_by_instance
-    queried = state.queried_instance
-    if queried is None or members.get(queried) != member:
-        return queried
-    others = (
-        machine
-        for machine, other in members.items()
-        if other.voter and other.healthy and other != member
-    )
-    return min(others, default=None)
-
-
-def _removal_blocker(
-    etcd: Etcd, member: EtcdMember, state: ControlPlaneState, *, dead: bool
-) -> str | None:
-    """Return why a member must stay, None if etcd can do without it.
-
-    `quorum.py` has the rules of etcd. In addition, a voter waits until members without a machine
-    are removed.
-    """
-    if member.is_learner:
-        return quorum.learner_removal_blocker(etcd, member)
-    if blocker := quorum.removal_blocker(etcd, member, dead=dead):
-        return blocker
-    orphan = next(iter(state.orphan_members), None)
-    if orphan and orphan.id != member.id:
-        return f"{orphan} belongs to no machine and is removed first"
-    return None
-
-
 def plan_snapshot(state: ControlPlaneState, snapshot_every: timedelta) -> Plan:
     """Plan the regular snapshot of etcd, if it is due.
 
     Unlike the snapshot before a removal, this step orders further passes until its result is known.
     """
     reason = f"there is none younger than {duration_text(snapshot_every)}"
-    due = _snapshot(state, snapshot_every, reason)
+    due = due_snapshot(state, snapshot_every, reason)
     if due is None:
         return Plan()
     awaited = replace(due, wait_for_result=True)
     return Plan((awaited,))
-
-
-def _snapshot(state: ControlPlaneState, every: timedelta, reason: str) -> TakeSnapshot | None:
-    """Return the step for a snapshot, None if the last one is young enough.
-
-    Also return None if the state of etcd or the age of the last snapshot is unknown. The snapshot
-    is overdue if there is none yet, or if the last one is two intervals old.
-    """
-    if state.unknown_reason or state.queried_instance is None:
-        return None
-    if isinstance(state.snapshot_at, Unknown):
-        return None
-    age = state.at - state.snapshot_at if state.snapshot_at else None
-    if age is not None and age < every - _SWEEP_JITTER:
-        return None
-    is_overdue = age is None or age >= 2 * every
-    return TakeSnapshot(state.queried_instance, reason, is_overdue)
 
 
 def _register(
@@ -831,9 +750,3 @@ def _insert_before(
     before = steps[:index]
     after = steps[index:]
     return (*before, *inserted, *after)
-
-
-def _cut_after_block(steps: Sequence[Step]) -> tuple[Step, ...]:
-    """Drop all steps after BlockedByEtcd, because they must wait for etcd."""
-    index = _index_of(steps, (BlockedByEtcd,))
-    return tuple(steps[: index + 1])

@@ -98,7 +98,7 @@ class _Pass:
         """Go on at once while the stage changes. A call outdates the facts, so it ends this."""
         name = facts.group.name
         renewal = self.renewals.get(name)
-        is_due = facts.tags.is_open(self.now) and facts.policy.mode.acts_on(facts.group)
+        is_due = facts.tags.is_open(self.now) and facts.policy.acts_on(facts.group)
         is_free = renewal is None or not (renewal.is_open or renewal.is_unreported)
         if is_due and is_free and not self.cluster.read_error:
             renewal = rules.open_in_window(renewal, reading.with_launches(facts, self.ports))
@@ -167,7 +167,7 @@ class _Pass:
         if group.role is Role.WORKER:
             return workers.start(renewal, facts, latest[group.name])
         probe = probe_for_explanation(self.cluster, ports)
-        state = control_plane_state(self.cluster, probe, ports, now=self.now)
+        state = control_plane_state(self.cluster, probe, ports, facts.policy, now=self.now)
         return control_planes.start(renewal, facts, state)
 
     def _go_on(self, renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:

@@ -83,7 +83,7 @@ def result(renewal: Renewal, facts: RenewalFacts) -> str:
 def interrupted(renewal: Renewal, facts: RenewalFacts) -> Renewal | None:
     """Return the renewal at its next stage if it must not go on now, and otherwise None."""
     now, group = facts.now, facts.group
-    if not facts.policy.mode.acts_on(group):
+    if not facts.policy.acts_on(group):
         reason = f"Regrow only observes {group.name} now"
         if renewal.attempt and not may_undo(group, facts.policy.mode):
             return renewal.failed(reason, now, _undo_by_hand(renewal.attempt, group))

@@ -15,6 +15,7 @@ from functions.clients.ssm_commands import SsmCommandsClient
 from functions.domain.etcd import Etcd, EtcdMember, RunningSnapshot, Snapshot
 from functions.errors import ConfigurationError, PermanentError, RegrowError, RetryableError
 from functions.reconcile.steps.etcd import SNAPSHOT_ENDS_WITHIN
+from infra.deployment.machine_programs import MISSING
 from infra.deployment.template_files import resources
 from infra.node import etcd_members as node_members
 from lab.paths import CHECKOUT
@@ -53,13 +54,16 @@ def ended(output: object, status: str = "Success", details: str = "", error: str
 
 
 @contextmanager
-def machine_answering(*answers: Answer) -> Iterator[tuple[SsmCommandsClient, Server, Time]]:
+def machine_answering(
+    *answers: Answer, delivers_programs: bool = False
+) -> Iterator[tuple[SsmCommandsClient, Server, Time]]:
     time = Time()
     with answering(*answers) as server:
         edge = SsmCommandsClient(
             client("ssm", server.url),
             cluster="drill",
             beside_arn="arn:aws:sns:us-east-1:123456789012:regrow-drill",
+            delivers_programs=delivers_programs,
             clock=lambda: time.now,
             sleep=time.sleep,
         )
@@ -584,3 +588,25 @@ def test_a_restart_that_the_machine_does_not_confirm_is_an_error(
     ):
         edge.restart(ONE, "kubelet")
     assert sum(time.slept) <= 12
+
+
+@pytest.mark.parametrize(
+    ("error", "delivers", "documents"),
+    [
+        (MISSING, True, ["etcd-members", "programs"]),
+        (MISSING, False, ["etcd-members"]),
+        ("connection refused", True, ["etcd-members"]),
+    ],
+)
+def test_a_machine_that_lacks_the_programs_gets_them_for_the_next_attempt(
+    error: str, delivers: bool, documents: list[str]
+) -> None:
+    answers = (SENT, ended({"error": error}, "Failed"), SENT)
+    with (
+        machine_answering(*answers, delivers_programs=delivers) as (edge, server, _),
+        pytest.raises(RetryableError, match=error),
+    ):
+        edge.etcd(ONE)
+    sent = [request.body for request in server.requests if "DocumentName" in request.body]
+    assert [body["DocumentName"] for body in sent] == [f"regrow-drill-{one}" for one in documents]
+    assert not any(body["Parameters"] for body in sent)

@@ -58,7 +58,9 @@ def test_a_restore_is_stored_whole_and_only_on_top_of_the_version_before(table):
     first = a_restore(Stage.WAITING)
     second = a_restore(
         Stage.FREEZING,
-        Remedy(RemedyKind.SNAPSHOT, "why", "what", (A, B), (B,), (A,), SNAPSHOT),
+        Remedy(
+            RemedyKind.SNAPSHOT, "why", "what", (A, B), (B,), (A,), SNAPSHOT, keeps_instances=True
+        ),
         version=2,
         requested_at=NOW,
         source=Source(A, 2**62, NOW, SNAPSHOT, is_new_machine=True),

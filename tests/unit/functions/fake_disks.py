@@ -131,7 +131,7 @@ class Disks:
         if not disk.joined and not disk.is_frozen and self._is_member(world, one):
             disk.data = disk.data or Data(self.cluster, revision_at(world.now), world.now)
             disk.runs_etcd = True
-            disk.joined = disk.runs_api = one in world.nodes
+            disk.joined = disk.runs_api = world.node_of(one) is not None
         return disk
 
     def is_up(self, world: World, one: InstanceId) -> bool:

@@ -106,6 +106,10 @@ class World:
     attachments: dict[str, str] = field(default_factory=dict)
     # The etcd members by ID. Each member is named after its machine.
     etcd: dict[str, EtcdMember] = field(default_factory=dict)
+    # The names that machines give their members instead, if they join by the operator's script.
+    host_names: dict[str, str] = field(default_factory=dict)
+    # The machines that have Regrow's programs. None means that all images have them.
+    programs: set[InstanceId] | None = None
     # Until this time, etcd elects no new leader and keeps the one that the test has set.
     elected_at: datetime = NOW
     # If true, the etcd pods are Ready regardless of the state of etcd inside them.

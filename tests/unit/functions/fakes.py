@@ -379,9 +379,14 @@ class FakeAutoScaling(_Edge):
         told = f"drain-timed-out {instance}" in [alert for alert, _ in world.alerts]
         if transition is Transition.TERMINATING and running and left and not told:
             world.violations.append(f"{instance} was let go with {left} on it")
+        members = [one for one in world.etcd.values() if one.name == instance]
+        if transition is Transition.LAUNCHING and not abandon and instance in world.host_names:
+            unready = [one.id for one in world.etcd.values() if one.is_learner or not one.responds]
+            if unready and not members:
+                world.violations.append(f"{instance} was told to join beside {unready}")
+            return
         if transition is Transition.LAUNCHING and not abandon and not (node and node.ready):
             world.violations.append(f"{instance} was put into service without a Ready Node")
-        members = [one for one in world.etcd.values() if one.name == instance]
         if (transition is Transition.TERMINATING or abandon) and members:
             world.violations.append(f"{instance} was let go, and etcd still has its member")
         into_service = transition is Transition.LAUNCHING and not abandon
@@ -822,7 +827,8 @@ class FakeKubernetes(_Edge):
         world = self.world
         if component != ETCD:
             return node.ready and (node.name, component) not in world.never_ready
-        answers = any(one.name == node.name and one.responds for one in world.etcd.values())
+        machine = world.kubelet_of(node.name)
+        answers = any(one.name == machine and one.responds for one in world.etcd.values())
         return world.etcd_pods_look_ready or (answers and node.ready)
 
     def cordon(self, node: Node, notice: Notice | None, *, drains: bool, at: datetime) -> None:
@@ -1419,6 +1425,13 @@ class FakeCommands(_Edge):
                     world.nodes[one] = node
             return tuple(one for one in on if one not in reached)
 
+    def deliver_programs(self, on: InstanceId) -> None:
+        with self.call("deliver_programs") as world:
+            assert world.programs is not None, "this cluster has no such document"
+            if not world.disks.is_up(world, on):
+                raise RetryableError(f"programs to {on}: InvalidInstanceId")
+            world.programs.add(on)
+
     def inspect(self, on: InstanceId) -> MachineState | OldImage:
         with self._reach("inspect", on) as world:
             if world.disks.disk(world, on).is_old:
@@ -1452,6 +1465,9 @@ class FakeCommands(_Edge):
                 and world.now >= world.elected_at
             )
             world.etcd_seen = members
+            members = tuple(
+                replace(one, name=world.host_names.get(one.name, one.name)) for one in members
+            )
             return Etcd(on, members, cluster_id=world.disks.cluster, linearizable=whole)
 
     def remove_member(self, on: InstanceId, member: EtcdMember) -> str | None:
@@ -1495,6 +1511,7 @@ class FakeCommands(_Edge):
             and machine.state in _RUNS
             and there
             and there.in_service
+            and not (member.is_learner and machine.id in world.host_names)
             and not world.why_it_leaves(machine.id)
         ):
             world.violations.append(f"{member.name} was removed from etcd while it is in service")
@@ -1557,6 +1574,8 @@ class FakeCommands(_Edge):
         with self.call(method) as world:
             if not world.disks.is_up(world, on):
                 raise RetryableError(f"{method} on {on}: DeliveryTimedOut")
+            if world.programs is not None and on not in world.programs:
+                raise RetryableError(f"{method} on {on}: Failed: programs missing")
             yield world
 
     @contextmanager

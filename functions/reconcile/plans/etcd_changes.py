@@ -1,0 +1,126 @@
+"""Plan the removal of an etcd member, with the snapshot and the change of leader before it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+
+from functions.domain import quorum
+from functions.domain.control_plane import ControlPlaneState
+from functions.domain.etcd import Etcd, EtcdMember
+from functions.domain.facts import Unknown
+from functions.domain.resources import InstanceId
+from functions.reconcile.plan import (
+    BlockedByEtcd,
+    MoveEtcdLeader,
+    RemoveEtcdMember,
+    Step,
+    TakeSnapshot,
+)
+
+# Regular snapshots begin with a sweep, and the time between two sweeps varies by up to this much.
+_SWEEP_JITTER = timedelta(minutes=1)
+# After its leader has died, etcd elects a new one within this time. Its own timeouts are only a few
+# seconds.
+_ELECTION_TAKES = timedelta(minutes=1)
+
+
+def remove_member(
+    member: EtcdMember,
+    state: ControlPlaneState,
+    because: str,
+    snapshot_every: timedelta,
+    *,
+    subject: str,
+    dead: bool,
+    since: datetime | None = None,
+) -> tuple[Step, ...]:
+    """Return the steps that remove a member, or a step that reports why it has to stay.
+
+    A snapshot comes first if one is due. A living leader then hands over to another member. A
+    member that does not answer counts as dead, even if `dead` is false.
+
+    `subject` names the machine or the member in the alert. `since` is when the clean-up began.
+    Until an election is over, a missing leader causes no alert.
+    """
+    etcd = state.etcd
+    executor = _executor(member, state)
+    if isinstance(etcd, Unknown) or executor is None:
+        reason = state.unknown_reason or "no other control plane answers for etcd"
+        return (BlockedByEtcd(subject, f"unknown: {reason}"),)
+    is_dead = dead or not member.responds
+    if blocker := _removal_blocker(etcd, member, state, dead=is_dead):
+        is_new = since is not None and state.at - since < _ELECTION_TAKES
+        is_electing = is_new and quorum.leader_blocker(etcd, besides=member) is not None
+        return (BlockedByEtcd(subject, blocker, sends_alert=not is_electing),)
+    steps: list[Step] = []
+    if snapshot := due_snapshot(state, snapshot_every, "an etcd member will be removed"):
+        steps.append(snapshot)
+    if member.is_leader and not is_dead:
+        new_leader = quorum.best_new_leader(etcd, member)
+        if new_leader:
+            reason = f"{member.name} leads etcd, and leaves"
+            steps.append(MoveEtcdLeader(executor, new_leader, reason))
+    steps.append(RemoveEtcdMember(member, executor, is_dead, because))
+    return tuple(steps)
+
+
+def _executor(member: EtcdMember, state: ControlPlaneState) -> InstanceId | None:
+    """Return the control plane that is asked to change etcd, or None if there is none.
+
+    No machine removes its own member. If the machine that answered for etcd owns the member,
+    another healthy voter is asked.
+    """
+    members = state.member_by_instance
+    queried = state.queried_instance
+    if queried is None or members.get(queried) != member:
+        return queried
+    others = (
+        machine
+        for machine, other in members.items()
+        if other.voter and other.healthy and other != member
+    )
+    return min(others, default=None)
+
+
+def _removal_blocker(
+    etcd: Etcd, member: EtcdMember, state: ControlPlaneState, *, dead: bool
+) -> str | None:
+    """Return why a member must stay, None if etcd can do without it.
+
+    `quorum.py` has the rules of etcd. In addition, a voter waits until members without a machine
+    are removed.
+    """
+    if member.is_learner:
+        return quorum.learner_removal_blocker(etcd, member)
+    if blocker := quorum.removal_blocker(etcd, member, dead=dead):
+        return blocker
+    orphan = next(iter(state.orphan_members), None)
+    if orphan and orphan.id != member.id:
+        return f"{orphan} belongs to no machine and is removed first"
+    return None
+
+
+def due_snapshot(state: ControlPlaneState, every: timedelta, reason: str) -> TakeSnapshot | None:
+    """Return the step for a snapshot, None if the last one is young enough.
+
+    Also return None if the state of etcd or the age of the last snapshot is unknown. The snapshot
+    is overdue if there is none yet, or if the last one is two intervals old.
+    """
+    if state.unknown_reason or state.queried_instance is None:
+        return None
+    if isinstance(state.snapshot_at, Unknown):
+        return None
+    age = state.at - state.snapshot_at if state.snapshot_at else None
+    if age is not None and age < every - _SWEEP_JITTER:
+        return None
+    is_overdue = age is None or age >= 2 * every
+    return TakeSnapshot(state.queried_instance, reason, is_overdue)
+
+
+def cut_after_block(steps: Sequence[Step]) -> tuple[Step, ...]:
+    """Drop all steps after BlockedByEtcd, because they must wait for etcd."""
+    for index, step in enumerate(steps):
+        if isinstance(step, BlockedByEtcd):
+            return tuple(steps[: index + 1])
+    return tuple(steps)
