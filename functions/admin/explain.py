@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any
 
 from functions.admin.active_alerts import active_alerts
+from functions.admin.control_planes import without_others
 from functions.admin.outdated import OutdatedMachines, failure_findings, read_outdated
 from functions.domain import pause_settings, quorum
 from functions.domain.alerts import Finding
@@ -162,7 +163,7 @@ def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overv
     If the sweep would stop on this snapshot, each machine is undecided, with that reason and an
     empty plan.
     """
-    cluster = _read_cluster(ports, settings, now)
+    cluster = without_others(_read_cluster(ports, settings, now))
     blocker = _blocker(cluster, ports, settings)
     control_plane_ids = frozenset(control_planes(cluster))
     view = None

@@ -77,6 +77,7 @@ def test_a_dead_control_plane_is_left_to_the_operator(functions: Server) -> None
     assert result.exit_code == 1
     assert f"Control plane {machines[0]} is not Ready. Regrow leaves it to you." in result.stdout
     assert "No control plane may fail" in result.stdout
+    assert "etcd was not read" not in result.stdout
 
 
 @pytest.mark.parametrize(
