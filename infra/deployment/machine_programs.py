@@ -67,7 +67,12 @@ def programs_document(cluster: str, root: str = "") -> dict[str, Any]:
         unpack=_without_prose(_NODE / "unpack.py").strip(),
         archive=base64.b64encode(zlib.compress(_files(), 9)).decode(),
     )
-    return _document("Puts Regrow's programs for etcd on a control plane", "install", script)
+    inputs = {"timeoutSeconds": "120", "runCommand": [script]}
+    return {
+        "schemaVersion": "2.2",
+        "description": "Puts Regrow's programs for etcd on a control plane",
+        "mainSteps": [{"action": "aws:runShellScript", "name": "install", "inputs": inputs}],
+    }
 
 
 def command(arguments: str, root: str = "") -> str:
@@ -82,21 +87,8 @@ def removal_script(root: str = "") -> str:
     return _REMOVE.format(root=root, programs=PROGRAMS, state=STATE, locks=LOCKS)
 
 
-def removal_document() -> dict[str, Any]:
-    return _document("Removes Regrow's files from a control plane", "remove", removal_script())
-
-
 def programs_hash() -> str:
     return hashlib.sha256(_files()).hexdigest()
-
-
-def _document(description: str, step: str, script: str) -> dict[str, Any]:
-    inputs = {"timeoutSeconds": "120", "runCommand": [script]}
-    return {
-        "schemaVersion": "2.2",
-        "description": description,
-        "mainSteps": [{"action": "aws:runShellScript", "name": step, "inputs": inputs}],
-    }
 
 
 @cache

@@ -31,7 +31,8 @@ class Etcd35(Etcd):
         address = urlsplit(self.endpoint).netloc
         try:
             tls.load_verify_locations(self.pki / "ca.crt")
-            tls.load_cert_chain(*(self.pki / f"healthcheck-client.{end}" for end in ("crt", "key")))
+            client = self.pki / "healthcheck-client"
+            tls.load_cert_chain(f"{client}.crt", f"{client}.key")
             with closing(http.client.HTTPSConnection(address, timeout=CALL_S, context=tls)) as etcd:
                 etcd.request("POST", "/v3/cluster/member/list", '{"linearizable": false}')
                 answer = etcd.getresponse()

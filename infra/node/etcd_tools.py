@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from . import processes
 from .backups import etcdutl_version, minor
@@ -90,8 +91,9 @@ class EtcdTools:
     def _has_database_open(self, pid: int) -> bool:
         """Any pod can name a process etcd, but root must not run that pod's programs."""
         database = self.database.stat()
-        for descriptor in Path(f"/proc/{pid}/fd").iterdir():
-            with suppress(FileNotFoundError):
+        for descriptor in Path(f"/proc/{pid}/fd").glob("*"):
+            # The file may be closed by now, or belong to a pod's broken volume.
+            with suppress(OSError):
                 if os.path.samestat(descriptor.stat(), database):
                     return True
         return False
@@ -162,15 +164,7 @@ def _layers_in(storage: Path, image: str) -> list[Path]:
         layers = json.loads((storage / "overlay-layers/layers.json").read_text())
         parents = {layer["id"]: layer.get("parent") for layer in layers}
         name, _, digest = _stored_name(image).partition("@")
-        layer = next(
-            (
-                stored["layer"]
-                for stored in images
-                if (digest in stored.get("digests", ()) or digest == stored.get("digest"))
-                or (not digest and name in stored.get("names", ()))
-            ),
-            None,
-        )
+        layer = next((one["layer"] for one in images if (digest or name) in _names(one)), None)
         folders = []
         while layer:
             folders.append(storage / "overlay" / layer / "diff")
@@ -180,3 +174,9 @@ def _layers_in(storage: Path, image: str) -> list[Path]:
     except (ValueError, KeyError, TypeError) as problem:
         raise NodeError(f"the index in {storage} has an unexpected form: {problem!r}") from problem
     return folders
+
+
+def _names(image: dict[str, Any]) -> list[str]:
+    """An image has a digest for its own manifest, and one for the list of all platforms."""
+    digests = image.get("big-data-digests", {}).values()
+    return [*image.get("names", ()), image.get("digest", ""), *digests]
