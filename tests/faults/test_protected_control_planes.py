@@ -180,7 +180,8 @@ def test_scripts_that_do_not_wait_are_not_disturbed() -> None:
 def test_a_join_that_hangs_loses_its_learner_and_its_turn() -> None:
     cluster = Protected.at(HEAL, Script(waits=True, stuck={NEW}))
     grow(cluster, 2)
-    cluster.run(0.75 * MINUTE)
+    cluster.until(lambda: len(cluster.world.etcd) == 4)
+    cluster.run(MINUTE / 4)
     assert state_of(cluster, NEXT) == "Pending:Wait"
     assert not cluster.did("remove member")
     cluster.script.broken.add(NEW)
