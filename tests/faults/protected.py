@@ -205,6 +205,3 @@ class Protected(Cluster):
 
     def did(self, what: str) -> list[str]:
         return [to for effect, to in self.world.effects if effect == what]
-
-    def alerts(self) -> list[str]:
-        return [name for name, _ in self.world.alerts]

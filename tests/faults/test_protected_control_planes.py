@@ -64,7 +64,7 @@ def test_save_reports_a_dead_member_and_changes_nothing(mode: str) -> None:
     cluster.lose(THIRD)
     cluster.run(5 * MINUTE)
     assert not cluster.world.effects
-    assert cluster.alerts() == ["etcd-unhealthy"]
+    assert cluster.alerts == ["etcd-unhealthy"]
     assert f"it belongs to {THIRD}. Regrow removes no member here" in cluster.world.alerts[0][1]
     assert cluster.voters() == {FIRST, SECOND}
     assert cluster.world.programs == {*ALL, NEW}
@@ -158,7 +158,7 @@ def test_a_silent_new_member_is_not_taken_for_the_dead_one_of_its_name() -> None
     world.disks.cut_off.add(NEW)
     cluster.run(1.5 * MINUTE)
     assert cluster.did("remove member") == [THIRD]
-    assert f"launch-failed {NEW}" in cluster.alerts()
+    assert f"launch-failed {NEW}" in cluster.alerts
 
 
 def test_scripts_that_wait_for_their_launch_join_one_after_another() -> None:
@@ -187,7 +187,7 @@ def test_a_join_that_hangs_loses_its_learner_and_its_turn() -> None:
     cluster.script.broken.add(NEW)
     cluster.until(lambda: NEXT in cluster.voters(), within=3 * MINUTE)
     assert cluster.did("remove member") == [NEW]
-    assert cluster.alerts() == [f"launch-failed {NEW}"]
+    assert cluster.alerts == [f"launch-failed {NEW}"]
     assert cluster.world.instances[NEW].state is InstanceState.RUNNING
 
 
@@ -256,7 +256,7 @@ def test_a_terminated_machine_outside_any_group_is_cleaned_up() -> None:
     cluster.lose(THIRD)
     cluster.until(cluster.is_whole)
     assert cluster.did("remove member") == [THIRD]
-    assert cluster.alerts() == [f"not-replaced {THIRD}"]
+    assert cluster.alerts == [f"not-replaced {THIRD}"]
 
 
 def test_save_does_not_clean_up_outside_any_group() -> None:

@@ -33,7 +33,7 @@ def test_regrow_only_reports_the_loss_whatever_its_setting_says() -> None:
     cluster.lose(SECOND, THIRD)
     cluster.run(15 * MINUTE)
     assert not cluster.world.effects
-    assert cluster.alerts() == ["etcd-quorum-lost"]
+    assert cluster.alerts == ["etcd-quorum-lost"]
     assert cluster.obstacle is Obstacle.SETTING
 
 

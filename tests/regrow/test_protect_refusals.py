@@ -120,7 +120,7 @@ def test_a_joining_control_plane_does_not_make_its_group_one_of_workers(account)
 @pytest.fixture
 def agents(monkeypatch):
     """Return the list of machines whose agent is connected. moto knows no agents."""
-    listed = []
+    listed: list[str] = []
 
     def describe(_):
         found = [{"InstanceId": one, "PingStatus": "Online"} for one in listed]
@@ -186,6 +186,6 @@ def test_a_group_needs_a_role_for_new_machines_and_no_workers(account):
 def test_a_removal_names_the_folders_on_a_machine_that_it_cannot_reach():
     (instance,) = connected().control_plane_instances
     (change,) = program_removals([instance], boto3.client("ssm", REGION))
-    said = []
+    said: list[str] = []
     change.carry_out(said.append)
     assert f"does not reach {instance.id}. Delete /opt/regrow-etcd and " in said[-1]

@@ -221,7 +221,7 @@ def test_while_etcd_is_down_the_tools_come_from_containerds_image(
 
 
 def test_kubeadms_own_manifests_are_understood(tmp_path: Path) -> None:
-    configuration = [
+    configuration: list[dict[str, object]] = [
         {
             "kind": "InitConfiguration",
             "localAPIEndpoint": {"advertiseAddress": "10.0.0.7", "bindPort": 8443},

@@ -42,7 +42,8 @@ def held_machine(aws: Aws, scripts: list[str]) -> str:
 def test_the_join_script_waits_until_its_instance_is_in_service(aws: Aws, tmp_path: Path) -> None:
     scripts = plain_group.scripts("{}", {}, "token")
     machine = held_machine(aws, scripts)
-    assert eventually(lambda: aws.machines.specs.get(machine)).plain
+    eventually(lambda: machine in aws.machines.specs)
+    assert aws.machines.specs[machine].plain
     address = aws.instance(machine)["PrivateIpAddress"]
     programs = {
         "curl": f'exec {shutil.which("curl")} --interface {address} "$@"',
