@@ -21,7 +21,7 @@ from infra.deployment.names import stack as stack_name
 from infra.deployment.previous import Origin, read_previous
 from infra.deployment.stack import describe
 from infra.monitoring.limits import limits_with
-from tests.integration.deploy.conftest import Site
+from tests.integration.deploy.conftest import Site, World
 
 NAMES = ("intake", "remediate", "sweep", "drill", "read", "mint", "approve", "webhook")
 
@@ -463,8 +463,9 @@ def test_a_webhook_is_stored_as_a_secret_and_receives_alerts(site: Site) -> None
 
 
 def test_replaced_receivers_of_alerts_are_named_without_secrets(
-    site: Site, capsys: pytest.CaptureFixture[str]
+    world: World, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    site = world.site  # Plain moto cannot update a stack that loses a subscription.
     places = ["--project-dir", str(site.checkout), "--build-dir", str(site.build / "told")]
 
     def deployed(*receiver: str) -> str:
