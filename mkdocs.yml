@@ -76,6 +76,7 @@ nav:
       - docs/how-it-works/control-planes.md
       - docs/how-it-works/renewal.md
       - docs/how-it-works/restoring.md
+      - docs/how-it-works/protected-control-planes.md
       - docs/how-it-works/programs.md
       - docs/how-it-works/events-and-sweep.md
       - events/README.md
