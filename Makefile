@@ -149,7 +149,7 @@ existing_clusters: programs
 	$(LOCAL) drill observed
 	$(LOCAL) drill own-join
 	$(LOCAL) drill same-address
-	$(LOCAL) drill own-control-planes
+	$(LOCAL) drill own-control-planes --delays aws
 	$(LOCAL) drill own-quorum-lost
 	$(LOCAL) drill secure-joins
 	$(LOCAL) drill terraform

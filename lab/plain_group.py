@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 import re
 import shutil
-from base64 import b64encode
+from base64 import b64decode, b64encode
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -37,15 +37,15 @@ kubectl --kubeconfig /etc/kubernetes/admin.conf --namespace kube-system \\
   patch secret kubeadm-certs --type merge --patch '{"metadata": {"ownerReferences": null}}'
 """
 # The machines have no AWS CLI, so curl signs the request.
-_JOIN = """keys=$(meta "iam/security-credentials/$(meta iam/security-credentials/)")
+_AWAIT_SERVICE = """keys=$(meta "iam/security-credentials/$(meta iam/security-credentials/)")
 key() { echo "$keys" | python3 -ISc "import json, sys; print(json.load(sys.stdin)['$1'])"; }
 login=$(key AccessKeyId):$(key SecretAccessKey) session=$(key Token) id=$(meta instance-id)
 until curl -sSf --aws-sigv4 "aws:amz:$AWS_REGION:autoscaling" --user "$login" \\
   -H "X-Amz-Security-Token: $session" "$AWS_ENDPOINT_URL/" -d Version=2011-01-01 \\
   -d Action=DescribeAutoScalingInstances -d "InstanceIds.member.1=$id" | grep -q '>InService<'
 do sleep 2; done
-exec kubeadm join --config /tmp/kubeadm.json
 """
+_JOIN = f"{_AWAIT_SERVICE}exec kubeadm join --config /tmp/kubeadm.json\n"
 _RIGHTS = [
     "autoscaling:DescribeAutoScalingInstances",
     "ssm:UpdateInstanceInformation",
@@ -123,6 +123,20 @@ def grow(cluster: Cluster, count: int) -> None:
                 LaunchTemplate={"LaunchTemplateName": GROUP, "Version": "$Latest"},
             )
         wait_for(f"kubeadm on control plane {size}", lambda: _have_joined(cluster), every_s=1)
+
+
+def join_at_boot(cluster: Cluster) -> None:
+    """Give new machines a join script that does not wait until their instance is in service."""
+    ec2 = cluster.client("ec2")
+    (latest,) = ec2.describe_launch_template_versions(
+        LaunchTemplateName=GROUP, Versions=["$Latest"]
+    )["LaunchTemplateVersions"]
+    launch = latest["LaunchTemplateData"]
+    script = b64decode(launch["UserData"]).decode().replace(_AWAIT_SERVICE, "")
+    ec2.create_launch_template_version(
+        LaunchTemplateName=GROUP,
+        LaunchTemplateData=launch | {"UserData": b64encode(script.encode()).decode()},
+    )
 
 
 def _have_joined(cluster: Cluster) -> bool:

@@ -42,6 +42,11 @@ def _scenes(cluster: OwnCluster) -> None:
             _scale_in_and_out(cluster, name)
         with _scene(cluster, "the same address") as name:
             _reuse_the_address(cluster, name)
+        # Without AWS's delays, a replacement boots before any program could remove the member.
+        if cluster.drill.cluster.delays == "aws":
+            with _scene(cluster, "a script that joins at boot") as name:
+                plain_group.join_at_boot(cluster.drill.cluster)
+                _replace_dead(cluster, name, cluster.leader())
     uninstall(cluster)
     _die_without_regrow(cluster)
 
