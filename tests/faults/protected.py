@@ -205,3 +205,8 @@ class Protected(Cluster):
 
     def did(self, what: str) -> list[str]:
         return [to for effect, to in self.world.effects if effect == what]
+
+    @property
+    def alerts(self) -> list[str]:
+        """Return each alert with the machine that it is about."""
+        return [name for name, _ in self.world.alerts]

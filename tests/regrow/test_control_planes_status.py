@@ -46,8 +46,7 @@ def rows(text: str) -> list[list[str]]:
 def test_control_planes_without_provider_id_stay_in_the_status(functions: Server) -> None:
     world, machines = without_tags()
     nodes = [name_after_address(world, machine) for machine in machines]
-    for key, member in world.etcd.items():
-        world.etcd[key] = replace(member, name=nodes[machines.index(InstanceId(member.name))])
+    world.host_names.update(zip(machines, nodes, strict=True))
     serve(functions, world, installed(Protection.OFF))
     result = run("status")
     assert result.exit_code == 0, result.output
