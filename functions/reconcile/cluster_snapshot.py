@@ -6,7 +6,7 @@ groups, the whole reading fails.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import Future
 from dataclasses import dataclass, field, replace
 from datetime import datetime
@@ -241,13 +241,19 @@ def read_cluster(ports: Ports, cluster: str, *, now: datetime) -> ClusterSnapsho
     read_errors = [part.reason for part in required if isinstance(part, Unknown)]
     optional = (interruptions, events, renewals)
     every_node = _or_empty(nodes)
+    groups = reading_groups.result()
     every_instance = _or_empty(instances)
-    matched = match_nodes(every_node, every_instance, _or_empty(records), renewals)
+    every_record = _or_empty(records)
+    if not read_errors and not _has_control_planes(groups, every_instance, _or_empty(cases)):
+        # Records and the tags of terminated instances outlast `regrow protect --undo`.
+        every_instance = tuple(one for one in every_instance if one.role is not Role.CONTROL_PLANE)
+        every_record = tuple(one for one in every_record if one.role is not Role.CONTROL_PLANE)
+    matched = match_nodes(every_node, every_instance, every_record, renewals)
     matched_uids = {node.uid for node in matched.values()}
     unmatched = [node for node in every_node if node.uid not in matched_uids]
     is_complete = not any(isinstance(part, Unknown) for part in optional)
     snapshot = ClusterSnapshot(
-        groups=reading_groups.result(),
+        groups=groups,
         instances={instance.id: instance for instance in every_instance},
         nodes=matched,
         nodes_without_machine=tuple(node.name for node in unmatched if not node.ready),
@@ -255,7 +261,7 @@ def read_cluster(ports: Ports, cluster: str, *, now: datetime) -> ClusterSnapsho
             node for node in unmatched if node.provider_id and not node.instance
         ),
         cases=_by_instance(cases),
-        records=_by_instance(records),
+        records=_by_instance(every_record),
         joins=_group_by_instance(_or_empty(joins)),
         spot_interruptions={} if isinstance(interruptions, Unknown) else interruptions,
         scheduled=events,
@@ -334,6 +340,15 @@ def _group_by_instance(
         earlier = found.get(join.instance, ())
         found[join.instance] = (*earlier, join)
     return found
+
+
+def _has_control_planes(
+    groups: Iterable[Group], instances: Iterable[Instance], cases: Iterable[Case]
+) -> bool:
+    """Return whether Regrow still looks after any control plane."""
+    existing = (one for one in instances if one.state is not InstanceState.TERMINATED)
+    sources: tuple[Group | Instance | Case, ...] = (*groups, *existing, *cases)
+    return any(source.role is Role.CONTROL_PLANE for source in sources)
 
 
 def _without_untagged(snapshot: ClusterSnapshot, ports: Ports) -> Mapping[InstanceId, Node]:

@@ -10,9 +10,11 @@ import pytest
 from functions.domain.policy import Mode, Protection
 from functions.domain.resources import JOINS_TAG, MODE_TAG, InstanceId
 from functions.settings import Settings
+from tests.faults.protected import HEAL, Protected
+from tests.faults.restores import THIRD
 from tests.integration.functions.answering import Server
 from tests.regrow.installed import run, serve
-from tests.unit.functions.builders import SETTINGS, WORKERS
+from tests.unit.functions.builders import SETTINGS, WORKERS, group
 from tests.unit.functions.fake_world import World
 from tests.unit.functions.worlds import CONTROL_PLANES, a_cluster, kill, name_after_address
 
@@ -100,6 +102,21 @@ def test_the_stage_needs_the_setting_and_the_tag(
     assert ("regrow heal control-planes" in shown) == (stage == "save")
     replaced = run("replace", machines[0], "--dry-run")
     assert ("Regrow only observes" in replaced.output) == (stage == "save")
+
+
+def test_after_the_undo_regrow_forgets_the_control_planes(functions: Server) -> None:
+    cluster = Protected.at(HEAL)
+    cluster.lose(THIRD)
+    cluster.until(cluster.is_whole)
+    world = cluster.world
+    for member in world.groups.pop(CONTROL_PLANES).members:
+        world.instances[member.id] = replace(world.instances[member.id], tags={})
+    world.groups[WORKERS] = group(desired=0)
+    serve(functions, world, installed(Protection.OFF))
+    result = run("status", "-o", "json")
+    status = json.loads(result.stdout)
+    assert (status["machines"], status["control_planes"]["stage"]) == ([], "look")
+    assert result.exit_code == 0, run("status").output
 
 
 def test_etcd_promises_a_restore_only_from_a_survivor_and_by_command(functions: Server) -> None:
