@@ -281,13 +281,14 @@ def names_control_planes(cluster: ConnectedCluster, name: str) -> bool:
 
 def require_protected(cluster: ConnectedCluster, *, in_full: bool = True) -> None:
     """Raise an error unless `protect` has run. With `in_full`, it must know every control plane."""
-    if cluster.previous.protection is Protection.OFF:
+    is_off = cluster.previous.protection is Protection.OFF
+    if is_off:
         refuse_other_kinds(cluster)
         _refuse_other_installations(cluster)
     elif not in_full or (_has_documents(cluster) and not any(_tag_changes(cluster))):
         return
     raise UserMustActError(
-        f"Regrow does not protect {'all' if in_full else 'the'} control planes of {cluster.name} "
+        f"Regrow does not protect {'the' if is_off else 'all'} control planes of {cluster.name} "
         f"yet. To let it: {follow_up('regrow', 'protect')}"
     )
 
