@@ -164,13 +164,7 @@ DENIED = [
     ("intake", "ssm", "get_parameter", {"Name": KUBECONFIG}, "AccessDeniedException"),
     ("intake", "sqs", "send_message", SEND_LATER, "AccessDenied"),
     ("intake", "sqs", "receive_message", {"QueueUrl": "$PassQueueUrl"}, "AccessDenied"),
-    (
-        "intake",
-        "sns",
-        "publish",
-        {"TopicArn": "$TopicArn", "Message": "help"},
-        "AuthorizationError",
-    ),
+    ("intake", "sns", "publish", {"TopicArn": ALIEN_ARN, "Message": "m"}, "AuthorizationError"),
     ("intake", "lambda", "invoke", {"FunctionName": "regrow"}, "AccessDeniedException"),
     (
         "intake",

@@ -39,6 +39,8 @@ from tests.unit.deploy.test_function_rights import OF_LAMBDA
 
 __all__ = ["_published"]
 CLASSIC = "classic"
+OF_SERVICES = {*OF_LAMBDA, "ssm:GetParameters"}
+"""AWS itself uses these rights of a role. EC2 needs the last one to resolve an image's alias."""
 
 
 @pytest.fixture(scope="module")
@@ -191,4 +193,4 @@ def test_a_functions_role_has_no_rights_that_its_clients_do_not_use(
     ]
     given = [statement["Action"] for statement in here if statement["Effect"] == "Allow"]
     granted = {action for one in given for action in ([one] if isinstance(one, str) else one)}
-    assert granted - OF_LAMBDA == used[function] - OF_LAMBDA
+    assert granted - OF_SERVICES == used[function] - OF_SERVICES
