@@ -32,8 +32,9 @@ meta() {
 address=$(meta local-ipv4)
 """
 # kubeadm lets the uploaded certificates expire after two hours, with the token that owns them.
+# The load balancer may not forward to this machine yet.
 _INIT = """kubeadm init --config /tmp/kubeadm.json --upload-certs
-kubectl --kubeconfig /etc/kubernetes/admin.conf --namespace kube-system \\
+kubectl --kubeconfig /etc/kubernetes/admin.conf --server "https://$address:6443" -n kube-system \\
   patch secret kubeadm-certs --type merge --patch '{"metadata": {"ownerReferences": null}}'
 """
 # The machines have no AWS CLI, so curl signs the request.
