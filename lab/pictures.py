@@ -35,12 +35,15 @@ def main() -> int:
     PICTURES.mkdir(exist_ok=True)
     cluster = local_cluster.up(_WORLD, delays="instant", workers=3, progress=progress)
     try:
-        _run_regrow(cluster, "pause", "--for", "1h", "--reason", "'network maintenance'")
+        pause = ["pause", "--for", "1h", "--reason", "network maintenance", "--yes"]
+        subprocess.run(
+            [sys.executable, "-m", "regrow", *pause], env=cluster.environment, check=True
+        )
         workers = cluster.workers()["Instances"]
         victim = workers[0]["InstanceId"]
         cluster.client("ec2").terminate_instances(InstanceIds=[victim])
         deadline = time.monotonic() + _TROUBLE_WITHIN_S
-        while victim not in (status := _run_regrow(cluster, "status")):
+        while "1 dead" not in (status := _run_regrow(cluster, "status")):
             if time.monotonic() > deadline:
                 raise WorldError(f"`regrow status` did not show the terminated worker {victim}.")
         explanation = _run_regrow(cluster, "explain", victim)
