@@ -202,9 +202,12 @@ def _create_load_balancer(elbv2: Any, subnets: Sequence[Mapping[str, Any]]) -> s
     arn = str(targets["TargetGroupArn"])
     # Otherwise a machine cannot reach itself, and `kubeadm init` loses its connections.
     switched_off = ("preserve_client_ip", "target_health_state.unhealthy.connection_termination")
+    attributes = {f"{name}.enabled": "false" for name in switched_off}
+    # With AWS's default, each scale-in waits five minutes.
+    attributes["deregistration_delay.timeout_seconds"] = "10"
     elbv2.modify_target_group_attributes(
         TargetGroupArn=arn,
-        Attributes=[{"Key": f"{name}.enabled", "Value": "false"} for name in switched_off],
+        Attributes=[{"Key": key, "Value": value} for key, value in attributes.items()],
     )
     elbv2.create_listener(
         LoadBalancerArn=balancer["LoadBalancerArn"],
