@@ -19,6 +19,8 @@ from datetime import datetime, timedelta
 from functools import cached_property
 from typing import Any
 
+from functions.reconcile.plan import TURN_TO_JOIN
+
 Entry = Mapping[str, Any]
 
 _TROUBLE = frozenset({"dead", "leaving", "doubtful", "arriving"})
@@ -144,6 +146,8 @@ def _closes(entry: Entry, done: set[str]) -> bool:
     if "OpenCase" in done:
         return False
     if entry.get("verdict") == "arriving":
-        return "CompleteHook" in steps and done.isdisjoint({"GiveUpLaunch", "CountAbandoned"})
+        has_its_turn = any(step["reason"] == TURN_TO_JOIN for step in entry.get("steps", ()))
+        is_given_up = not done.isdisjoint({"GiveUpLaunch", "CountAbandoned"})
+        return "CompleteHook" in steps and not has_its_turn and not is_given_up
     # Without a step, the pass was refused or has failed.
     return entry.get("verdict") in _AT_REST and bool(steps)

@@ -495,6 +495,10 @@ class DeleteJoinCertificates(_Step):
     reason: str
 
 
+TURN_TO_JOIN = "it is its turn to join"
+"""The reason of a launch hook that ends before the join. The history must not call that joined."""
+
+
 @dataclass(frozen=True)
 class EndAdmission(_Step):
     """End the turn of a control plane that joins by itself, so that the next one may join."""

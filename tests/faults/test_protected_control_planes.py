@@ -8,6 +8,7 @@ from functools import cache, partial
 
 import pytest
 
+from functions.admin.incidents import incidents
 from functions.domain.resources import MODE_TAG, InstanceId, InstanceState
 from functions.errors import RetryableError
 from tests.faults.driving import at
@@ -112,6 +113,20 @@ def test_a_launch_is_held_while_the_dead_member_must_stay() -> None:
     assert not cluster.did("remove member")
     assert NEW in {one for one, _ in world.heartbeats}
     cluster.until(cluster.is_whole)
+
+
+def test_the_history_says_joined_only_after_the_join() -> None:
+    cluster = Protected.at(HEAL, Script(waits=True))
+
+    def results() -> list[str | None]:
+        history = (entry for one, entry in cluster.world.history if one == NEW)
+        return [incident.result for incident in incidents(history)]
+
+    cluster.lose(THIRD)
+    cluster.until(lambda: state_of(cluster, NEW) == "InService")
+    assert results() == [None]
+    cluster.until(cluster.is_whole)
+    assert results() == ["joined"]
 
 
 def test_a_node_whose_name_is_needed_again_goes_before_its_member() -> None:

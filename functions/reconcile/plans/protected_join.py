@@ -20,6 +20,7 @@ from functions.domain.resources import Group, Node, Role, Transition
 from functions.reconcile.plan import (
     LATER,
     SOON,
+    TURN_TO_JOIN,
     AdmitToEtcd,
     AlertLaunchFailed,
     CompleteLifecycleAction,
@@ -65,7 +66,7 @@ def plan_protected_join(
         admission = stored.extended(now)
         steps = (
             *extend_deadline(admission, stored, Role.CONTROL_PLANE),
-            *_release_launch(group, verdict, facts, "it is its turn to join"),
+            *_release_launch(group, verdict, facts, TURN_TO_JOIN),
         )
         if now < admission.deadline:
             return Plan((*steps, Requeue(SOON, missing)))
@@ -83,7 +84,7 @@ def plan_protected_join(
         turn = ExtendJoinDeadline(admission, Role.CONTROL_PLANE, "it has begun to join by itself")
         # The next pass releases the launch, if this turn was stored.
         return Plan((*beats, turn, Requeue(SOON, missing)))
-    release = _release_launch(group, verdict, facts, "it is its turn to join")
+    release = _release_launch(group, verdict, facts, TURN_TO_JOIN)
     return Plan((*beats, turn, *release, Requeue(SOON, missing)))
 
 
