@@ -382,7 +382,11 @@ class FakeAutoScaling(_Edge):
         members = [one for one in world.etcd.values() if one.name == instance]
         if transition is Transition.LAUNCHING and not abandon and instance in world.host_names:
             unready = [one.id for one in world.etcd.values() if one.is_learner or not one.responds]
-            if unready and not members:
+            # A learner has no name until it has started.
+            added = [one for one in world.etcd.values() if not one.name]
+            address = world.instances[instance].address
+            has_begun = members or any(address in one.peer_addresses for one in added)
+            if unready and not has_begun:
                 world.violations.append(f"{instance} was told to join beside {unready}")
             return
         if transition is Transition.LAUNCHING and not abandon and not (node and node.ready):
