@@ -136,10 +136,17 @@ class MachinesBackend(EC2Backend):
             template = self._template_data(launch_template)
             if not kwargs.get("metadata_options"):
                 kwargs["metadata_options"] = template.get("MetadataOptions", {})
-            reservation = super().run_instances(
-                image_id, count, user_data, security_group_names, **kwargs
-            )
-            self._give_profiles(reservation, kwargs, template)
+            count_before = len(self.reservations)
+            try:
+                reservation = super().run_instances(
+                    image_id, count, user_data, security_group_names, **kwargs
+                )
+                self._give_profiles(reservation, kwargs, template)
+            except Exception:
+                # moto keeps a failed request's instance, as when its template is deleted meanwhile.
+                if len(self.reservations) > count_before:
+                    self.reservations.popitem()
+                raise
             self._open_spot_requests(reservation, kwargs, template)
             if token:
                 self._by_token[token] = reservation

@@ -29,6 +29,17 @@ def test_an_instance_is_running_once_its_machine_runs(aws: Aws) -> None:
     assert described["PrivateDnsName"] == spec.hostname == "ip-127-77-1-11.ec2.internal"
 
 
+def test_a_request_that_fails_halfway_leaves_no_instance(aws: Aws) -> None:
+    ec2 = aws.client("ec2")
+    launched = aws.run()
+    data = {"IamInstanceProfile": {"Name": "missing"}}
+    ec2.create_launch_template(LaunchTemplateName="broken", LaunchTemplateData=data)
+    with pytest.raises(ClientError):
+        aws.run(LaunchTemplate={"LaunchTemplateName": "broken"})
+    listed = ec2.get_paginator("describe_instances").paginate()
+    assert list(listed.search("Reservations[].Instances[].InstanceId")) == [launched]
+
+
 def test_an_instance_has_the_address_and_name_of_its_machine(aws: Aws) -> None:
     before = datetime.now(UTC).replace(microsecond=0)
     instance_id = aws.run(SubnetId=aws.subnets[1])
