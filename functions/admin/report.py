@@ -140,13 +140,12 @@ def _alert(finding: Finding) -> dict[str, Any]:
 
 
 def _stage(group: Group, groups: Iterable[Group], policy: Policy) -> dict[str, Any]:
-    is_protected = policy.is_protected and group.role is Role.CONTROL_PLANE
-    heals = policy.heals_control_planes(groups) if is_protected else policy.acts_on(group)
+    heals = policy.heals(group, groups)
     repair = repair_policy_of(group, policy.repair)
     return {
         "group": group.name,
         "heals": heals,
-        "protected": is_protected,
+        "protected": policy.is_protected and group.role is Role.CONTROL_PLANE,
         "repairs": heals and bool(repair.silent or repair.impaired),
         "decides_joins": heals and not group.joins_by_itself,
     }

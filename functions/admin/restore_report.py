@@ -8,7 +8,6 @@ from typing import Any
 from functions.admin.shown import to_json_data
 from functions.domain.etcd import StoredSnapshot
 from functions.domain.facts import Unknown
-from functions.domain.policy import RestoreMode
 from functions.domain.restore import (
     ControlPlane,
     Evidence,
@@ -90,11 +89,12 @@ def readiness_report(evidence: Evidence, settings: Settings) -> dict[str, Any]:
     """
     members = [machine for machine in evidence.machines if not machine.is_replacement]
     old_images = [machine.id for machine in members if isinstance(machine.state, OldImage)]
-    is_protected = settings.policy.is_protected
-    against_both = [] if is_protected else _against_both(evidence, settings)
-    against_snapshot = _against_snapshot(evidence.snapshot, members)
-    if is_protected:
+    if settings.policy.is_protected:
+        against_both = []
         against_snapshot = ["only by hand, in a cluster that Regrow did not create"]
+    else:
+        against_both = _against_both(evidence, settings)
+        against_snapshot = _against_snapshot(evidence.snapshot, members)
     against_survivor = [
         f"{machine.id} would block it, because {silence(machine)}"
         for machine in members
@@ -108,7 +108,7 @@ def readiness_report(evidence: Evidence, settings: Settings) -> dict[str, Any]:
     count = max(evidence.desired, len(members))
     warnings = [zone_warning(zone, in_zone, count) for zone, in_zone in zones.items()]
     return {
-        "setting": (RestoreMode.ASK if is_protected else settings.policy.restore).value,
+        "setting": settings.policy.restore.value,
         "saves_authorities": bool(settings.authorities_key),
         "old_images": old_images,
         "against_survivor": against_both + against_survivor,

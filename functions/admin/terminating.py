@@ -106,8 +106,7 @@ def _refuse_if_observed(group: Group, groups: Iterable[Group], policy: Policy) -
 
     Regrow would then neither drain the machine nor clean up after it.
     """
-    is_protected = policy.is_protected and group.role is Role.CONTROL_PLANE
-    if not (policy.heals_control_planes(groups) if is_protected else policy.acts_on(group)):
+    if not policy.heals(group, groups):
         heal = command_line("regrow", "heal", group.name)
         raise RefusedError(f"Regrow only observes {printable(group.name)}. Run first: {heal}")
 

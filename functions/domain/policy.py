@@ -102,6 +102,12 @@ class Policy:
         is_allowed = self.mode.acts_on(group) if group else self.mode is not Mode.OBSERVE
         return is_allowed and self.protection is Protection.HEAL
 
+    def heals(self, group: Group, groups: Iterable[Group]) -> bool:
+        """Unlike `acts_on`, this lets one observed group stop all protected control planes."""
+        if self.is_protected and group.role is Role.CONTROL_PLANE:
+            return self.heals_control_planes(groups)
+        return self.acts_on(group)
+
     def heals_control_planes(self, groups: Iterable[Group]) -> bool:
         """Regrow heals all control planes or none, because they share one etcd."""
         of_control_planes = [group for group in groups if group.role is Role.CONTROL_PLANE]

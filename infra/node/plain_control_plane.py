@@ -49,7 +49,8 @@ class PlainPods(StaticPods):
     @property
     def etcd_url(self) -> str:
         """kubeadm names the loopback address first. Its certificate also has the other one."""
-        return self.etcd_flag("listen-client-urls").split(",")[0].replace("0.0.0.0", "127.0.0.1")  # noqa: S104
+        first, *_ = self.etcd_flag("listen-client-urls").split(",")
+        return first.replace("//0.0.0.0:", "//127.0.0.1:")
 
     @property
     def api_url(self) -> str:
