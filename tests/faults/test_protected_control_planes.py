@@ -184,6 +184,20 @@ def test_scripts_that_wait_for_their_launch_join_one_after_another() -> None:
     assert not cluster.world.alerts
 
 
+def test_a_held_launch_names_the_machine_that_has_the_turn() -> None:
+    # The first machine has not begun, so nothing in etcd holds the second one back.
+    cluster = Protected.at(HEAL, Script(waits=True, broken={NEW}))
+    grow(cluster, 2)
+    cluster.until(lambda: state_of(cluster, NEW) == "InService")
+    cluster.run(MINUTE / 4)
+    assert state_of(cluster, NEXT) == "Pending:Wait"
+    passes = [said for what, said in cluster.world.told if what == "pass"]
+    last = next(said for said in reversed(passes) if said["machine"] == NEXT)
+    assert last["then"] == f"it waits for its turn: {NEW} is joining"
+    cluster.script.broken.clear()
+    cluster.until(lambda: len(cluster.voters()) == 5)
+
+
 def test_scripts_that_do_not_wait_are_not_disturbed() -> None:
     cluster = Protected.at(HEAL)
     grow(cluster, 2)
