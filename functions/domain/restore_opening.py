@@ -79,12 +79,19 @@ def _answer(request: RestoreRequest, evidence: Evidence, policy: Policy) -> Rest
     remedy = choose_remedy(evidence, policy)
     if isinstance(remedy, Remedy) and request.covers(remedy):
         return _begun(_opened(remedy, evidence, request), evidence)
-    is_silent = isinstance(remedy, NoRemedy) and remedy.obstacle is Obstacle.SILENT
-    if is_silent and evidence.at - request.at < _LATE_ANSWER:
+    if _lacks_an_answer(request.kind, remedy) and evidence.at - request.at < _LATE_ANSWER:
         return None
     nothing = Remedy(request.kind, "you have asked for it", "nothing", ())
     reason = f"the facts have changed since you confirmed: {remedy.reason}"
     return _opened(nothing, evidence, request).entering(Stage.CANCELLED, reason, evidence.at)
+
+
+def _lacks_an_answer(planned: RemedyKind, found: Remedy | NoRemedy) -> bool:
+    """A snapshot also needs the answer of a new machine, although that one has no data."""
+    if isinstance(found, Remedy):
+        return False
+    lacks_a_host = planned is RemedyKind.SNAPSHOT and found.obstacle is Obstacle.NO_HOST
+    return lacks_a_host or found.obstacle is Obstacle.SILENT
 
 
 def _opened(remedy: Remedy, evidence: Evidence, request: RestoreRequest | None) -> Restore:
@@ -117,8 +124,8 @@ def _while_waiting(restore: Restore, remedy: Remedy | NoRemedy, evidence: Eviden
         return replace(restore, waits_for=f"it begins at {restore.begins_at:%TZ}")
     if evidence.pause:
         return restore.entering(Stage.CANCELLED, str(evidence.pause), evidence.at)
-    is_silent = isinstance(remedy, NoRemedy) and remedy.obstacle is Obstacle.SILENT
-    if is_silent and evidence.at < restore.begins_at + _BOOTS_WITHIN:
+    may_wait = evidence.at < restore.begins_at + _BOOTS_WITHIN
+    if may_wait and _lacks_an_answer(restore.remedy.kind, remedy):
         return replace(restore, waits_for=remedy.reason)
     reason = f"the facts have changed: {remedy.reason}"
     return restore.entering(Stage.CANCELLED, reason, evidence.at)

@@ -86,6 +86,25 @@ def test_a_request_for_a_survivor_that_has_died_is_cancelled_with_the_reason():
     assert "no control plane with etcd's data is left" in restore.steps[-1].text
 
 
+def test_a_request_for_a_snapshot_waits_30_seconds_for_its_new_machine_to_answer():
+    request = RestoreRequest.of(decided(evidence(replacement())).remedy, NOW)
+    silent = evidence(replacement(state=SILENT))
+    assert isinstance(decided(silent, request, ASK, at=NOW + 29 * SECOND), NoRemedy)
+    assert decided(silent, request, ASK, at=NOW + 30 * SECOND).stage is Stage.CANCELLED
+    assert decided(silent, REQUEST, ASK).stage is Stage.CANCELLED
+    answered = decided(evidence(replacement()), request, ASK, at=NOW + 29 * SECOND)
+    assert answered.stage is Stage.FREEZING
+
+
+def test_an_announced_restore_from_a_snapshot_waits_for_its_new_machine_to_answer():
+    opened = decided(evidence(replacement()))
+    silent = evidence(replacement(state=SILENT))
+    late = opened.begins_at + 10 * MINUTE
+    assert decided(silent, last=opened, at=late - SECOND).stage is Stage.WAITING
+    assert decided(silent, last=opened, at=late).stage is Stage.CANCELLED
+    assert decided(silent, last=decided(ALONE)).stage is Stage.CANCELLED
+
+
 def test_each_host_is_left_only_after_it_has_failed_for_five_minutes():
     facts = evidence(
         survivor(A, state=SILENT, host_failed_since=NOW),
