@@ -119,6 +119,7 @@ class Disks:
     unregistered: dict[str, Node] = field(default_factory=dict)
     has_quorum: bool = True
     api_answers: bool = True
+    api_answered_at: datetime = NOW
     # No kubelet has renewed its Lease between these two times.
     leases_from: datetime = NOW
     leases_until: datetime = NOW
@@ -147,9 +148,13 @@ class Disks:
     def is_frozen(self, one: InstanceId) -> bool:
         return one in self.of and self.of[one].is_frozen
 
-    def is_spare(self, one: InstanceId) -> bool:
-        """Return whether the machine is frozen, while a restored cluster serves without it."""
-        return self.is_frozen(one) and not self.of[one].runs_etcd and self.api_answers
+    def is_spare(self, world: World, one: InstanceId) -> bool:
+        """Return whether the machine is frozen, while a restored cluster serves without it.
+
+        That cluster may have failed at this very moment, after Regrow has read from it.
+        """
+        serves = self.api_answered_at == world.now
+        return self.is_frozen(one) and not self.of[one].runs_etcd and serves
 
     def serves_clients(self, one: InstanceId) -> bool:
         return one not in self.of or self.of[one].has_seen_quorum
@@ -347,6 +352,7 @@ class Disks:
             if not self.has_quorum:
                 return
         else:
+            self.api_answered_at = world.now
             self.leases_until = min(self.leases_until, world.now + RENEWS_LEASE_EVERY)
         datas = [(disk.data, disk.lag) for disk in live.values() if disk.data]
         bumped = max(data.revision + lag for data, lag in datas) // BUMP * BUMP

@@ -274,7 +274,7 @@ class World:
         silent_members = [member for member in self.etcd.values() if not member.responds]
         unserved = {InstanceId(member.name) for member in silent_members}
         unserved |= {machine for machine, pod in self.never_ready if pod == "kube-apiserver"}
-        unserved |= {machine for machine in self.disks.of if self.disks.is_spare(machine)}
+        unserved |= {machine for machine in self.disks.of if self.disks.is_spare(self, machine)}
         self.unserved = {machine: self.unserved.get(machine, self.now) for machine in unserved}
 
     def heard_at(self, one: InstanceId) -> datetime:

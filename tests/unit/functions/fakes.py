@@ -430,7 +430,7 @@ class FakeAutoScaling(_Edge):
             node = world.node_of(instance)
             if node and node.outdated_taint:
                 self._judge_renewal(instance)
-            elif not world.disks.is_spare(instance):
+            elif not world.disks.is_spare(world, instance):
                 self.judge_rung("replaced", instance)
             if "Launch" in found.suspended_processes:
                 world.violations.append(
