@@ -24,6 +24,7 @@ LOCAL := $(RUN) -m regrow local
 TWO_CLUSTERS := --numprocesses=2 --dist=loadgroup --no-loadscope-reorder
 BY_FILE := --numprocesses=2 --dist=loadfile
 OF_ITS_OWN := tests/e2e/test_leftovers.py
+NEIGHBOURS := tests/e2e/test_neighbours.py
 
 .PHONY: help python drill test test-all programs lint unit clients released healing integration e2e e2e_control_planes drills \
 	integration_aws integration_kubernetes rare_faults rare_workers rare_control_planes large_clusters existing_clusters renewals new_clusters upgrades mutation docs up status down clean shell create deploy bench
@@ -125,8 +126,10 @@ rare_faults: programs
 	$(VENV)/bin/pytest --numprocesses=2 -m before_release tests/faults tests/regrow
 	$(VENV)/bin/pytest -m before_release tests/integration/node
 
+# The test of neighbours runs alone, because its neighbour would be a third cluster.
 rare_workers: programs
-	$(VENV)/bin/pytest $(TWO_CLUSTERS) -m before_release tests/e2e
+	$(VENV)/bin/pytest $(TWO_CLUSTERS) -m before_release --ignore=$(NEIGHBOURS) tests/e2e
+	$(VENV)/bin/pytest $(NEIGHBOURS)
 
 rare_control_planes: programs
 	$(VENV)/bin/pytest -m before_release tests/e2e_control_planes
