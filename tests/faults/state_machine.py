@@ -438,12 +438,12 @@ class Clusters(RuleBasedStateMachine):
         already = len(self.world.effects)
         self.run(timedelta(seconds=seconds))
         self.faults.before.remove(fault)
-        did = [what for what in self.world.effects[already:] if what[0] in self.needs(service)]
+        did = [what for what in self.world.effects[already:] if self.needs(service, *what)]
         self.holds(not did, f"while {service} did not answer: {did}")
 
-    def needs(self, service: str) -> frozenset[str]:
-        """Return the actions that Regrow must not take without this service."""
-        return _WHILE_BLIND[service]
+    def needs(self, service: str, action: str, whom: str) -> bool:
+        """Return whether Regrow must not take this action without this service."""
+        return action in _WHILE_BLIND[service]
 
     @rule(luck=chance)
     def shuffle_looks(self, luck: random.Random) -> None:

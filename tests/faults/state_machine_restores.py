@@ -109,10 +109,15 @@ class ClustersThatLoseQuorums(Clusters):
         if not self.faults.any and isinstance(self.cluster.shown(), Remedy):
             self.cluster.ask()
 
-    def needs(self, service: str) -> frozenset[str]:
-        # A restore ends its spare machines and restarts the kubelets without asking Kubernetes.
-        is_restoring = service == "kubernetes" and self.disks.sent
-        return super().needs(service) - ({"replace", "restart kubelet"} if is_restoring else set())
+    def needs(self, service: str, action: str, whom: str) -> bool:
+        if service == "kubernetes":
+            # A restore ends its spare machines and restarts the kubelets without asking Kubernetes.
+            if action in ("replace", "restart kubelet") and self.disks.sent:
+                return False
+            # It may need a new machine, so a dead one must not wait in the launch hook.
+            if action == "abandon launch" and not self._runs(InstanceId(whom)):
+                return False
+        return super().needs(service, action, whom)
 
     @invariant()
     def etcd_keeps_its_quorum(self) -> None:
