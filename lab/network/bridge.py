@@ -6,6 +6,7 @@ The routes are those of a VPC's route table.
 
 from __future__ import annotations
 
+import errno
 import socket
 import threading
 from collections.abc import Callable
@@ -13,7 +14,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
 
-from pyroute2 import IPRoute
+from pyroute2 import IPRoute, NetlinkError
 
 from lab.linux import namespaces
 from lab.network.plan import (
@@ -112,7 +113,12 @@ def unplug(instance_id: str, address: IPv4Address) -> None:
     with IPRoute() as ip:
         name = cable(instance_id)
         for index in ip.link_lookup(ifname=name):
-            ip.link("del", index=index)
+            try:
+                ip.link("del", index=index)
+            except NetlinkError as error:
+                # The kernel removes the cable too, some time after the machine's last process.
+                if error.code != errno.ENODEV:
+                    raise
         if pods and ip.get_routes(family=socket.AF_INET, dst=str(pods)):
             ip.route("del", dst=str(pods))
 
