@@ -14,8 +14,7 @@ from functions.domain import restore_texts
 from functions.domain.circuit_breaker import leases_unreadable
 from functions.domain.etcd import RunningSnapshot
 from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.pause_settings import pauses_from_tags
-from functions.domain.resources import RUNNING_STATES, Group, InstanceId, InstanceState, Role
+from functions.domain.resources import Group, InstanceState
 from functions.domain.restore import Action, ControlPlane, Restore, Source, Stage
 from functions.domain.restore_decision import names
 from functions.domain.restore_progress import CleanUp, Send, Wait, next_move
@@ -30,6 +29,7 @@ from functions.reconcile.observe_restore import (
 )
 from functions.reconcile.plan import TakeSnapshot
 from functions.reconcile.ports import Ports
+from functions.reconcile.restore_workers import register_again, restart_kubelets
 from functions.reconcile.steps.etcd import SNAPSHOT_ENDS_WITHIN, take_snapshot
 from functions.reconcile.steps.results import MustWait
 from functions.settings import Settings
@@ -203,7 +203,8 @@ class Restorer:
         if isinstance(running, RunningSnapshot) and running.at < restore.stage_since:
             ports.store.end_snapshot(running)
         if source.snapshot:
-            notes += self._restart_kubelets()
+            notes += restart_kubelets(ports, self.settings, now=now)
+        notes += register_again(source.written_at, ports, self.settings, now=now)
         restore = replace(restore, notes=tuple(notes), retired=retired)
         return restore.entering(Stage.SAVING, "take a snapshot", self.clock())
 
@@ -225,29 +226,6 @@ class Restorer:
         )
         failure = read_or_unknown(revoke)
         return [f"{source.machine} may still read the backup: {failure.reason}"] if failure else []
-
-    def _restart_kubelets(self) -> list[str]:
-        """A kubelet registers its Node only when it starts, and the snapshot lacks newer Nodes."""
-        ports, cluster, now = self.ports, self.settings.cluster, self.clock()
-
-        def restart() -> tuple[InstanceId, ...]:
-            groups = {group.name: group for group in ports.autoscaling.groups(cluster)}
-            instances = ports.ec2.instances(cluster)
-            pauses = (*ports.store.pauses(), *pauses_from_tags((), instances, now))
-            paused = {pause.subject for pause in pauses if now < pause.until}
-            workers = [
-                instance.id
-                for instance in instances
-                if instance.role is Role.WORKER and instance.state in RUNNING_STATES
-                if instance.id not in paused
-                if self.settings.policy.mode.acts_on(groups.get(instance.group or ""))
-            ]
-            return ports.commands.restart_kubelets(workers)
-
-        missed = read_or_unknown(restart)
-        if isinstance(missed, Unknown):
-            return [f"Restart the kubelet of each machine without a Node: {missed.reason}"]
-        return [f"The kubelets of {len(missed)} machines could not be restarted."] if missed else []
 
     def _take_snapshot(self, restore: Restore, source: Source) -> Restore | Wait:
         now = self.clock()

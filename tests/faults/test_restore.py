@@ -7,6 +7,7 @@ from datetime import timedelta
 
 import pytest
 
+from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceId, InstanceState
 from functions.domain.restore import RemedyKind, Stage
 from infra.node.restore_record import FREEZING, RESTORED, RESTORING, STARTING
@@ -25,7 +26,13 @@ from tests.faults.restores import (
 from tests.unit.functions.builders import ONE, WORKERS, machine
 from tests.unit.functions.fake_disks import FIRST_CLUSTER, Data
 from tests.unit.functions.fake_world import Crash
-from tests.unit.functions.worlds import CONTROL_PLANES, add_worker, listed_as
+from tests.unit.functions.worlds import (
+    CONTROL_PLANES,
+    TARGET_GROUP,
+    add_worker,
+    listed_as,
+    schedule,
+)
 
 SLOWLY = timedelta(seconds=12)
 
@@ -202,6 +209,20 @@ def test_a_worker_that_was_replaced_after_the_snapshot_is_cleaned_up_again() -> 
     cluster.recover()
     assert world.effects.count(("delete node", f"uid-of-{gone}")) == 2
     assert ONE in world.nodes
+
+
+def test_a_worker_whose_drain_the_snapshot_lacks_gets_requests_again() -> None:
+    cluster = Cluster.of(1, SNAPSHOT)
+    world, removed_by_hand = cluster.world, machine(2)
+    world.targets.remove((removed_by_hand, TARGET_GROUP))
+    notice = schedule(world, ONE, world.now + 5 * MINUTE)
+    world.passes.append(ReconcileRequest(ONE, "AWS Health", notice=notice))
+    cluster.run_until(lambda: (ONE, TARGET_GROUP) not in world.targets)
+    cluster.lose(FIRST)
+    world.scheduled.clear()
+    cluster.run_until(lambda: cluster.stage is Stage.DONE)
+    cluster.run_until(lambda: cluster.lacks() is None)
+    assert {one for one, of in world.targets if of == TARGET_GROUP} == {ONE}
 
 
 def test_a_step_that_fails_once_is_repeated() -> None:

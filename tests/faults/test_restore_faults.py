@@ -30,7 +30,7 @@ from tests.unit.functions.worlds import CONTROL_PLANES, listed_as
 READS = frozenset({
     "groups", "instances", "listed", "health", "records", "joins", "cases", "pauses", "restore",
     "restore_request", "first_control_plane", "stored_snapshot", "snapshot_begun", "flag_set_at",
-    "last_control_plane_pass", "failed_status_checks", "etcd", "node", "inspect",
+    "last_control_plane_pass", "failed_status_checks", "etcd", "node", "inspect", "history",
 })  # fmt: skip
 
 
