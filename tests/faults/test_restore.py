@@ -23,16 +23,10 @@ from tests.faults.restores import (
     THIRD,
     Cluster,
 )
-from tests.unit.functions.builders import ONE, WORKERS, machine
+from tests.unit.functions.builders import ONE, TARGET_GROUP, WORKERS, machine
 from tests.unit.functions.fake_disks import FIRST_CLUSTER, Data
 from tests.unit.functions.fake_world import Crash
-from tests.unit.functions.worlds import (
-    CONTROL_PLANES,
-    TARGET_GROUP,
-    add_worker,
-    listed_as,
-    schedule,
-)
+from tests.unit.functions.worlds import CONTROL_PLANES, add_worker, listed_as, schedule
 
 SLOWLY = timedelta(seconds=12)
 
