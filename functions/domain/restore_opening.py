@@ -87,7 +87,7 @@ def _answer(request: RestoreRequest, evidence: Evidence, policy: Policy) -> Rest
 
 
 def _lacks_an_answer(planned: RemedyKind, found: Remedy | NoRemedy) -> bool:
-    """A snapshot also needs the answer of a new machine, although that one has no data."""
+    """A restore from a snapshot also needs an answer from the new machine that gets the data."""
     if isinstance(found, Remedy):
         return False
     lacks_a_host = planned is RemedyKind.SNAPSHOT and found.obstacle is Obstacle.NO_HOST

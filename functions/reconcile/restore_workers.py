@@ -1,4 +1,4 @@
-"""Make up for what the workers have lost with etcd's newest writes.
+"""Put the workers back in order after a restore has lost etcd's newest writes.
 
 Each function returns notes for the report of the restore, and leaves paused machines alone.
 """
@@ -17,8 +17,6 @@ from functions.settings import Settings
 
 _MAX_QUERIES = 8
 
-Workers = dict[InstanceId, Group | None]
-
 
 def restart_kubelets(ports: Ports, settings: Settings, *, now: datetime) -> list[str]:
     """A kubelet registers its Node only when it starts, and a snapshot lacks newer Nodes."""
@@ -31,7 +29,7 @@ def restart_kubelets(ports: Ports, settings: Settings, *, now: datetime) -> list
 
 
 def register_again(
-    lost_since: datetime, ports: Ports, settings: Settings, *, now: datetime
+    since: datetime, ports: Ports, settings: Settings, *, now: datetime
 ) -> list[str]:
     """Register the workers in service that Regrow has deregistered since this time.
 
@@ -40,7 +38,11 @@ def register_again(
     """
 
     def register(machine: InstanceId, group: Group | None) -> None:
-        if group and _takes_requests(group, machine) and _has_left(machine, lost_since, ports):
+        if (
+            group
+            and _should_get_requests(group, machine)
+            and _was_deregistered(machine, since, ports)
+        ):
             for load_balancer in group.load_balancers:
                 ports.load_balancing.register(machine, load_balancer)
             ports.log.info("registered_after_restore", machine=machine)
@@ -54,7 +56,9 @@ def register_again(
     return [f"Check that the load balancers have all workers: {one}" for one in failures[:1]]
 
 
-def _read_workers(ports: Ports, settings: Settings, now: datetime) -> Workers:
+def _read_workers(
+    ports: Ports, settings: Settings, now: datetime
+) -> dict[InstanceId, Group | None]:
     """Return the running workers on which Regrow may act, each with its group."""
     groups = {group.name: group for group in ports.autoscaling.groups(settings.cluster)}
     instances = ports.ec2.instances(settings.cluster)
@@ -69,13 +73,13 @@ def _read_workers(ports: Ports, settings: Settings, now: datetime) -> Workers:
     }
 
 
-def _takes_requests(group: Group, machine: InstanceId) -> bool:
+def _should_get_requests(group: Group, machine: InstanceId) -> bool:
     member = group.member(machine)
     registers = bool(group.load_balancers) and REGISTER_PROCESS not in group.suspended_processes
     return registers and member is not None and member.in_service
 
 
-def _has_left(machine: InstanceId, since: datetime, ports: Ports) -> bool:
+def _was_deregistered(machine: InstanceId, since: datetime, ports: Ports) -> bool:
     return any(
         step["step"] == DeregisterTargets.NAME
         for entry in ports.store.history(machine)

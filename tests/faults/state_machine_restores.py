@@ -114,8 +114,10 @@ class ClustersThatLoseQuorums(Clusters):
             # A restore ends its spare machines and restarts the kubelets without asking Kubernetes.
             if action in ("replace", "restart kubelet") and self.disks.sent:
                 return False
-            # It may need a new machine, so a dead one must not wait in the launch hook.
-            if action == "abandon launch" and not self._runs(InstanceId(whom)):
+            # A restore may need a new machine, so a terminated one must not wait in its hook.
+            instance = self.world.instances.get(InstanceId(whom))
+            is_gone = instance is None or instance.state is InstanceState.TERMINATED
+            if action == "abandon launch" and is_gone:
                 return False
         return super().needs(service, action, whom)
 
