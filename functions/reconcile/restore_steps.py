@@ -29,7 +29,7 @@ from functions.reconcile.observe_restore import (
 )
 from functions.reconcile.plan import TakeSnapshot
 from functions.reconcile.ports import Ports
-from functions.reconcile.restore_workers import register_again, restart_kubelets
+from functions.reconcile.restore_workers import repair_workers
 from functions.reconcile.steps.etcd import SNAPSHOT_ENDS_WITHIN, take_snapshot
 from functions.reconcile.steps.results import MustWait
 from functions.settings import Settings
@@ -202,9 +202,7 @@ class Restorer:
         running = ports.store.snapshot_begun()
         if isinstance(running, RunningSnapshot) and running.at < restore.stage_since:
             ports.store.end_snapshot(running)
-        if source.snapshot:
-            notes += restart_kubelets(ports, self.settings, now=now)
-        notes += register_again(source.written_at, ports, self.settings, now=now)
+        notes += repair_workers(source, ports, self.settings, now=now)
         restore = replace(restore, notes=tuple(notes), retired=retired)
         return restore.entering(Stage.SAVING, "take a snapshot", self.clock())
 

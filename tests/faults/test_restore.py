@@ -7,9 +7,11 @@ from datetime import timedelta
 
 import pytest
 
+from functions.domain.facts import Pause
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceId, InstanceState
 from functions.domain.restore import RemedyKind, Stage
+from functions.errors import RetryableError
 from infra.node.restore_record import FREEZING, RESTORED, RESTORING, STARTING
 from tests.faults.restores import (
     ASK,
@@ -25,7 +27,7 @@ from tests.faults.restores import (
 )
 from tests.unit.functions.builders import ONE, TARGET_GROUP, WORKERS, machine
 from tests.unit.functions.fake_disks import FIRST_CLUSTER, Data
-from tests.unit.functions.fake_world import Crash
+from tests.unit.functions.fake_world import Call, Crash
 from tests.unit.functions.worlds import CONTROL_PLANES, add_worker, listed_as, schedule
 
 SLOWLY = timedelta(seconds=12)
@@ -205,18 +207,57 @@ def test_a_worker_that_was_replaced_after_the_snapshot_is_cleaned_up_again() -> 
     assert ONE in world.nodes
 
 
-def test_a_worker_whose_drain_the_snapshot_lacks_gets_requests_again() -> None:
+def a_drain_that_the_snapshot_lacks() -> Cluster:
     cluster = Cluster.of(1, SNAPSHOT)
-    world, removed_by_hand = cluster.world, machine(2)
-    world.targets.remove((removed_by_hand, TARGET_GROUP))
+    world = cluster.world
     notice = schedule(world, ONE, world.now + 5 * MINUTE)
     world.passes.append(ReconcileRequest(ONE, "AWS Health", notice=notice))
     cluster.run_until(lambda: (ONE, TARGET_GROUP) not in world.targets)
     cluster.lose(FIRST)
     world.scheduled.clear()
+    return cluster
+
+
+def report_of(cluster: Cluster) -> str:
     cluster.run_until(lambda: cluster.stage is Stage.DONE)
+    return cluster.text_of("restore-finished")
+
+
+def test_a_worker_whose_drain_the_snapshot_lacks_gets_requests_again() -> None:
+    cluster = a_drain_that_the_snapshot_lacks()
+    world, removed_by_hand = cluster.world, machine(2)
+    world.targets.remove((removed_by_hand, TARGET_GROUP))
+    report = report_of(cluster)
     cluster.run_until(lambda: cluster.lacks() is None)
     assert {one for one, of in world.targets if of == TARGET_GROUP} == {ONE}
+    assert "paused machine" not in report
+    assert "load balancers" not in report
+
+
+@pytest.mark.parametrize(("paused", "restarted"), [(ONE, [machine(2)]), (WORKERS, [])])
+def test_a_restore_changes_no_paused_worker_and_reports_what_is_left(
+    paused: str, restarted: list[InstanceId]
+) -> None:
+    cluster = a_drain_that_the_snapshot_lacks()
+    world = cluster.world
+    world.pauses[paused] = Pause(paused, world.now + 120 * MINUTE, "disk check")
+    report = report_of(cluster)
+    assert cluster.done("restart kubelet") == restarted
+    assert (ONE, TARGET_GROUP) not in world.targets
+    assert "Regrow has restarted none on paused machines" in report
+    assert f"Regrow has deregistered {ONE}, and registers no paused machine again" in report
+
+
+@pytest.mark.parametrize("method", ["history", "register"])
+def test_a_restore_reports_that_it_could_not_register_a_worker_again(method: str) -> None:
+    cluster = a_drain_that_the_snapshot_lacks()
+
+    def refuse(call: Call) -> None:
+        if call.method == method and cluster.stage is Stage.CLEANING:
+            raise RetryableError("Rate exceeded")
+
+    cluster.world.before = refuse
+    assert "Check that the load balancers have all workers: Rate exceeded" in report_of(cluster)
 
 
 def test_a_step_that_fails_once_is_repeated() -> None:
