@@ -53,9 +53,13 @@ def main(settings_path: str) -> None:
         python=python,
         prefix=prefix,
     )
-    socket.sethostname(machine.hostname)
     if sys.stdin.readline() != "plugged\n":
         raise RuntimeError("the network cable was not plugged in")
+    try:
+        socket.sethostname(machine.hostname)
+    except OSError as error:
+        _say(f"Linux refuses the host name: {error.strerror}")
+        raise
     # Standard output stays connected to `Machines.start`, because init must write `started`.
     no_input = os.open("/dev/null", os.O_RDONLY)
     os.dup2(no_input, 0)

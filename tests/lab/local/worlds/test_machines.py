@@ -307,8 +307,8 @@ def test_operations_on_a_stopped_machine_report_that_it_does_not_run(
 
 def test_a_start_that_fails_gives_its_reason_and_leaves_nothing(light: LightWorld) -> None:
     machine = light.machine()
-    # Linux allows 64 characters in a host name. The second error comes if the firmware ends early.
-    with pytest.raises(MachineError, match=r"did not come as far as 'started'|does not start: "):
+    # Linux allows 64 characters in a host name.
+    with pytest.raises(MachineError, match="Linux refuses the host name"):
         machine.call("start", address=machine.address, hostname="h" * 65, user_data="")
     assert groups(machine) == []
     assert cable(machine.instance_id) not in cables(light)
