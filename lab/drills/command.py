@@ -18,6 +18,7 @@ from lab.drills.existing import ExistingKind, play_drill
 from lab.drills.kinds import KINDS, Kind
 from lab.drills.page import drill_page
 from lab.drills.run import run
+from lab.drills.upgrading import RELEASED, checkout_of
 from lab.paths import CHECKOUT, WorldError
 from lab.progress import Progress
 from lab.versions import ETCD_VARIABLE, UPGRADED_FROM, UPGRADED_TO, VARIABLE, chosen, chosen_etcd
@@ -49,6 +50,9 @@ def drill(
     kind = KINDS[name]
     if kind.storage:
         build_storage_driver(progress)
+    if kind.deploys_released:
+        with progress.watching(lambda: f"fetching the requirements of {RELEASED}"):
+            checkout_of(RELEASED)
     if kind.upgrades_kubernetes:
         os.environ[VARIABLE] = UPGRADED_FROM.minor
         (build_with_services if kind.services else build)(progress, UPGRADED_TO)

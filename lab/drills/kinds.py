@@ -43,7 +43,8 @@ class Kind:
     and `workers` are the size of a world that is made for the drill. A running world needs at least
     as many control planes. `storage` says that the drill needs the storage driver, and
     `services` that it needs kube-proxy, CoreDNS and flannel.
-    `upgrades_kubernetes` says that the world begins with an older version.
+    `upgrades_kubernetes` says that the world begins with an older version, and `deploys_released`
+    that the drill deploys the released version of Regrow.
     """
 
     name: str
@@ -56,6 +57,7 @@ class Kind:
     storage: bool = False
     services: bool = False
     upgrades_kubernetes: bool = False
+    deploys_released: bool = False
 
 
 _NO_HARM = "Regrow moves no pod and ends no machine"
@@ -318,6 +320,7 @@ _ALL = (
         "each version closes the cases that the other has opened, and a machine with an old image "
         "stays Ready",
         upgrade,
+        deploys_released=True,
     ),
     Kind(
         "upgrade-kubernetes",

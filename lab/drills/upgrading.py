@@ -5,12 +5,14 @@ from __future__ import annotations
 import io
 import re
 import subprocess
+import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from lab.building.cache import cache_root
 from lab.cluster import Cluster, create_again, wait_for
 from lab.drills import setup
 from lab.drills.actions import REPLICAS, before_kill, change_template, invoke_drill, suspended
@@ -23,6 +25,12 @@ from lab.progress import Progress
 
 RELEASED = "8a6e7b9"
 """The commit of the oldest version from which an upgrade is supported."""
+_FETCH_REQUIREMENTS = """
+import sys
+from pathlib import Path
+from infra.deployment.package import fetch_requirements
+fetch_requirements(Path("requirements.txt").resolve(), Path(sys.argv[1]), print)
+"""
 
 # Going back takes these rights away before it replaces the code, which goes on without them.
 _NEWER_RIGHTS = re.compile(
@@ -86,10 +94,10 @@ def upgrade(drill: DrillContext) -> DrillResult:
 
 
 def checkout_of(commit: str) -> Path:
-    """Return a folder with the files of a commit, taken from the history of this repository.
+    """Return a folder with the files of a commit, from which it can be deployed in a world.
 
-    The folder is made only once. Raise WorldError if git does not have the commit, as in a shallow
-    clone.
+    A world cannot reach PyPI, so call this once before you enter one. Raise WorldError if git does
+    not have the commit, as in a shallow clone, or if its requirements cannot be fetched.
     """
     folder = CHECKOUT / "build" / "released" / commit
     if not folder.exists():
@@ -103,6 +111,17 @@ def checkout_of(commit: str) -> Path:
             )
         folder.mkdir(parents=True)
         subprocess.run(["tar", "--extract"], cwd=folder, input=archive.stdout, check=True)
+    # Each version has its own cache key, so its own code must fetch.
+    fetched = subprocess.run(
+        [sys.executable, "-c", _FETCH_REQUIREMENTS, cache_root()],
+        cwd=folder,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    if fetched.returncode:
+        error = fetched.stderr.strip().rpartition("\n")[2]
+        raise WorldError(f"The requirements of {commit} could not be fetched: {error}")
     return folder
 
 

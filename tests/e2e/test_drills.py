@@ -256,6 +256,7 @@ def test_launches_that_never_join_are_given_up_until_the_fault_is_corrected(scen
 
 
 @pytest.mark.before_release
+@pytest.mark.deploys_released
 def test_an_upgrade_and_a_rollback_finish_what_the_other_version_began(scene):
     drill(scene, "upgrade")
 

@@ -16,6 +16,7 @@ import pytest
 from lab import cluster as local_cluster
 from lab.building.modules import build_storage_driver
 from lab.cluster import COMES_WITHIN_S, Cluster
+from lab.drills.upgrading import RELEASED, checkout_of
 from lab.paths import CHECKOUT, WorldPaths, state_directory, take_lock
 from lab.progress import Progress
 from lab.worlds.leftovers import remove_dead_world
@@ -33,6 +34,8 @@ def own_cluster(
 
     With `REGROW_E2E_WORLD=NAME`, use that running world instead, and leave it running.
     """
+    if any(item.get_closest_marker("deploys_released") for item in request.session.items):
+        checkout_of(RELEASED)
     lent = os.environ.get("REGROW_E2E_WORLD")
     if lent:
         yield local_cluster.enter(World.find(lent))
