@@ -10,7 +10,7 @@ from lab.drills.own_control_planes import lose_control_planes
 from lab.drills.own_quorum_lost import lose_the_quorum
 from lab.drills.renewing_installed import renew_after_installing
 from lab.drills.securing import secure_the_joins
-from lab.drills.terraform import install_with_opentofu
+from lab.drills.terraform import cluster_with_opentofu, install_with_opentofu
 
 KINDS = {
     kind.name: kind
@@ -50,6 +50,7 @@ KINDS = {
             "OpenTofu installs Regrow on such a cluster, upgrades it, and destroys it",
             "a worker heals, the next plan is empty, and only logs are left",
             install_with_opentofu,
+            cluster_with_opentofu,
         ),
         ExistingKind(
             "own-control-planes",

@@ -10,12 +10,20 @@ from tempfile import TemporaryDirectory
 
 from lab import plain
 from lab.building import opentofu
+from lab.cluster import Cluster
 from lab.drills.actions import WORKLOAD
 from lab.drills.existing import ExistingDrill, leftovers_of, lose_a_worker
 from lab.drills.findings import Finding, judge_none
+from lab.progress import Progress
 
 _SOURCE = "./regrow/terraform-module"
 _BUCKET = "code-of-functions"
+
+
+def cluster_with_opentofu(name: str, *, delays: str, progress: Progress) -> Cluster:
+    """Fetch OpenTofu first, because a world cannot reach conda-forge."""
+    opentofu.ensure(progress)
+    return plain.up(name, workers=2, delays=delays, progress=progress)
 
 
 def install_with_opentofu(drill: ExistingDrill) -> None:
