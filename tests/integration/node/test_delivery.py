@@ -19,6 +19,7 @@ from infra.node.plain_control_plane import PlainPods
 from infra.node.retrying import retry_until
 from lab.building.image import write_image
 from lab.machines.files import containerd_settings
+from lab.versions import chosen
 from tests.integration.node.etcd_members import write_pki
 from tests.integration.node.plain_machine import (
     PlainMachine,
@@ -227,7 +228,7 @@ def test_kubeadms_own_manifests_are_understood(tmp_path: Path) -> None:
             "localAPIEndpoint": {"advertiseAddress": "10.0.0.7", "bindPort": 8443},
             "nodeRegistration": {"name": "ip-10-0-0-7", "criSocket": f"unix://{tmp_path}/none"},
         },
-        {"kind": "ClusterConfiguration", "kubernetesVersion": "v1.34.3"},
+        {"kind": "ClusterConfiguration", "kubernetesVersion": chosen().version},
     ]
     documents = (
         json.dumps({"apiVersion": "kubeadm.k8s.io/v1beta4", **one}) for one in configuration

@@ -19,6 +19,7 @@ from infra.node.signing import Credentials
 from infra.node.snapshots import Snapshots, verified
 from lab.building import build
 from lab.progress import Progress
+from lab.versions import ETCD, chosen_etcd
 from tests.integration.node.etcd_members import RESTORES, Members, etcd_members, write_pki
 from tests.unit.functions.etcds import etcd_member, etcd_of
 
@@ -57,7 +58,7 @@ def test_members_are_listed_correctly_and_a_dead_one_is_removed_by_another(
         assert member["peer_urls"] == [etcd.processes[name].peer_url]
         assert member["client_urls"] == [etcd.processes[name].client_url]
         assert member["learner"] is False
-        assert member["status"]["version"] == "3.6.8"
+        assert member["status"]["version"] == ETCD[chosen_etcd()]
         assert member["status"]["db_size"] > 0
         assert member["status"]["raft_index"] > 0
     (leader,) = {member["status"]["leader"] for member in listed.values()}

@@ -29,9 +29,11 @@ from infra.node.snapshots import Snapshots
 from infra.node.static_pods import CLIENTS
 from lab.building import build
 from lab.progress import Progress
+from lab.versions import chosen
 from tests.integration.node.etcd_members import write_pki
 from tests.integration.node.restoring import MACHINE, Joined, Plane
 
+VERSION = chosen().version
 PROGRAMS = build.build(Progress(io.StringIO()))
 ALL_PODS = {"etcd", *CLIENTS}
 Found = Callable[[int], list[Plane]]
@@ -90,7 +92,10 @@ def test_the_survivor_of_three_becomes_a_new_cluster_with_all_that_it_had_applie
         "has_data": True,
         "joined": True,
         "etcd_runs": True,
-        "versions": {"kubernetes": "1.34.3", "etcd": survivor.etcd.own_status().version},
+        "versions": {
+            "kubernetes": VERSION.removeprefix("v"),
+            "etcd": survivor.etcd.own_status().version,
+        },
         "restore": None,
     }
 
@@ -227,7 +232,7 @@ def test_a_snapshot_with_encrypted_config_maps_is_recognised_by_its_description(
     snapshots = Snapshots(plane.etcd, api, plane.root / "state")
     taken = snapshots.take("snapshots", "etcd/encrypted.db")
     told = snapshots.describe(
-        taken, MACHINE, Authorities(plane.pods.pki), lambda: ("kubernetesVersion: v1.34.3", "")
+        taken, MACHINE, Authorities(plane.pods.pki), lambda: (f"kubernetesVersion: {VERSION}", "")
     )
     assert told["versions"] == plane.restore.state()["versions"]
     stored = json.load(s3.get_object(Bucket="snapshots", Key="etcd/encrypted.db.json")["Body"])
