@@ -29,7 +29,7 @@ _CHECK_TARGETS = "Check that the load balancers have all workers"
 class _Worker:
     id: InstanceId
     load_balancers: tuple[str, ...]
-    """Those that should send it requests."""
+    """Empty unless the worker is in service and its group registers targets."""
     is_paused: bool
 
 
@@ -51,7 +51,9 @@ def _restart_kubelets(workers: list[_Worker], ports: Ports) -> list[str]:
         return [f"{_CHECK_KUBELETS}: {missed.reason}"]
     notes = [f"The kubelets of {len(missed)} machines could not be restarted."] if missed else []
     if len(machines) < len(workers):
-        notes.append(f"{_CHECK_KUBELETS}: Regrow has restarted none on paused machines.")
+        notes.append(
+            f"Regrow has not restarted the kubelets of paused machines. {_CHECK_KUBELETS}."
+        )
     return notes
 
 
@@ -75,8 +77,8 @@ def _register_again(workers: list[_Worker], since: datetime, ports: Ports) -> li
     notes = [f"{_CHECK_TARGETS}: {one.reason}" for one in results if isinstance(one, Unknown)][:1]
     if paused := [worker.id for worker in deregistered if worker.is_paused]:
         notes.append(
-            f"Regrow has deregistered {names(paused)}, and registers no paused machine again. "
-            "Register each one that must get requests."
+            f"Regrow has deregistered {names(paused)}, and does not register paused machines. "
+            "Register each one with its load balancers if it stays in service."
         )
     return notes
 

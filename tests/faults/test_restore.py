@@ -244,8 +244,8 @@ def test_a_restore_changes_no_paused_worker_and_reports_what_is_left(
     report = report_of(cluster)
     assert cluster.done("restart kubelet") == restarted
     assert (ONE, TARGET_GROUP) not in world.targets
-    assert "Regrow has restarted none on paused machines" in report
-    assert f"Regrow has deregistered {ONE}, and registers no paused machine again" in report
+    assert "Regrow has not restarted the kubelets of paused machines" in report
+    assert f"Regrow has deregistered {ONE}, and does not register paused machines" in report
 
 
 @pytest.mark.parametrize("method", ["history", "register"])
