@@ -10,6 +10,7 @@ from typing import Any
 from lab import cluster as local_cluster
 from lab.building.build import build
 from lab.building.cache import cache_root
+from lab.building.checkouts import checkout_of
 from lab.building.modules import build_storage_driver
 from lab.building.services import build_with_services
 from lab.cluster import Cluster
@@ -18,7 +19,7 @@ from lab.drills.existing import ExistingKind, play_drill
 from lab.drills.kinds import KINDS, Kind
 from lab.drills.page import drill_page
 from lab.drills.run import run
-from lab.drills.upgrading import RELEASED, checkout_of
+from lab.drills.upgrading import RELEASED
 from lab.paths import CHECKOUT, WorldError
 from lab.progress import Progress
 from lab.versions import ETCD_VARIABLE, UPGRADED_FROM, UPGRADED_TO, VARIABLE, chosen, chosen_etcd

@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import io
 import re
-import subprocess
-import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from lab.building.cache import cache_root
+from lab.building.checkouts import checkout_of
 from lab.cluster import Cluster, create_again, wait_for
 from lab.drills import setup
 from lab.drills.actions import REPLICAS, before_kill, change_template, invoke_drill, suspended
@@ -20,17 +18,11 @@ from lab.drills.context import DrillContext, DrillResult
 from lab.drills.denials import AwsLog
 from lab.drills.findings import Finding
 from lab.drills.many_nodes import instances
-from lab.paths import CHECKOUT, CODE_TAG, VERSION_TAG, WorldError
+from lab.paths import CHECKOUT, CODE_TAG, VERSION_TAG
 from lab.progress import Progress
 
 RELEASED = "8a6e7b9"
 """The commit of the oldest version from which an upgrade is supported."""
-_FETCH_REQUIREMENTS = """
-import sys
-from pathlib import Path
-from infra.deployment.package import fetch_requirements
-fetch_requirements(Path("requirements.txt").resolve(), Path(sys.argv[1]), print)
-"""
 
 # Going back takes these rights away before it replaces the code, which goes on without them.
 _NEWER_RIGHTS = re.compile(
@@ -91,38 +83,6 @@ def upgrade(drill: DrillContext) -> DrillResult:
     return DrillResult(
         victim, (*findings, keeps_its_image), expected_denials=tuple(expected_denials)
     )
-
-
-def checkout_of(commit: str) -> Path:
-    """Return a folder with the files of a commit, from which it can be deployed in a world.
-
-    A world cannot reach PyPI, so call this once before you enter one. Raise WorldError if git does
-    not have the commit, as in a shallow clone, or if its requirements cannot be fetched.
-    """
-    folder = CHECKOUT / "build" / "released" / commit
-    if not folder.exists():
-        archive = subprocess.run(
-            ["git", "archive", commit], cwd=CHECKOUT, capture_output=True, check=False
-        )
-        if archive.returncode:
-            error = archive.stderr.decode().strip()
-            raise WorldError(
-                f"This needs the history of the repository (git fetch --unshallow): {error}"
-            )
-        folder.mkdir(parents=True)
-        subprocess.run(["tar", "--extract"], cwd=folder, input=archive.stdout, check=True)
-    # Each version has its own cache key, so its own code must fetch.
-    fetched = subprocess.run(
-        [sys.executable, "-c", _FETCH_REQUIREMENTS, cache_root()],
-        cwd=folder,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    if fetched.returncode:
-        error = fetched.stderr.strip().rpartition("\n")[2]
-        raise WorldError(f"The requirements of {commit} could not be fetched: {error}")
-    return folder
 
 
 @contextmanager

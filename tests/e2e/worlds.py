@@ -14,9 +14,10 @@ from tempfile import gettempdir
 import pytest
 
 from lab import cluster as local_cluster
+from lab.building.checkouts import checkout_of
 from lab.building.modules import build_storage_driver
 from lab.cluster import COMES_WITHIN_S, Cluster
-from lab.drills.upgrading import RELEASED, checkout_of
+from lab.drills.upgrading import RELEASED
 from lab.paths import CHECKOUT, WorldPaths, state_directory, take_lock
 from lab.progress import Progress
 from lab.worlds.leftovers import remove_dead_world

@@ -14,8 +14,8 @@ from lab.bench.comparing.rows import ROWS, Contender, misses, summary
 from lab.bench.comparing.trials import TRIALS, Request, Trial
 from lab.bench.publish import publish
 from lab.bench.stored import about_run, load, store
+from lab.building.checkouts import checkout_of
 from lab.building.tools import SetupError
-from lab.drills.upgrading import checkout_of
 from lab.paths import WorldError
 from lab.progress import Progress
 

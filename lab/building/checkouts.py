@@ -1,0 +1,58 @@
+"""Export another commit of Regrow, so that drills and benchmarks can deploy it."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+from lab.building.cache import cache_root, make_once
+from lab.paths import CHECKOUT, WorldError
+from lab.progress import Progress
+
+_FETCH_REQUIREMENTS = """
+import sys
+from pathlib import Path
+from infra.deployment.package import fetch_requirements
+fetch_requirements(Path("requirements.txt").resolve(), Path(sys.argv[1]), print)
+"""
+
+
+def checkout_of(commit: str) -> Path:
+    """Return a folder with the files of a commit, from which it can be deployed in a world.
+
+    A world cannot reach PyPI, so call this once before you enter one. Raise WorldError if git does
+    not have the commit, as in a shallow clone, or if its requirements cannot be fetched.
+    """
+    folder = export(commit, CHECKOUT)
+    # Each version has its own cache key, so its own code must fetch.
+    fetched = subprocess.run(
+        [sys.executable, "-c", _FETCH_REQUIREMENTS, cache_root()],
+        cwd=folder,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    if fetched.returncode:
+        error = fetched.stderr.strip().rpartition("\n")[2]
+        raise WorldError(f"The requirements of {commit} could not be fetched: {error}")
+    return folder
+
+
+def export(commit: str, repository: Path) -> Path:
+    """Return a folder named after the commit's hash, because a name such as HEAD can move."""
+
+    def git(*arguments: str) -> bytes:
+        done = subprocess.run(["git", *arguments], cwd=repository, capture_output=True, check=False)
+        if done.returncode:
+            raise WorldError(
+                f"git cannot export the commit {commit!r}. A shallow clone needs "
+                f"`git fetch --unshallow`. {done.stderr.decode().strip()}"
+            )
+        return done.stdout
+
+    def extract(folder: Path) -> None:
+        subprocess.run(["tar", "--extract"], cwd=folder, input=git("archive", sha), check=True)
+
+    sha = git("rev-parse", "--verify", f"{commit}^{{commit}}").decode().strip()
+    return make_once(repository / "build" / "released" / sha, extract, Progress())
