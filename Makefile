@@ -6,7 +6,7 @@ DELAYS ?= instant
 WORLD ?= drill
 CONTROL_PLANES ?= 1
 WORKER_GROUPS ?= 1
-# KUBERNETES selects the version of local clusters: 1.34 or 1.37. ETCD selects their etcd: 3.6 or 3.7.
+# KUBERNETES selects the version of local clusters: 1.34 or 1.37. ETCD selects their etcd (docs/local.md).
 export KUBERNETES
 export ETCD
 # Python keeps all byte code in one folder.
@@ -27,7 +27,7 @@ OF_ITS_OWN := tests/e2e/test_leftovers.py
 NEIGHBOURS := tests/e2e/test_neighbours.py
 
 .PHONY: help python drill test test-all programs lint unit clients released healing integration e2e e2e_control_planes drills \
-	integration_aws integration_kubernetes rare_faults rare_workers rare_control_planes large_clusters existing_clusters renewals new_clusters upgrades mutation docs up status down clean shell create deploy bench
+	integration_aws integration_kubernetes rare_faults rare_workers rare_control_planes large_clusters existing_clusters old_etcd renewals new_clusters upgrades mutation docs up status down clean shell create deploy bench
 
 help: ## what there is to do
 	@grep -hE '^[a-z0-9_-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-18s %s\n", $$1, $$2}'
@@ -118,6 +118,7 @@ drills: ## what takes minutes and hardly ever changes
 	@$(MAKE) --no-print-directory rare_control_planes
 	@$(MAKE) --no-print-directory large_clusters
 	@$(MAKE) --no-print-directory existing_clusters
+	@$(MAKE) --no-print-directory old_etcd
 	@$(MAKE) --no-print-directory renewals
 	@$(MAKE) --no-print-directory new_clusters
 	@$(MAKE) --no-print-directory upgrades
@@ -157,6 +158,9 @@ existing_clusters: programs
 	$(LOCAL) drill secure-joins
 	$(LOCAL) drill terraform
 	$(LOCAL) drill renew-installed
+
+old_etcd: $(VENV)/complete
+	KUBERNETES=1.34 ETCD=3.5 $(LOCAL) drill own-quorum-lost
 
 renewals: programs
 	$(call stopping,drills-renew) \

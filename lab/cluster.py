@@ -26,6 +26,7 @@ from lab.building.services import FLANNEL_MANIFEST, build_with_services
 from lab.host import probe
 from lab.paths import CHECKOUT, WorldError, has_services
 from lab.progress import Progress
+from lab.versions import ETCD_VARIABLE, OLD_ETCD, chosen_etcd
 from lab.worlds.world import World
 
 API_ADDRESS = "10.77.1.10"
@@ -263,12 +264,19 @@ def up(
     return cluster
 
 
-def empty_world(name: str, *, delays: str, services: bool = False, progress: Progress) -> World:
-    """Start a world that has no machines yet.
+def empty_world(
+    name: str, *, delays: str, services: bool = False, plain: bool = False, progress: Progress
+) -> World:
+    """Start a world that has no machines yet. With `plain`, plain kubeadm will make its cluster.
 
     With `services`, its machines have the images of kube-proxy, CoreDNS and flannel. Their Nodes
     become Ready only when the cluster has applied flannel's manifest.
     """
+    if chosen_etcd() == OLD_ETCD and not plain:
+        raise WorldError(
+            f"Only a cluster by plain kubeadm can run etcd {OLD_ETCD}: use `regrow local up "
+            f"--plain` or a drill of an existing cluster, or unset {ETCD_VARIABLE}."
+        )
     probe.check()
     # The kernel loads the other modules for Services when they are first used.
     if services and not _BRIDGE_FILTER.exists():

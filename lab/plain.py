@@ -11,6 +11,7 @@ from base64 import b64encode
 from typing import Any
 
 from lab import plain_group
+from lab.building import etcd_35
 from lab.cluster import (
     API_ADDRESS,
     FLANNEL_NETWORK,
@@ -23,6 +24,7 @@ from lab.cluster import (
 from lab.machines.files import image_settings
 from lab.paths import WorldError
 from lab.progress import Progress
+from lab.versions import OLD_ETCD
 
 GROUP = "workers"
 CONTROL_PLANE = "10.77.1.20"
@@ -54,7 +56,7 @@ def up(
     """
     if control_planes > 1:
         plain_group.require_curl()
-    world = empty_world(name, delays=delays, services=services, progress=progress)
+    world = empty_world(name, delays=delays, services=services, plain=True, progress=progress)
     try:
         cluster = enter(world)
         progress.say("a cluster by plain kubeadm, without Regrow")
@@ -181,6 +183,8 @@ def _configuration(
         "controlPlaneEndpoint": f"{address}:6443",
         "kubernetesVersion": cluster.kubernetes,
     }
+    if cluster.etcd == OLD_ETCD:
+        cluster_configuration["etcd"] = {"local": {"imageTag": etcd_35.IMAGE_TAG}}
     kubelet = {
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",

@@ -14,7 +14,9 @@ from lab.paths import WorldError
 VARIABLE = "KUBERNETES"
 ETCD_VARIABLE = "ETCD"
 ETCD = {"3.6": "3.6.8", "3.7": "3.7.4"}
-"""The full version of etcd for each minor version."""
+"""The full version of each etcd that is compiled here, by its minor version."""
+OLD_ETCD = "3.5"
+"""The etcd of kubeadm up to 1.33. It runs only in the etcd pods of a cluster by plain kubeadm."""
 PAUSE_IMAGE = "registry.k8s.io/pause:3.10.2"
 """The sandbox image in containerd's configuration. kubeadm may list another version."""
 
@@ -62,11 +64,14 @@ def chosen(minor: str | None = None) -> Kubernetes:
 
 def chosen_etcd(kubernetes: Kubernetes | None = None) -> str:
     """Return the minor version of etcd. Raise WorldError if ETCD names an unknown one."""
-    typed = os.environ.get(ETCD_VARIABLE, "").strip() or (kubernetes or chosen()).etcd
+    kubernetes = kubernetes or chosen()
+    typed = os.environ.get(ETCD_VARIABLE, "").strip() or kubernetes.etcd
     for minor, version in ETCD.items():
         if typed.removeprefix("v") in (minor, version):
             return minor
-    offered = " or ".join(ETCD)
+    if typed.removeprefix("v") == OLD_ETCD and kubernetes == OFFERED[0]:
+        return OLD_ETCD
+    offered = f"{' or '.join(ETCD)}, or to {OLD_ETCD} with Kubernetes {OFFERED[0].minor}"
     raise WorldError(
         f"A local cluster cannot run etcd {typed!r}: set {ETCD_VARIABLE} to {offered}."
     )

@@ -23,7 +23,16 @@ from lab.building.cache import cache_root  # noqa: E402
 from lab.versions import OFFERED, VARIABLE, chosen  # noqa: E402
 
 PASSED = cache_root() / "test-all"
-RUN_ONCE = ("lint", "docs", "unit", "released", "integration_aws", "rare_faults", "upgrades")
+RUN_ONCE = (
+    "lint",
+    "docs",
+    "unit",
+    "released",
+    "integration_aws",
+    "rare_faults",
+    "old_etcd",
+    "upgrades",
+)
 RUN_ON_EACH_VERSION = (
     "integration_kubernetes",
     "e2e",
@@ -43,6 +52,7 @@ TESTS_ON_CLUSTERS = {
     "rare_control_planes": "tests/e2e_control_planes/",
     "large_clusters": "",
     "existing_clusters": "",
+    "old_etcd": "",
     "renewals": "",
     "new_clusters": "",
     "upgrades": "",

@@ -12,13 +12,13 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from lab.building import image, modules, prebuilt
+from lab.building import etcd_35, image, iptables, modules, prebuilt
 from lab.building.cache import cache_root, digest, make_once
 from lab.building.compiling import Target
 from lab.building.tools import SetupError
 from lab.paths import PROGRAMS, WorldError
 from lab.progress import Progress
-from lab.versions import PAUSE_IMAGE, Kubernetes, chosen, chosen_etcd
+from lab.versions import OLD_ETCD, PAUSE_IMAGE, Kubernetes, chosen, chosen_etcd
 
 LOADER = Path("/lib64/ld-linux-x86-64.so.2")
 """The dynamic loader, without which conda-forge's programs do not start. Containers need it too."""
@@ -77,6 +77,8 @@ def _assembled(kubernetes: Kubernetes) -> Path:
     else:
         target = modules.kubernetes_target(kubernetes)
         parts.append(modules.target_key(target))
+    if chosen_etcd(kubernetes) == OLD_ETCD:
+        parts.append(etcd_35.VERSION)
     key = digest(*parts)
     return cache_root() / "programs" / f"{kubernetes.version}-{key}"
 
@@ -119,6 +121,11 @@ def _assemble(directory: Path, kubernetes: Kubernetes, progress: Progress) -> No
     add_ons = (image.KUBE_PROXY, image.COREDNS)
     names = {name for name in kubeadm_images if not any(part in name for part in add_ons)}
     files = dict(_in_containers(binaries))
+    if chosen_etcd(kubernetes) == OLD_ETCD:
+        names.add(f"registry.k8s.io/etcd:{etcd_35.IMAGE_TAG}")
+        files |= _old_etcd(progress)
+        # Kubernetes' images of etcd 3.5 have no etcdutl.
+        del files[f"{image.FOLDER}/etcdutl"]
     image.write_image(binaries / "image.tar", files, sorted({PAUSE_IMAGE, *names}))
 
 
@@ -134,6 +141,13 @@ def _in_containers(binaries: Path) -> Iterator[tuple[str, Path]]:
             yield f"usr/local/bin/{name}", binaries / name
     if LOADER.exists():
         yield str(LOADER).removeprefix("/"), LOADER.resolve()
+
+
+def _old_etcd(progress: Progress) -> dict[str, Path]:
+    """Return etcd 3.5 with its libraries, by their paths in the image."""
+    folder = etcd_35.programs(progress)
+    programs = {f"{image.FOLDER}/{name}": folder / name for name in ("etcd", "etcdctl")}
+    return programs | iptables.libraries(programs.values())
 
 
 def main() -> int:

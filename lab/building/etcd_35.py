@@ -1,4 +1,4 @@
-"""Fetch etcd 3.5 from Debian 13, for tests. The packages are only unpacked."""
+"""Fetch etcd 3.5 from Debian 13, for tests and drills. The packages are only unpacked."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ from lab.building.tools import SetupError, run
 from lab.progress import Progress
 
 VERSION = "3.5.16-4"
+IMAGE_TAG = "3.5.16-0"
+"""kubeadm chooses etcd's flags by the tag of its image."""
 SHA256 = {
     "etcd-client": "7eb67e305ba2ce523a5a0b29bf88750ded3f724769c7111a83382b7909f9977b",
     "etcd-server": "0875921bb0d023f2af9b8e15cdfbe417a03e65731345fb832c40f9c2dd72967b",

@@ -106,6 +106,7 @@ def test_an_unsupported_version_is_refused_with_the_supported_ones(monkeypatch):
         ("", COMPILED, "3.7"),
         ("3.7", PREBUILT, "3.7"),
         (" v3.6.8", COMPILED, "3.6"),
+        ("3.5", PREBUILT, "3.5"),
     ],
 )
 def test_etcd_has_kubeadms_version_unless_another_is_chosen(monkeypatch, typed, kubernetes, etcd):
@@ -113,10 +114,12 @@ def test_etcd_has_kubeadms_version_unless_another_is_chosen(monkeypatch, typed, 
     assert chosen_etcd(kubernetes) == etcd
 
 
-def test_an_unsupported_etcd_is_refused_with_the_supported_ones(monkeypatch):
-    monkeypatch.setenv("ETCD", "3.5")
-    with pytest.raises(WorldError, match=r"cannot run etcd '3\.5': set ETCD to 3\.6 or 3\.7"):
-        chosen_etcd()
+@pytest.mark.parametrize(("typed", "kubernetes"), [("3.4", PREBUILT), ("3.5", COMPILED)])
+def test_an_unsupported_etcd_is_refused_with_the_supported_ones(monkeypatch, typed, kubernetes):
+    monkeypatch.setenv("ETCD", typed)
+    offered = "set ETCD to 3.6 or 3.7, or to 3.5 with Kubernetes 1.34"
+    with pytest.raises(WorldError, match=f"cannot run etcd '{typed}': {offered}"):
+        chosen_etcd(kubernetes)
 
 
 @pytest.mark.parametrize("minor", ETCD)
