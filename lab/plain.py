@@ -176,6 +176,8 @@ def _configuration(
         **own,
         "nodeRegistration": _registration(settings),
         "skipPhases": settings["skip_phases"],
+        # A new load balancer may need more than the default minute to forward to this machine.
+        "timeouts": {"kubernetesAPICall": "4m0s"},
     }
     cluster_configuration: dict[str, Any] = {
         "kind": "ClusterConfiguration",
