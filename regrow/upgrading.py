@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
 from infra.deployment.errors import DeploymentError
 from infra.deployment.progress import Say
 from infra.deployment.version import is_older, own_version
@@ -20,8 +21,6 @@ from regrow.renewing import follow_renewals, renewal_request
 from regrow.texts import renewal_text, status_text
 from regrow.texts.words import Answer
 
-PAUSE_REASON = "regrow upgrade restarts the control planes"
-"""Every run knows its pause by this reason, also on another computer."""
 PAUSE_MINUTES = 60
 """The pause begins anew before each control plane, and outlasts the longest job there."""
 
@@ -123,13 +122,16 @@ class Upgrade:
     def _pause(self) -> None:
         # The table has one pause for the cluster, so this one would replace the operator's.
         _refuse_pauses([pause for pause in self._cluster_pauses() if not self._is_own(pause)])
-        self.installation.act({"do": "pause", "minutes": PAUSE_MINUTES, "reason": PAUSE_REASON})
+        self.installation.act(
+            {"do": "pause", "minutes": PAUSE_MINUTES, "reason": UPGRADE_PAUSE_REASON}
+        )
         self.say(f"Regrow is paused, for {PAUSE_MINUTES} minutes at most")
 
     def _resume(self) -> None:
-        if any(map(self._is_own, self._cluster_pauses())):
+        # A pause that has run out is not listed, but causes an alert until it is deleted.
+        if all(map(self._is_own, self._cluster_pauses())):
             self.installation.act({"do": "resume"})
-            self.say("the pause has ended")
+            self.say("Regrow is not paused")
 
     def _cluster_pauses(self) -> list[Answer]:
         return [pause for pause in self._overview()["pauses"] if self._is_of_cluster(pause)]
@@ -138,7 +140,7 @@ class Upgrade:
         return (pause["of"], pause["source"]) == (self.installation.cluster, "table")
 
     def _is_own(self, pause: Answer) -> bool:
-        return self._is_of_cluster(pause) and pause["reason"] == PAUSE_REASON
+        return self._is_of_cluster(pause) and pause["reason"] == UPGRADE_PAUSE_REASON
 
     def _overview(self) -> Answer:
         overview = read_patiently(self.installation, {"do": "explain"})

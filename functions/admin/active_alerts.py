@@ -33,6 +33,7 @@ from functions.reconcile.findings import (
     cluster_findings,
     stuck_findings,
     suspension_findings,
+    upgrade_findings,
 )
 from functions.reconcile.group_checks import check_group
 from functions.reconcile.plan import AlertUnrepairable
@@ -89,6 +90,7 @@ def _of_sweep(
         yield breaker_finding(work.open_breakers, settings.cluster)
     yield from cluster_findings(cluster, failed_volume_checks(ports), settings, now=now)
     yield from stuck_findings(work.stuck, partial(last_wait, ports=ports))
+    yield from upgrade_findings(read_or_unknown(ports.store.pauses), now)
     yield from suspension_findings(cluster, settings)
 
 

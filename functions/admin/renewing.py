@@ -11,6 +11,8 @@ from functions.admin.outdated import OutdatedMachines
 from functions.admin.ports import AdminPorts
 from functions.admin.renewal_report import is_kept, outdated_report, renewals_report
 from functions.admin.shown import to_json_data
+from functions.admin.terminating import needed_by_etcd
+from functions.domain.ending import Hold
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.outdated import Launches, Outdated, outdated_machines
 from functions.domain.printable import printable, quoted
@@ -44,7 +46,8 @@ def start_renewals(
     named, or if no other one is left.
     """
     ports = admin.ports
-    groups = _named(names, ports.autoscaling.groups(settings.cluster), settings.cluster)
+    every_group = ports.autoscaling.groups(settings.cluster)
+    groups = _named(names, every_group, settings.cluster)
     instances = ports.ec2.instances(settings.cluster)
     renewals = current_renewals(ports.store, now=now)
     # Only a new request ends a failure, and the last drain may still run.
@@ -56,7 +59,14 @@ def start_renewals(
         if not found and group.name not in unfinished:
             continue
         hooks = ports.autoscaling.own_hooks(group.name)
-        problem = setup_problem(group, hooks, settings.policy.mode) or _unread(group, launches)
+        problem = setup_problem(group, every_group, hooks, settings.policy) or _unread(
+            group, launches
+        )
+        if problem is None:
+            hold = Hold.of(group, hooks, settings.policy)
+            needed = needed_by_etcd(found, group, every_group, hold, admin, settings)
+            # The renewal waits for whatever ends by itself.
+            problem = str(needed) if needed and needed.advice else None
         if problem:
             skipped.append({"group": group.name, "reason": problem})
         else:

@@ -12,15 +12,14 @@ from typing import Any
 from functions.admin.ports import AdminPorts
 from functions.domain.alert_texts import sentence
 from functions.domain.assess import missing_readiness
+from functions.domain.ending import Hold, Needed
 from functions.domain.facts import ManagedGroups
-from functions.domain.pause_settings import pauses_of
-from functions.domain.policy import Mode, Policy
-from functions.domain.printable import command_line, printable
+from functions.domain.policy import Mode
 from functions.domain.resources import Group, InstanceId, Role
+from functions.domain.restrictions import Restrictions
 from functions.errors import RefusedError
-from functions.reconcile.cluster_snapshot import has_terminate_hook
-from functions.reconcile.guards import suspended_blocker
 from functions.reconcile.observe import read_facts, readiness
+from functions.reconcile.observe_etcd import probe_without_kubernetes
 from functions.settings import Settings
 
 
@@ -55,8 +54,7 @@ def start_drill(
     if not worker_groups:
         raise RefusedError(f"cluster {settings.cluster} has no group that is tagged as its workers")
     worker, group = _choose_worker(machine, worker_groups, settings.policy.mode)
-    _refuse_if_observed(group, groups, settings.policy)
-    _refuse_if_paused(worker, group, admin, settings, now)
+    _refuse_if_restricted(worker, group, admin, settings, now)
     answer = {
         "group": group.name,
         "machine": worker,
@@ -76,7 +74,7 @@ def replace_machine(
     The group's lifecycle hook holds the machine until Regrow has drained it.
 
     Raises RefusedError unless the machine is in service in a group that Regrow heals. A pause
-    refuses it too, and so does a suspended process that the replacement needs.
+    refuses it too, and so do a suspended process and a control plane that etcd cannot spare.
     """
     groups = admin.ports.autoscaling.groups(settings.cluster)
     membership = ManagedGroups(groups, ec2_knows_others=True).find_member(machine)
@@ -85,13 +83,12 @@ def replace_machine(
     group, member = membership
     if not member.in_service:
         raise RefusedError(f"{machine} is {member.lifecycle_state} in {group.name}, not InService")
-    _refuse_if_observed(group, groups, settings.policy)
-    if blocker := suspended_blocker(group):
-        continues = sentence(f"It continues when {blocker.continues_when}").rstrip()
-        raise RefusedError(f"{blocker.reason}. {continues}")
-    _refuse_if_paused(machine, group, admin, settings, now)
+    _refuse_if_restricted(machine, group, admin, settings, now)
+    hold = Hold.of(group, admin.ports.autoscaling.own_hooks(group.name), settings.policy)
+    if needed := needed_by_etcd([machine], group, groups, hold, admin, settings):
+        raise RefusedError(str(needed))
     answer = {"group": group.name, "machine": machine, "how": "drained, then terminated"}
-    if not has_terminate_hook(group, admin.ports):
+    if hold is Hold.NOT_AT_ALL:
         answer["how"] = "terminated without a drain"
         answer["warning"] = f"{group.name} lacks Regrow's terminate hook"
     if dry_run:
@@ -101,29 +98,31 @@ def replace_machine(
     return {"did": "replace", **answer}
 
 
-def _refuse_if_observed(group: Group, groups: Iterable[Group], policy: Policy) -> None:
-    """Raise RefusedError if Regrow only observes the group.
+def needed_by_etcd(
+    machines: Iterable[InstanceId],
+    group: Group,
+    groups: Iterable[Group],
+    hold: Hold,
+    admin: AdminPorts,
+    settings: Settings,
+) -> Needed | None:
+    """Return why one of these machines of the group must not end now."""
+    if group.role is not Role.CONTROL_PLANE or hold is Hold.RETAINED:
+        return None
+    voters = probe_without_kubernetes(groups, admin.ports, settings.cluster).voters
+    return next(filter(None, (voters.ending_blocker(one, hold) for one in machines)), None)
 
-    Regrow would then neither drain the machine nor clean up after it.
-    """
-    if not policy.heals(group, groups):
-        heal = command_line("regrow", "heal", group.name)
-        raise RefusedError(f"Regrow only observes {printable(group.name)}. Run first: {heal}")
 
-
-def _refuse_if_paused(
+def _refuse_if_restricted(
     machine: InstanceId, group: Group, admin: AdminPorts, settings: Settings, now: datetime
 ) -> None:
-    """Raise RefusedError if the cluster, the group or the machine is paused.
-
-    Raise it also if a fact about the machine cannot be read, because that may hide a pause.
-    """
+    """Also refuse if a fact about the machine cannot be read, because that may hide a pause."""
     facts = read_facts(machine, settings.cluster, admin.ports, now=now)
     if facts.unknowns:
         raise RefusedError(f"some facts about {machine} could not be read: {facts.unknowns[0]}")
-    for pause in pauses_of(facts):
-        if pause.applies_to((settings.cluster, group.name, machine), now):
-            raise RefusedError(str(pause))
+    if restriction := Restrictions.of_machine(facts, settings.policy).on(group, machine):
+        advice = sentence(f"This changes when {restriction.continues_when}").rstrip()
+        raise RefusedError(f"{restriction.reason}. {advice}")
 
 
 def _choose_worker(

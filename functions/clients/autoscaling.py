@@ -214,20 +214,22 @@ class AutoScalingClient:
                     for key, value in tags.items()
                 ]
             )
+        self.suspend_process(group, LAUNCH_PROCESS)
+
+    def suspend_process(self, group: str, process: str) -> None:
         with translate_errors("Auto Scaling", "SuspendProcesses"):
-            self._client.suspend_processes(
-                AutoScalingGroupName=group, ScalingProcesses=[LAUNCH_PROCESS]
-            )
+            self._client.suspend_processes(AutoScalingGroupName=group, ScalingProcesses=[process])
+
+    def resume_process(self, group: str, process: str) -> None:
+        with translate_errors("Auto Scaling", "ResumeProcesses"):
+            self._client.resume_processes(AutoScalingGroupName=group, ScalingProcesses=[process])
 
     def resume_launch(self, group: str) -> None:
         """Resume the process Launch, then delete the tags of the suspension.
 
         If the first call fails, the tags stay, so that the next sweep tries again.
         """
-        with translate_errors("Auto Scaling", "ResumeProcesses"):
-            self._client.resume_processes(
-                AutoScalingGroupName=group, ScalingProcesses=[LAUNCH_PROCESS]
-            )
+        self.resume_process(group, LAUNCH_PROCESS)
         tags = [_tag(group, key) for key in (SUSPENDED_UNTIL_TAG, SUSPENDED_BECAUSE_TAG)]
         with translate_errors("Auto Scaling", "DeleteTags"):
             self._client.delete_tags(Tags=tags)
@@ -325,6 +327,7 @@ def _group(raw: dict[str, Any], cluster: str, warm_pool: list[dict[str, Any]]) -
     tags = read_tags(raw)
     instances = [*raw["Instances"], *warm_pool]
     suspensions = raw.get("SuspendedProcesses", [])
+    retention = raw.get("InstanceLifecyclePolicy", {}).get("RetentionTriggers", {})
     return Group(
         name=raw["AutoScalingGroupName"],
         cluster=cluster,
@@ -337,6 +340,8 @@ def _group(raw: dict[str, Any], cluster: str, warm_pool: list[dict[str, Any]]) -
         launch_suspended_until=parse_timestamp(tags.get(SUSPENDED_UNTIL_TAG)),
         api_target_group=tags.get(API_TARGET_GROUP_TAG),
         tags=tags,
+        terminates_abandoned=retention.get("TerminateHookAbandon") == "terminate",
+        has_max_instance_lifetime=bool(raw.get("MaxInstanceLifetime")),
         launch_options=launch_options(raw),
         launch_configuration=raw.get("LaunchConfigurationName", ""),
     )

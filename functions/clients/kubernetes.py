@@ -6,6 +6,7 @@ It returns Regrow's own small types instead of the objects of the `kubernetes` l
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
@@ -476,12 +477,15 @@ def _static_pod(raw: dict[str, Any]) -> StaticPod | None:
     node_name = spec.get("nodeName")
     if _MIRROR_ANNOTATION not in annotations or not node_name:
         return None
+    image = next((one.get("image", "") for one in spec.get("containers", ())), "")
+    version = re.search(r":v?(\d{1,3}\.\d{1,3})\.\d[^/]*$", image)
     return StaticPod(
         component=metadata["labels"].get("component", ""),
         node_name=node_name,
         uid=metadata["uid"],
         ready=_ready(raw),
         client_url=printable(annotations.get(_ETCD_URL_ANNOTATION, "")),
+        minor=version[1] if version else "",
     )
 
 

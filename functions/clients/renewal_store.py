@@ -103,6 +103,7 @@ def _renewal_of(item: Item) -> Renewal:
         replaced_at=record["replaced_at"] and datetime.fromisoformat(record["replaced_at"]),
         details=record["details"],
         is_unreported=record["is_unreported"],
+        progress_at=record.get("progress_at") and datetime.fromisoformat(record["progress_at"]),
     )
 
 

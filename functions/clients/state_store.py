@@ -94,6 +94,7 @@ from functions.domain.facts import (
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
 from functions.domain.leases import LeaseReading
 from functions.domain.observation import Observation
+from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
 from functions.domain.repair_policy import RepairRecord
 from functions.domain.resources import InstanceId, Role
 from functions.errors import ConflictError, RefusedError
@@ -619,13 +620,15 @@ class StateStore(RestoreStore, RenewalStore):
 
     def pause(self, pause: Pause) -> None:
         """Store a pause. It replaces an earlier pause of the same subject."""
+        # The pause of an upgrade shows after its end that the upgrade is unfinished.
+        kept = timedelta(days=400) if pause.reason == UPGRADE_PAUSE_REASON else _HOUR
         self._table.put(
             {
                 "pk": "pause",
                 "sk": pause.subject,
                 "until": pause.until.isoformat(),
                 "reason": pause.reason,
-                "expires_at": epoch_seconds(pause.until + _HOUR),
+                "expires_at": epoch_seconds(pause.until + kept),
             }
         )
 

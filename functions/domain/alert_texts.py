@@ -719,8 +719,8 @@ def snapshot_failed(error: str, reason: str, bucket: str) -> AlertMessage:
         f"bucket {bucket}.\nWhat you can do: regrow runbook etcd"
     )
     about = AlertAttributes(AlertKind.FAILED)
-    # Regrow tries a snapshot only when it checks etcd, every half hour.
-    recurrence = Recurrence(ANY_CONTROL_PLANE, timedelta(minutes=35))
+    # The sweep asks for a snapshot that is due every five minutes.
+    recurrence = Recurrence(ANY_CONTROL_PLANE, timedelta(minutes=15))
     return AlertMessage("snapshot-failed", "etcd snapshot failed", text, HOUR, about, recurrence)
 
 

@@ -9,7 +9,14 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from functions.domain.etcd import COMPONENTS, Etcd, EtcdMember, MemberLink, StaticPod
+from functions.domain.etcd import (
+    COMPONENTS,
+    Etcd,
+    EtcdMember,
+    MemberLink,
+    StaticPod,
+    StoredSnapshot,
+)
 from functions.domain.facts import Unknown
 from functions.domain.join_records import Admission
 from functions.domain.resources import InstanceId
@@ -26,7 +33,7 @@ class ControlPlaneState:
     - `joining`: machines whose join record is still open.
     - `registered_targets`: machines that the API's load balancer checks.
     - `healthy_targets`: machines that the API's load balancer sends requests to.
-    - `snapshot_at`: the time of the last snapshot, None if there is none.
+    - `snapshot`: the last snapshot, None if there is none.
     - `admission`: the permission to join that all control planes share, None if there is none.
 
     With `is_protected`, the machines join by the operator's own script. A machine is then `joining`
@@ -47,7 +54,7 @@ class ControlPlaneState:
     joining: frozenset[InstanceId] = frozenset()
     registered_targets: frozenset[InstanceId] | Unknown = frozenset()
     healthy_targets: frozenset[InstanceId] | Unknown = frozenset()
-    snapshot_at: datetime | Unknown | None = None
+    snapshot: StoredSnapshot | Unknown | None = None
     admission: Admission | Unknown | None = None
     is_protected: bool = False
     outside_groups: frozenset[InstanceId] = frozenset()
@@ -56,6 +63,14 @@ class ControlPlaneState:
     )
     # False if Regrow removes no member, so that the operator must hear of dead ones.
     removes_members: bool = True
+    # Until when a terminate hook can hold each machine that its group does not retain.
+    hook_ends: Mapping[InstanceId, datetime] = field(default_factory=dict, hash=False)
+    # Why Regrow does not know that an instance refresh waits for the next join.
+    refresh_error: str | None = None
+
+    @property
+    def snapshot_at(self) -> datetime | Unknown | None:
+        return self.snapshot.at if isinstance(self.snapshot, StoredSnapshot) else self.snapshot
 
     @property
     def known_links(self) -> tuple[MemberLink, ...]:

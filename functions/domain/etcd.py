@@ -136,6 +136,8 @@ class StaticPod:
     ready: bool = True
     # The client URL of etcd, from kubeadm's annotation. Other components have none.
     client_url: str = ""
+    # Such as 1.34. It is empty unless the tag of its image is a version.
+    minor: str = ""
 
 
 @dataclass(frozen=True)

@@ -33,6 +33,8 @@ LONGEST_PAUSE = timedelta(days=7)
 # The table keeps for this time when an annotation first stopped an action.
 # After that, the annotation can pause the machine again.
 ANNOTATION_PAUSE_KEPT = 2 * LONGEST_PAUSE
+UPGRADE_PAUSE_REASON = "regrow upgrade restarts the control planes"
+"""Every run of `regrow upgrade` knows its pause by this reason, and deletes it when it is done."""
 _LONGEST_REASON = 200
 _MUST_BE = (
     "it must be a time in UTC no more than 7 days ahead, such as 2026-11-28T18:00:00Z, then a "

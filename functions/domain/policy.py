@@ -103,8 +103,8 @@ class Policy:
         return is_allowed and self.protection is Protection.HEAL
 
     def heals(self, group: Group, groups: Iterable[Group]) -> bool:
-        """Unlike `acts_on`, this lets one observed group stop all protected control planes."""
-        if self.is_protected and group.role is Role.CONTROL_PLANE:
+        """Unlike `acts_on`, this lets one observed group stop all control planes."""
+        if group.role is Role.CONTROL_PLANE:
             return self.heals_control_planes(groups)
         return self.acts_on(group)
 

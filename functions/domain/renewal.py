@@ -65,6 +65,7 @@ class Renewal:
     - `total`, `remaining`: its outdated machines. Both are 0 until a pass has counted them.
     - `answered`: the time of the last request that a pass has applied.
     - `replaced_at`: since when the last new control plane serves.
+    - `progress_at`: when a machine last left, or it last waited for a pause or another renewal.
     - `details`: further lines about a failure. `is_unreported` holds until its alert is sent.
     """
 
@@ -82,6 +83,11 @@ class Renewal:
     replaced_at: datetime | None = None
     details: str = ""
     is_unreported: bool = False
+    progress_at: datetime | None = None
+
+    @property
+    def waits_since(self) -> datetime:
+        return self.progress_at or self.changed_at
 
     @property
     def is_open(self) -> bool:

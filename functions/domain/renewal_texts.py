@@ -1,4 +1,4 @@
-"""The alerts about renewals. `alert_texts.py` describes their form."""
+"""The alerts about renewals and upgrades. `alert_texts.py` describes their form."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from datetime import timedelta
 
 from functions.domain.alert_texts import DAY, sentence
 from functions.domain.alerts import (
+    CRITICAL,
     THE_CLUSTER,
     AlertAttributes,
     AlertKind,
@@ -39,3 +40,28 @@ def renewal_keeps_failing(group: str, error: str) -> AlertMessage:
     about = AlertAttributes(AlertKind.FAILED, group=group)
     key = f"keeps-failing#renewal#{group}"
     return AlertMessage(key, subject, text, DAY, about, Recurrence(THE_CLUSTER))
+
+
+def renewal_stalled(renewal: Renewal) -> AlertMessage:
+    group = renewal.group
+    text = (
+        f"The renewal of {group} has replaced no machine since {renewal.waits_since:%F %TZ}: "
+        f"{sentence(renewal.reason)}Regrow goes on when that changes, and gives up after a week.\n"
+        f"To end it now, run: {command_line('regrow', 'renew', group, '--stop')}"
+    )
+    subject = f"Renewal of {group} does not advance"
+    about = AlertAttributes(group=group)
+    return AlertMessage(
+        f"renewal-stuck#{group}", subject, text, DAY, about, Recurrence(THE_CLUSTER)
+    )
+
+
+def upgrade_unfinished(cluster: str) -> AlertMessage:
+    text = (
+        "`regrow upgrade` has stopped before it updated the launch templates, and its pause has "
+        "run out. Regrow heals again, but a new machine may have the wrong version and cannot join "
+        "then. Run `regrow upgrade` again with the same file.\n"
+        "If you have finished the upgrade in another way, run: regrow resume"
+    )
+    subject = f"The upgrade of {cluster} is unfinished"
+    return AlertMessage("upgrade-unfinished", subject, text, DAY, CRITICAL)

@@ -55,6 +55,7 @@ VOLUMES_FINALIZER = "regrow.dev/detach-volumes"
 # These are processes of an Auto Scaling group (user guide, suspend and resume processes).
 REGISTER_PROCESS = "AddToLoadBalancer"
 LAUNCH_PROCESS = "Launch"
+REFRESH_PROCESS = "InstanceRefresh"
 # Regrow completes only lifecycle hooks with this prefix, because a group may have other hooks.
 OWN_HOOK_PREFIX = "regrow-"
 SUSPENDED_UNTIL_TAG = "regrow:launch-suspended-until"
@@ -347,6 +348,9 @@ class Group:
     tags: Mapping[str, str] = field(default_factory=dict, hash=False)
     launch_options: tuple[LaunchOption, ...] = ()
     launch_configuration: str = ""
+    # Its instance lifecycle policy says so. Older models of the API do not show that policy.
+    terminates_abandoned: bool = False
+    has_max_instance_lifetime: bool = False
 
     @property
     def may_join_by_kubeadm_token(self) -> bool:

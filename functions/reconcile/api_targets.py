@@ -9,11 +9,12 @@ from typing import Literal
 
 from functions.domain import quorum
 from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.pause_settings import pauses_from_tags
 from functions.domain.resources import Group, InstanceId, InstanceState
 from functions.errors import ConfigurationError, RetryableError
+from functions.reconcile.observe import read_restrictions
 from functions.reconcile.observe_etcd import ControlPlaneProbe
 from functions.reconcile.ports import Ports
+from functions.settings import Settings
 
 
 def keep_only_target(machine: InstanceId, groups: Iterable[Group], ports: Ports) -> None:
@@ -29,7 +30,7 @@ def keep_only_target(machine: InstanceId, groups: Iterable[Group], ports: Ports)
 
 
 def correct_api_targets(
-    probe: ControlPlaneProbe, ports: Ports, cluster: str, *, now: datetime
+    probe: ControlPlaneProbe, ports: Ports, settings: Settings, *, now: datetime
 ) -> None:
     """Deregister ended machines from the API's load balancer.
 
@@ -40,17 +41,15 @@ def correct_api_targets(
         return
     if isinstance(probe.health, Unknown):
         return
-    pauses = read_or_unknown(
-        lambda: (*ports.store.pauses(), *pauses_from_tags(probe.groups, probe.fleet, now))
+    restrictions = read_or_unknown(
+        partial(read_restrictions, probe.groups, probe.fleet, ports, settings, now=now)
     )
-    if isinstance(pauses, Unknown):
+    if isinstance(restrictions, Unknown):
         return
     ended: set[InstanceId] = set()
     running: set[InstanceId] = set()
     for instance in probe.fleet:
-        subjects = (cluster, instance.group or "", instance.id)
-        is_paused = any(pause.applies_to(subjects, now) for pause in pauses)
-        if is_paused:
+        if restrictions.pause(instance.group or "", instance.id):
             continue
         if instance.state is InstanceState.TERMINATED:
             ended.add(instance.id)

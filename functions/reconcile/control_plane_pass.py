@@ -7,7 +7,8 @@ A pass goes through these stages:
 
 1. Read the groups, and extend the lifecycle hooks of all control planes.
 2. If a restore holds machines, only continue it.
-3. Ask a control plane about etcd. If the quorum is lost, only recover it; see `restore_pass.py`.
+3. Ask a control plane about etcd, and keep Auto Scaling from ending voters that it needs. If the
+   quorum is lost, only recover it; see `restore_pass.py`.
 4. Correct the targets of the API's load balancer.
 5. Read the whole cluster, and carry out the plans in the order of their urgency.
 6. Order the next pass.
@@ -24,6 +25,7 @@ from functools import partial
 
 from functions.domain.assess import Verdict, VerdictKind, assess
 from functions.domain.control_plane import ControlPlaneState
+from functions.domain.ending import Voters
 from functions.domain.facts import (
     Absent,
     Facts,
@@ -56,6 +58,8 @@ from functions.reconcile.control_plane_findings import (
 from functions.reconcile.decision import Decision, apply_guards
 from functions.reconcile.execute import PassResult, execute
 from functions.reconcile.instance_pass import carry_out, retry
+from functions.reconcile.instance_refresh import pace_refreshes
+from functions.reconcile.leaving_voters import watch_leaving_voters
 from functions.reconcile.observe import read_facts
 from functions.reconcile.observe_etcd import (
     control_plane_state,
@@ -87,6 +91,7 @@ from functions.reconcile.plans.control_plane import (
     plan_snapshot,
     release_admission,
     urgency,
+    without_loss,
 )
 from functions.reconcile.plans.joining import has_open_join
 from functions.reconcile.plans.protected_join import is_joining, plan_protected_join
@@ -135,11 +140,13 @@ def run_control_plane_pass(
         probe = probe_without_kubernetes(groups, ports, settings.cluster)
         if policy.is_protected:
             keep_up(probe, ports, now=clock())
+        refreshes = pace_refreshes(probe, ports, settings, now=now)
+        hook_ends = watch_leaving_voters(probe, ports, settings, now=now) if heals else {}
         if outcome := recover_if_lost(probe, restorer):
             _requeue(request, [outcome], ports, now=clock())
             return
         if heals:
-            correct_api_targets(probe, ports, settings.cluster, now=now)
+            correct_api_targets(probe, ports, settings, now=now)
         cluster = read_cluster(ports, settings.cluster, now=now)
     except (RetryableError, ConfigurationError) as error:
         _requeue(request, [unknown_result(error)], ports, now=clock())
@@ -150,9 +157,12 @@ def run_control_plane_pass(
         outcomes = [unknown_result(cluster.read_error)]
     else:
         state = control_plane_state(cluster, probe, ports, policy, now=now)
+        refresh_error = refreshes.reason if refreshes.failed else None
+        state = replace(state, hook_ends=hook_ends, refresh_error=refresh_error)
         if policy.is_protected:
             record_machines(state, cluster, ports)
         outcomes = _heal(cluster, state, request, ports, settings, clock, now=now)
+    outcomes.append(refreshes)
     _requeue(request, outcomes, ports, now=clock())
     has_work_left = any(
         outcome.failed or outcome.refused or outcome is _OTHERS_WAIT for outcome in outcomes
@@ -371,6 +381,8 @@ def decide_control_plane(
             plan = plan_control_plane(
                 verdict, facts, state, settings.policy, settings.snapshot_every
             )
+    voters = Voters(state.etcd, cluster.groups, cluster.instances.values())
+    plan = without_loss(plan, facts.instance_id, voters)
     if plan.repair_action:
         read_health = partial(
             cluster_health_of,

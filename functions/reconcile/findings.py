@@ -14,8 +14,9 @@ from functions.domain import alert_texts, pause_settings
 from functions.domain.alerts import MUST_LAST, Finding
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.condition_rules import rule_for
-from functions.domain.facts import Unknown
+from functions.domain.facts import Pause, Unknown
 from functions.domain.health import agent_silent_since, problem_conditions
+from functions.domain.renewal_texts import upgrade_unfinished
 from functions.domain.repair_policy import CONDITIONS_TAG
 from functions.domain.resources import (
     LAUNCH_PROCESS,
@@ -83,6 +84,13 @@ def suspension_findings(cluster: ClusterSnapshot, settings: Settings) -> Iterato
             reason = group.tags.get(SUSPENDED_BECAUSE_TAG, "Several launches in a row failed")
             duration = settings.launch_suspension
             yield Finding(alert_texts.launches_suspended(group.name, reason, until, duration))
+
+
+def upgrade_findings(stored: Iterable[Pause] | Unknown, now: datetime) -> Iterator[Finding]:
+    """The end of its pause is the deadline of `regrow upgrade`, whose computer may be gone."""
+    for pause in () if isinstance(stored, Unknown) else stored:
+        if pause.reason == pause_settings.UPGRADE_PAUSE_REASON and pause.until <= now:
+            yield Finding(upgrade_unfinished(pause.subject))
 
 
 def _unreadable(cluster: ClusterSnapshot, name: str) -> Iterator[Finding]:

@@ -122,6 +122,22 @@ def tag_findings(cluster: ClusterSnapshot, settings: Settings) -> Iterator[Findi
             commands = [command for _, command in found if command]
             message = alert_texts.group_setup(group.name, "tags", problems, commands)
             yield Finding(message, must_last=MUST_LAST)
+        is_protected = settings.policy.is_protected and group.role is Role.CONTROL_PLANE
+        if is_protected and group.has_max_instance_lifetime:
+            yield _lifetime_finding(group)
+
+
+def _lifetime_finding(group: Group) -> Finding:
+    problem = (
+        "The group has a maximum instance lifetime, so Auto Scaling ends each control plane even "
+        "if no successor has joined. Use the tags regrow:max-age and regrow:renew-window instead."
+    )
+    command = command_line(
+        *("aws", "autoscaling", "update-auto-scaling-group"),
+        *("--auto-scaling-group-name", group.name, "--max-instance-lifetime", "0"),
+    )
+    message = alert_texts.group_setup(group.name, "settings", [problem], [command])
+    return Finding(message, must_last=MUST_LAST)
 
 
 def _tag_problems(

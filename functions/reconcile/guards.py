@@ -12,11 +12,9 @@ from functions.domain.alert_texts import action_postponed, sentence
 from functions.domain.alerts import AlertMessage, NodeEvent
 from functions.domain.assess import Verdict, VerdictKind, claimed_roles
 from functions.domain.circuit_breaker import LEASES_SCOPE, ClusterHealth
-from functions.domain.facts import UNTIL_CORRECTED, Facts, ManagedGroups, StoredState, Unknown
+from functions.domain.facts import Facts, ManagedGroups, StoredState, Unknown
 from functions.domain.interruptions import early_drain_blocker
-from functions.domain.pause_settings import pauses_of
 from functions.domain.policy import Mode, Policy
-from functions.domain.printable import command_line
 from functions.domain.repair_policy import (
     RepairAction,
     RepairPolicy,
@@ -25,6 +23,7 @@ from functions.domain.repair_policy import (
 )
 from functions.domain.requests import ALL_CONTROL_PLANES
 from functions.domain.resources import Group, Instance, InstanceId, Role, Transition
+from functions.domain.restrictions import Restriction, Restrictions
 from functions.reconcile.plan import LATER, Plan
 
 NO_FREE_SLOT = "no free slot"
@@ -32,8 +31,6 @@ _NAMED = 10
 _HOUR = timedelta(hours=1)
 # If AWS interrupts a machine within this time, its drain does not wait for the table.
 _URGENT_WITHIN = timedelta(minutes=10)
-# Auto Scaling needs these processes to replace a machine.
-_NEEDED_TO_REPLACE = ("Launch", "Terminate", "ReplaceUnhealthy")
 
 
 @dataclass(frozen=True)
@@ -51,6 +48,13 @@ class Refusal:
     shared_cause: str | None = None
     is_transient: bool = False
     observed: bool = False
+
+    @classmethod
+    def of(cls, restriction: Restriction) -> Refusal:
+        """It orders no further pass. The sweep finds the machine again."""
+        return cls(
+            restriction.reason, None, restriction.continues_when, observed=restriction.is_observed
+        )
 
     def alert(self, machine: InstanceId, verdict: Verdict) -> AlertMessage:
         return action_postponed(
@@ -93,7 +97,7 @@ def guard(
     )
     refusal = (
         mode_refusal
-        or _pause_blocker(plan, verdict, facts)
+        or _pause_blocker(plan, verdict, facts, policy)
         or _maintenance_blocker(plan, verdict, facts)
     )
     if refusal:
@@ -128,10 +132,8 @@ def _mode_blocker(verdict: Verdict, facts: Facts, policy: Policy) -> Refusal | N
         return None
     groups = (verdict.group,) if verdict.group else _control_plane_groups(facts)
     for group in groups:
-        if not policy.mode.acts_on(group):
-            name = group.name
-            advice = f"you run: {command_line('regrow', 'heal', name)}"
-            return Refusal(f"Regrow only observes {name}", None, advice, observed=True)
+        if observed := Restrictions.of_machine(facts, policy).observed(group):
+            return Refusal.of(observed)
     if not groups and not policy.mode.acts_on(None):
         advice = "you remove what is left of it"
         return Refusal(f"Regrow only observes {facts.cluster}", None, advice, observed=True)
@@ -146,26 +148,14 @@ def _protection_blocker(facts: Facts, policy: Policy) -> Refusal | None:
     return Refusal(reason, None, "you let Regrow heal all of them", observed=True)
 
 
-def _pause_blocker(plan: Plan, verdict: Verdict, facts: Facts) -> Refusal | None:
-    """Return a refusal if the cluster, the machine or its group is paused.
-
-    The refusal orders no further pass. The sweep finds the machine again.
-    """
-    # A pause does not stop records in the table, because they do not change the machine.
-    if plan.only_writes_records:
+def _pause_blocker(plan: Plan, verdict: Verdict, facts: Facts, policy: Policy) -> Refusal | None:
+    """A pause stops neither records in the table nor snapshots, because they change no machine."""
+    if plan.only_writes_records or plan.only_takes_snapshot:
         return None
-    groups = [verdict.group] if verdict.group else []
-    # Regular snapshots go on while the groups are paused. The removal of an etcd member waits.
-    if verdict.kind is VerdictKind.DEAD:
-        groups += _control_plane_groups(facts)
-    group_names = (group.name for group in groups)
-    subjects = {facts.cluster, facts.instance_id, *group_names}
-    for pause in pauses_of(facts):
-        if pause.applies_to(subjects, facts.observed_at):
-            is_invalid = pause.until == UNTIL_CORRECTED
-            continues_when = "you correct or remove the tag" if is_invalid else "the pause ends"
-            return Refusal(str(pause), None, continues_when)
-    return None
+    groups = (verdict.group,) if verdict.group else _control_plane_groups(facts)
+    names = (group.name for group in groups)
+    paused = Restrictions.of_machine(facts, policy).paused(facts.instance_id, *names)
+    return Refusal.of(paused) if paused else None
 
 
 def _maintenance_blocker(plan: Plan, verdict: Verdict, facts: Facts) -> Refusal | None:
@@ -286,8 +276,8 @@ def _replacement_blocker(
     member = verdict.member
     if group is None or member is None:
         return Refusal("no group lists it, so nothing would replace it", None, "a group lists it")
-    if blocker := suspended_blocker(group):
-        return blocker
+    if restriction := Restrictions.of_machine(facts, policy).on(group, facts.instance_id):
+        return Refusal.of(restriction)
     if health.instance_refresh_running:
         return Refusal(f"an instance refresh of {group.name} is running", None, "the refresh ends")
     if verdict.problem and verdict.problem.condition and not health.has_terminate_hook:
@@ -338,20 +328,6 @@ def _was_replaced_lately(record: RepairRecord, at: datetime) -> bool:
         attempt for attempt in record.attempts if attempt.action is RepairAction.REPLACE
     )
     return any(at - replacement.at < _HOUR for replacement in replacements)
-
-
-def suspended_blocker(group: Group) -> Refusal | None:
-    """Return a refusal if Auto Scaling would not replace a machine of this group."""
-    suspended = [process for process in _NEEDED_TO_REPLACE if process in group.suspended_processes]
-    if not suspended:
-        return None
-    # Without their names, all processes would resume. AZRebalance could then end a voter of etcd.
-    resume = command_line(
-        *("aws", "autoscaling", "resume-processes", "--auto-scaling-group-name", group.name),
-        *("--scaling-processes", *suspended),
-    )
-    listed = ", ".join(suspended)
-    return Refusal(f"{listed} of {group.name} is suspended", None, f"you run: {resume}")
 
 
 def _is_being_repaired(record: RepairRecord, repair: RepairPolicy, facts: Facts) -> bool:

@@ -5,7 +5,7 @@ If a read fails, the fact becomes Unknown, with the reason.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from concurrent.futures import Executor, Future
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -31,6 +31,7 @@ from functions.domain.pause_settings import annotation_pause_key
 from functions.domain.renewal import Renewal
 from functions.domain.resources import (
     PAUSE_ANNOTATION,
+    Group,
     Instance,
     InstanceId,
     InstanceState,
@@ -40,7 +41,9 @@ from functions.domain.resources import (
     instance_id,
     instance_of_provider_id,
 )
+from functions.domain.restrictions import Restrictions
 from functions.reconcile.ports import Kubernetes, Ports
+from functions.settings import Settings
 
 _TERMINATED = InstanceState.TERMINATED
 _ENDED = frozenset({_TERMINATED, InstanceState.STOPPED})
@@ -132,6 +135,19 @@ def _add_renewal(facts: Facts, ports: Ports) -> Facts:
         hooks = read_or_unknown(lambda: ports.autoscaling.own_hooks(group.name))
         return facts if isinstance(hooks, Unknown) else replace(facts, hooks=hooks)
     return facts
+
+
+def read_restrictions(
+    groups: Collection[Group],
+    instances: Iterable[Instance],
+    ports: Ports,
+    settings: Settings,
+    *,
+    now: datetime,
+) -> Restrictions:
+    """Raises RetryableError if the table does not answer, because that may hide a pause."""
+    pauses = ports.store.pauses()
+    return Restrictions.of(settings.cluster, settings.policy, groups, instances, pauses, now)
 
 
 def _add_workload(facts: Facts, ports: Ports, pool: Executor) -> Facts:

@@ -10,11 +10,12 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from concurrent.futures import FIRST_COMPLETED, Future, wait
 from dataclasses import dataclass, replace
 from datetime import datetime
-from functools import partial
+from functools import cached_property, partial
 
 from functions.domain import quorum
 from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import Etcd, MemberLink, StoredSnapshot, link_members
+from functions.domain.ending import Voters
+from functions.domain.etcd import Etcd, MemberLink, link_members
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.join_records import Admission
 from functions.domain.policy import Policy
@@ -48,6 +49,13 @@ class ControlPlaneProbe:
     etcd: Etcd | Unknown
     queried_instance: InstanceId | None
     health: Mapping[str, Mapping[InstanceId, str]] | Unknown
+
+    @cached_property
+    def voters(self) -> Voters:
+        return Voters(self.etcd, self.groups, self.fleet)
+
+    def runs(self, machine: InstanceId) -> bool:
+        return any(one.id == machine and one.state is InstanceState.RUNNING for one in self.fleet)
 
     @property
     def registered(self) -> Mapping[InstanceId, str] | Unknown:
@@ -143,7 +151,7 @@ def control_plane_state(
         joining=cluster.joining.intersection(machines),
         registered_targets=_targets(probe.registered, lambda state: state != "draining"),
         healthy_targets=_targets(probe.registered, lambda state: state == "healthy"),
-        snapshot_at=snapshot.at if isinstance(snapshot, StoredSnapshot) else snapshot,
+        snapshot=snapshot,
         admission=read_or_unknown(lambda: _admission(ports)),
     )
     if not policy.is_protected:

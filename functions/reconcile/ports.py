@@ -192,6 +192,10 @@ class AutoScaling(Protocol):
     def launch_error(self, group: str, *, since: datetime) -> str | None:
         """Return the error if the group's latest activity is a launch that failed since then."""
 
+    def suspend_process(self, group: str, process: str) -> None: ...
+
+    def resume_process(self, group: str, process: str) -> None: ...
+
     def suspend_launch(self, group: str, reason: str, *, until: datetime) -> None:
         """Tag the group with the reason and the end, then suspend its process Launch."""
 

@@ -1,4 +1,4 @@
-"""What the passes and the sweep keep up for control planes that join by the operator's own script.
+"""What the passes keep up for control planes that join by the operator's own script.
 
 After a failure, the next pass tries again.
 """
@@ -12,7 +12,6 @@ from functools import partial
 from functions.domain.control_plane import ControlPlaneState
 from functions.domain.etcd import Etcd
 from functions.domain.facts import InstanceRecord, read_or_unknown
-from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
 from functions.domain.resources import STANDALONE, Instance, InstanceState, Role
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
@@ -21,16 +20,6 @@ from functions.reconcile.observe_protected import member_key
 from functions.reconcile.ports import Ports
 
 _KEPT = timedelta(days=400)
-_FIRST_SNAPSHOT_EVERY = timedelta(minutes=10)
-
-
-def request_first_snapshot(ports: Ports, *, now: datetime) -> None:
-    """Order a pass, because no event tells that the control planes are protected now."""
-    if ports.store.stored_snapshot():
-        return
-    if ports.store.acquire_once("first-snapshot", now=now, within=_FIRST_SNAPSHOT_EVERY):
-        request = ReconcileRequest(ALL_CONTROL_PLANES, "the sweep: etcd has no snapshot")
-        ports.queues.enqueue_now(QueuedRequest(request, f"first-snapshot-{now.isoformat()}"))
 
 
 def keep_up(probe: ControlPlaneProbe, ports: Ports, *, now: datetime) -> None:

@@ -12,10 +12,10 @@ from functools import partial
 from typing import Any
 
 from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.pause_settings import pauses_from_tags
 from functions.domain.resources import REGISTER_PROCESS, RUNNING_STATES, Group, InstanceId, Role
 from functions.domain.restore import Source
 from functions.domain.restore_decision import names
+from functions.domain.restrictions import Restrictions
 from functions.reconcile.plan import DeregisterTargets
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
@@ -96,13 +96,15 @@ def _read_workers(ports: Ports, settings: Settings, now: datetime) -> list[_Work
     """
     groups = {group.name: group for group in ports.autoscaling.groups(settings.cluster)}
     instances = ports.ec2.instances(settings.cluster)
-    pauses = (*ports.store.pauses(), *pauses_from_tags(groups.values(), instances, now))
-    paused = {pause.subject for pause in pauses if now < pause.until}
+    pauses = (pause for pause in ports.store.pauses() if pause.subject != settings.cluster)
+    restrictions = Restrictions.of(
+        settings.cluster, settings.policy, groups.values(), instances, pauses, now
+    )
     return [
         _Worker(
             instance.id,
             _load_balancers_of(instance.id, group),
-            is_paused=instance.id in paused or instance.group in paused,
+            is_paused=restrictions.pause(instance.id, instance.group or "") is not None,
         )
         for instance in instances
         if instance.role is Role.WORKER and instance.state in RUNNING_STATES

@@ -13,7 +13,7 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from functools import partial
 
-from functions.domain import alert_texts, pause_settings
+from functions.domain import alert_texts
 from functions.domain.alerts import Finding
 from functions.domain.circuit_breaker import CircuitBreaker, leases_unreadable
 from functions.domain.facts import InstanceRecord, Unknown, read_or_unknown
@@ -28,7 +28,12 @@ from functions.reconcile.cluster_snapshot import (
     suspension_key,
     with_memory,
 )
-from functions.reconcile.findings import breaker_finding, cluster_findings, stuck_findings
+from functions.reconcile.findings import (
+    breaker_finding,
+    cluster_findings,
+    stuck_findings,
+    upgrade_findings,
+)
 from functions.reconcile.group_checks import check_group
 from functions.reconcile.group_setup import groups_to_check
 from functions.reconcile.instance_pass import ALERT_EVERY
@@ -40,9 +45,10 @@ from functions.reconcile.notify import (
     send_pending_alerts,
     within_rate_limit,
 )
+from functions.reconcile.observe import read_restrictions
 from functions.reconcile.observing import end_observations
 from functions.reconcile.ports import Ports
-from functions.reconcile.protected_upkeep import request_first_snapshot
+from functions.reconcile.snapshot_check import check_snapshot
 from functions.reconcile.steps.joining import remember_suspension
 from functions.reconcile.steps.node import remove_overdue_finalizers
 from functions.reconcile.sweep_rules import SweepResult, find_work
@@ -55,6 +61,7 @@ _SOON_AGAIN = timedelta(minutes=4)
 _SUSPENDED_WITHIN = timedelta(minutes=1)
 # One sweep may fail without restarting the time of a problem.
 _FIRST_SEEN_KEPT = timedelta(seconds=150)
+_UPGRADE_CHECKED_EVERY_MIN = 30
 # Root on a machine can invent conditions.
 _MAX_CONDITION_KINDS = 20
 # All records share a partition, which takes 1,000 writes a second (DynamoDB, "Best practices for
@@ -89,9 +96,8 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
             for request in found.requests
         ]
         ports.queues.enqueue_now(*queued)
-    if settings.policy.is_protected:
-        # If this fails, the regular check of etcd takes the snapshot.
-        read_or_unknown(partial(request_first_snapshot, ports, now=now))
+    if failure := read_or_unknown(partial(check_snapshot, cluster, ports, settings, now=now)):
+        ports.log.info("snapshot_unchecked", reason=failure.reason)
     _open_breakers(found.open_breakers, ports, settings, now=now)
     saved_count = _save_records(found.records, ports)
     if isinstance(cluster.lease_renewals, Unknown):
@@ -103,6 +109,8 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
     _alert(
         cluster_findings(cluster, failed_volume_checks(ports), settings, now=now), ports, now=now
     )
+    if now.minute % _UPGRADE_CHECKED_EVERY_MIN == 0:
+        _alert(upgrade_findings(read_or_unknown(ports.store.pauses), now), ports, now=now)
     # The history is read only for an alert that is due.
     due = [entry for entry in found.stuck if not _was_sent(entry.key, ports, now=now)]
     _alert(stuck_findings(due, partial(last_wait, ports=ports)), ports, now=now)
@@ -307,12 +315,9 @@ def _resume_launches(
         was_just_tagged = until > now + settings.launch_suspension - _SUSPENDED_WITHIN
         if now < until and (is_suspended or was_just_tagged):
             continue
-        subjects = (settings.cluster, group.name)
         try:
-            stored_pauses = ports.store.pauses()
-            tag_pauses = pause_settings.pauses_from_tags((group,), (), now)
-            pauses = (*stored_pauses, *tag_pauses)
-            if is_suspended and any(pause.applies_to(subjects, now) for pause in pauses):
+            restrictions = read_restrictions((group,), (), ports, settings, now=now)
+            if is_suspended and restrictions.pause(group.name):
                 remember_suspension(group.name, until, ports, now=now)
                 continue
             ports.store.reset_failed_launches(group.name)

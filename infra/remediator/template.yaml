@@ -347,6 +347,7 @@ Resources:
         - autoscaling:CompleteLifecycleAction
         - autoscaling:RecordLifecycleActionHeartbeat
         - autoscaling:SuspendProcesses
+        - autoscaling:ResumeProcesses
         # A refresh with another launch template also needs ec2:RunInstances, which no function has.
         - autoscaling:StartInstanceRefresh
         - autoscaling:CancelInstanceRefresh

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 from collections import Counter
 from dataclasses import dataclass
@@ -10,7 +11,11 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
+from functions.clients.command_answers import read_snapshot
+from functions.clients.state_store import StateStore
 from functions.domain.printable import printable
+from functions.domain.snapshots import snapshot_key, with_saved_authorities
+from functions.errors import RegrowError
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.deployment import names
 from infra.deployment.errors import DeploymentError
@@ -76,11 +81,22 @@ class ControlPlanes:
         stack = names.stack(self.spec.name, "snapshots")
         found = standing(stack, self.session.client("cloudformation"))
         bucket = outputs(found or {})["SnapshotBucket"]
-        key = f"etcd/{datetime.now(UTC):%Y/%m/%d/%H%M%S}-{instance_id}.db"
+        began = datetime.now(UTC)
+        key = snapshot_key(instance_id, began)
         command = ["python3", "/opt/regrow/node/etcd.py", "snapshot", bucket, key]
         # The program prints its error to standard output, and only standard error is shown.
-        self._run(instance_id, f"{shlex.join(command)} >&2")
+        script = f"""out=$({shlex.join(command)}) || {{ printf %s "$out" >&2; exit 1; }}"""
+        answer = self._run(instance_id, f'{script}; printf %s "$out"')
+        try:
+            self._record_snapshot(answer, began)
+        except (RegrowError, ValueError) as error:
+            self.say(f"the snapshot is stored, but `regrow restore` will not offer it: {error}")
         return f"s3://{bucket}/{key}"
+
+    def _record_snapshot(self, answer: str, began: datetime) -> None:
+        store = StateStore(self.session.client("dynamodb"), table=f"regrow-{self.spec.name}")
+        snapshot = read_snapshot(json.loads(answer))
+        store.save_snapshot(with_saved_authorities(snapshot, store.stored_snapshot()), at=began)
 
     def upgrade(self, instance_id: str, version: Version) -> None:
         """Raise ScriptError if the program has failed. After other errors, it may still run."""

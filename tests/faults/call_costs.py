@@ -58,6 +58,8 @@ _ACTIONS: dict[str, dict[str, tuple[str, ...]]] = {
             "TerminateInstanceInAutoScalingGroup",
         ),
         "suspend_launch": ("CreateOrUpdateTags", "SuspendProcesses"),
+        "suspend_process": ("SuspendProcesses",),
+        "resume_process": ("ResumeProcesses",),
         "resume_launch": ("ResumeProcesses", "DeleteTags"),
     },
 }

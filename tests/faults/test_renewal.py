@@ -18,6 +18,7 @@ from functions.domain.requests import ALL_RENEWALS, ReconcileRequest
 from functions.domain.resources import VERSION_TAG, Transition
 from functions.errors import ConfigurationError, RetryableError
 from tests.faults.driving import one_pass
+from tests.faults.operating import change_group, come_back_after, command
 from tests.faults.renewals import IMAGE, NEW, OLD, Renewing, aged_cluster, minutes, outdated_cluster
 from tests.unit.functions.builders import CLUSTER, SETTINGS, WORKERS, machine
 from tests.unit.functions.fake_world import Call
@@ -535,3 +536,26 @@ def test_status_says_that_the_extra_worker_waits_and_counts_no_running_drain() -
     assert extra["then"].startswith(f"it waits for the renewal of {WORKERS}: Regrow drains {ONE}")
     assert "CompleteHook" not in extra["planned"]
     assert report["renewals"][0]["remaining"] == 3
+
+
+def test_a_renewal_that_waits_for_hours_alerts_and_gives_up_after_a_week() -> None:
+    scene = outdated_cluster()
+    change_group(scene, WORKERS, suspended_processes=frozenset({"InstanceRefresh"}))
+    scene.request()
+    scene.run(minutes(1))
+    come_back_after(scene, minutes(90))
+    assert scene.alerts == []
+    come_back_after(scene, minutes(90))
+    assert (scene.alerts, scene.renewal.is_open) == (["renewal-stuck"], True)
+    come_back_after(scene, minutes(7 * 24 * 60))
+    assert scene.alerts == ["renewal-stuck", "renewal-failed"]
+
+
+def test_a_pause_does_not_count_towards_the_deadline_of_a_renewal() -> None:
+    scene = outdated_cluster(2)
+    command(scene, do="pause", minutes=300, reason="holidays")
+    scene.request()
+    scene.run(minutes(1))
+    come_back_after(scene, minutes(295))
+    scene.run_to_rest()
+    assert (scene.renewal.stage, scene.alerts) == (Stage.FINISHED, [])

@@ -9,13 +9,14 @@ from typing import Any, cast
 
 import pytest
 
+from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
 from infra.deployment.errors import DeploymentError
 from infra.image.remote import ScriptError
 from infra.upgrade.control_planes import ControlPlanes
 from infra.upgrade.launch_templates import LaunchTemplates
 from infra.upgrade.versions import ControlPlane, Version, refusal
 from regrow.installation import Account, Installation
-from regrow.upgrading import PAUSE_REASON, Upgrade
+from regrow.upgrading import Upgrade
 from tests.integration.functions.answering import Server
 from tests.regrow.installed import serve
 from tests.unit.functions.builders import CLUSTER, ONE, WORKERS, pause
@@ -202,7 +203,7 @@ def test_a_failure_stops_before_the_next_control_plane_and_keeps_the_pause(model
     with pytest.raises(DeploymentError, match="failed on i-b"):
         model.run()
     assert model.done == ["snapshot", "i-a"]
-    assert model.world.pauses[CLUSTER].reason == PAUSE_REASON
+    assert model.world.pauses[CLUSTER].reason == UPGRADE_PAUSE_REASON
     model.fails = ("", "")
     model.run()
     assert (model.done, model.world.pauses) == (WHOLE, {})
@@ -218,7 +219,7 @@ def test_a_failure_before_any_change_ends_the_pause(model):
 def test_control_planes_that_were_upgraded_by_hand_need_only_the_last_steps(model):
     model.machines = {name: ControlPlane(name, NEW, NEW) for name in model.machines}
     model.run()
-    assert model.done == ["binding", "templates", "renew"]
+    assert model.done == ["binding", "templates", "resume", "renew"]
 
 
 def interrupt_at(step: int) -> Callable[[], None]:

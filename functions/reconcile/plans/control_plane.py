@@ -16,7 +16,7 @@ from datetime import UTC, datetime, timedelta
 from functions.domain import quorum
 from functions.domain.assess import Verdict, VerdictKind
 from functions.domain.control_plane import ControlPlaneState
-from functions.domain.durations import duration_text
+from functions.domain.ending import Voters
 from functions.domain.etcd import EtcdMember
 from functions.domain.facts import Absent, Facts, ManagedGroups, Phase, Unknown
 from functions.domain.health import kubelet_silent_for, problem_conditions
@@ -75,6 +75,8 @@ from functions.reconcile.plans.unhealthy import plan_recovery, plan_repair
 _NEVER = datetime.max.replace(tzinfo=UTC)
 # If a machine waits longer than this for its turn, the operator gets an alert.
 _ALERT_AFTER = timedelta(minutes=15)
+# This leaves time for a join that blocks the removal, and for calls that fail.
+_REMOVED_BEFORE_HOOK_ENDS = timedelta(hours=1)
 
 
 def plan_control_plane(
@@ -110,6 +112,24 @@ def plan_control_plane(
             return Plan(_plan_unhealthy(verdict, facts, state, policy))
         case _:
             return Plan()
+
+
+def without_loss(plan: Plan, machine: InstanceId, voters: Voters) -> Plan:
+    """Cut the plan off before a step that would end a machine which etcd cannot spare.
+
+    The removal of its member has the same check, and no step follows a removal that has failed.
+    """
+    for index, step in enumerate(plan.steps):
+        match step:
+            case RemoveEtcdMember():
+                break
+            case (
+                ReplaceInstance()
+                | CompleteLifecycleAction(transition=Transition.TERMINATING)
+                | CompleteLifecycleAction(abandon=True)
+            ) if needed := voters.ending_blocker(machine):
+                return Plan((*plan.steps[:index], BlockedByEtcd(machine, needed.reason)))
+    return plan
 
 
 def plan_orphan(orphan: EtcdMember, state: ControlPlaneState, snapshot_every: timedelta) -> Plan:
@@ -295,7 +315,7 @@ def _plan_leaving(
     stays there too.
 
     The machine does not end before another API server is healthy, and before an earlier machine is
-    replaced. If AWS interrupts it, Regrow cannot wait.
+    replaced. If AWS interrupts it, or its hook ends soon, Regrow cannot wait.
 
     The member is removed right before the terminate hook is completed. A hook may be missing,
     because AWS interrupts the machine or its group retains it. The member is then removed when the
@@ -305,7 +325,7 @@ def _plan_leaving(
     machine = facts.instance_id
     is_balanced = verdict.group is not None and bool(verdict.group.load_balancers)
     api_blocker = only_api_server(facts, state) if is_balanced else None
-    keeps_targets = verdict.comes_back or api_blocker
+    keeps_targets = verdict.comes_back or api_blocker or _all_voters_end(facts, state)
     drained_facts = replace(facts, targets=()) if keeps_targets else facts
     steps = plan_departure(verdict, drained_facts, policy)
     member = state.member_by_instance.get(machine)
@@ -321,6 +341,9 @@ def _plan_leaving(
     removal = remove_member(
         member, state, verdict.reason, snapshot_every, subject=machine, dead=False
     )
+    time_left = state.hook_ends.get(machine, _NEVER) - facts.observed_at
+    if time_left <= _REMOVED_BEFORE_HOOK_ENDS and _contains(removal, RemoveEtcdMember):
+        return (*deregister(verdict, facts), *removal, Requeue(SOON, "its hook ends soon"))
     blocker = api_blocker or replacement_blocker(verdict, facts, state, member)
     if _contains(steps, CompleteLifecycleAction):
         # If etcd blocks the removal for another reason, BlockedByEtcd reports that reason.
@@ -346,6 +369,13 @@ def _plan_leaving(
         with_removal = _insert_before(steps, (Requeue,), removal)
         return cut_after_block(with_removal)
     return steps
+
+
+def _all_voters_end(facts: Facts, state: ControlPlaneState) -> bool:
+    """`leaving_voters.py` then keeps them in the load balancer, so that a successor can join."""
+    members = state.member_by_instance
+    voting = {machine for machine, member in members.items() if member.voter and member.responds}
+    return facts.instance_id in voting and voting <= state.hook_ends.keys()
 
 
 def _is_empty(facts: Facts) -> bool:
@@ -682,8 +712,7 @@ def plan_snapshot(state: ControlPlaneState, snapshot_every: timedelta) -> Plan:
 
     Unlike the snapshot before a removal, this step orders further passes until its result is known.
     """
-    reason = f"there is none younger than {duration_text(snapshot_every)}"
-    due = due_snapshot(state, snapshot_every, reason)
+    due = due_snapshot(state, snapshot_every)
     if due is None:
         return Plan()
     awaited = replace(due, wait_for_result=True)

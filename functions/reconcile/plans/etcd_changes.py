@@ -10,6 +10,7 @@ from functions.domain.control_plane import ControlPlaneState
 from functions.domain.etcd import Etcd, EtcdMember
 from functions.domain.facts import Unknown
 from functions.domain.resources import InstanceId
+from functions.domain.snapshots import snapshot_due
 from functions.reconcile.plan import (
     BlockedByEtcd,
     MoveEtcdLeader,
@@ -101,21 +102,23 @@ def _removal_blocker(
     return None
 
 
-def due_snapshot(state: ControlPlaneState, every: timedelta, reason: str) -> TakeSnapshot | None:
-    """Return the step for a snapshot, None if the last one is young enough.
+def due_snapshot(
+    state: ControlPlaneState, every: timedelta, reason: str = ""
+) -> TakeSnapshot | None:
+    """Return the step for a snapshot, None if the last one is good enough.
 
     Also return None if the state of etcd or the age of the last snapshot is unknown. The snapshot
     is overdue if there is none yet, or if the last one is two intervals old.
     """
     if state.unknown_reason or state.queried_instance is None:
         return None
-    if isinstance(state.snapshot_at, Unknown):
+    if isinstance(state.snapshot, Unknown):
         return None
-    age = state.at - state.snapshot_at if state.snapshot_at else None
-    if age is not None and age < every - _SWEEP_JITTER:
+    due = snapshot_due(state.snapshot, state.static_pods, every - _SWEEP_JITTER, state.at)
+    if due is None:
         return None
-    is_overdue = age is None or age >= 2 * every
-    return TakeSnapshot(state.queried_instance, reason, is_overdue)
+    is_overdue = due.age is None or due.age >= 2 * every
+    return TakeSnapshot(state.queried_instance, reason or due.reason, is_overdue)
 
 
 def cut_after_block(steps: Sequence[Step]) -> tuple[Step, ...]:

@@ -27,6 +27,7 @@ from functions.reconcile.plan import (
     EndAdmission,
     ExtendJoinDeadline,
     Plan,
+    RecordFailedLaunch,
     Requeue,
     ResetFailedLaunches,
     Step,
@@ -62,6 +63,9 @@ def plan_protected_join(
     missing = _missing(member, facts)
     if missing is None:
         return Plan(_joined(group, verdict, facts, state))
+    if state.refresh_error and verdict.waits_in_hook(Transition.LAUNCHING):
+        blocker = f"an instance refresh could end the next voter too early: {state.refresh_error}"
+        return Plan((*beats, wait_to_join(facts, state, blocker)))
     if stored := admission_of(facts, state):
         admission = stored.extended(now)
         steps = (
@@ -141,7 +145,10 @@ def _give_up(
     machine = facts.instance_id
     member = state.member_by_instance.get(machine)
     because = "it has not joined in time"
-    steps: list[Step] = [AlertLaunchFailed(machine, group.name, missing)]
+    steps: list[Step] = [
+        AlertLaunchFailed(machine, group.name, missing),
+        RecordFailedLaunch(machine, group.name, missing),
+    ]
     if member and member.is_learner:
         steps += remove_member(member, state, because, snapshot_every, subject=machine, dead=False)
     return cut_after_block((*steps, EndAdmission(machine, because)))

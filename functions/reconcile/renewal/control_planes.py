@@ -1,7 +1,7 @@
 """Renew control planes one at a time, the leader of etcd last. Pure.
 
 A renewal only asks the group to terminate a machine, as `regrow replace` does. The pass over all
-control planes then protects the quorum, and lets a single control plane wait for its successor.
+control planes then removes its member, and lets its successor join.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from functions.domain import quorum
 from functions.domain.control_plane import ControlPlaneState
+from functions.domain.ending import Hold, Voters
 from functions.domain.etcd import Etcd
 from functions.domain.facts import Unknown
 from functions.domain.renewal import Attempt, Renewal, Stage
@@ -37,6 +38,10 @@ def start(renewal: Renewal, facts: RenewalFacts, state: ControlPlaneState) -> Mo
     waiting = [other.group for other in facts.others if other.is_open and other.group in groups]
     if members[machine].is_leader and waiting:
         return f"{machine} leads etcd, so the renewal of {rules.listed(waiting)} comes first"
+    voters = Voters(state.etcd, facts.cluster.groups, facts.cluster.instances.values())
+    if needed := voters.ending_blocker(machine, Hold.of(facts.group, facts.hooks, facts.policy)):
+        # All control planes are healthy, so no wait would change this.
+        return Move(renewal.failed(needed.reason, facts.now, needed.advice))
     attempt = Attempt(facts.now, len(outdated), control_plane=machine)
     running = renewal.at_stage(Stage.RUNNING, f"Regrow replaces {machine}", facts.now)
     taint = rules.missing_taints((machine,), renewal, facts)
@@ -50,9 +55,9 @@ def _problem(facts: RenewalFacts, state: ControlPlaneState) -> str | None:
     if isinstance(state.healthy_targets, Unknown):
         return f"the API's targets are unknown: {state.healthy_targets.reason}"
     groups = rules.groups_of_control_planes(facts.cluster)
-    wanted = sum(group.desired_machines for group in groups)
+    wanted = sum(group.desired_machines for group in groups) + len(state.outside_groups)
     if len(state.etcd.voters) != wanted:
-        return f"etcd has {len(state.etcd.voters)} voters, and the groups want {wanted}"
+        return f"etcd has {len(state.etcd.voters)} voters, and should have {wanted}"
     # The successor must be able to join afterwards.
     if blocker := quorum.admission_blocker(state.etcd, wanted=wanted + 1):
         return blocker

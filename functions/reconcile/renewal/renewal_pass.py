@@ -12,13 +12,13 @@ from datetime import datetime, timedelta
 
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.renewal import REQUEST_VALID_FOR, Attempt, Renewal, Stage
-from functions.domain.renewal_texts import renewal_failed, renewal_keeps_failing
+from functions.domain.renewal_texts import renewal_failed, renewal_keeps_failing, renewal_stalled
 from functions.domain.requests import ALL_RENEWALS, QueuedRequest, ReconcileRequest
 from functions.domain.resources import RUNNING_STATES, Group, Role
 from functions.errors import ConfigurationError, ConflictError, RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, read_cluster
 from functions.reconcile.instance_pass import retry
-from functions.reconcile.notify import FAILING_FOR, notify_if_lasting, notify_or_raise
+from functions.reconcile.notify import FAILING_FOR, notify, notify_if_lasting, notify_or_raise
 from functions.reconcile.observe_etcd import control_plane_state, probe_for_explanation
 from functions.reconcile.plan import LATER, SOON
 from functions.reconcile.ports import Ports
@@ -98,13 +98,15 @@ class _Pass:
         """Go on at once while the stage changes. A call outdates the facts, so it ends this."""
         name = facts.group.name
         renewal = self.renewals.get(name)
-        is_due = facts.tags.is_open(self.now) and facts.policy.acts_on(facts.group)
+        is_due = facts.tags.is_open(self.now) and not facts.restrictions.observed(facts.group)
         is_free = renewal is None or not (renewal.is_open or renewal.is_unreported)
         if is_due and is_free and not self.cluster.read_error:
             renewal = rules.open_in_window(renewal, reading.with_launches(facts, self.ports))
             if renewal:
                 self._save(renewal)
         try:
+            if renewal and renewal.is_open:
+                renewal = self._check_deadline(renewal, facts)
             while renewal and renewal.needs_pass:
                 move = self._decide(renewal, facts)
                 self._carry_out(move, facts)
@@ -118,6 +120,15 @@ class _Pass:
                 self.delays.append(SOON)
         finally:
             self._alert(name)
+
+    def _check_deadline(self, renewal: Renewal, facts: RenewalFacts) -> Renewal:
+        """This comes before all other reads, because one that keeps failing may be the cause."""
+        renewal = rules.timed(renewal, facts)
+        renewal = rules.overdue(renewal, facts) or renewal
+        self._save(renewal)
+        if renewal.is_open and rules.is_stalled(renewal, facts):
+            notify(self.ports, renewal_stalled(renewal), now=self.now)
+        return renewal
 
     def _decide(self, renewal: Renewal, facts: RenewalFacts) -> Move:
         attempt = renewal.attempt

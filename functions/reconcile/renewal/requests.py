@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from datetime import datetime
 
 from functions.domain.lifecycle_hooks import LifecycleHook
-from functions.domain.policy import Mode
+from functions.domain.policy import Policy
 from functions.domain.printable import command_line, printable
 from functions.domain.renewal import Renewal, RenewalRequest, answer
 from functions.domain.renewal_tags import read_renewal_tags
@@ -48,12 +48,16 @@ def with_requests(
     return tuple(renewals.values())
 
 
-def setup_problem(group: Group, hooks: Iterable[LifecycleHook], mode: Mode) -> str | None:
+def setup_problem(
+    group: Group, groups: Iterable[Group], hooks: Iterable[LifecycleHook], policy: Policy
+) -> str | None:
     """Return why Regrow cannot renew the group until the operator changes it, or None."""
     name = printable(group.name)
     heal = command_line("regrow", "heal", group.name, "--hold-launches")
-    if not mode.acts_on(group):
+    if not policy.acts_on(group):
         return f"Regrow only observes {name}. Run first: {heal}"
+    if not policy.heals(group, groups):
+        return "Regrow only observes another group of control planes, and they share one etcd"
     if group.role is None:
         return f"{name} has no valid tag regrow:role"
     if errors := read_renewal_tags(group.tags).errors:

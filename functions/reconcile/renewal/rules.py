@@ -8,21 +8,30 @@ from datetime import datetime, timedelta
 
 from functions.domain.assess import missing_readiness
 from functions.domain.durations import duration_text
-from functions.domain.facts import ManagedGroups, Pause, Unknown
+from functions.domain.facts import ManagedGroups, Unknown
 from functions.domain.lifecycle_hooks import longest_drain
 from functions.domain.outdated import Outdated, outdated_machines
-from functions.domain.pause_settings import pauses_from_tags, pauses_of
 from functions.domain.policy import Mode
 from functions.domain.printable import command_line
 from functions.domain.renewal import Attempt, Renewal, Stage
-from functions.domain.resources import PAUSE_ANNOTATION, Group, InstanceId, Node, Role
-from functions.reconcile.cluster_snapshot import ClusterSnapshot, facts_of
+from functions.domain.resources import (
+    REFRESH_PROCESS,
+    Group,
+    InstanceId,
+    Node,
+    Role,
+)
+from functions.domain.restrictions import NEEDED_TO_REPLACE
+from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.plan import LATER, SOON
 from functions.reconcile.renewal.facts import RenewalFacts
 from functions.reconcile.renewal.requests import setup_problem
 
-_NEEDED_PROCESSES = ("Launch", "Terminate")
 _NAMED = 3
+_STALLED_AFTER = timedelta(hours=1)
+_WORKERS_WAIT = timedelta(days=7)
+# Each new start of the deadline is a write to the table.
+_TIMED_EVERY = timedelta(minutes=5)
 
 
 def listed(names: Iterable[str]) -> str:
@@ -69,7 +78,35 @@ def _stays_ended(last: Renewal, facts: RenewalFacts) -> bool:
 
 def counted(renewal: Renewal, facts: RenewalFacts) -> Renewal:
     remaining = len(facts.outdated(renewal))
+    if remaining < renewal.remaining:
+        renewal = replace(renewal, progress_at=facts.now)
     return replace(renewal, remaining=remaining, total=max(renewal.total, remaining))
+
+
+def timed(renewal: Renewal, facts: RenewalFacts) -> Renewal:
+    """Start the deadline again during a pause or behind another renewal, which both end."""
+    is_paused = facts.restrictions.pause(facts.group.name, *facts.machines)
+    is_behind = not renewal.attempt and any(other.is_open for other in _coming_first(facts))
+    is_excused = (is_paused or is_behind) and facts.now - renewal.waits_since >= _TIMED_EVERY
+    if is_excused or renewal.progress_at is None:
+        return replace(renewal, progress_at=facts.now)
+    return renewal
+
+
+def is_stalled(renewal: Renewal, facts: RenewalFacts) -> bool:
+    policy = facts.policy
+    one_machine = policy.drain.deadline + policy.join_deadline + policy.renew_settle
+    return facts.now - renewal.waits_since >= one_machine + _STALLED_AFTER
+
+
+def overdue(renewal: Renewal, facts: RenewalFacts) -> Renewal | None:
+    """Control planes get no more time once they are stalled, because all workers wait for them."""
+    waited = facts.now - renewal.waits_since
+    may_wait = facts.group.role is Role.WORKER and waited < _WORKERS_WAIT
+    if may_wait or not is_stalled(renewal, facts):
+        return None
+    reason = f"it has not advanced for {duration_text(waited)}: {renewal.reason}"
+    return renewal.failed(reason, facts.now)
 
 
 def result(renewal: Renewal, facts: RenewalFacts) -> str:
@@ -83,8 +120,8 @@ def result(renewal: Renewal, facts: RenewalFacts) -> str:
 def interrupted(renewal: Renewal, facts: RenewalFacts) -> Renewal | None:
     """Return the renewal at its next stage if it must not go on now, and otherwise None."""
     now, group = facts.now, facts.group
-    if not facts.policy.acts_on(group):
-        reason = f"Regrow only observes {group.name} now"
+    if observed := facts.restrictions.observed(group):
+        reason = f"{observed.reason} now"
         if renewal.attempt and not may_undo(group, facts.policy.mode):
             return renewal.failed(reason, now, _undo_by_hand(renewal.attempt, group))
         return renewal.at_stage(Stage.STOPPED, reason, now)
@@ -106,26 +143,14 @@ def _interruptions(facts: RenewalFacts) -> Iterator[str]:
     group, cluster = facts.group, facts.cluster
     for error in facts.tags.errors:
         yield f"{group.name} has an invalid tag {error}"
-    subjects = {group.cluster, group.name, *(member.id for member in group.members)}
-    yield from (str(pause) for pause in _pauses(facts) if pause.applies_to(subjects, facts.now))
-    needed = (*_NEEDED_PROCESSES, *(["InstanceRefresh"] if group.role is Role.WORKER else []))
-    if suspended := group.suspended_processes.intersection(needed):
-        yield f"the process {listed(suspended)} of {group.name} is suspended"
+    needs = (*NEEDED_TO_REPLACE, *([REFRESH_PROCESS] if group.role is Role.WORKER else []))
+    if restriction := facts.restrictions.on(group, *facts.machines, needs=needs):
+        yield restriction.reason
     if cluster.read_error:
         return
     if cluster.unhealthy:
         yield f"repairs come first, and these machines are unhealthy: {listed(cluster.unhealthy)}"
     yield from (f"a circuit breaker is open: {breaker.reason}" for breaker in cluster.breakers)
-
-
-def _pauses(facts: RenewalFacts) -> Iterator[Pause]:
-    cluster, group, now = facts.cluster, facts.group, facts.now
-    yield from facts.pauses
-    yield from pauses_from_tags((group,), cluster.instances.values(), now)
-    fleet = ManagedGroups(cluster.groups, ec2_knows_others=True)
-    for machine, node in cluster.nodes.items():
-        if PAUSE_ANNOTATION in node.annotations:
-            yield from pauses_of(facts_of(machine, cluster, group.cluster, now, fleet))
 
 
 def may_undo(group: Group | None, mode: Mode) -> bool:
@@ -179,7 +204,9 @@ def launch_failure(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> R
     """A launch counts as failed some seconds before it is abandoned, so that none follows it."""
     members = {member.id for member in facts.group.members if not member.terminating}
     launching = {*attempt.launching, *facts.pending}
-    if failed := (launching & facts.failed_launches) | (launching - members):
+    # A protected control plane is in service before it joins.
+    new = {machine for machine in members if facts.is_newer(machine, attempt.started_at)}
+    if failed := ((launching | new) & facts.failed_launches) | (launching - members):
         machine = min(failed)
         reason = f"the new machine {machine} did not join the cluster"
         return renewal.failed(reason, facts.now, f"To see why, run: regrow history {machine}")
@@ -189,7 +216,7 @@ def launch_failure(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> R
 
 
 def setup_failure(renewal: Renewal, facts: RenewalFacts) -> Renewal | None:
-    problem = setup_problem(facts.group, facts.hooks, facts.policy.mode)
+    problem = setup_problem(facts.group, facts.cluster.groups, facts.hooks, facts.policy)
     return renewal.failed(problem, facts.now) if problem else None
 
 
@@ -206,13 +233,18 @@ def start_blocker(renewal: Renewal, facts: RenewalFacts) -> str | None:
     return next(_start_blockers(renewal, facts), None)
 
 
-def _start_blockers(renewal: Renewal, facts: RenewalFacts) -> Iterator[str]:
-    cluster = facts.cluster
-    control_plane_groups = {group.name for group in groups_of_control_planes(cluster)}
+def _coming_first(facts: RenewalFacts) -> Iterator[Renewal]:
+    control_plane_groups = {group.name for group in groups_of_control_planes(facts.cluster)}
     for other in facts.others:
         comes_first = other.is_open and other.group in control_plane_groups
         if other.attempt or (comes_first and facts.group.role is Role.WORKER):
-            yield f"the renewal of {other.group} comes first"
+            yield other
+
+
+def _start_blockers(renewal: Renewal, facts: RenewalFacts) -> Iterator[str]:
+    cluster = facts.cluster
+    for other in _coming_first(facts):
+        yield f"the renewal of {other.group} comes first"
     for machine, why in facts.outdated(renewal).items():
         if isinstance(why, Unknown):
             yield f"Regrow cannot tell whether {machine} is outdated: {why.reason}"

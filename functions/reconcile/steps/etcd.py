@@ -15,6 +15,7 @@ from functions.domain.etcd import RunningSnapshot, Snapshot
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.join_records import Admission
 from functions.domain.resources import InstanceId
+from functions.domain.snapshots import snapshot_key, with_saved_authorities
 from functions.errors import ConfigurationError, PermanentError, RefusedError, RetryableError
 from functions.reconcile.notify import notify
 from functions.reconcile.plan import (
@@ -177,7 +178,7 @@ def _begin_snapshot(
 
     After a RetryableError, the record stays, because the command may have been sent all the same.
     """
-    key = f"etcd/{at:%Y/%m/%d/%H%M%S}-{step.executor}.db"
+    key = snapshot_key(step.executor, at)
     snapshot = RunningSnapshot(step.executor, key, at)
     until = at + SNAPSHOT_ENDS_WITHIN
     if not ports.store.begin_snapshot(snapshot, now=at, until=until):
@@ -206,10 +207,7 @@ def _finish_snapshot(
         raise
     if snapshot is None:
         return False
-    last = ports.store.stored_snapshot()
-    # Saved key pairs are never overwritten, so they also serve each later snapshot that needs them.
-    is_saved = bool(last and last.authorities_saved and last.authorities == snapshot.authorities)
-    snapshot = replace(snapshot, authorities_saved=is_saved)
+    snapshot = with_saved_authorities(snapshot, ports.store.stored_snapshot())
     ports.store.save_snapshot(snapshot, at=running.at)
     ports.store.end_snapshot(running)
     if settings.authorities_key:

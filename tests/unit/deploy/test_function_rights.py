@@ -95,7 +95,7 @@ def who_may(action: str) -> set[str]:
         ("autoscaling:CompleteLifecycleAction", {"RemediateRole"}),
         ("autoscaling:RecordLifecycleActionHeartbeat", {"RemediateRole"}),
         ("autoscaling:SuspendProcesses", {"RemediateRole"}),
-        ("autoscaling:ResumeProcesses", {"SweepRole"}),
+        ("autoscaling:ResumeProcesses", {"SweepRole", "RemediateRole"}),
         ("autoscaling:CreateOrUpdateTags", {"RemediateRole"}),
         ("autoscaling:TerminateInstanceInAutoScalingGroup", {"RemediateRole", "DrillRole"}),
         ("ec2:RebootInstances", {"RemediateRole"}),

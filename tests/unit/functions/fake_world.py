@@ -216,6 +216,8 @@ class World:
     # Images without an entry have the version of the API server.
     image_tags: dict[str, dict[str, str]] = field(default_factory=dict)
     version: str = "v1.36.3"
+    # The minor version in the image of each kind of static pod.
+    running_minors: dict[str, str] = field(default_factory=dict)
     renewals: dict[str, Renewal] = field(default_factory=dict)
     renewal_requests: dict[str, RenewalRequest] = field(default_factory=dict)
     evicted: dict[InstanceId, Evicted] = field(default_factory=dict)

@@ -518,11 +518,25 @@ class FakeAutoScaling(_Edge):
         with self.call("launch_error") as world:
             return "InsufficientInstanceCapacity" if world.sold_out else None
 
+    def suspend_process(self, group: str, process: str) -> None:
+        with self.call("suspend_process") as world:
+            suspended = world.groups[group].suspended_processes | {process}
+            world.groups[group] = replace(world.groups[group], suspended_processes=suspended)
+            world.effects.append((f"suspend {process}", group))
+
+    def resume_process(self, group: str, process: str) -> None:
+        with self.call("resume_process") as world:
+            suspended = world.groups[group].suspended_processes - {process}
+            world.groups[group] = replace(world.groups[group], suspended_processes=suspended)
+            world.effects.append((f"resume {process}", group))
+
     def suspend_launch(self, group: str, reason: str, *, until: datetime) -> None:
         with self.call("suspend_launch") as world:
             found = world.groups[group]
             world.groups[group] = replace(
-                found, suspended_processes=frozenset({"Launch"}), launch_suspended_until=until
+                found,
+                suspended_processes=found.suspended_processes | {"Launch"},
+                launch_suspended_until=until,
             )
             world.effects.append(("suspend launch", group))
 
@@ -530,7 +544,9 @@ class FakeAutoScaling(_Edge):
         with self.call("resume_launch") as world:
             found = world.groups[group]
             world.groups[group] = replace(
-                found, suspended_processes=frozenset(), launch_suspended_until=None
+                found,
+                suspended_processes=found.suspended_processes - {"Launch"},
+                launch_suspended_until=None,
             )
             world.effects.append(("resume launch", group))
 
@@ -821,6 +837,7 @@ class FakeKubernetes(_Edge):
                     f"{component}-of-{node.uid}",
                     ready=self._runs_well(component, node),
                     client_url=f"https://{node.addresses[0]}:2379" if component == ETCD else "",
+                    minor=world.running_minors.get(component, ""),
                 )
                 for node in world.nodes.values()
                 if node.control_plane and world.role_of(InstanceId(node.name)) is not Role.WORKER

@@ -154,7 +154,7 @@ def test_a_drill_chooses_a_group_that_regrow_heals():
 def test_no_machine_is_terminated_that_regrow_would_not_replace(request_, observes):
     world = a_cluster()
     for asked in (request_, {"do": "replace", "machine": ONE}):
-        with pytest.raises(RefusedError, match=f"only observes {WORKERS}. Run first: regrow heal"):
+        with pytest.raises(RefusedError, match=f"only observes {WORKERS}.*you run: regrow heal"):
             handle(asked, desk_of(world), mode(observes), now=NOW)
     assert world.effects == []
 

@@ -14,7 +14,7 @@ import pytest
 
 from functions.domain.assess import assess
 from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import COMPONENTS, Etcd, EtcdMember, StaticPod
+from functions.domain.etcd import COMPONENTS, Etcd, EtcdMember, StaticPod, StoredSnapshot
 from functions.domain.facts import Absent, Facts
 from functions.domain.join_records import Admission
 from functions.domain.notice import SPOT_NOTICE, Cause, Notice
@@ -422,17 +422,17 @@ def test_an_orphan_member_is_removed_like_a_dead_one_and_blockers_are_named() ->
 
 
 def test_a_due_snapshot_gives_its_reason_and_needs_a_machine_that_can_take_it() -> None:
-    (due,) = plan_snapshot(seen(snapshot_at=NOW - EVERY), EVERY).steps
+    (due,) = plan_snapshot(seen(snapshot=StoredSnapshot("key", NOW - EVERY)), EVERY).steps
     assert due == TakeSnapshot(
-        THREE, "there is none younger than 1 h", overdue=False, wait_for_result=True
+        THREE, "the newest snapshot is 1 h old", overdue=False, wait_for_result=True
     )
     for blind in (
-        seen(snapshot_at=None, queried_instance=None),
-        seen(snapshot_at=None, member_links=UNKNOWN),
-        seen(snapshot_at=UNKNOWN),
+        seen(snapshot=None, queried_instance=None),
+        seen(snapshot=None, member_links=UNKNOWN),
+        seen(snapshot=UNKNOWN),
     ):
         assert plan_snapshot(blind, EVERY) == Plan()
-    before = plan_of(DEAD, replace(OF_THREE, snapshot_at=NOW - EVERY)).steps
+    before = plan_of(DEAD, replace(OF_THREE, snapshot=StoredSnapshot("key", NOW - EVERY))).steps
     assert [step.reason for step in before if isinstance(step, TakeSnapshot)] == [
         "an etcd member will be removed"
     ]

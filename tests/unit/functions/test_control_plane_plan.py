@@ -16,7 +16,14 @@ from hypothesis import strategies as st
 from functions.domain import quorum
 from functions.domain.assess import Verdict, VerdictKind, assess
 from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import COMPONENTS, Etcd, EtcdMember, MemberLink, StaticPod
+from functions.domain.etcd import (
+    COMPONENTS,
+    Etcd,
+    EtcdMember,
+    MemberLink,
+    StaticPod,
+    StoredSnapshot,
+)
 from functions.domain.facts import Absent, Facts, Unknown
 from functions.domain.join_records import Admission
 from functions.domain.notice import Cause, Notice
@@ -142,7 +149,7 @@ def seen(*members: EtcdMember, **changes: Any) -> ControlPlaneState:
         joined=frozenset({TWO, THREE}),
         registered_targets=frozenset({TWO, THREE}),
         healthy_targets=frozenset({TWO, THREE}),
-        snapshot_at=NOW,
+        snapshot=StoredSnapshot("key", NOW),
     )
     return replace(whole, **changes)
 
@@ -203,12 +210,12 @@ PLANS: dict[str, tuple[Facts, ControlPlaneState, list[type]]] = {
     "dead": (DEAD, OF_THREE, [*HEALED, Requeue]),
     "dead, a snapshot is due": (
         DEAD,
-        replace(OF_THREE, snapshot_at=NOW - EVERY),
+        replace(OF_THREE, snapshot=StoredSnapshot("key", NOW - EVERY)),
         [OpenCase, DeregisterTargets, TaintOutOfService, TakeSnapshot, *HEALED[3:], Requeue],
     ),
     "dead, when the last snapshot was is unknown": (
         DEAD,
-        replace(OF_THREE, snapshot_at=UNKNOWN),
+        replace(OF_THREE, snapshot=UNKNOWN),
         [*HEALED, Requeue],
     ),
     "dead, its member went with an earlier pass": (
@@ -570,7 +577,8 @@ def test_a_snapshot_is_due_at_a_fixed_time_and_reported_after_twice_the_interval
     age: int | None, *, due: bool, overdue: bool
 ) -> None:
     plan = plan_snapshot(
-        seen(snapshot_at=None if age is None else NOW - timedelta(minutes=age)), EVERY
+        seen(snapshot=None if age is None else StoredSnapshot("key", NOW - timedelta(minutes=age))),
+        EVERY,
     )
     assert [step.overdue for step in plan.steps if isinstance(step, TakeSnapshot)] == (
         [overdue] if due else []
@@ -618,7 +626,7 @@ SEEN = st.builds(
         admission=admission,
         joined=frozenset(joined),
         healthy_targets=frozenset(serving),
-        snapshot_at=NOW - timedelta(hours=3) if stale else NOW,
+        snapshot=StoredSnapshot("key", NOW - timedelta(hours=3) if stale else NOW),
     ),
     ETCDS,
     st.sampled_from([True, True, True, False]),

@@ -11,6 +11,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from functions.domain import restrictions
 from functions.domain.assess import Verdict, VerdictKind, assess
 from functions.domain.circuit_breaker import (
     CircuitBreaker,
@@ -44,8 +45,14 @@ from functions.domain.resources import (
     InstanceState,
     Role,
 )
-from functions.reconcile.guards import Refusal, guard, suspended_blocker
-from functions.reconcile.plan import LATER, CompleteLifecycleAction, Plan, TakeSnapshot
+from functions.reconcile.guards import Refusal, guard
+from functions.reconcile.plan import (
+    LATER,
+    CompleteLifecycleAction,
+    Plan,
+    RemoveEtcdMember,
+    TakeSnapshot,
+)
 from functions.reconcile.planner import make_plan
 from tests.unit.functions.builders import (
     CLUSTER,
@@ -69,6 +76,7 @@ from tests.unit.functions.builders import (
     silent,
 )
 from tests.unit.functions.domain.test_health import ANY
+from tests.unit.functions.etcds import etcd_member
 
 DEAD = instance(ONE, InstanceState.TERMINATED)
 CONTROL_PLANES = "drill-control-plane"
@@ -220,19 +228,16 @@ def test_without_the_table_no_other_work_continues_even_if_aws_ends_the_machine_
 
 @pytest.mark.parametrize("of", [CLUSTER, CONTROL_PLANES, WORKERS])
 @pytest.mark.parametrize("kind", [VerdictKind.DEAD, VerdictKind.HEALTHY])
-def test_a_pause_of_the_control_planes_group_stops_removing_orphans_but_not_snapshots(
-    of: str, kind: VerdictKind
-) -> None:
+def test_a_pause_stops_removing_orphans_but_not_snapshots(of: str, kind: VerdictKind) -> None:
     groups = fleet(group(), group(name=CONTROL_PLANES, role=Role.CONTROL_PLANE))
     seen = replace(
         facts(fleet=groups, stored=memory(pauses=(pause(of),))),
         instance_id=InstanceId(ALL_CONTROL_PLANES),
     )
-    plan = Plan((TakeSnapshot(THREE, "it is due"),))
+    removal = [RemoveEtcdMember(etcd_member(1), THREE, True, "why")] * (kind is VerdictKind.DEAD)
+    plan = Plan((TakeSnapshot(THREE, "it is due"), *removal))
     refused = guard(plan, Verdict(kind, "why"), seen, max_in_flight=2, policy=SETTINGS.policy)
-    assert (refused is not None) is (
-        of == CLUSTER or (of == CONTROL_PLANES and kind is VerdictKind.DEAD)
-    )
+    assert (refused is not None) is (of != WORKERS and kind is VerdictKind.DEAD)
 
 
 def ago(seconds: float) -> datetime:
@@ -704,6 +709,6 @@ def test_commands_in_refusals_survive_any_name_of_a_group():
     observed = guard(
         make_plan(verdict, seen, observing), verdict, seen, max_in_flight=2, policy=observing
     )
-    for refusal in (observed, suspended_blocker(odd)):
+    for refusal in (observed, restrictions.suspended(odd)):
         assert refusal
         assert name in shlex.split(refusal.continues_when)

@@ -723,7 +723,10 @@ def test_reported_node_conditions_cause_one_alert_a_day_for_each_kind_and_no_cha
     both = ["DiskPressure is reported by 2 Nodes", "KernelDeadlock is reported by 1 Node"]
     assert told == both * 2
     assert f":\n{ONE} since 2026-11-21T11:55:00Z: why\n{TWO} since" in world.alerts[0][1]
-    assert (world.passes, world.effects) == ([], [])
+    assert ([one for one in world.passes if "snapshot" not in one.reason], world.effects) == (
+        [],
+        [],
+    )
 
 
 def test_a_control_plane_that_does_not_reach_a_volume_is_not_to_be_terminated() -> None:
@@ -748,7 +751,10 @@ def test_machines_that_cannot_reach_a_volume_cause_one_alert_a_day_and_no_change
         f"volume-unreachable {TWO}",
     ]
     assert "fails since 2026-11-21T11:55:00Z" in world.alerts[0][1]
-    assert (world.passes, world.effects) == ([], [])
+    assert ([one for one in world.passes if "snapshot" not in one.reason], world.effects) == (
+        [],
+        [],
+    )
 
 
 def test_unreadable_volume_checks_do_not_stop_the_sweep() -> None:

@@ -301,6 +301,14 @@ CALLS: dict[str, tuple[set[str], Call]] = {
         {"remediate"},
         lambda edges: edges.autoscaling.suspend_launch(MASTERS, "a test", until=NOW),
     ),
+    "suspend a refresh": (
+        {"remediate"},
+        lambda edges: edges.autoscaling.suspend_process(MASTERS, "InstanceRefresh"),
+    ),
+    "resume a refresh": (
+        {"remediate", "sweep"},
+        lambda edges: edges.autoscaling.resume_process(MASTERS, "InstanceRefresh"),
+    ),
     "resume launches": ({"sweep"}, lambda edges: edges.autoscaling.resume_launch(MASTERS)),
     "read all that is known of a machine": (
         {"remediate", "sweep", "drill", "read"},

@@ -11,12 +11,11 @@ import pytest
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
 from functions.clients.sns import AlertsClient
-from functions.domain import alert_texts
+from functions.domain import alert_texts, restrictions
 from functions.domain.printable import command_line
 from functions.domain.resources import Instance, InstanceId, InstanceState
 from functions.join.token_decision import _metadata_problem
 from functions.reconcile.group_setup import hook_finding
-from functions.reconcile.guards import suspended_blocker
 from functions.reconcile.stuck import _by_force
 from infra.deployment.alert_targets import unconfirmed
 from infra.deployment.chalice_project import Network
@@ -50,7 +49,7 @@ def read_group(fleet):
 
 
 def advice_of_refusal(group):
-    refusal = suspended_blocker(group)
+    refusal = restrictions.suspended(group)
     assert refusal
     return refusal.continues_when
 

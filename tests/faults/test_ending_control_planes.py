@@ -1,0 +1,187 @@
+"""A protected group does not retain its machines, and their successors may never join."""
+
+from dataclasses import replace
+
+import pytest
+
+from functions.domain.lifecycle_hooks import LifecycleHook
+from functions.domain.renewal import Stage
+from functions.domain.resources import Transition
+from functions.errors import ConfigurationError, RefusedError
+from tests.faults.operating import change_group, come_back_after, command, outdate_control_planes
+from tests.faults.protected import HEAL, Protected, Script
+from tests.faults.restores import ASK, FIRST, MINUTE, SECOND, THIRD, Cluster
+from tests.unit.functions.builders import machine
+from tests.unit.functions.worlds import API_TARGET_GROUP, CONTROL_PLANES, listed_as
+
+SUCCESSOR = machine(0xD0)
+
+
+def protected(size, *, joins, **options):
+    broken = set() if joins else {machine(0xD0 + number) for number in range(9)}
+    cluster = Protected.at(HEAL, Script(waits=True, broken=broken), size=size, **options)
+    hooks = (LifecycleHook(f"regrow-{one.name}", one, 300, abandons=False) for one in Transition)
+    cluster.world.hooks[CONTROL_PLANES] = tuple(hooks)
+    outdate_control_planes(cluster)
+    return cluster
+
+
+def group_terminates(cluster, *machines):
+    for one in machines:
+        listed_as(cluster.world, one, "Terminating:Wait")
+        cluster.world.targets.discard((one, API_TARGET_GROUP))
+    cluster.report(*machines)
+
+
+def renewal_of(cluster):
+    return cluster.world.renewals[CONTROL_PLANES]
+
+
+def suspended(cluster):
+    return cluster.world.groups[CONTROL_PLANES].suspended_processes
+
+
+@pytest.mark.parametrize("asked", [{"do": "renew"}, {"do": "replace", "machine": FIRST}])
+def test_the_only_control_plane_ends_only_after_a_second_one_votes(asked):
+    cluster = protected(1, joins=False)
+    with pytest.raises(RefusedError, match="--desired-capacity 2"):
+        command(cluster, **asked)
+    change_group(cluster, desired=2)
+    cluster.run(3 * MINUTE)
+    with pytest.raises(RefusedError, match="must join first"):
+        command(cluster, **asked)
+    cluster.script.broken.remove(SUCCESSOR)
+    cluster.run(3 * MINUTE)
+    command(cluster, **asked)
+    cluster.run(3 * MINUTE)
+    assert cluster.voters() == {SUCCESSOR}
+    assert cluster.world.disks.api_answers
+
+
+@pytest.mark.parametrize(("size", "ended"), [(1, []), (3, [SECOND])])
+def test_a_window_keeps_the_only_control_plane_and_says_why(size, ended):
+    cluster = protected(size, joins=True)
+    change_group(cluster, tags={"regrow:renew-window": "always"})
+    cluster.run(3 * MINUTE)
+    assert cluster.did("replace") == ended
+    assert ended or "--desired-capacity 2" in cluster.text_of("renewal-failed")
+
+
+def test_a_created_group_that_has_lost_its_retention_keeps_its_only_control_plane():
+    cluster = Cluster.of(1, ASK)
+    assert command(cluster, do="replace", machine=FIRST, dry_run=True)["would"] == "replace"
+    change_group(cluster, terminates_abandoned=True)
+    with pytest.raises(RefusedError, match="only voter"):
+        command(cluster, do="replace", machine=FIRST)
+
+
+def test_a_second_replacement_waits_for_the_first_successor():
+    cluster = protected(3, joins=False)
+    command(cluster, do="replace", machine=SECOND)
+    for _ in range(2):
+        with pytest.raises(RefusedError, match="it needs 2"):
+            command(cluster, do="replace", machine=THIRD)
+        cluster.run(3 * MINUTE)
+    cluster.script.broken &= {SUCCESSOR}
+    command(cluster, do="replace", machine=SUCCESSOR)
+    cluster.run(4 * MINUTE)
+    assert command(cluster, do="replace", machine=THIRD)["did"] == "replace"
+
+
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_a_held_voter_leaves_etcd_before_its_hook_ends(is_paused):
+    cluster = protected(3, joins=False)
+    if is_paused:
+        command(cluster, do="pause", minutes=460, reason="the drain begins late")
+    group_terminates(cluster, SECOND, THIRD)
+    cluster.run(7 * MINUTE)
+    assert len(cluster.voters()) == 2 + is_paused
+    assert f"control-plane-ends {THIRD}" in cluster.alerts
+    come_back_after(cluster, 460 * MINUTE)
+    cluster.run(3 * MINUTE)
+    assert [one.name for one in cluster.world.etcd.values()] == [FIRST]
+
+
+def test_a_successor_can_join_through_the_last_voter_that_its_group_terminates():
+    cluster = protected(1, joins=True)
+    group_terminates(cluster, FIRST)
+    cluster.until(lambda: cluster.voters() == {SUCCESSOR})
+    assert "only voter" in cluster.text_of("control-plane-ends")
+
+
+def refreshing(*, joins):
+    cluster = protected(3, joins=joins)
+    cluster.world.refreshing.add(CONTROL_PLANES)
+    group_terminates(cluster, SECOND)
+    return cluster
+
+
+@pytest.mark.parametrize("joins", [True, False])
+def test_a_refresh_is_suspended_until_the_successor_votes(joins):
+    cluster = refreshing(joins=joins)
+    cluster.until(lambda: SUCCESSOR in cluster.did("complete hook"))
+    assert suspended(cluster) == {"InstanceRefresh"}
+    assert SUCCESSOR in cluster.text_of("refresh-suspended")
+    cluster.run(4 * MINUTE)
+    assert bool(suspended(cluster)) is not joins
+    cluster.world.refreshing.clear()
+    cluster.run(2 * MINUTE)
+    assert not suspended(cluster)
+
+
+def test_the_operators_own_suspension_stays():
+    cluster = refreshing(joins=True)
+    change_group(cluster, suspended_processes=frozenset({"InstanceRefresh"}))
+    cluster.until(cluster.is_whole)
+    cluster.run(2 * MINUTE)
+    assert suspended(cluster) == {"InstanceRefresh"}
+
+
+def test_no_launch_hook_ends_while_a_refresh_cannot_be_suspended():
+    cluster = refreshing(joins=True)
+    allows = cluster.world.before
+
+    def denies(call):
+        if call.method == "suspend_process":
+            raise ConfigurationError("AccessDenied")
+
+    cluster.world.before = denies
+    cluster.run(3 * MINUTE)
+    assert cluster.world.member(SUCCESSOR).pending
+    cluster.world.before = allows
+    cluster.until(cluster.is_whole)
+
+
+@pytest.mark.parametrize("has_lifetime", [True, False])
+def test_a_maximum_instance_lifetime_causes_an_alert(has_lifetime):
+    cluster = protected(3, joins=True)
+    change_group(cluster, has_max_instance_lifetime=has_lifetime)
+    cluster.run(3 * MINUTE)
+    assert ("--max-instance-lifetime 0" in str(cluster.world.alerts)) is has_lifetime
+
+
+def test_a_renewal_fails_when_a_successor_in_service_never_joins():
+    cluster = protected(3, joins=False)
+    command(cluster, do="renew")
+    cluster.run(5 * MINUTE)
+    assert f"{SUCCESSOR} did not join" in cluster.text_of("renewal-failed")
+    assert not renewal_of(cluster).needs_pass
+
+
+def test_a_renewal_finishes_beside_a_control_plane_without_a_group():
+    cluster = protected(3, joins=True, outside_group=(FIRST,))
+    command(cluster, do="renew")
+    cluster.run(10 * MINUTE)
+    assert (renewal_of(cluster).stage, cluster.did("replace")) == (Stage.FINISHED, [SECOND, THIRD])
+
+
+def test_a_renewal_of_control_planes_that_cannot_begin_fails_at_its_deadline():
+    cluster = protected(3, joins=True)
+    key, member = list(cluster.world.etcd.items())[-1]
+    cluster.world.etcd[key] = replace(member, alarms=("NOSPACE",))
+    command(cluster, do="renew")
+    cluster.run(MINUTE)
+    come_back_after(cluster, 90 * MINUTE)
+    assert renewal_of(cluster).is_open
+    come_back_after(cluster, 90 * MINUTE)
+    assert "NOSPACE" in cluster.text_of("renewal-failed")
