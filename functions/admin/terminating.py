@@ -16,7 +16,7 @@ from functions.domain.ending import Hold, Needed
 from functions.domain.facts import ManagedGroups
 from functions.domain.policy import Mode
 from functions.domain.resources import Group, InstanceId, Role
-from functions.domain.restrictions import Restrictions
+from functions.domain.restrictions import NEEDED_TO_REPLACE, Restrictions
 from functions.errors import RefusedError
 from functions.reconcile.observe import read_facts, readiness
 from functions.reconcile.observe_etcd import probe_without_kubernetes
@@ -54,7 +54,8 @@ def start_drill(
     if not worker_groups:
         raise RefusedError(f"cluster {settings.cluster} has no group that is tagged as its workers")
     worker, group = _choose_worker(machine, worker_groups, settings.policy.mode)
-    _refuse_if_restricted(worker, group, admin, settings, now)
+    # The operator may suspend launches on purpose, to drill a loss that lasts.
+    _refuse_if_restricted(worker, group, (), admin, settings, now)
     answer = {
         "group": group.name,
         "machine": worker,
@@ -83,7 +84,7 @@ def replace_machine(
     group, member = membership
     if not member.in_service:
         raise RefusedError(f"{machine} is {member.lifecycle_state} in {group.name}, not InService")
-    _refuse_if_restricted(machine, group, admin, settings, now)
+    _refuse_if_restricted(machine, group, NEEDED_TO_REPLACE, admin, settings, now)
     hold = Hold.of(group, admin.ports.autoscaling.own_hooks(group.name), settings.policy)
     if needed := needed_by_etcd([machine], group, groups, hold, admin, settings):
         raise RefusedError(str(needed))
@@ -114,13 +115,19 @@ def needed_by_etcd(
 
 
 def _refuse_if_restricted(
-    machine: InstanceId, group: Group, admin: AdminPorts, settings: Settings, now: datetime
+    machine: InstanceId,
+    group: Group,
+    needs: Iterable[str],
+    admin: AdminPorts,
+    settings: Settings,
+    now: datetime,
 ) -> None:
     """Also refuse if a fact about the machine cannot be read, because that may hide a pause."""
     facts = read_facts(machine, settings.cluster, admin.ports, now=now)
     if facts.unknowns:
         raise RefusedError(f"some facts about {machine} could not be read: {facts.unknowns[0]}")
-    if restriction := Restrictions.of_machine(facts, settings.policy).on(group, machine):
+    restrictions = Restrictions.of_machine(facts, settings.policy)
+    if restriction := restrictions.on(group, machine, needs=needs):
         advice = sentence(f"This changes when {restriction.continues_when}").rstrip()
         raise RefusedError(f"{restriction.reason}. {advice}")
 
