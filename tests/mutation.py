@@ -31,7 +31,8 @@ from mutmut.mutation.file_mutation import MutatedFile, mutate_file_contents
 from mutmut.mutation.trampoline import set_mutant_under_test
 from mutmut.state import state
 
-# Each set names the modules to mutate and the tests that cover them.
+# Each set names the modules to mutate and the tests that cover them, the quickest first.
+# The tests are in tests/unit/functions, unless their paths begin with tests/.
 SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
     "join": (
         (
@@ -55,7 +56,10 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
             "domain/test_health.py",
         ),
     ),
-    "guards": (("reconcile/guards.py",), ("test_guards.py", "test_modes.py")),
+    "guards": (
+        ("reconcile/guards.py", "domain/restrictions.py"),
+        ("test_guards.py", "test_modes.py"),
+    ),
     "interruptions": (
         ("domain/interruptions.py", "domain/pause_settings.py"),
         (
@@ -99,6 +103,27 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
     "control_plane": (
         ("reconcile/plans/control_plane.py",),
         ("test_control_plane_plan.py", "test_control_plane_details.py"),
+    ),
+    "ending": (("domain/ending.py",), ("domain/test_ending.py",)),
+    "etcd": (("domain/etcd.py",), ("domain/test_etcd_ties.py", "test_sweep.py")),
+    "tokens": (("join/token_decision.py",), ("join/mint",)),
+    "silent_hosts": (("domain/silent_hosts.py",), ("tests/faults/test_silent_host.py",)),
+    "restore": (
+        ("domain/restore_decision.py", "domain/restore_opening.py", "domain/restore_progress.py"),
+        (
+            "domain/test_restore_decision.py",
+            "domain/test_restore_opening.py",
+            "domain/test_restore_progress.py",
+        ),
+    ),
+    "renewal": (
+        (
+            "reconcile/renewal/rules.py",
+            "reconcile/renewal/workers.py",
+            "reconcile/renewal/control_planes.py",
+            "reconcile/renewal/successors.py",
+        ),
+        ("test_renewal_decisions.py",),
     ),
     "sweep": (
         ("reconcile/sweep_rules.py", "reconcile/stuck.py"),
@@ -253,9 +278,8 @@ def main(arguments: Sequence[str]) -> int:
         parent=hypothesis.settings.get_profile("ci"),
         phases=(hypothesis.Phase.explicit, hypothesis.Phase.generate),
     )
-    pytest.main(
-        [*PYTEST, *(f"tests/unit/functions/{test}" for test in tests), *options], plugins=[each]
-    )
+    paths = [one if one.startswith("tests/") else f"tests/unit/functions/{one}" for one in tests]
+    pytest.main([*PYTEST, *paths, *options], plugins=[each])
     for function, mutants in each.alive.items():
         for mutant in mutants:
             how = "is not noticed" if function in each.reached else "is in what no test calls"

@@ -83,3 +83,19 @@ def test_a_refusal_by_the_api_server_is_an_error_and_not_an_empty_list() -> None
         pytest.raises(RetryableError, match="list static Pods: 403"),
     ):
         edge(server).static_pods()
+
+
+@pytest.mark.parametrize(
+    ("image", "minor"),
+    [
+        ("mirror.test:5000/kube-apiserver:v1.34.3", "1.34"),
+        ("mirror.test/etcd:3.6.5-0@sha256:5f0c", "3.6"),
+        ("mirror.test/etcd@sha256:5f0c", ""),
+        ("10.0.0.1:5000/etcd:latest", ""),
+    ],
+)
+def test_the_tag_of_its_image_gives_the_minor_version(image, minor):
+    pod = pod_json(ONE, MIRROR)
+    pod["spec"]["containers"] = [{"image": image}]
+    with answering(pods(pod)) as server:
+        assert edge(server).static_pods()[0].minor == minor

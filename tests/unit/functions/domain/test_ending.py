@@ -82,7 +82,10 @@ def test_nothing_ends_unless_a_quorum_confirms_the_members(machines):
 
 
 def test_the_refusal_for_a_single_voter_says_how_to_launch_first():
-    assert str(voters("v").ending_blocker(ASKED)).endswith("--max-size 2 --desired-capacity 2")
+    assert str(voters("v").ending_blocker(ASKED)).endswith(
+        f"aws autoscaling update-auto-scaling-group --auto-scaling-group-name {group().name} "
+        "--max-size 2 --desired-capacity 2"
+    )
     assert "must join first" in str(voters("vn").ending_blocker(ASKED))
 
 
