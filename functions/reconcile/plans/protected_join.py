@@ -64,8 +64,8 @@ def plan_protected_join(
     if missing is None:
         return Plan(_joined(group, verdict, facts, state))
     if state.refresh_error and verdict.waits_in_hook(Transition.LAUNCHING):
-        blocker = f"an instance refresh could end the next voter too early: {state.refresh_error}"
-        return Plan((*beats, wait_to_join(facts, state, blocker)))
+        risk = f"an instance refresh could end the next voter too early: {state.refresh_error}"
+        return Plan((*beats, wait_to_join(facts, state, risk)))
     if stored := admission_of(facts, state):
         admission = stored.extended(now)
         steps = (

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from datetime import timedelta
 from functools import cache
+from typing import Any
 
 import pytest
 
@@ -154,7 +155,7 @@ def test_what_the_operator_or_a_failure_changes_interrupts_a_renewal():
         (unhealthy(facts(), TWO), Stage.WAITING, TWO),
         (facts(others=(renewal(Stage.FAILED, "other"),)), Stage.STOPPED, "other has failed"),
     ]:
-        assert_is(rules.interrupted(renewal(), found), stage, words)
+        assert_is(rules.interrupted(renewal(attempt=ATTEMPT), found), stage, words)
     earlier = renewal(Stage.FAILED, "other", changed_at=BEGAN - MOMENT)
     assert rules.interrupted(renewal(), facts(others=(earlier,))) is None
     no_refresh = with_group(facts(CONTROL_PLANES), suspended_processes={"InstanceRefresh"})
@@ -186,7 +187,7 @@ def test_a_renewal_without_rights_leaves_its_undo_to_the_operator():
         "aws autoscaling set-instance-protection --no-protected-from-scale-in "
         f"{of_group} --instance-ids {TWO}",
     ]
-    assert workers.wind_down(failed, attempt, found) == Move(failed, SOON)
+    assert workers.wind_down(failed, attempt, with_successor(found)) == Move(failed, SOON)
 
 
 @pytest.mark.parametrize(
@@ -361,6 +362,7 @@ def test_each_evicted_pod_needs_a_ready_successor_of_its_own():
         assert (move.renewal.attempt.drained_at, move.again) == (NOW, SOON)
     end = BEGAN + minutes(10)
     assert_is(waits(now=end, ready=False), Stage.FAILED, "default/web", end)
+    assert_is(waits(now=end, ready=False, created_at=NOW), Stage.RUNNING, "default/web", end)
     assert_is(
         waits(replace(ATTEMPT, drained_at=BEGAN), end, finished=True),
         Stage.FAILED,
@@ -376,7 +378,7 @@ def test_a_control_plane_leaves_only_while_all_of_them_vote_and_serve():
     assert_is(move.renewal, Stage.RUNNING, FOLLOWER)
     assert (move.terminate, move.renewal.attempt) == (FOLLOWER, Attempt(NOW, 3, FOLLOWER))
     assert [tainted.name for tainted, _ in move.taint] == [FOLLOWER]
-    for changes, words in [
+    problems: list[tuple[dict[str, Any], str]] = [
         ({"member_links": Unknown("no answer")}, "no answer"),
         ({"healthy_targets": Unknown("no answer")}, "no answer"),
         ({"healthy_targets": {LEADER, FOLLOWER}}, "load balancer"),
@@ -384,7 +386,8 @@ def test_a_control_plane_leaves_only_while_all_of_them_vote_and_serve():
         ({"etcd": replace(state.etcd, stray_alarms=("NOSPACE",))}, "NOSPACE"),
         ({"member_links": state.member_links[1:]}, "no etcd member"),
         ({"static_pods": state.static_pods[1:]}, "not Ready"),
-    ]:
+    ]
+    for changes, words in problems:
         reason = control_planes.start(renewal(), found, replace(state, **changes))
         assert isinstance(reason, str)
         assert words in reason
@@ -434,3 +437,10 @@ def test_a_termination_without_effect_is_checked_again_before_it_is_repeated():
     assert control_planes.go_on(running, attempt, facts(CONTROL_PLANES)) == Move(running, LATER)
     later = facts(CONTROL_PLANES, now=NOW + LATER)
     assert control_planes.go_on(running, attempt, later) == Move(renewal(Stage.WAITING))
+
+
+def test_the_operators_protection_of_a_worker_is_neither_taken_over_nor_hidden():
+    found = with_member(facts(), TWO, scale_in_protected=True)
+    assert TWO in rules.result(renewal(), found)
+    found = with_group(with_member(found, ONE, template=NEW), tags={"regrow:max-age": "1h"})
+    assert workers.start(renewal(), found, None).protect == ()
