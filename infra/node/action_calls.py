@@ -100,6 +100,11 @@ def common_actions(
             partial(request, restore, RESTORING),
             (NUMBER,),
         ),
+        "restore-snapshot": Action(
+            "start a new etcd alone, from a snapshot",
+            partial(request, restore, RESTORING),
+            (NUMBER, ("BUCKET", BUCKET), ("KEY", KEY)),
+        ),
         "start": Action(
             "start the control plane on the new etcd; there is no way back",
             partial(request, restore, STARTING),

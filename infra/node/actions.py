@@ -6,15 +6,11 @@ import sys
 from functools import partial
 
 from .action_calls import (
-    BUCKET,
     INSTANCE_ARN,
-    KEY,
-    NUMBER,
     Action,
     Result,
     common_actions,
     main,
-    request,
 )
 from .backups import Authorities, configurations
 from .certificates import Certificates
@@ -23,7 +19,7 @@ from .etcd_members import Etcd
 from .machine_services import MachineServices
 from .replacement import Replacement
 from .restore import Restore
-from .restore_record import RESTORING, RecordFile
+from .restore_record import RecordFile
 from .snapshots import Snapshots
 from .static_pods import StaticPods
 from .this_machine import on_this_machine
@@ -82,11 +78,6 @@ ACTIONS = {
     ),
     "forget-certificates": Action(
         "delete that upload and its key", forget_certificates, (("INSTANCE_ARN", INSTANCE_ARN),)
-    ),
-    "restore-snapshot": Action(
-        "start a new etcd alone, from a snapshot",
-        partial(request, restore, RESTORING),
-        (NUMBER, ("BUCKET", BUCKET), ("KEY", KEY)),
     ),
 }
 

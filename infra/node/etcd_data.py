@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import secrets
+import shutil
 from dataclasses import dataclass
 from datetime import datetime, timezone
 from pathlib import Path
@@ -47,6 +48,9 @@ class EtcdData:
         # The first place is read again, because another process may rename the folder meanwhile.
         places = [self.member, self.folder / kept, self.member] if kept else [self.member]
         return any((place / "snap/db").exists() or any(place.glob("wal/*.wal")) for place in places)
+
+    def kept_copy(self, kept: str) -> Path | None:
+        return self.folder / kept if kept and (self.folder / kept).exists() else None
 
     def written_at(self) -> str | None:
         try:
@@ -108,12 +112,19 @@ class EtcdData:
         return status.revision + BUMP * number
 
     def put_back(self, kept: str) -> None:
-        """Undo `replace`, however far it has come."""
+        """Undo `replace`, however far it has come. The restored data is moved aside.
+
+        On a machine that had no data, it leaves etcd's directory, because `kubeadm join` needs an
+        empty one.
+        """
         remove_folder(self.scratch)
-        if (self.folder / kept).exists():
-            remove_folder(self.member)
-            move(self.folder / kept, self.member)
-        # `kubeadm join` needs an empty directory.
+        if old := self.kept_copy(kept):
+            aside = f"{kept}.undone-{secrets.token_hex(4)}"
+            if self.member.exists() and any(old.iterdir()):
+                move(self.member, self.folder / aside)
+            elif self.member.exists():
+                shutil.move(self.member, f"{self.folder}-{aside}")
+            move(old, self.member)
         if self.member.exists() and not any(self.member.iterdir()):
             self.member.rmdir()
 

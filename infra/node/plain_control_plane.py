@@ -10,22 +10,23 @@ from pathlib import Path
 from typing import NoReturn
 
 from . import service_restarts
+from .aws import Api
 from .backups import KUBECTL_S, minor
 from .etcd_35 import Etcd35
 from .etcd_data import EtcdData
 from .etcd_members import Etcd
 from .etcd_tools import EtcdTools
 from .failures import NodeError
-from .machine import run, search_path
+from .machine import Machine, run, search_path
 from .restore import Restore, start_unit
 from .restore_record import RecordFile
-from .static_pods import ETCD, StaticPods
+from .static_pods import API_SERVER, ETCD, StaticPods
+from .this_machine import on_this_machine
 
 PROGRAMS = "opt/regrow-etcd"
 STATE = "var/lib/regrow-etcd"
 LOCKS = "run/regrow-etcd"
 """Regrow's only folders on such a machine."""
-API_SERVER = "kube-apiserver"
 
 
 class PlainPods(StaticPods):
@@ -115,7 +116,7 @@ class PlainControlPlane:
             pods,
             self.running_etcd,
             _Services(self),
-            _OwnJoin(pods),
+            _OwnJoin(self),
         )
 
     def lacks(self) -> list[str]:
@@ -151,13 +152,17 @@ class PlainControlPlane:
 
 @dataclass(frozen=True)
 class _OwnJoin:
-    """The user's script joins this machine. So only a survivor restores, from its own data."""
+    """The user's script joins this machine. So only a machine that has joined restores."""
 
-    pods: PlainPods
-    tagged_within_s: float = 0.0
+    plane: PlainControlPlane
+    tagged_within_s: float = 15.0
+
+    def connect(self) -> tuple[Machine, Api]:
+        return on_this_machine(self.plane.cluster)
 
     def has_joined(self) -> bool:
-        return self.pods.has_joined() and any(self.pods.data.glob("*/snap/db"))
+        pods = self.plane.pods
+        return pods.has_joined() and any(pods.data.glob("*/snap/db"))
 
     def is_unfinished(self) -> bool:
         return False
@@ -165,18 +170,23 @@ class _OwnJoin:
     def undo(self) -> None:
         """Nothing was prepared."""
 
-    def connect(self, *_: object) -> NoReturn:
+    def prepare(self, *_: object) -> NoReturn:
         raise NodeError("without Regrow's image, only a machine that has joined can restore etcd")
 
-    prepare = finish = connect
+    finish = prepare
 
 
 @dataclass(frozen=True)
 class _Services:
     plane: PlainControlPlane
 
-    def versions(self) -> None:
-        """They only matter for a restore from a snapshot."""
+    def versions(self) -> dict[str, str] | None:
+        """Return None if the tag of an image names no version."""
+        kubernetes, etcd = (
+            re.search(r"image: \S+:v?(\d{1,3}\.\d{1,3}\.\d+)", self.plane.pods.manifest_text(pod))
+            for pod in (API_SERVER, ETCD)
+        )
+        return {"kubernetes": kubernetes[1], "etcd": etcd[1]} if kubernetes and etcd else None
 
     def before_freeze(self) -> None:
         pods = self.plane.pods

@@ -17,6 +17,7 @@ from typing import Any, Protocol
 from .aws import Api
 from .backups import Authorities, Description, shares_certificate
 from .etcd_data import ETCDUTL_S, EtcdData
+from .etcd_files import summary
 from .etcd_members import Etcd, require_space
 from .failures import NodeError
 from .machine import Machine, log, remove_folder, run
@@ -35,7 +36,7 @@ from .restore_record import (
 )
 from .retrying import retry_until
 from .snapshots import DatabaseStatus, status_of
-from .static_pods import ETCD, StaticPods
+from .static_pods import API_SERVER, ETCD, StaticPods
 
 ANSWER_WITHIN_S = 6.0
 """Regrow waits a little longer for an answer, and then repeats the request."""
@@ -98,17 +99,21 @@ class Restore:
         return self.records.path.with_name("restore-downloads")
 
     def state(self) -> dict[str, Any]:
-        record = self.records.read()
+        """`data` is about the data that a freeze would leave, so it ignores an unused restore."""
+        record = self._overruled(self.records.read())
+        kept = record.kept if record else ""
         return {
-            "has_data": self.data.exists(record.kept if record else ""),
+            "has_data": self.data.exists(kept),
+            "data": summary(self.data.kept_copy(kept) or self.data.member),
             "joined": self.replacement.has_joined(),
-            "etcd_runs": self.pods.etcd_runs(),
+            "etcd_runs": self.pods.runs(ETCD),
             "versions": self.services.versions(),
             "restore": record.document() if record else None,
         }
 
     def request(self, request: Request, wait_s: float = ANSWER_WITHIN_S) -> dict[str, Any]:
         """Record the request, let the unit work, and return the state within `wait_s`."""
+        self.records.change(self._overruled)
         try:
             has_changed = self.records.change(partial(self._accept, request))
         except RefusedError as refusal:
@@ -126,12 +131,25 @@ class Restore:
     def work(self) -> None:
         """Make one attempt at the recorded phase, and at each that is requested meanwhile."""
         with self.records.working():
+            self.records.change(self._overruled)
             while (record := self.records.read()) is not None and record.has_work:
                 log(f"restore {record.number}: {record.phase}")
                 result = self._attempt(record)
                 log(f"restore {record.number}: {result.error or result.phase}")
                 if self.records.change(partial(_unless_overtaken, record, result)):
                     return
+
+    def _overruled(self, record: Record | None) -> Record | None:
+        """An API server that was started by hand counts as the request to start it."""
+        if record and self._has_served(record):
+            return replace(record, phase=STARTING, kept="")
+        return record
+
+    def _has_served(self, record: Record) -> bool:
+        if not self.data.kept_copy(record.kept) or not self.data.exists():
+            return False
+        last_put = summary(self.data.member).get("last_put", 0)
+        return self.pods.runs(API_SERVER) or bool(record.revision and last_put > record.revision)
 
     def _accept(self, request: Request, before: Record | None) -> Record:
         record = after(before, request)
@@ -169,6 +187,8 @@ class Restore:
 
     def _undo(self, record: Record) -> Record:
         """Stop everything, and take back a restore that was not started."""
+        if self._has_served(record):
+            raise NodeError("the API server has served the restored data")
         self.services.stop_boot()
         self.pods.stop()
         if record.kept:

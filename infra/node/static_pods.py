@@ -12,7 +12,8 @@ from .failures import NodeError
 from .machine import ETCD_MANIFEST, move
 
 ETCD = "etcd"
-CLIENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
+API_SERVER = "kube-apiserver"
+CLIENTS = (API_SERVER, "kube-controller-manager", "kube-scheduler")
 ETCD_GRACE_S = 2.0
 """etcd commits its database every 100 ms. Without a quorum, the rest of its shutdown only waits."""
 
@@ -56,11 +57,11 @@ class StaticPods:
             return "".join(f"{line}\n" for line in lines if not line.lstrip().startswith("#"))
         return ""
 
-    def etcd_runs(self) -> bool:
-        """Whether etcd runs, or the kubelet may start it."""
-        if self._manifest(ETCD).exists():
+    def runs(self, pod: str) -> bool:
+        """Whether the pod runs, or the kubelet may start it."""
+        if self._manifest(pod).exists():
             return True
-        return any(self._is_of((ETCD,), process) for process in processes.running())
+        return any(self._is_of((pod,), process) for process in processes.running())
 
     def stop(self) -> None:
         """Stop all four pods until `start`, also across a reboot.

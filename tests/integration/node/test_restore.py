@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import http.client
 import io
 import itertools
@@ -19,6 +20,7 @@ from typing import Any
 import boto3
 import pytest
 
+from functions.clients.command_answers import read_state
 from infra.node.aws import Api
 from infra.node.backups import Authorities
 from infra.node.etcd_data import BUMP
@@ -36,6 +38,14 @@ from tests.integration.node.restoring import MACHINE, Joined, Plane
 VERSION = chosen().version
 PROGRAMS = build.build(Progress(io.StringIO()))
 ALL_PODS = {"etcd", *CLIENTS}
+# As kube-apiserver 1.34.3 has stored it, with the renewTime 2026-01-02T03:04:05.123456Z.
+LEASE = base64.b64decode(
+    "azhzAAofChZjb29yZGluYXRpb24uazhzLmlvL3YxEgVMZWFzZRKcAgr7AQoOa3ViZS1zY2hlZHVsZXISABoLa3ViZS1z"
+    "eXN0ZW0iACokNjIyYzMwZGYtODY0ZC00ZGEzLTljZjktNDg4MDc0NWIwZWFhMgA4AEIICL6Dx9kGEACKAaIBCgRjdXJs"
+    "EgZVcGRhdGUaFmNvb3JkaW5hdGlvbi5rOHMuaW8vdjEiCAi9g8fZBhAAMghGaWVsZHNWMTpkCmJ7ImY6c3BlYyI6eyJm"
+    "OmFjcXVpcmVUaW1lIjp7fSwiZjpob2xkZXJJZGVudGl0eSI6e30sImY6bGVhc2VEdXJhdGlvblNlY29uZHMiOnt9LCJm"
+    "OnJlbmV3VGltZSI6e319fUIAEhwKAWEQDxoICICL0rsGEAAiCwil69zKBhCAlO86GgAiAA=="
+)
 Found = Callable[[int], list[Plane]]
 
 
@@ -88,7 +98,9 @@ def test_the_survivor_of_three_becomes_a_new_cluster_with_all_that_it_had_applie
     _, revision = survivor.etcd.get("written")
     for other in others:
         other.power_off()
-    assert survivor.restore.state() == {
+    state = survivor.restore.state()
+    assert len(state.pop("data")["members"]) == 3
+    assert state == {
         "has_data": True,
         "joined": True,
         "etcd_runs": True,
@@ -140,7 +152,53 @@ def test_a_restore_that_was_not_started_is_undone_by_a_thaw_and_by_the_next_free
     assert plane.programs() == ALL_PODS
     assert plane.read() == "before"
     assert plane.etcd.confirmed().cluster_id == old_id
-    assert names_in(plane.pods.data) == ["member"]
+    assert len(list(plane.pods.data.glob("*.undone-*/snap/db"))) == 2
+
+
+@pytest.mark.parametrize("undo", [("thawing", 1), ("freezing", 2)])
+@pytest.mark.parametrize("api_still_runs", [True, False])
+def test_no_undo_takes_data_that_an_api_server_has_served(
+    plane: Plane, undo: tuple[str, int], api_still_runs: bool
+) -> None:
+    plane.ask("freezing", 1)
+    plane.ask("restoring", 1)
+    plane.pods.start()
+    plane.put("written", "served")
+    plane.ctl("defrag")  # It commits the database.
+    if not api_still_runs:
+        plane.pods.stop()
+    assert plane.restore.state()["restore"]["phase"] == "starting"
+    assert ("refused" in plane.ask(*undo)) == (undo[0] == "thawing")
+    plane.ask("thawing", 2)
+    assert plane.read() == "served"
+
+
+def test_a_member_without_a_quorum_reports_its_ids_its_peers_and_its_last_write(
+    found: Found,
+) -> None:
+    survivor, other = found(2)
+    assert survivor.restore.state()["data"]["last_write"] is None
+    pki = survivor.etcd.pki
+    put = ["etcdctl", f"--endpoints={survivor.client_url}", f"--cacert={pki}/ca.crt", "put"]
+    put += [f"--cert={pki}/healthcheck-client.crt", f"--key={pki}/healthcheck-client.key"]
+    subprocess.run([*put, "/registry/leases/kube-system/kube-scheduler"], input=LEASE, check=True)
+    for number in range(12):
+        survivor.put(f"large-{number}", "x" * 9000)
+    survivor.ctl("del", "large-0")
+    survivor.ctl("defrag")
+    listed, (_, revision) = survivor.etcd.confirmed(), survivor.etcd.get("written")
+    other.power_off()
+    survivor.reboot()
+
+    data = read_state(survivor.restore.state()).data
+    assert data is not None
+    assert (data.cluster_id, data.member_id, data.revision) == (
+        listed.cluster_id,
+        listed.own,
+        revision,
+    )
+    assert {one.id for one in data.members if one.voter} == {one.id for one in listed.members}
+    assert str(data.last_write) == "2026-01-02 03:04:05+00:00"
 
 
 def test_a_kubelet_that_remembers_the_pod_cannot_start_a_frozen_etcd(plane: Plane) -> None:
@@ -183,6 +241,7 @@ def test_a_damaged_database_is_reported_and_a_snapshot_takes_its_place(
     plane.power_off()
     file = plane.restore.data.database
     file.write_bytes(file.read_bytes()[:8192].ljust(file.stat().st_size, b"\xff"))
+    assert "error" in plane.restore.state()["data"]
 
     database = plane.ask("freezing", 1)["database"]
     assert database["intact"] is False
@@ -325,7 +384,8 @@ def test_a_reboot_at_any_change_loses_nothing_and_a_repeated_request_ends_the_wo
         assert plane.programs() == ALL_PODS
         assert plane.read() == "before"
         assert (plane.etcd.confirmed().cluster_id != old_id) == (phase == "starting")
-        assert len(names_in(plane.pods.data)) == (2 if phase == "starting" else 1)
+        in_use = [name for name in names_in(plane.pods.data) if ".undone-" not in name]
+        assert len(in_use) == (2 if phase == "starting" else 1)
         if not was_killed:
             break
     assert changes >= 5
