@@ -21,7 +21,7 @@ _ACTIONS: dict[str, Any] = {
     "EtcdMembersDocument": None,
     "InspectDocument": None,
     "ControlPlaneDocument": {"Fn::If": ["Heals", [*_TO_SAVE, "remove", "move-leader"], _TO_SAVE]},
-    "RestoreDocument": ["freeze", "restore", "start", "thaw"],
+    "RestoreDocument": None,
 }
 """The documents by their logical names, each with the values of its parameter `action`."""
 
@@ -77,13 +77,12 @@ def _document(own: Template, name: str) -> dict[str, Any]:
 
 
 def _policy(own: Template, *, back_up_authorities: bool) -> dict[str, Any]:
-    """No machine here restores a snapshot, so none may read one."""
     role = own["Resources"]["ControlPlaneRole"]["Properties"]
     policies = [own["Resources"]["RunCommand"]["Properties"], *role["Policies"]]
     of = {policy["PolicyName"]: policy["PolicyDocument"]["Statement"] for policy in policies}
     statements = [
         *of["run-command"],
-        *(statement for statement in of["snapshots"] if statement["Action"] == "s3:PutObject"),
+        *of["snapshots"],
         *(of["authorities"] if back_up_authorities else ()),
     ]
     properties = {

@@ -66,6 +66,7 @@ Conditions:
  IsInstalled: !Not [!Equals [!Ref ExistingCluster, "no"]]
  IsCreated: !Equals [!Ref ExistingCluster, "no"]
  Protects: !Equals [!Ref ProtectsControlPlanes, "yes"]
+ Restores: !Or [!Equals [!Ref ExistingCluster, "no"], !Equals [!Ref ProtectsControlPlanes, "yes"]]
  SendsNoCommands: !And [!Equals [!Ref Mode, observe], !Equals [!Ref ProtectsControlPlanes, "no"]]
  HasAlarmEmail: !Not [!Equals [!Ref AlarmEmail, ""]]
  HasSlack: !And [!Not [!Equals [!Ref SlackWorkspaceId, ""]], !Not [!Equals [!Ref SlackChannelId, ""]]]
@@ -796,6 +797,9 @@ Resources:
       - ssm:GetParameter
       - ssm:GetParameters
       - ssm:PutParameter
+      # Only LendSnapshots allows these two.
+      - s3:PutObjectTagging
+      - s3:DeleteObjectTagging
       # The next statement and NoCommands limit these two.
       - ssm:SendCommand
       - ssm:GetCommandInvocation
@@ -1093,6 +1097,16 @@ Resources:
       Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/authorities/*
       Condition:
        ForAllValues:StringEquals: {"aws:TagKeys": [InstanceArn]}
+
+ LendSnapshots:
+  Type: AWS::IAM::Policy
+  Condition: Restores
+  Properties:
+   PolicyName: lend-snapshots
+   Roles: [!Ref RemediateRole]
+   PolicyDocument:
+    Version: "2012-10-17"
+    Statement:
     - Effect: Allow
       Action: s3:PutObjectTagging
       Resource: !Sub arn:${AWS::Partition}:s3:::regrow-${ClusterName}-${AWS::AccountId}-snapshots/etcd/*
@@ -1118,7 +1132,7 @@ Resources:
       Action: ssm:SendCommand
       Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:document/regrow-${ClusterName}-inspect
 
- # `remediate` brings Regrow's programs to new control planes, and restores etcd from a survivor.
+ # `remediate` brings Regrow's programs to new control planes, and restores etcd on a survivor.
  ProtectEtcd:
   Type: AWS::IAM::Policy
   Condition: Protects

@@ -128,7 +128,7 @@ def _plan(
         "store a verified snapshot of etcd each hour, and keep it for 30 days",
         *(["save the keys of the certificate authorities"] if back_up_authorities else []),
         "watch etcd's members, and send alerts",
-        "restore etcd from a survivor, but only if you run `regrow restore`",
+        "restore etcd on a survivor, but only if you run `regrow restore`",
     ]
     notes = [AS_ROOT, "They install no package and restart nothing. Snapshots contain all Secrets."]
     if has_key and not is_protected(snapshots):
