@@ -18,6 +18,7 @@ The functions `drill` and `read` get these requests. They are the same in AWS an
 {"do": "admit", "machine": "i-0…"}                 let an instance outside all groups join once
 {"do": "restore", "dry_run": true}                 etcd's evidence, the remedy and what it loses
 {"do": "restore", "accept": {…}}                   ask for the remedy that the dry run has shown
+{"do": "restore", "stop": true}                    end the open restore; also as a dry run
 {"do": "restore-progress"}                         the steps of the latest restore
 {"do": "renew", "groups": ["web"]}                 replace outdated machines; no groups means all
 {"do": "renew", "stop": true}                      end the open renewals; both also as a dry run
@@ -43,7 +44,12 @@ from functions.admin.report import (
     explained_report,
     overview_report,
 )
-from functions.admin.restoring import preview_restore, request_restore, restore_progress
+from functions.admin.restoring import (
+    preview_restore,
+    request_restore,
+    restore_progress,
+    stop_restore,
+)
 from functions.admin.terminating import replace_machine, start_drill
 from functions.domain.facts import Absent, Pause, Unknown, read_or_unknown
 from functions.domain.join_records import Invitation, launch_key
@@ -79,7 +85,7 @@ _FIELDS: Mapping[_Verb, set[str]] = {
     "pause": {"dry_run", "of", "minutes", "reason"},
     "resume": {"dry_run", "of"},
     "admit": {"dry_run", "machine"},
-    "restore": {"dry_run", "accept"},
+    "restore": {"dry_run", "accept", "stop"},
     "restore-progress": set(),
     "renew": {"dry_run", "groups", "stop"},
 }
@@ -150,6 +156,8 @@ def handle(
             return _resume(subject, admin, settings, now)
         case "admit":
             return _admit(_required(machine), admin, settings, now, dry_run=dry_run)
+        case "restore" if _flag(request, "stop"):
+            return stop_restore(admin, dry_run=dry_run, now=now)
         case "restore":
             if dry_run:
                 return preview_restore(admin, settings, now=now)

@@ -36,6 +36,8 @@ class Table(PassTable, Protocol):
     def save_invitation(self, invitation: Invitation) -> None:
         """Store the permission to join. It replaces an earlier one of the same machine."""
 
+    def save_restore_to_stop(self, number: int) -> None: ...
+
     def save_restore_request(self, request: RestoreRequest) -> None:
         """Store the operator's consent to a remedy. It replaces an earlier one."""
 

@@ -8,6 +8,7 @@ from typing import Any
 from functions.admin.shown import to_json_data
 from functions.domain.etcd import StoredSnapshot
 from functions.domain.facts import Unknown
+from functions.domain.membership import NEVER
 from functions.domain.restore import (
     ControlPlane,
     Evidence,
@@ -18,7 +19,7 @@ from functions.domain.restore import (
     Restore,
 )
 from functions.domain.restore_decision import can_open, names, silence, snapshot_blocker
-from functions.domain.restore_texts import report
+from functions.domain.restore_texts import hook_warning, report
 from functions.domain.zones import zone_warning
 from functions.settings import Settings
 
@@ -43,6 +44,8 @@ def remedy_report(remedy: Remedy) -> dict[str, Any]:
         "broken_hosts": list(remedy.broken_hosts),
         "survivors": list(remedy.survivors),
         "snapshot": _snapshot(remedy.snapshot),
+        "data_not_older_than": to_json_data(remedy.data_not_older_than),
+        "warning": hook_warning(remedy.ending) if remedy.ending else None,
     }
 
 
@@ -91,7 +94,7 @@ def readiness_report(evidence: Evidence, settings: Settings) -> dict[str, Any]:
     old_images = [machine.id for machine in members if isinstance(machine.state, OldImage)]
     if settings.policy.is_protected:
         against_both = []
-        against_snapshot = ["only by hand, in a cluster that Regrow did not create"]
+        against_snapshot = ["only by hand, if no control plane is left"]
     else:
         against_both = _against_both(evidence, settings)
         against_snapshot = _against_snapshot(evidence.snapshot, members)
@@ -150,6 +153,7 @@ def _machine(machine: ControlPlane, evidence: Evidence) -> dict[str, Any]:
         data = "no"
     else:
         problem = "its image is too old" if isinstance(state, OldImage) else silence(machine)
+    has_age = machine.is_survivor and machine.current_at != NEVER
     return {
         "machine": machine.id,
         "zone": instance.zone if instance else None,
@@ -157,6 +161,10 @@ def _machine(machine: ControlPlane, evidence: Evidence) -> dict[str, Any]:
         "lifecycle_state": machine.member.lifecycle_state if machine.member else None,
         "data": data,
         "problem": problem,
+        "data_not_older_than": machine.current_at.isoformat() if has_age else None,
+        "cluster_id": machine.data.cluster_id if machine.data else None,
+        "member_id": machine.data.member_id if machine.data else None,
+        "revision": machine.data.revision if machine.data else None,
     }
 
 

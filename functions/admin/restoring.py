@@ -16,6 +16,7 @@ from functions.admin.restore_report import (
     remedy_report,
     restore_report,
 )
+from functions.admin.shown import to_json_data
 from functions.domain.facts import Unknown
 from functions.domain.printable import quoted
 from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
@@ -89,6 +90,20 @@ def request_restore(
     return {"did": "restore", "at": now.isoformat(), "after": after}
 
 
+def stop_restore(admin: AdminPorts, *, dry_run: bool, now: datetime) -> dict[str, Any]:
+    """`restore` in the answer is the restore that will end, or None if none is open."""
+    last = admin.table.restore()
+    answer = {"did": "nothing", "at": now.isoformat(), "restore": None}
+    if last is None or not last.is_open:
+        return answer
+    if not dry_run:
+        admin.table.save_restore_to_stop(last.number)
+        order = ReconcileRequest(ALL_CONTROL_PLANES, "the operator stops the restore")
+        admin.ports.queues.enqueue_now(QueuedRequest(order, f"stop-restore-{now.isoformat()}"))
+        answer["did"] = "stop-restore"
+    return {**answer, "restore": restore_report(last)}
+
+
 def restore_progress(admin: AdminPorts, *, now: datetime) -> dict[str, Any]:
     last = admin.table.restore()
     return {"at": now.isoformat(), "restore": restore_report(last) if last else None}
@@ -111,6 +126,7 @@ def _consent_of(request: RestoreRequest) -> dict[str, Any]:
         "survivors": list(request.survivors),
         "broken_hosts": list(request.broken_hosts),
         "snapshot_at": request.snapshot_at.isoformat() if request.snapshot_at else None,
+        "data_not_older_than": to_json_data(request.data_not_older_than),
     }
 
 
@@ -121,6 +137,7 @@ def _request_of(accept: object, now: datetime) -> RestoreRequest:
             "survivors": list(survivors),
             "broken_hosts": list(broken_hosts),
             "snapshot_at": str() | None as snapshot_at,
+            **newer,
         }:
             try:
                 return RestoreRequest(
@@ -128,11 +145,16 @@ def _request_of(accept: object, now: datetime) -> RestoreRequest:
                     RemedyKind(kind),
                     tuple(InstanceId(str(machine)) for machine in survivors),
                     tuple(InstanceId(str(machine)) for machine in broken_hosts),
-                    datetime.fromisoformat(snapshot_at).astimezone(UTC) if snapshot_at else None,
+                    _time_or_none(snapshot_at),
+                    _time_or_none(newer.get("data_not_older_than")),
                 )
             except ValueError as error:
                 raise _not_accepted(accept) from error
     raise _not_accepted(accept)
+
+
+def _time_or_none(value: object) -> datetime | None:
+    return datetime.fromisoformat(str(value)).astimezone(UTC) if value else None
 
 
 def _not_accepted(accept: object) -> PermanentError:

@@ -12,7 +12,8 @@ from datetime import datetime
 from typing import Any
 
 from functions.domain.etcd import Etcd, EtcdMember, Snapshot, Versions
-from functions.domain.restore import Database, MachineProgress, MachineState, Phase
+from functions.domain.membership import Member
+from functions.domain.restore import Database, MachineProgress, MachineState, MemberData, Phase
 
 Answer = Mapping[str, Any]
 
@@ -118,7 +119,26 @@ def read_state(answer: Answer) -> MachineState:
         versions=_versions(answer),
         progress=None if progress is None else _progress(_object(progress)),
         refused=_reason(answer, "refused"),
+        data=_member_data(_object(answer["data"])) if "data" in answer else None,
+        guards_served_data="data" in answer,
     )
+
+
+def _member_data(data: Answer) -> MemberData | None:
+    if "error" in data:
+        return None
+    return MemberData(
+        cluster_id=_hex(data, "cluster_id"),
+        member_id=_hex(data, "member_id"),
+        revision=_number(data, "revision"),
+        last_write=_time(data, "last_write") if data.get("last_write") else None,
+        members=tuple(_stored_member(_object(member)) for member in _list(data, "members")),
+    )
+
+
+def _stored_member(member: Answer) -> Member:
+    id_, urls, learner = _hex(member, "id"), _texts(member, "peer_urls"), _flag(member, "learner")
+    return Member.of(EtcdMember(id_, "", urls, (), learner, is_leader=False, responds=False))
 
 
 def _progress(progress: Answer) -> MachineProgress:

@@ -2,8 +2,10 @@
 
     restore           latest          the open restore, or the last one that was closed
     restore-request   latest          the operator's last request; only `drill` writes it
+    restore-request   stop            the number of a restore that the operator wants to end
+    control-plane     membership      etcd's members, as a quorum has last confirmed them
 
-Each item has its record as JSON, with the field names of functions/domain/restore.py.
+Records are JSON, with the field names of their classes.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ from typing import Any
 
 from functions.clients.table import Table
 from functions.domain.etcd import StoredSnapshot, Versions
+from functions.domain.membership import Member, Membership
 from functions.domain.restore import (
     Remedy,
     RemedyKind,
@@ -65,13 +68,42 @@ class RestoreStore:
             survivors=tuple(record["survivors"]),
             broken_hosts=tuple(record["broken_hosts"]),
             snapshot_at=_time_or_none(record["snapshot_at"]),
+            data_not_older_than=_time_or_none(record.get("data_not_older_than")),
         )
 
     def save_restore_request(self, request: RestoreRequest) -> None:
         self._table.put({"pk": "restore-request", "sk": _LATEST, "record": _to_json(request)})
 
+    def restore_to_stop(self) -> int | None:
+        item = self._table.get("restore-request", "stop")
+        return int(item["number"]) if item else None
 
-def _to_json(record: Restore | RestoreRequest) -> str:
+    def save_restore_to_stop(self, number: int) -> None:
+        self._table.put({"pk": "restore-request", "sk": "stop", "number": number})
+
+    def membership(self) -> Membership | None:
+        item = self._table.get("control-plane", "membership")
+        if item is None:
+            return None
+        record = json.loads(item["record"])
+        members = tuple(map(_member_of, record["members"]))
+        return Membership(record["cluster_id"], datetime.fromisoformat(record["at"]), members)
+
+    def save_membership(self, membership: Membership) -> None:
+        self._table.put({"pk": "control-plane", "sk": "membership", "record": _to_json(membership)})
+
+
+def _member_of(record: dict[str, Any]) -> Member:
+    return Member(
+        id=record["id"],
+        addresses=tuple(record["addresses"]),
+        voter=record["voter"],
+        instance=record["instance"],
+        current_at=datetime.fromisoformat(record["current_at"]),
+    )
+
+
+def _to_json(record: Restore | RestoreRequest | Membership) -> str:
     def plain(value: Enum | datetime) -> object:
         return value.value if isinstance(value, Enum) else value.isoformat()
 
@@ -92,6 +124,9 @@ def _restore_of(record: dict[str, Any]) -> Restore:
             survivors=tuple(remedy["survivors"]),
             snapshot=_snapshot_of(remedy["snapshot"]),
             keeps_instances=remedy.get("keeps_instances", False),
+            data_not_older_than=_time_or_none(remedy.get("data_not_older_than")),
+            floor=_snapshot_of(remedy.get("floor")),
+            ending=tuple(remedy.get("ending", ())),
         ),
         lost_since=datetime.fromisoformat(record["lost_since"]),
         begins_at=datetime.fromisoformat(record["begins_at"]),
@@ -107,6 +142,8 @@ def _restore_of(record: dict[str, Any]) -> Restore:
         damaged=tuple(record["damaged"]),
         retired=tuple(record["retired"]),
         automatic_after=_time_or_none(record["automatic_after"]),
+        stopped=record.get("stopped", ""),
+        warning=record.get("warning", ""),
     )
 
 

@@ -11,6 +11,7 @@ from enum import Enum
 
 from functions.domain.etcd import StoredSnapshot, Versions
 from functions.domain.facts import Pause, Unknown
+from functions.domain.membership import NEVER, Member, Membership
 from functions.domain.resources import Group, GroupInstance, Instance, InstanceId, InstanceState
 
 REQUEST_VALID_FOR = timedelta(minutes=2)
@@ -64,11 +65,23 @@ class MachineProgress:
 
 
 @dataclass(frozen=True)
+class MemberData:
+    """What a member's files say. `last_write` is the time of the newest Lease in its database."""
+
+    cluster_id: str
+    member_id: str
+    revision: int
+    last_write: datetime | None
+    members: tuple[Member, ...] = ()
+
+
+@dataclass(frozen=True)
 class MachineState:
     """What a control plane reads from its files.
 
     `versions` is None while the machine is still being prepared. `refused` says why it has ignored
-    the action that it answers.
+    the action that it answers. An older image reports no `data`, and lacks `guards_served_data`:
+    its thaw and its freeze delete a restored etcd, even if an API server has used it.
     """
 
     has_data: bool
@@ -77,6 +90,8 @@ class MachineState:
     versions: Versions | None = None
     progress: MachineProgress | None = None
     refused: str = ""
+    data: MemberData | None = None
+    guards_served_data: bool = True
 
 
 @dataclass(frozen=True)
@@ -94,6 +109,7 @@ class ControlPlane:
     - `host_failed_since`: since when EC2's system status check fails.
     - `is_retired`: its data is of a replaced cluster. It is never thawed or restored.
     - `joins_by_itself`: it needs no token of Regrow, so only its own answer shows if it has data.
+    - `recorded`: its member in the stored membership.
     """
 
     id: InstanceId
@@ -104,6 +120,7 @@ class ControlPlane:
     host_failed_since: datetime | None = None
     is_retired: bool = False
     joins_by_itself: bool = False
+    recorded: Member | None = None
 
     def is_in(self, *states: InstanceState) -> bool:
         return self.instance is not None and self.instance.state in states
@@ -129,6 +146,43 @@ class ControlPlane:
     def is_leaving(self) -> bool:
         return self.member is not None and self.member.terminating
 
+    @property
+    def ends_with_hook(self) -> bool:
+        """Only a group of `regrow create` retains a machine whose terminate hook times out."""
+        return self.joins_by_itself and self.is_leaving
+
+    @property
+    def data(self) -> MemberData | None:
+        return self.state.data if isinstance(self.state, MachineState) else None
+
+    @property
+    def current_at(self) -> datetime:
+        """Return a time until which its data is known to have every write."""
+        if self.data and self.data.last_write:
+            return self.data.last_write
+        return self.recorded.current_at if self.recorded else NEVER
+
+    @property
+    def unstarted_restore(self) -> int | None:
+        """Return the number of a restore whose etcd runs here, but whose API was not started."""
+        state = self.state
+        if not isinstance(state, MachineState) or not state.etcd_runs or not state.progress:
+            return None
+        is_unstarted = state.progress.phase in (Phase.RESTORING, Phase.RESTORED)
+        return state.progress.number if is_unstarted else None
+
+    @property
+    def may_delete_served_data(self) -> bool:
+        """An older image does not notice that the operator has started the API server."""
+        is_guarded = isinstance(self.state, MachineState) and self.state.guards_served_data
+        return self.unstarted_restore is not None and not is_guarded
+
+    def runs(self, member: Member) -> bool:
+        if self.data:
+            return self.data.member_id == member.id
+        addresses = self.instance.node_addresses if self.instance else frozenset()
+        return not addresses.isdisjoint(member.addresses)
+
     def progress_in(self, number: int) -> MachineProgress | None:
         """Return the machine's record of this restore, None if it is silent or has none."""
         progress = self.state.progress if isinstance(self.state, MachineState) else None
@@ -149,8 +203,11 @@ class Remedy:
       etcd, and the others are terminated.
     - `broken_hosts`: those instances to start that must be stopped first.
     - `survivors`: the machines whose databases may be restored.
-    - `snapshot`: a snapshot that may be restored. Unless `kind` is SNAPSHOT, it is used only if its
-      revision is higher than that of the best survivor.
+    - `snapshot`: a snapshot that may be restored, unless a survivor has its revision.
+    - `data_not_older_than`: no earlier write is lost. It is None if nothing is lost, and in a
+      restore that an older version has stored.
+    - `floor`: a snapshot whose revision the data must reach, even if it may not be restored.
+    - `ending`: survivors that Auto Scaling terminates when their hook times out.
     - `keeps_instances`: Regrow terminates none of the others, but leaves that to the operator.
     """
 
@@ -162,6 +219,13 @@ class Remedy:
     survivors: tuple[InstanceId, ...] = ()
     snapshot: StoredSnapshot | None = None
     keeps_instances: bool = False
+    data_not_older_than: datetime | None = None
+    floor: StoredSnapshot | None = None
+    ending: tuple[InstanceId, ...] = ()
+
+    def keeps_writes_until(self, bound: datetime | None) -> bool:
+        own = self.data_not_older_than
+        return bound is None or own is None or own >= bound
 
 
 class Obstacle(Enum):
@@ -181,6 +245,8 @@ class Obstacle(Enum):
     PAUSED = "paused"
     TOO_SOON = "restored-lately"
     OLD_SNAPSHOT = "old-snapshot"
+    OLD_DATA = "old-data"
+    STOPPED = "stopped"
 
 
 @dataclass(frozen=True)
@@ -201,17 +267,22 @@ class RestoreRequest:
     survivors: tuple[InstanceId, ...] = ()
     broken_hosts: tuple[InstanceId, ...] = ()
     snapshot_at: datetime | None = None
+    data_not_older_than: datetime | None = None
 
     @classmethod
     def of(cls, remedy: Remedy, at: datetime) -> RestoreRequest:
         snapshot_at = remedy.snapshot.at if remedy.snapshot else None
-        return cls(at, remedy.kind, remedy.survivors, remedy.broken_hosts, snapshot_at)
+        bound = remedy.data_not_older_than
+        return cls(at, remedy.kind, remedy.survivors, remedy.broken_hosts, snapshot_at, bound)
 
     def covers(self, remedy: Remedy) -> bool:
         """Return whether the remedy does and loses no more than the one that the operator saw."""
+        if not remedy.keeps_writes_until(self.data_not_older_than):
+            return False
         if remedy.kind is RemedyKind.SNAPSHOT and remedy.snapshot:
             is_as_new = self.snapshot_at is not None and remedy.snapshot.at >= self.snapshot_at
-            return self.kind is remedy.kind and is_as_new
+            beats_survivors = bool(self.survivors) and set(self.survivors) <= set(remedy.survivors)
+            return is_as_new and (self.kind is remedy.kind or beats_survivors)
         return (
             self.kind is remedy.kind
             and set(self.survivors) <= set(remedy.survivors)
@@ -273,11 +344,14 @@ class Restore:
     - `waits_for`: what the last pass waited for.
     - `notes`: full sentences for the report.
     - `is_reported`: the alert about its end was sent.
+    - `stopped`: why the restore must end early, as a clause.
+    - `warning`: what the operator must do at once, although the restore is closed.
 
     Each restore takes over these fields from the one before:
 
     - `damaged`: machines whose database was found damaged during this loss of the quorum.
-    - `retired`: frozen machines with the data of a cluster that a restore has replaced.
+    - `retired`: frozen machines with the data of a cluster that a restore has replaced. It counts
+      only for machines that report no cluster id.
     - `automatic_after`: no automatic restore begins before this time.
     """
 
@@ -295,6 +369,8 @@ class Restore:
     damaged: tuple[InstanceId, ...] = ()
     retired: tuple[InstanceId, ...] = ()
     automatic_after: datetime | None = None
+    stopped: str = ""
+    warning: str = ""
 
     @property
     def stage(self) -> Stage:
@@ -332,7 +408,10 @@ class Evidence:
     - `lost_since`: when a pass first saw this loss, or `at` if none has.
     - `pause`: a pause of the cluster, of one of these groups or of one of these machines.
     - `last`: the stored restore, which may be open.
-    - `counted`: how many control planes there should be, if the groups alone do not tell.
+    - `membership`: the stored members.
+    - `members`: those that a survivor lists now. It is empty if none does.
+    - `elsewhere`: members that may run where Regrow can neither ask nor freeze them.
+    - `outside_groups`: how many protected control planes there should be beside the groups.
     """
 
     at: datetime
@@ -344,11 +423,14 @@ class Evidence:
     snapshot: StoredSnapshot | None = None
     pause: Pause | None = None
     last: Restore | None = None
-    counted: int = 0
+    membership: Membership | None = None
+    members: tuple[Member, ...] = ()
+    elsewhere: tuple[Member, ...] = ()
+    outside_groups: int = 0
 
     @property
     def desired(self) -> int:
-        return self.counted or sum(group.desired_machines for group in self.groups)
+        return self.outside_groups + sum(group.desired_machines for group in self.groups)
 
     @property
     def damaged(self) -> tuple[InstanceId, ...]:

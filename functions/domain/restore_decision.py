@@ -1,24 +1,24 @@
 """Choose the first remedy that fits a lost etcd quorum, or say why none does. Pure.
 
 1. Start stopped instances, and move instances off broken hosts. Nothing is lost.
-2. Restore from the database of a survivor.
-3. Restore from the newest snapshot.
+2. Restore the freshest data: the database of a survivor, or the newest snapshot.
 
-Control planes that join by the operator's own script get only the second remedy.
+Control planes that join by the operator's own script get only the second remedy, on a survivor.
 
 A restore needs an answer from every machine that could run etcd, because two clusters must never
-accept writes. This needs no list of etcd's members, which could be out of date.
+accept writes.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 from functions.domain.durations import duration_text
 from functions.domain.etcd import StoredSnapshot
 from functions.domain.facts import Unknown
+from functions.domain.membership import NEVER
 from functions.domain.policy import Policy, RestoreMode
 from functions.domain.quorum import quorum_size
 from functions.domain.resources import InstanceId, InstanceState
@@ -33,8 +33,13 @@ from functions.domain.restore import (
     RemedyKind,
     Stage,
 )
+from functions.domain.restore_members import count_voters
 
 AUTOMATIC_EVERY = timedelta(hours=24)
+# The bound leaves this room, so that a survivor that lags by a moment can stand in for the best.
+_USUAL_LAG = timedelta(seconds=10)
+# The sweep orders a pass this often, which stores the membership.
+_RECORDED_EVERY = timedelta(minutes=30)
 _YOU_ASK = "you run: regrow restore"
 _BY_HAND = "you restore by hand: regrow runbook etcd"
 _HAS_QUORUM = NoRemedy(Obstacle.HAS_QUORUM, "etcd has a quorum")
@@ -77,23 +82,53 @@ def automatic_remedy(
         return NoRemedy(Obstacle.SETTING, reason, _YOU_ASK)
     if evidence.pause:
         return NoRemedy(Obstacle.PAUSED, str(evidence.pause), f"the pause ends, or {_YOU_ASK}")
+    last = evidence.last
+    if last and last.stopped and last.lost_since == evidence.lost_since:
+        return NoRemedy(Obstacle.STOPPED, last.stopped, _YOU_ASK)
     if remedy.kind is RemedyKind.START_INSTANCES:
         return remedy
-    not_before = evidence.last.automatic_after if evidence.last else None
+    allowed = remedy if mode is RestoreMode.SNAPSHOT else replace(remedy, snapshot=None)
+    return (
+        _needs_operator(remedy, evidence) or _too_old(remedy, evidence, snapshot_every) or allowed
+    )
+
+
+def _needs_operator(remedy: Remedy, evidence: Evidence) -> NoRemedy | None:
+    """REGROW_RESTORE covers only the loss of most machines that the groups should have."""
+    last = evidence.last
+    with_data = {
+        one.id
+        for one in evidence.machines
+        if isinstance(one.state, MachineState) and one.state.has_data and one.state.joined
+    }.difference(last.retired if last else ())
+    if len(with_data) >= quorum_size(evidence.desired):
+        reason = f"{remedy.reason}, but that is most of the desired {evidence.desired}"
+        return NoRemedy(Obstacle.MAJORITY, reason, _YOU_ASK)
+    is_left_over = bool(remedy.survivors) and with_data.isdisjoint(remedy.survivors)
+    if is_left_over or any(machine.unstarted_restore for machine in evidence.machines):
+        reason = f"{remedy.reason}, but an earlier restore has left a machine behind"
+        return NoRemedy(Obstacle.SETTING, reason, _YOU_ASK)
+    not_before = last.automatic_after if last else None
     if not_before and evidence.at < not_before:
         reason = (
             f"a restore has failed or begun by itself at {not_before - AUTOMATIC_EVERY:%FT%TZ}, "
             f"and Regrow begins no other for {duration_text(AUTOMATIC_EVERY)}"
         )
         return NoRemedy(Obstacle.TOO_SOON, reason, _YOU_ASK)
-    if mode is not RestoreMode.SNAPSHOT:
-        return replace(remedy, snapshot=None)
-    if needs_snapshot and remedy.snapshot:
-        age = evidence.lost_since - remedy.snapshot.at
-        if age > 2 * snapshot_every:
-            reason = f"the newest snapshot was {duration_text(age)} old when the quorum was lost"
-            return NoRemedy(Obstacle.OLD_SNAPSHOT, reason, _YOU_ASK)
-    return remedy
+    return None
+
+
+def _too_old(remedy: Remedy, evidence: Evidence, snapshot_every: timedelta) -> NoRemedy | None:
+    age = evidence.lost_since - (remedy.data_not_older_than or NEVER)
+    if remedy.kind is RemedyKind.SNAPSHOT:
+        reason = f"the newest snapshot was {duration_text(age)} old when the quorum was lost"
+        is_old = age > 2 * snapshot_every
+        return NoRemedy(Obstacle.OLD_SNAPSHOT, reason, _YOU_ASK) if is_old else None
+    survivors = [machine for machine in evidence.machines if machine.id in remedy.survivors]
+    if age > 2 * max(snapshot_every, _RECORDED_EVERY) or _is_fresher(evidence.snapshot, survivors):
+        reason = f"{remedy.reason}, and a restore would lose {remedy.loss}"
+        return NoRemedy(Obstacle.OLD_DATA, reason, _YOU_ASK)
+    return None
 
 
 def snapshot_blocker(snapshot: StoredSnapshot | None) -> str | None:
@@ -118,11 +153,24 @@ def can_open(machine: ControlPlane, snapshot: StoredSnapshot) -> bool:
         return False
     if snapshot.versions and not snapshot.versions.has_minors_of(state.versions):
         return False
-    return state.joined or (not state.has_data and snapshot_blocker(snapshot) is None)
+    is_blank = not state.has_data and not machine.joins_by_itself
+    return state.joined or (is_blank and snapshot_blocker(snapshot) is None)
 
 
 def names(machines: Iterable[str]) -> str:
     return ", ".join(machines)
+
+
+def by_hand(action: str, number: int, *, is_protected: bool) -> str:
+    """Return how the operator sends an action of a restore to a machine, as an order."""
+    if is_protected:
+        return f"send the SSM document regrow-CLUSTER-restore with action={action},number={number}"
+    return f"run there as root: python3 /opt/regrow/node/etcd.py {action} {number}"
+
+
+def keep_or_undo(number: int, *, is_protected: bool) -> str:
+    start = by_hand("start", number, is_protected=is_protected)
+    return f"{start} (or thaw in place of start, but only if its API has never served)"
 
 
 def _ids(machines: Iterable[ControlPlane]) -> tuple[InstanceId, ...]:
@@ -133,11 +181,14 @@ def _protected_remedy(evidence: Evidence) -> Remedy | NoRemedy:
     """Regrow starts and stops none of the operator's instances, and cannot set up a new one."""
     if evidence.has_quorum:
         return _HAS_QUORUM
-    remedy = _restore(replace(evidence, snapshot=None))
-    if isinstance(remedy, NoRemedy) and remedy.obstacle is Obstacle.NO_SNAPSHOT:
+    remedy = _restore(evidence)
+    if isinstance(remedy, Remedy):
+        ending = _ids(one for one in evidence.machines if one.is_survivor and one.ends_with_hook)
+        return replace(remedy, keeps_instances=True, ending=ending)
+    if remedy.obstacle in (Obstacle.NO_SNAPSHOT, Obstacle.NO_HOST):
         reason = "no control plane with intact data is left, and here Regrow needs a survivor"
-        return replace(remedy, reason=reason)
-    return replace(remedy, keeps_instances=True) if isinstance(remedy, Remedy) else remedy
+        return NoRemedy(Obstacle.NO_SNAPSHOT, reason, _BY_HAND)
+    return remedy
 
 
 def _scope_blocker(evidence: Evidence, policy: Policy) -> NoRemedy | None:
@@ -193,25 +244,76 @@ def _restore(evidence: Evidence) -> Remedy | NoRemedy:
     if refusal := _unanswered(to_freeze):
         return refusal
     with_data = _ids(machine for machine in to_freeze if machine.is_survivor)
-    count = f"{len(with_data)} of {evidence.desired} control planes"
-    if len(with_data) >= quorum_size(evidence.desired):
+    left, voters = count_voters(evidence)
+    if len(evidence.elsewhere) >= quorum_size(voters):
+        places = names(names(one.addresses) or one.id for one in evidence.elsewhere)
+        reason = f"the members at {places} may have a quorum, and Regrow cannot ask their machines"
+        return NoRemedy(Obstacle.SILENT, reason, f"they answer, or {_BY_HAND}")
+    count = f"{left} of {voters} control planes"
+    if left >= quorum_size(voters):
         reason = f"{count} have etcd's data ({names(with_data)}), which is enough for a quorum"
         lifted_by = "you repair etcd on them, or terminate those that you cannot repair"
+        if left == 1:
+            lifted_by = f"you repair etcd on that machine, which has the only data, or {_BY_HAND}"
         return NoRemedy(Obstacle.MAJORITY, reason, lifted_by)
-    survivors = tuple(machine for machine in with_data if machine not in evidence.damaged)
-    if survivors:
-        return Remedy(
-            RemedyKind.SURVIVOR,
-            f"etcd's data is left on only {count} ({names(with_data)})",
-            "the last writes before the failure, if no survivor had applied them",
-            _ids(to_freeze),
-            survivors=survivors,
-            snapshot=evidence.snapshot,
-        )
+    if survivors := [
+        one for one in to_freeze if one.is_survivor and one.id not in evidence.damaged
+    ]:
+        reason = f"etcd's data is left on only {count} ({names(with_data)})"
+        if left != len(with_data):
+            reason = f"etcd's data is left on {names(with_data)}, with {left} of {voters} votes"
+        return _from_freshest(evidence, to_freeze, survivors, reason)
     reason = "no control plane with etcd's data is left"
     if with_data:
         reason = f"etcd's database is damaged on {names(with_data)}"
     return _from_snapshot(evidence, to_freeze, reason)
+
+
+def _from_freshest(
+    evidence: Evidence, to_freeze: list[ControlPlane], survivors: list[ControlPlane], reason: str
+) -> Remedy:
+    """The revisions decide again after the freeze, when older images report them too."""
+    snapshot = evidence.snapshot
+    usable = snapshot if snapshot and any(can_open(one, snapshot) for one in to_freeze) else None
+    kind = RemedyKind.SURVIVOR
+    current_at = max(machine.current_at for machine in survivors)
+    # A snapshot of an older version of Regrow may have no revision, so it proves no age.
+    floor = usable if usable and usable.revision else None
+    bound = max(current_at - _USUAL_LAG, floor.at if floor else NEVER)
+    if _is_fresher(snapshot, survivors):
+        reason += ", and the snapshot is newer"
+        if floor:
+            kind, bound = RemedyKind.SNAPSHOT, floor.at
+        else:
+            reason += ", but does not fit the versions or the programs there"
+    return Remedy(
+        kind,
+        reason,
+        _loss(kind, bound, evidence),
+        _ids(to_freeze),
+        survivors=_ids(survivors),
+        snapshot=usable,
+        data_not_older_than=bound,
+        floor=floor,
+    )
+
+
+def _is_fresher(snapshot: StoredSnapshot | None, survivors: list[ControlPlane]) -> bool:
+    """Return whether the snapshot is known to have writes that all survivors lack."""
+    return snapshot is not None and all(
+        machine.data.revision < snapshot.revision
+        if machine.data
+        else machine.recorded and machine.current_at + _RECORDED_EVERY < snapshot.at
+        for machine in survivors
+    )
+
+
+def _loss(kind: RemedyKind, bound: datetime, evidence: Evidence) -> str:
+    if bound == NEVER:
+        return "every write that no survivor has applied; the age of their data is not known"
+    writes = "every write" if kind is RemedyKind.SNAPSHOT else "at most the writes"
+    age = duration_text(max(evidence.lost_since - bound, timedelta(0)))
+    return f"{writes} since {bound:%FT%TZ}, {age} before the quorum was lost"
 
 
 def _unanswered(machines: list[ControlPlane]) -> NoRemedy | None:
@@ -220,6 +322,10 @@ def _unanswered(machines: list[ControlPlane]) -> NoRemedy | None:
         if isinstance(machine.state, OldImage):
             reason = f"the image of {machine.id} is too old for a restore by Regrow"
             return NoRemedy(Obstacle.OLD_IMAGE, reason, _BY_HAND)
+        if machine.may_delete_served_data and (number := machine.unstarted_restore):
+            reason = f"{machine.id} runs the etcd of restore {number}, which a freeze would delete"
+            how = keep_or_undo(number, is_protected=machine.joins_by_itself)
+            return NoRemedy(Obstacle.OLD_IMAGE, reason, f"you {how}")
         if isinstance(machine.state, Unknown):
             silent.append(f"{machine.id} may have etcd's data, but {silence(machine)}")
     if not silent:
@@ -251,10 +357,44 @@ def _from_snapshot(
     pending = [one for one in evidence.machines if one.member and one.member.pending]
     hosts = hosts or [one for one in pending if can_open(one, snapshot)][:1]
     if not hosts:
+        return _no_host(pending, snapshot, reason)
+    return Remedy(
+        RemedyKind.SNAPSHOT,
+        reason,
+        _loss(RemedyKind.SNAPSHOT, snapshot.at, evidence),
+        tuple(sorted({*_ids(to_freeze), *_ids(hosts)})),
+        snapshot=snapshot,
+        data_not_older_than=snapshot.at,
+    )
+
+
+def _no_host(pending: list[ControlPlane], snapshot: StoredSnapshot, reason: str) -> NoRemedy:
+    """A machine in its launch hook fills the group's place, however broken it is."""
+    unfit = {one.id: why for one in pending if (why := _why_unfit(one, snapshot))}
+    if unfit:
+        reason += "".join(
+            f"; {one} cannot take the snapshot, as {why}" for one, why in unfit.items()
+        )
+        lifted_by = (
+            "a new machine is ready. If this lasts, let the group launch another one: "
+            f"aws ec2 terminate-instances --instance-ids {min(unfit)}"
+        )
+    elif pending:
         reason += f", and no new control plane answers that has {snapshot.versions}"
         lifted_by = "the group launches a machine whose image has these minor versions"
-        return NoRemedy(Obstacle.NO_HOST, reason, lifted_by)
-    age = duration_text(evidence.lost_since - snapshot.at)
-    loss = f"every write since {snapshot.at:%FT%TZ}, {age} before the quorum was lost"
-    machines = tuple(sorted({*_ids(to_freeze), *_ids(hosts)}))
-    return Remedy(RemedyKind.SNAPSHOT, reason, loss, machines, snapshot=snapshot)
+    else:
+        reason += ", and no new control plane waits to join"
+        lifted_by = "the group launches one. Its scaling activities say why it does not"
+    return NoRemedy(Obstacle.NO_HOST, reason, lifted_by)
+
+
+def _why_unfit(machine: ControlPlane, snapshot: StoredSnapshot) -> str | None:
+    """Return None if only its image stands in the way."""
+    state = machine.state
+    if not isinstance(state, MachineState):
+        return silence(machine) if isinstance(state, Unknown) else None
+    if not state.has_data:
+        return None if state.versions else "it is still being prepared"
+    if state.data and state.data.revision <= snapshot.revision:
+        return "it has half joined"
+    return "it has half joined (its data may be newer, and only a restore by hand keeps that)"

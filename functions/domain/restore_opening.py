@@ -38,6 +38,8 @@ _HOST_FAILED_FOR = timedelta(minutes=5)
 _LOST_FOR = timedelta(seconds=10)
 _LATE_ANSWER = timedelta(seconds=30)
 _BOOTS_WITHIN = timedelta(minutes=10)
+# A zone may lack capacity for a while.
+_STARTS_WITHIN = timedelta(hours=2)
 
 
 def next_record(
@@ -62,6 +64,12 @@ def next_record(
     if evidence.at - evidence.lost_since < _LOST_FOR:
         return NoRemedy(Obstacle.UNKNOWN, "etcd may only answer late", "the loss lasts")
     return _while_waiting(_opened(remedy, evidence, None), remedy, evidence)
+
+
+def stopped(restore: Restore, reason: str, now: datetime) -> Restore:
+    """`restore_progress.py` ends a restore that holds machines."""
+    restore = replace(restore, stopped=reason)
+    return restore if restore.holds_machines else restore.entering(Stage.CANCELLED, reason, now)
 
 
 def _is_pending(request: RestoreRequest, evidence: Evidence) -> bool:
@@ -113,8 +121,13 @@ def _opened(remedy: Remedy, evidence: Evidence, request: RestoreRequest | None) 
 
 
 def _while_waiting(restore: Restore, remedy: Remedy | NoRemedy, evidence: Evidence) -> Restore:
-    """Another kind of remedy needs its own announcement, so it ends this restore."""
-    if isinstance(remedy, Remedy) and remedy.kind is restore.remedy.kind:
+    """Another kind of remedy or a greater loss needs its own announcement, in a new restore."""
+    announced = restore.remedy
+    if (
+        isinstance(remedy, Remedy)
+        and remedy.kind is announced.kind
+        and remedy.keeps_writes_until(announced.data_not_older_than)
+    ):
         restore = replace(restore, remedy=remedy)
         if remedy.kind is RemedyKind.START_INSTANCES:
             first = min(_due_at(machine, restore, evidence) for machine in remedy.machines)
@@ -158,6 +171,9 @@ def _while_instances_start(
     if restore.requested_at is None and evidence.pause:
         return restore.entering(Stage.CANCELLED, str(evidence.pause), evidence.at)
     if isinstance(remedy, Remedy) and remedy.kind is RemedyKind.START_INSTANCES:
+        if evidence.at - restore.stage_since >= _STARTS_WITHIN:
+            reason = f"after {duration_text(_STARTS_WITHIN)}, {remedy.reason}"
+            return restore.entering(Stage.FAILED, reason, evidence.at)
         added = () if restore.requested_at else remedy.machines
         machines = tuple(sorted({*begun.machines, *added}))
         if not set(remedy.machines).isdisjoint(machines):

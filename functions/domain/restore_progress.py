@@ -8,6 +8,9 @@ At most one etcd cluster accepts writes, because of these rules:
   or is terminated. Only a replacement without a join token may stay silent.
 - The others are thawed only after the chosen machine is thawed or terminated.
 - A machine refuses a command that arrives after its thaw.
+
+What the chosen machine shows overrules the stored stage. Each stage has a deadline. If Regrow can
+then go neither on nor back, it closes the restore and leaves the machines as they are.
 """
 
 from __future__ import annotations
@@ -26,17 +29,27 @@ from functions.domain.restore import (
     MachineState,
     OldImage,
     Phase,
+    Remedy,
     RemedyKind,
     Restore,
     Source,
     Stage,
 )
-from functions.domain.restore_decision import AUTOMATIC_EVERY, can_open, names, silence
+from functions.domain.restore_decision import (
+    AUTOMATIC_EVERY,
+    by_hand,
+    can_open,
+    keep_or_undo,
+    names,
+    silence,
+)
 
 _MAX_FAILURES = 2
 _FROZEN_WITHIN = timedelta(minutes=5)
 _RESTORED_WITHIN = timedelta(minutes=15)
 _THAWED_WITHIN = timedelta(minutes=5)
+_ENDS_WITHIN = timedelta(minutes=30)
+_STOPS_WITHIN = timedelta(minutes=5)
 
 
 @dataclass(frozen=True)
@@ -59,6 +72,8 @@ class CleanUp:
 
     source: Source
     spares: tuple[ControlPlane, ...]
+    keeps_spares: bool = False
+    ends_with_hook: bool = False
 
 
 # A Restore is the record to store next.
@@ -73,20 +88,53 @@ def next_move(
     source = restore.source
     chosen = next((one for one in machines if source and one.id == source.machine), None)
     others = [machine for machine in machines if machine is not chosen]
+    progress = chosen.progress_in(restore.number) if chosen else None
+    phase = progress.phase if progress else None
+    has_started = phase in (Phase.STARTING, Phase.STARTED)
+    if has_started and restore.stage in (Stage.RESTORING, Stage.THAWING):
+        return restore.entering(Stage.STARTING_API, "keep the new etcd: its API was started", now)
     if restore.stage is Stage.THAWING:
         return _thaw(restore, chosen, others, now)
-    if pause and restore.stage in (Stage.FREEZING, Stage.RESTORING):
-        return _going_back(restore, str(pause), now)
+    if (restore.stopped or pause) and restore.stage in (Stage.FREEZING, Stage.RESTORING):
+        return _going_back(restore, restore.stopped or str(pause), now)
     if source is None:
         return _freeze(restore, machines, now)
     if chosen is None:
         return _going_back(restore, f"{source.machine} is terminated", now)
+    if phase in (Phase.THAWING, Phase.THAWED):
+        return _going_back(restore, f"{chosen.id} was thawed by hand", now)
     if restore.stage is Stage.RESTORING:
         return _restore(restore, source, chosen, others, now)
     if restore.stage is Stage.STARTING_API:
         return _start(restore, chosen, others, now)
     spares = tuple(machine for machine in others if machine.id in restore.remedy.machines)
-    return Wait(str(pause)) if pause and spares else CleanUp(source, spares)
+    if pause and spares and not restore.stopped and not _is_overdue(restore, now):
+        return Wait(str(pause))
+    keeps_spares = bool(restore.remedy.keeps_instances or restore.stopped or pause)
+    return CleanUp(source, spares, keeps_spares, chosen.ends_with_hook)
+
+
+def wait_or_leave(
+    restore: Restore, chosen: InstanceId, reason: str, now: datetime
+) -> Restore | Wait:
+    return _left(restore, chosen, reason, now) if _is_overdue(restore, now) else Wait(reason)
+
+
+def _is_overdue(restore: Restore, now: datetime) -> bool:
+    return now - restore.stage_since >= (_STOPS_WITHIN if restore.stopped else _ENDS_WITHIN)
+
+
+def _left(restore: Restore, chosen: InstanceId, reason: str, now: datetime) -> Restore:
+    """Close the restore without a thaw, because the new etcd may serve."""
+    how = keep_or_undo(restore.number, is_protected=restore.remedy.keeps_instances)
+    warning = (
+        f"{chosen} may run the restored etcd, so Regrow leaves it as it is. Repair that machine. "
+        f"To keep the restored data and start the API, {how}"
+    )
+    if spares := [machine for machine in restore.remedy.machines if machine != chosen]:
+        warning += f"\netcd stays stopped on {names(spares)}. Terminate them once the API serves."
+    restore = replace(restore, warning=warning, automatic_after=now + AUTOMATIC_EVERY)
+    return restore.entering(Stage.FAILED, reason, now)
 
 
 def _going_back(restore: Restore, reason: str, now: datetime) -> Restore:
@@ -127,19 +175,48 @@ def _choose_source(restore: Restore, frozen: Sequence[ControlPlane], now: dateti
     source = None
     if databases:
         best, database = max(databases, key=lambda one: (one[1].revision, not one[0].is_leaving))
-        source = Source(best.id, database.revision, database.written_at)
-    snapshot = restore.remedy.snapshot
-    is_planned = restore.remedy.kind is RemedyKind.SNAPSHOT
-    if snapshot and (snapshot.revision > source.revision if source else is_planned):
-        hosts = [machine for machine in frozen if can_open(machine, snapshot)]
-        if host := min(hosts, key=lambda one: (not one.is_survivor, one.is_leaving), default=None):
-            source = Source(host.id, snapshot.revision, snapshot.at, snapshot, not host.is_survivor)
+        last_write = best.data.last_write if best.data else None
+        source = Source(best.id, database.revision, last_write or database.written_at)
+    source = _snapshot_instead(source, restore.remedy, frozen) or source
     if source is None:
         problems = [f"the database of {one} is damaged ({why})" for one, why in damaged.items()]
         return _going_back(restore, "; ".join(problems) or "no machine is left to restore on", now)
+    if excess := _excess_loss(source, restore.remedy, [machine for machine, _ in databases]):
+        return _going_back(restore, excess, now)
     data = f"the snapshot {source.snapshot.key}" if source.snapshot else "its own database"
     text = f"restore etcd on {source.machine} from {data}, revision {source.revision}"
     return replace(restore, source=source).entering(Stage.RESTORING, text, now)
+
+
+def _snapshot_instead(
+    own: Source | None, remedy: Remedy, frozen: Sequence[ControlPlane]
+) -> Source | None:
+    """With the same revision, the snapshot wins only if that moves etcd to a machine that stays."""
+    snapshot = remedy.snapshot
+    hosts = [machine for machine in frozen if snapshot and can_open(machine, snapshot)]
+    if snapshot is None or not hosts:
+        return None
+    host = min(hosts, key=lambda one: (not one.is_survivor, one.is_leaving))
+    wins = remedy.kind is RemedyKind.SNAPSHOT
+    if own:
+        stays = not any(one.ends_with_hook for one in frozen if one.id == own.machine)
+        wins = (snapshot.revision, not host.ends_with_hook) > (own.revision, stays)
+    source = Source(host.id, snapshot.revision, snapshot.at, snapshot, not host.is_survivor)
+    return source if wins else None
+
+
+def _excess_loss(source: Source, remedy: Remedy, intact: Sequence[ControlPlane]) -> str | None:
+    """Return why the source may lose more than was shown. It has all writes of the `intact`."""
+    floor, bound = remedy.floor or source.snapshot, remedy.data_not_older_than
+    if floor and source.revision < floor.revision:
+        return f"the snapshot {floor.key} is newer than the data of {source.machine}"
+    if bound is None:
+        lost = sorted(set(remedy.survivors) - {machine.id for machine in intact})
+        return f"the data of {names(lost)} is gone, and may have been newer" if lost else None
+    times = [machine.current_at for machine in intact] + ([floor.at] if floor else [])
+    if max(times) < bound:
+        return f"the data that is left may lack writes from before {bound:%FT%TZ}"
+    return None
 
 
 def _restore(
@@ -169,7 +246,9 @@ def _restore(
         late = f"etcd was not restored within {duration_text(_RESTORED_WITHIN)}"
         return _going_back(restore, f"{late}: {doubt or status}", now)
     action = Action.RESTORE_SNAPSHOT if source.snapshot else Action.RESTORE
-    return Wait(doubt) if doubt else _send(action, [chosen], status)
+    if doubt or chosen.may_delete_served_data:
+        return Wait(doubt or status)
+    return _send(action, [chosen], status)
 
 
 def _start(
@@ -180,8 +259,14 @@ def _start(
     if phase is Phase.STARTED:
         return restore.entering(Stage.CLEANING, f"the API answers on {chosen.id}; clean up", now)
     if phase is not Phase.STARTING and (doubtful := _may_run_etcd(restore, others)):
-        return Wait("; ".join(_status(machine, restore.number) for machine in doubtful))
-    return _send(Action.START, [chosen], _status(chosen, restore.number))
+        doubt = "; ".join(_status(machine, restore.number) for machine in doubtful)
+        if _is_overdue(restore, now):
+            return _going_back(restore, f"another etcd may run: {doubt}", now)
+        return Wait(doubt)
+    status = _status(chosen, restore.number)
+    if _is_overdue(restore, now):
+        return _left(restore, chosen.id, f"the API has not started: {status}", now)
+    return _send(Action.START, [chosen], status)
 
 
 def _thaw(
@@ -190,18 +275,19 @@ def _thaw(
     """A spare that stays frozen does no harm, so it keeps the restore open only for a while."""
     number = restore.number
     if chosen and not _is_thawed(chosen, number):
-        return _send(Action.THAW, [chosen], _status(chosen, number))
+        status = _status(chosen, number)
+        if chosen.may_delete_served_data or _is_overdue(restore, now):
+            return _left(restore, chosen.id, f"{restore.steps[-1].text}; {status}", now)
+        return _send(Action.THAW, [chosen], status)
     held = [machine for machine in others if machine.id in restore.remedy.machines]
     left = [
         machine for machine in held if not machine.is_retired and not _is_thawed(machine, number)
     ]
     is_hopeless = all(isinstance(one.state, Unknown) or _has_failed(one, number) for one in left)
-    if left and not (is_hopeless and now - restore.stage_since >= _THAWED_WITHIN):
+    if left and now - restore.stage_since < (_THAWED_WITHIN if is_hopeless else _ENDS_WITHIN):
         return _send(Action.THAW, left, "; ".join(_status(one, number) for one in left))
     if left:
-        how = f"run there as root: python3 /opt/regrow/node/etcd.py thaw {number}"
-        if restore.remedy.keeps_instances:
-            how = f"send the SSM document regrow-CLUSTER-restore with action=thaw,number={number}"
+        how = by_hand("thaw", number, is_protected=restore.remedy.keeps_instances)
         note = f"etcd may still be stopped on {names(one.id for one in left)}. To start it, {how}"
         restore = replace(restore, notes=(*restore.notes, note))
     return restore.entering(Stage.FAILED, restore.steps[-1].text, now)

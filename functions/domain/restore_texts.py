@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import timedelta
 
 from functions.domain.alert_texts import DAY, HOUR, sentence
@@ -45,6 +46,15 @@ def refused(cluster: str, refusal: NoRemedy) -> AlertMessage:
     return AlertMessage(key, subject, text, HOUR, about, _WHILE_SEEN)
 
 
+def hook_warning(machines: Iterable[str]) -> str:
+    return (
+        f"Auto Scaling terminates {names(machines)} when the terminate hook times out, and nothing "
+        "can stop that. If etcd has no other voters by then, the cluster is lost. After the "
+        "restore, join new control planes at once, and remove that member before it ends. The load "
+        "balancer has dropped the machine, so register it again first: regrow runbook etcd"
+    )
+
+
 def planned(cluster: str, restore: Restore) -> AlertMessage:
     remedy = restore.remedy
     when = "As you have asked" if restore.requested_at else f"At {restore.begins_at:%TZ}"
@@ -53,10 +63,12 @@ def planned(cluster: str, restore: Restore) -> AlertMessage:
         + sentence(f"{when}, Regrow will {_plan(remedy)}")
         + f"This loses {remedy.loss}."
     )
+    if remedy.ending:
+        text += f"\n{hook_warning(remedy.ending)}"
     if not restore.requested_at:
-        text += "\nTo stop it: regrow pause --for 4h --reason 'no restore'"
+        text += "\nTo stop it: regrow restore --stop"
     subject = f"Regrow will recover etcd of {cluster}"
-    about = AlertAttributes(AlertKind.WARNING)
+    about = AlertAttributes(AlertKind.WARNING, critical=bool(remedy.ending))
     return AlertMessage(f"restore-planned#{restore.number}", subject, text, DAY, about, _WHILE_SEEN)
 
 
@@ -67,7 +79,7 @@ def stuck(cluster: str, restore: Restore, reason: str) -> AlertMessage:
         + sentence(f"It waits, because {reason}")
         + "Regrow keeps trying, and lets no machine join meanwhile. If a machine cannot be "
         "repaired, terminate it, so that Regrow can go on without it. Its data is lost then.\n"
-        "What you can do: regrow runbook etcd"
+        "To end the restore: regrow restore --stop\nWhat you can do: regrow runbook etcd"
     )
     key = f"restore-stuck#{restore.number}#{step.stage.value}"
     subject = f"The restore of etcd of {cluster} does not advance"
@@ -93,6 +105,8 @@ def ended(cluster: str, restore: Restore) -> AlertMessage:
             AlertAttributes(AlertKind.FAILED, critical=True),
         ),
     }[restore.stage]
+    if restore.warning and restore.stage is Stage.DONE:
+        subject, about = f"{subject}, on a machine that is terminating", CRITICAL
     return AlertMessage(f"{name}#{restore.number}", subject, report(restore), DAY, about)
 
 
@@ -103,11 +117,13 @@ def report(restore: Restore) -> str:
         lines = [sentence(f"Regrow has restored nothing, because {outcome}"), _SHOW]
     elif restore.stage is Stage.FAILED:
         lines = [sentence(f"Regrow has given up, because {outcome}"), *restore.notes]
-        if restore.remedy.kind is not RemedyKind.START_INSTANCES:
+        if restore.remedy.kind is not RemedyKind.START_INSTANCES and not restore.warning:
             lines.insert(1, "The machines that are left have their old data again.")
         lines.append(_SHOW)
     else:
         lines = [*_result(restore), *restore.notes]
+    if restore.warning:
+        lines.insert(1, restore.warning)
     return "\n".join(line.rstrip() for line in lines)
 
 

@@ -60,6 +60,7 @@ from functions.reconcile.execute import PassResult, execute
 from functions.reconcile.instance_pass import carry_out, retry
 from functions.reconcile.instance_refresh import pace_refreshes
 from functions.reconcile.leaving_voters import watch_leaving_voters
+from functions.reconcile.membership import record_membership
 from functions.reconcile.observe import read_facts
 from functions.reconcile.observe_etcd import (
     control_plane_state,
@@ -126,16 +127,19 @@ def run_control_plane_pass(
     try:
         groups = ports.autoscaling.groups(settings.cluster)
         heals = policy.heals_control_planes(groups)
-        if not heals and not policy.is_protected:
-            ports.log.info("control_planes_observed", reason=request.reason)
-            return
+        is_observed = not heals and not policy.is_protected
         # Extend the lifecycle hooks first, because the calls after this may fail.
         if heals:
             _send_heartbeats(_control_plane_members(groups), ports, settings, clock)
         own_groups = [group for group in groups if group.role is Role.CONTROL_PLANE]
         restorer = Restorer(ports.store.restore(), own_groups, ports, settings, clock, now)
-        if restorer.stored and restorer.stored.holds_machines:
+        restorer.stop_if_asked(is_observed=is_observed and bool(own_groups))
+        restore = restorer.stored
+        if restore and (restore.holds_machines or (is_observed and not restore.is_reported)):
             _requeue(request, [continue_restore(restorer)], ports, now=clock())
+            return
+        if is_observed:
+            ports.log.info("control_planes_observed", reason=request.reason)
             return
         probe = probe_without_kubernetes(groups, ports, settings.cluster)
         if policy.is_protected:
@@ -159,6 +163,7 @@ def run_control_plane_pass(
         state = control_plane_state(cluster, probe, ports, policy, now=now)
         refresh_error = refreshes.reason if refreshes.failed else None
         state = replace(state, hook_ends=hook_ends, refresh_error=refresh_error)
+        record_membership(state, probe.fleet, ports)
         if policy.is_protected:
             record_machines(state, cluster, ports)
         outcomes = _heal(cluster, state, request, ports, settings, clock, now=now)

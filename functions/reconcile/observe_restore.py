@@ -14,8 +14,8 @@ from functions.domain import quorum
 from functions.domain.assess import MIN_RECORD_AGE
 from functions.domain.etcd import Etcd
 from functions.domain.facts import Pause, Unknown, is_right_region, read_or_unknown
+from functions.domain.membership import Member, Membership
 from functions.domain.pause_settings import pauses_from_tags
-from functions.domain.protected_members import may_run
 from functions.domain.resources import (
     STANDALONE,
     Group,
@@ -25,9 +25,10 @@ from functions.domain.resources import (
     Role,
 )
 from functions.domain.restore import ControlPlane, Evidence, Restore
+from functions.domain.restore_members import identified, listed_by_survivors
 from functions.errors import RetryableError
+from functions.reconcile.membership import locate
 from functions.reconcile.observe_etcd import ControlPlaneProbe, probe_without_kubernetes
-from functions.reconcile.observe_protected import read_first_seen, read_untagged
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
 
@@ -58,21 +59,32 @@ def evidence_of(
     """Raises RetryableError or ConfigurationError if AWS or the table cannot be read."""
     is_protected = settings.policy.is_protected
     first = first_control_plane(ports, settings)
-    others = _untagged_members(probe, ports, now) if is_protected else ()
-    machines = read_control_planes(
-        probe.groups, last, ports, settings, now=now, known=(*filter(None, [first]), *others)
-    )
+    stored = ports.store.membership()
+    read = partial(read_control_planes, probe.groups, last, stored, ports, settings, now=now)
+    known = [first] if first else []
+    machines = read(known=known)
+    live = tuple(map(Member.of, probe.etcd.members)) if isinstance(probe.etcd, Etcd) else ()
+    on_disks = listed_by_survivors(machines)
+    found, elsewhere = locate((*live, *on_disks), stored, probe.fleet, ports)
+    if untagged := found - {machine.id for machine in machines}:
+        machines = read(known=[*known, *untagged])
+    members = on_disks or live
+    has_quorum = isinstance(probe.etcd, Etcd) and not quorum.is_lost(probe.etcd)
+    without_api = {machine.id for machine in machines if machine.unstarted_restore}
     return Evidence(
         at=now,
         groups=probe.groups,
         machines=_with_failed_hosts(machines, ports, now),
         is_initialised=is_protected or first is not None,
-        has_quorum=isinstance(probe.etcd, Etcd) and not quorum.is_lost(probe.etcd),
+        has_quorum=has_quorum and probe.queried_instance not in without_api,
         lost_since=ports.store.flag_set_at(LOST_SINCE, now=now) or now,
         snapshot=ports.store.stored_snapshot(),
         pause=pause_of(probe.groups, machines, ports, settings.cluster, now=now),
         last=last,
-        counted=_count(probe, ports) if is_protected else 0,
+        membership=stored,
+        members=members,
+        elsewhere=tuple(one for one in elsewhere if not any(m.runs(one) for m in machines)),
+        outside_groups=_outside_groups(members, probe.groups, ports) if is_protected else 0,
     )
 
 
@@ -81,31 +93,18 @@ def first_control_plane(ports: Ports, settings: Settings) -> InstanceId | None:
     return None if settings.policy.is_protected else ports.backups.first_control_plane()
 
 
-def _untagged_members(
-    probe: ControlPlaneProbe, ports: Ports, now: datetime
-) -> tuple[InstanceId, ...]:
-    """Return instances that may run a member, although they lack the tags of a control plane."""
-    members = probe.etcd.members if isinstance(probe.etcd, Etcd) else ()
-    first_seen = read_first_seen(members, ports, now=now)
-    return tuple(
-        instance.id
-        for instance in read_untagged(members, probe.fleet, ports)
-        if any(may_run(instance, member, first_seen.get(member.id)) for member in members)
-    )
-
-
-def _count(probe: ControlPlaneProbe, ports: Ports) -> int:
-    """Return how many voters etcd has. If no member answers, count groups and records."""
-    if isinstance(probe.etcd, Etcd):
-        return len(probe.etcd.voters)
+def _outside_groups(members: Sequence[Member], groups: Sequence[Group], ports: Ports) -> int:
+    if members:
+        in_groups = sum(group.desired_machines for group in groups)
+        return max(0, sum(member.voter for member in members) - in_groups)
     records = (record for record in ports.store.records() if record.role is Role.CONTROL_PLANE)
-    outside_groups = sum(record.group == STANDALONE for record in records)
-    return outside_groups + sum(group.desired_machines for group in probe.groups)
+    return sum(record.group == STANDALONE for record in records)
 
 
 def read_control_planes(
     groups: Sequence[Group],
     last: Restore | None,
+    stored: Membership | None,
     ports: Ports,
     settings: Settings,
     *,
@@ -122,8 +121,8 @@ def read_control_planes(
         raise RetryableError("EC2 finds none of this cluster's instances: wrong region or account?")
     members = {member.id: member for group in groups for member in group.members}
     known_since: dict[InstanceId, datetime] = {}
-    retired = last.retired if last else ()
-    admitted = {*known, *retired}
+    admitted = {*known, *(last.retired if last else ())}
+    admitted |= {one.instance for one in (stored.members if stored else ()) if one.instance}
     for machine, at, was_admitted in _recorded(last, ports):
         known_since[machine] = min(at, known_since.get(machine, at))
         if was_admitted:
@@ -142,12 +141,9 @@ def read_control_planes(
             is_gone = _is_forgotten(member, known_since.get(machine), now)
         if not is_gone:
             found = ControlPlane(machine, instance, member, machine in admitted, _NOT_ASKED)
-            by_itself = settings.policy.is_protected
-            machines.append(
-                replace(found, is_retired=machine in retired, joins_by_itself=by_itself)
-            )
+            machines.append(replace(found, joins_by_itself=settings.policy.is_protected))
     with ports.thread_pool(len(machines) or 1) as pool:
-        return tuple(pool.map(partial(_inspected, ports=ports), machines))
+        return identified(list(pool.map(partial(_inspected, ports=ports), machines)), stored, last)
 
 
 def pause_of(
@@ -207,7 +203,6 @@ def _with_failed_hosts(
         machine.id
         for machine in machines
         if machine.is_in(InstanceState.RUNNING) and isinstance(machine.state, Unknown)
-        if not machine.is_replacement
     ]
     checks = ports.ec2.failed_status_checks(silent) if silent else {}
     failed_since: Mapping[InstanceId, datetime] = {

@@ -39,6 +39,7 @@ from functions.domain.facts import Absent, Case, FailedLaunch, InstanceRecord, P
 from functions.domain.join_records import Admission, Invitation, JoinRecord
 from functions.domain.leases import Lease, LeaseReading
 from functions.domain.lifecycle_hooks import LifecycleHook
+from functions.domain.membership import Membership
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
 from functions.domain.outdated import Launches
@@ -613,6 +614,14 @@ class Table(Protocol):
 
     def save_restore(self, restore: Restore) -> None:
         """Raises ConflictError unless the table has the version before, or none for version 1."""
+
+    def membership(self) -> Membership | None:
+        """Return etcd's members, as a pass has last seen them with a quorum."""
+
+    def save_membership(self, membership: Membership) -> None: ...
+
+    def restore_to_stop(self) -> int | None:
+        """Return the number of the last restore that the operator has asked to stop."""
 
     def restore_request(self) -> RestoreRequest | None:
         """Return the operator's last request. It may be old or answered."""

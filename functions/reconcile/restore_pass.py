@@ -64,12 +64,16 @@ def recover_if_lost(probe: ControlPlaneProbe, restorer: Restorer) -> PassResult 
 def _evidence_of_loss(probe: ControlPlaneProbe, restorer: Restorer) -> Evidence | Unknown | None:
     """Return None if etcd or Kubernetes shows a quorum.
 
-    A member that starts without a quorum serves no client. So silence may mean a loss too.
+    A member that starts without a quorum serves no client. So silence may mean a loss too. So may
+    the quorum of an etcd that a failed restore has left without an API server.
     """
     ports, settings = restorer.ports, restorer.settings
     read = partial(evidence_of, probe, restorer.stored, ports, settings, now=restorer.clock())
     if isinstance(probe.etcd, Etcd):
-        return read_or_unknown(read) if quorum.is_lost(probe.etcd) else None
+        if quorum.is_lost(probe.etcd):
+            return read_or_unknown(read)
+        if restorer.stored is None or restorer.stored.stage not in (Stage.FAILED, Stage.CANCELLED):
+            return None
     if not probe.groups and not (settings.policy.is_protected and probe.fleet):
         return None
     with ports.thread_pool(1) as pool:
@@ -78,6 +82,8 @@ def _evidence_of_loss(probe: ControlPlaneProbe, restorer: Restorer) -> Evidence 
         if wait([api], _API_ANSWERS_WITHIN_S).done and not isinstance(api.result(), Unknown):
             return None
         evidence = read_or_unknown(read)
+    if isinstance(probe.etcd, Etcd) and (isinstance(evidence, Unknown) or evidence.has_quorum):
+        return None
     return evidence if isinstance(api.result(), Unknown) else None
 
 

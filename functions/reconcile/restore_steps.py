@@ -14,10 +14,12 @@ from functions.domain import restore_texts
 from functions.domain.circuit_breaker import leases_unreadable
 from functions.domain.etcd import RunningSnapshot
 from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.membership import confirmed
 from functions.domain.resources import Group, InstanceState
 from functions.domain.restore import Action, ControlPlane, Restore, Source, Stage
 from functions.domain.restore_decision import names
-from functions.domain.restore_progress import CleanUp, Send, Wait, next_move
+from functions.domain.restore_opening import stopped
+from functions.domain.restore_progress import CleanUp, Send, Wait, next_move, wait_or_leave
 from functions.errors import ConflictError
 from functions.reconcile.api_targets import keep_only_target
 from functions.reconcile.notify import notify, notify_or_raise
@@ -71,6 +73,15 @@ class Restorer:
             )
         return restore
 
+    def stop_if_asked(self, *, is_observed: bool) -> None:
+        restore = self.stored
+        if restore is None or not restore.is_open or restore.stopped:
+            return
+        if is_observed:
+            self.save(stopped(restore, "the control planes were set to observe", self.clock()))
+        elif self.ports.store.restore_to_stop() == restore.number:
+            self.save(stopped(restore, "you have stopped the restore", self.clock()))
+
     def remember_loss(self, since: datetime) -> None:
         within = self.clock() - since + _LOSS_KEPT
         self.ports.store.set_flag(LOST_SINCE, now=since, within=within)
@@ -113,9 +124,10 @@ class Restorer:
         if source and restore.stage is Stage.SAVING:
             return self._take_snapshot(restore, source)
         first = first_control_plane(ports, self.settings)
+        stored, known = ports.store.membership(), [first] if first else []
         machines: Sequence[ControlPlane]
         machines = read_control_planes(
-            self.groups, restore, ports, self.settings, now=now, known=[first] if first else []
+            self.groups, restore, stored, ports, self.settings, now=now, known=known
         )
         pause = pause_of(self.groups, machines, ports, cluster, now=now)
         move = next_move(restore, machines, pause, self.clock())
@@ -123,12 +135,12 @@ class Restorer:
             machines = self._send(move, restore, machines)
             move = next_move(restore, machines, pause, self.clock())
         if isinstance(move, CleanUp):
-            move = self._clean_up(restore, move.source, move.spares)
+            move = self._clean_up(restore, move)
             machines = [one for one in machines if source and one.id == source.machine]
         if isinstance(move, Restore):
             notes = self._revoke(restore) if move.stage is Stage.FAILED else []
             return replace(move, notes=(*move.notes, *notes))
-        if not pause and not restore.remedy.keeps_instances:
+        if not (pause or restore.stopped or restore.remedy.keeps_instances):
             self._start_stopped(restore, machines)
         return Wait(move.reason)
 
@@ -174,16 +186,15 @@ class Restorer:
             if is_needed and machine.is_leaving and machine.is_in(InstanceState.STOPPED):
                 self.ports.ec2.start(machine.id)
 
-    def _clean_up(
-        self, restore: Restore, source: Source, spares: Sequence[ControlPlane]
-    ) -> Restore | Wait:
-        ports, now = self.ports, self.clock()
+    def _clean_up(self, restore: Restore, move: CleanUp) -> Restore | Wait:
+        ports, now, source, spares = self.ports, self.clock(), move.source, move.spares
         etcd = read_or_unknown(partial(ports.commands.etcd, source.machine))
         if isinstance(etcd, Unknown) or not etcd.linearizable:
-            return Wait(f"the new etcd on {source.machine} confirms no read")
+            reason = f"the new etcd on {source.machine} confirms no read"
+            return wait_or_leave(restore, source.machine, reason, now)
         # All Leases are old now, although the kubelets work.
         chores = [partial(ports.store.save_open_breaker, leases_unreadable(now))]
-        if not restore.remedy.keeps_instances:
+        if not move.keeps_spares:
             chores += [partial(self._terminate, spare) for spare in spares]
         results = [read_or_unknown(chore) for chore in chores]
         failures = [f"A clean-up has failed: {one.reason}" for one in results if one]
@@ -192,7 +203,7 @@ class Restorer:
             return Wait(failures[0])
         notes = [*restore.notes, *failures]
         retired = tuple(spare.id for spare in spares)
-        if retired and restore.remedy.keeps_instances:
+        if retired and move.keeps_spares:
             notes.append(f"Terminate {names(retired)}, where etcd stays stopped with the old data.")
         elif retired:
             notes.append(f"Regrow terminates {names(retired)}.")
@@ -203,7 +214,11 @@ class Restorer:
         if isinstance(running, RunningSnapshot) and running.at < restore.stage_since:
             ports.store.end_snapshot(running)
         notes += repair_workers(source, ports, self.settings, now=now)
-        restore = replace(restore, notes=tuple(notes), retired=retired)
+        # Machines that need no token may have joined already. The next pass finds their instances.
+        own = {etcd.members[0].id: source.machine} if len(etcd.members) == 1 else {}
+        ports.store.save_membership(confirmed(etcd, own, None, now))
+        warning = restore_texts.hook_warning([source.machine]) if move.ends_with_hook else ""
+        restore = replace(restore, notes=tuple(notes), retired=retired, warning=warning)
         return restore.entering(Stage.SAVING, "take a snapshot", self.clock())
 
     def _terminate(self, spare: ControlPlane) -> None:

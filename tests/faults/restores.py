@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from typing import Any
 
+from functions.admin.commands import handle
 from functions.domain.facts import Unknown
 from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.resources import InstanceId, InstanceState
@@ -19,7 +21,7 @@ from tests.faults.simulations import ACTS, readiness
 from tests.unit.functions.builders import ENVIRONMENT, WORKERS, machine
 from tests.unit.functions.fake_disks import FIRST_CLUSTER, Data
 from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import outside_of
+from tests.unit.functions.fakes import desk_of, outside_of
 from tests.unit.functions.worlds import API_TARGET_GROUP, CONTROL_PLANES, a_cluster, kill
 
 FIRST, SECOND, THIRD, FOURTH, FIFTH = (machine(0xC1 + number) for number in range(5))
@@ -90,6 +92,12 @@ class Cluster:
         settings = self.drive.settings
         evidence = read_evidence(outside_of(self.world), settings, now=self.world.now)
         return choose_remedy(evidence, settings.policy)
+
+    def command(self, **request: object) -> dict[str, Any]:
+        """Send a payload of `regrow restore`."""
+        self.world.now += timedelta(seconds=1)
+        desk, settings = desk_of(self.world), self.drive.settings
+        return handle({"do": "restore", **request}, desk, settings, now=self.world.now)
 
     def ask(self) -> Remedy:
         """Agree to the remedy, as the operator does with `regrow restore`."""

@@ -123,6 +123,7 @@ READS = frozenset({
     "pods_on",
     "static_pods", "attachments_of", "health", "targets", "cases", "records", "joins", "pauses",
     "load_instance_state",
+    "membership",
     "stored_snapshot", "last_control_plane_pass", "snapshot_begun", "snapshot", "etcd", "admission",
 })  # fmt: skip
 CALLS = calls_of_an_undisturbed_case()

@@ -9,12 +9,13 @@ import pytest
 
 from functions.domain.resources import InstanceId, InstanceState
 from functions.domain.restore import NoRemedy, Obstacle, Remedy, Stage
+from functions.domain.restore_texts import ended
 from functions.settings import Settings
 from tests.faults.driving import at
 from tests.faults.protected import HEAL, READS, SAVE, Protected, Script, installed
 from tests.faults.restores import FIFTH, FIRST, FOURTH, MINUTE, SECOND, THIRD
 from tests.unit.functions.fake_world import Crash
-from tests.unit.functions.worlds import CONTROL_PLANES, leave_group
+from tests.unit.functions.worlds import CONTROL_PLANES, leave_group, listed_as
 
 
 def restore(cluster: Protected) -> None:
@@ -106,11 +107,29 @@ def test_an_untagged_machine_at_a_members_address_must_answer() -> None:
 
 
 @pytest.mark.parametrize("settings", [SAVE, HEAL], ids=["save", "heal"])
-def test_no_snapshot_is_restored(settings: Settings) -> None:
+def test_no_snapshot_is_restored_on_a_new_machine(settings: Settings) -> None:
     cluster = Protected.at(settings)
     cluster.lose(FIRST, SECOND, THIRD)
     cluster.run(3 * MINUTE)
     assert obstacle(cluster) is Obstacle.NO_SNAPSHOT
+
+
+@pytest.mark.parametrize(("behind", "chosen"), [(0, SECOND), (7, FIRST)])
+def test_a_terminating_survivor_is_used_only_if_it_is_ahead_and_with_a_critical_report(
+    behind: int, chosen: InstanceId
+) -> None:
+    cluster = Protected.at(HEAL, size=5)
+    cluster.lose(THIRD, FOURTH, FIFTH)
+    listed_as(cluster.world, FIRST, "Terminating:Wait")
+    cluster.change_data(SECOND, behind=behind)
+    cluster.run(MINUTE)
+    warning = f"Auto Scaling terminates {FIRST}"
+    assert warning in cluster.command(dry_run=True)["remedy"]["warning"]
+    restore(cluster)
+    assert cluster.did("begin starting") == [chosen]
+    assert cluster.world.restore
+    report = ended("drill", cluster.world.restore)
+    assert report.attributes.critical == (warning in report.text) == (chosen == FIRST)
 
 
 def asked() -> Protected:

@@ -28,7 +28,7 @@ from tests.faults.restores import (
 from tests.unit.functions.builders import ONE, TARGET_GROUP, WORKERS, machine
 from tests.unit.functions.fake_disks import FIRST_CLUSTER, Data
 from tests.unit.functions.fake_world import Call, Crash
-from tests.unit.functions.worlds import CONTROL_PLANES, add_worker, listed_as, schedule
+from tests.unit.functions.worlds import add_worker, listed_as, schedule
 
 SLOWLY = timedelta(seconds=12)
 
@@ -165,14 +165,22 @@ def test_a_quorum_that_is_lost_in_the_middle_of_a_join_is_restored(state: str) -
     assert cluster.world.disks.cluster != FIRST_CLUSTER
 
 
-def test_a_snapshot_that_is_newer_than_the_survivor_is_used_only_if_the_setting_allows_it() -> None:
-    for settings in (SURVIVOR, SNAPSHOT):
-        cluster = Cluster.of(3, settings)
-        cluster.lose(SECOND, THIRD)
-        cluster.change_data(FIRST, behind=1000)
-        data = newest_snapshot(cluster) if settings is SNAPSHOT else cluster.data_of(FIRST)
-        cluster.recover()
-        cluster.assert_restored_from(data)
+@pytest.mark.parametrize("reports_data", [True, False])
+@pytest.mark.parametrize("asks", [True, False])
+def test_a_newer_snapshot_wins_and_with_the_setting_survivor_waits_for_the_operator(
+    asks: bool, reports_data: bool
+) -> None:
+    cluster = Cluster.of(3, SURVIVOR if asks else SNAPSHOT)
+    cluster.world.disks.reports_data = reports_data
+    cluster.lose(SECOND, THIRD)
+    cluster.change_data(FIRST, behind=1000)
+    data = newest_snapshot(cluster)
+    if asks:
+        cluster.run(5 * MINUTE)
+        assert not cluster.done("begin restoring")
+        cluster.ask()
+    cluster.recover()
+    cluster.assert_restored_from(data, number=2 if asks and not reports_data else 1)
 
 
 @pytest.mark.parametrize("count", [1, 3])
@@ -345,14 +353,13 @@ def test_an_etcd_that_the_operator_has_started_by_hand_holds_the_restore_back() 
 def test_a_quorum_that_returns_by_itself_cancels_the_restore() -> None:
     cluster = Cluster.of(3, SURVIVOR)
     world = cluster.world
-    # A group that has just grown has fewer machines with data than its own majority.
-    world.groups[CONTROL_PLANES] = replace(world.groups[CONTROL_PLANES], desired=7)
-    world.disks.api_answers = False
-    for one in (SECOND, THIRD):
-        world.disks.of[one].runs_etcd = False
+    # Two machines have lost the mount of etcd's volume for a while.
+    mounted = {one: world.disks.of[one] for one in (SECOND, THIRD)}
+    world.disks.of |= {
+        one: replace(disk, data=None, runs_etcd=False) for one, disk in mounted.items()
+    }
     cluster.run_until(lambda: cluster.stage is Stage.WAITING)
-    for one in (SECOND, THIRD):
-        world.disks.of[one].runs_etcd = True
+    world.disks.of |= mounted
     cluster.recover()
     assert cluster.stage is Stage.CANCELLED
     cluster.assert_untouched()

@@ -58,7 +58,7 @@ def test_a_restore_is_announced_with_its_time_and_reported_with_its_revision() -
     assert world.restore
     (plan,) = sent(world, "restore-planned")
     assert f"At {world.restore.begins_at:%TZ}, Regrow will restore etcd on {FIRST}" in plan
-    assert "regrow pause" in plan
+    assert "regrow restore --stop" in plan
     assert "restore-planned" in in_status(world)
     run(world, 10)
     (report,) = sent(world, "restore-finished")

@@ -31,6 +31,7 @@ READS = frozenset({
     "groups", "instances", "listed", "health", "records", "joins", "cases", "pauses", "restore",
     "restore_request", "first_control_plane", "stored_snapshot", "snapshot_begun", "flag_set_at",
     "last_control_plane_pass", "failed_status_checks", "etcd", "node", "inspect", "history",
+    "membership", "restore_to_stop", "at_addresses",
 })  # fmt: skip
 
 

@@ -10,6 +10,7 @@ from functions.clients.backups import BackupsClient
 from functions.clients.ec2 import Ec2Client
 from functions.clients.state_store import StateStore
 from functions.domain.etcd import RunningSnapshot, Snapshot
+from functions.domain.membership import Member, Membership
 from functions.domain.resources import InstanceId, InstanceState
 from functions.domain.restore import (
     Action,
@@ -59,7 +60,17 @@ def test_a_restore_is_stored_whole_and_only_on_top_of_the_version_before(table):
     second = a_restore(
         Stage.FREEZING,
         Remedy(
-            RemedyKind.SNAPSHOT, "why", "what", (A, B), (B,), (A,), SNAPSHOT, keeps_instances=True
+            RemedyKind.SNAPSHOT,
+            "why",
+            "what",
+            (A, B),
+            (B,),
+            (A,),
+            SNAPSHOT,
+            keeps_instances=True,
+            data_not_older_than=NOW,
+            floor=SNAPSHOT,
+            ending=(A,),
         ),
         version=2,
         requested_at=NOW,
@@ -69,6 +80,8 @@ def test_a_restore_is_stored_whole_and_only_on_top_of_the_version_before(table):
         damaged=(A,),
         retired=(B,),
         automatic_after=NOW,
+        stopped="a test",
+        warning="a warning",
     )
     with pytest.raises(ConflictError):
         table.save_restore(second)
@@ -92,10 +105,20 @@ def test_the_last_request_is_stored(table):
     assert table.restore_request() is None
     for request in (
         RestoreRequest(NOW, RemedyKind.START_INSTANCES, broken_hosts=(B,)),
-        RestoreRequest(NOW, RemedyKind.SURVIVOR, (A,), snapshot_at=NOW),
+        RestoreRequest(NOW, RemedyKind.SURVIVOR, (A,), snapshot_at=NOW, data_not_older_than=NOW),
     ):
         table.save_restore_request(request)
         assert table.restore_request() == request
+
+
+def test_the_membership_and_a_request_to_stop_are_stored(table):
+    assert (table.membership(), table.restore_to_stop()) == (None, None)
+    members = (Member("1", ("10.0.0.1",), True, A, NOW), Member("2", (), False))
+    membership = Membership("f1", NOW, members)
+    table.save_membership(membership)
+    table.save_restore_to_stop(4)
+    assert (table.membership(), table.restore_to_stop()) == (membership, 4)
+    assert table.restore_request() is None
 
 
 def test_a_snapshot_is_stored_with_what_a_restore_needs(table):

@@ -16,6 +16,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from functions.domain.etcd import EtcdMember
+from functions.domain.membership import Membership
 from functions.domain.resources import InstanceId, InstanceState, Node
 from infra.node.etcd_data import BUMP
 from infra.node.restore_record import (
@@ -84,6 +85,8 @@ class Disk:
     boots_until: datetime = NOW
     # A member that starts without a quorum serves no client.
     has_seen_quorum: bool = True
+    # The members of each cluster, as this machine has last seen them.
+    members: dict[str, tuple[EtcdMember, ...]] = field(default_factory=dict)
 
     @property
     def is_frozen(self) -> bool:
@@ -97,6 +100,11 @@ class Disks:
     # The image of machines that have no disk yet.
     versions: dict[str, str] = field(default_factory=VERSIONS.copy)
     image_is_old: bool = False
+    # False for images that can restore, but neither report their data nor guard it against a thaw.
+    reports_data: bool = True
+    # Two items of the table.
+    stored_membership: Membership | None = None
+    restore_to_stop: int | None = None
     initialised_by: InstanceId | None = None
     # `World.etcd` has the members of this cluster, and `memberships` those of the others.
     cluster: str = FIRST_CLUSTER
@@ -195,10 +203,39 @@ class Disks:
         disk = self.disk(world, one)
         return {
             "has_data": disk.data is not None,
+            **({"data": self._summary(world, one, disk)} if self.reports_data else {}),
             "joined": disk.joined,
             "etcd_runs": disk.runs_etcd,
             "versions": disk.versions,
             "restore": disk.record.document() if disk.record else None,
+        }
+
+    def start_api_by_hand(self, world: World, one: InstanceId) -> None:
+        """Move the manifests back on a machine that has restored etcd."""
+        disk = self.of[one]
+        assert disk.record is not None
+        disk.runs_api = True
+        if self.reports_data:
+            disk.record, disk.kept = replace(disk.record, phase=STARTING, kept=""), None
+        self.advance(world)
+
+    def _summary(self, world: World, one: InstanceId, disk: Disk) -> dict[str, Any]:
+        is_restored = disk.record and disk.record.kept and disk.runs_etcd
+        data = disk.kept if is_restored else disk.data
+        if data is None:
+            return {"error": "no such file"}
+        latest = world.etcd if data.cluster == self.cluster else self.memberships[data.cluster]
+        members = disk.members.get(data.cluster) or tuple(latest.values())
+        written_at = NOW + timedelta(seconds=data.revision % BUMP - revision_at(NOW))
+        return {
+            "cluster_id": data.cluster,
+            "member_id": next((member.id for member in members if member.name == one), "0"),
+            "revision": data.revision,
+            "last_write": min(written_at, data.written_at).isoformat(),
+            "members": [
+                {"id": member.id, "peer_urls": list(member.peer_urls), "learner": member.is_learner}
+                for member in members
+            ],
         }
 
     def request(self, world: World, one: InstanceId, request: Request) -> dict[str, Any]:
@@ -339,6 +376,7 @@ class Disks:
             disk = self.of.get(one)
             if disk and disk.runs_etcd and disk.data and self.is_up(world, one):
                 live[one] = disk
+                disk.members[self.cluster] = tuple(world.etcd.values())
             if member.responds != (one in live):
                 world.etcd[id_] = replace(member, responds=one in live)
         voters = [member.responds for member in world.etcd.values() if member.voter]

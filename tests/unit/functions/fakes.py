@@ -50,6 +50,7 @@ from functions.domain.health import LEASE_TIMEOUT
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord, JoinState
 from functions.domain.leases import SILENT_AFTER, Lease, LeaseReading
 from functions.domain.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK, LifecycleHook
+from functions.domain.membership import Membership
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
 from functions.domain.outdated import Launches
@@ -1383,6 +1384,22 @@ class FakeTable(_Edge):
             if restore.version != 1 + (world.restore.version if world.restore else 0):
                 raise ConflictError("another pass has changed the restore since it was read")
             world.restore = restore
+
+    def membership(self) -> Membership | None:
+        with self.call("membership") as world:
+            return world.disks.stored_membership
+
+    def save_membership(self, membership: Membership) -> None:
+        with self.call("save_membership") as world:
+            world.disks.stored_membership = membership
+
+    def restore_to_stop(self) -> int | None:
+        with self.call("restore_to_stop") as world:
+            return world.disks.restore_to_stop
+
+    def save_restore_to_stop(self, number: int) -> None:
+        with self.call("save_restore_to_stop") as world:
+            world.disks.restore_to_stop = number
 
     def restore_request(self) -> RestoreRequest | None:
         with self.call("restore_request") as world:

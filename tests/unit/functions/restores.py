@@ -8,6 +8,7 @@ from typing import Any
 
 from functions.domain.etcd import StoredSnapshot, Versions
 from functions.domain.facts import Pause, Unknown
+from functions.domain.membership import NEVER
 from functions.domain.policy import Policy, RestoreMode
 from functions.domain.resources import GroupInstance, Instance, InstanceId, InstanceState, Role
 from functions.domain.restore import (
@@ -69,6 +70,8 @@ def evidence(*machines: ControlPlane, desired: int = 3, **changes: Any) -> Evide
 
 
 def a_restore(stage: Stage, remedy: Remedy | None = None, **changes: Any) -> Restore:
-    remedy = remedy or Remedy(RemedyKind.SURVIVOR, "a test", "writes", (A, B), survivors=(A, B))
+    remedy = remedy or Remedy(
+        RemedyKind.SURVIVOR, "a test", "writes", (A, B), survivors=(A, B), data_not_older_than=NEVER
+    )
     steps = (RestoreStep(stage, NOW, "a reason"),)
     return replace(Restore(NUMBER, remedy, LOST_AT, NOW, steps), **changes)

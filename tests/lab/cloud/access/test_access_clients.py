@@ -27,6 +27,7 @@ from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.etcd import StoredSnapshot
 from functions.domain.facts import Absent, Case, FailedLaunch, InstanceRecord, Pause, Phase
 from functions.domain.join_records import Admission, Approval, Invitation, JoinState
+from functions.domain.membership import NEVER, Membership
 from functions.domain.renewal import Evicted, Renewal, RenewalRequest, Stage
 from functions.domain.repair_policy import RepairRecord
 from functions.domain.requests import QueuedRequest, ReconcileRequest
@@ -386,6 +387,11 @@ CALLS: dict[str, tuple[set[str], Call]] = {
         Edges.founder,
     ),
     "lend backups to a machine": ({"remediate"}, Edges.lend_backups),
+    "store etcd's members": (
+        {"remediate"},
+        lambda edges: edges.table.save_membership(Membership("f1", NEVER, ())),
+    ),
+    "stop a restore": ({"remediate", "drill"}, lambda edges: edges.table.save_restore_to_stop(1)),
     "read the open restore": (set(FUNCTIONS) - {"approve"}, lambda edges: edges.table.restore()),
     "be the remediator": (
         {"remediate", "sweep", "drill"},

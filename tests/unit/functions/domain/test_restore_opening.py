@@ -131,3 +131,11 @@ def test_started_instances_get_ten_minutes_unless_they_are_too_few(machine, minu
     assert decided(facts, at=due - SECOND).stage is Stage.WAITING
     begun = decided(facts, at=due)
     assert decided(evidence(machine), last=begun, at=due + minutes * MINUTE).stage is stage
+
+
+@pytest.mark.parametrize(
+    ("minutes", "stage"), [(119, Stage.STARTING_INSTANCES), (120, Stage.FAILED)]
+)
+def test_an_instance_that_ec2_does_not_start_is_given_up_after_two_hours(minutes, stage):
+    facts = evidence(survivor(A, "Terminating:Wait", InstanceState.STOPPED), at=NOW + MINUTE)
+    assert decided(facts, last=decided(facts), at=facts.at + minutes * MINUTE).stage is stage

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from functions.domain.restore import Action, Phase, RemedyKind, Source, Stage
-from functions.domain.restore_progress import CleanUp, Wait, next_move
+from functions.domain.restore_progress import CleanUp, Send, Wait, next_move
 from tests.unit.functions.builders import NOW
 from tests.unit.functions.restores import (
     LOST_AT,
@@ -122,7 +122,7 @@ def test_a_restore_that_fails_twice_goes_back_and_corrupt_data_is_not_offered_ag
 
 def test_once_the_api_starts_only_the_end_of_the_chosen_machine_leads_back():
     failing = chosen(Phase.STARTING, failures=9)
-    assert move(Stage.STARTING_API, failing, pause=PAUSE, minutes=600).action is Action.START
+    assert move(Stage.STARTING_API, failing, pause=PAUSE, minutes=29).action is Action.START
     assert move(Stage.STARTING_API, frozen(B)).stage is Stage.THAWING
 
 
@@ -137,7 +137,7 @@ def test_a_pause_takes_an_automatic_restore_back_and_keeps_the_spares():
 
 def test_the_others_are_thawed_only_after_the_chosen_machine_is_thawed_or_terminated():
     assert sends(move(Stage.THAWING, chosen(Phase.RESTORED), frozen(B))) == (Action.THAW, (A,))
-    assert isinstance(move(Stage.THAWING, survivor(A, state=SILENT), frozen(B), minutes=600), Wait)
+    assert isinstance(move(Stage.THAWING, survivor(A, state=SILENT), frozen(B), minutes=29), Wait)
     assert sends(move(Stage.THAWING, chosen(Phase.THAWED), frozen(B))) == (Action.THAW, (B,))
     assert sends(move(Stage.THAWING, frozen(B))) == (Action.THAW, (B,))
 
@@ -152,3 +152,56 @@ def test_the_report_names_a_silent_spare_that_could_not_be_thawed():
     (note,) = move(Stage.THAWING, chosen(Phase.THAWED), QUIET, minutes=5).notes
     assert B in note
     assert note.endswith(f"thaw {NUMBER}")
+
+
+@pytest.mark.parametrize(
+    ("stage", "machines"),
+    [
+        (Stage.STARTING_API, (chosen(Phase.STARTING, failures=9), frozen(B))),
+        (Stage.STARTING_API, (survivor(A, state=SILENT), frozen(B))),
+        (Stage.THAWING, (survivor(A, state=SILENT), frozen(B))),
+        (Stage.THAWING, (chosen(Phase.THAWING, failures=9), frozen(B))),
+    ],
+)
+@pytest.mark.parametrize(("stopped", "minutes"), [("", 30), ("a test", 5)])
+def test_a_restore_that_can_go_neither_on_nor_back_closes(stage, machines, stopped, minutes):
+    restore = a_restore(stage, source=OWN, stopped=stopped)
+    assert isinstance(move(restore, *machines, minutes=minutes - 1), Wait | Send)
+    closed = move(restore, *machines, minutes=minutes)
+    assert closed.stage is Stage.FAILED
+    assert f"etcd.py start {NUMBER}" in closed.warning
+    assert f"etcd stays stopped on {B}" in closed.warning
+
+
+def test_no_spare_holds_a_restore_for_more_than_half_an_hour():
+    assert (
+        move(Stage.STARTING_API, chosen(Phase.RESTORED), QUIET, minutes=30).stage is Stage.THAWING
+    )
+    assert move(Stage.THAWING, frozen(B), minutes=30).stage is Stage.FAILED
+    started = (chosen(Phase.STARTED), frozen(B))
+    assert move(Stage.CLEANING, *started, pause=PAUSE, minutes=30).keeps_spares
+    assert move(a_restore(Stage.CLEANING, source=OWN, stopped="a test"), *started).keeps_spares
+
+
+@pytest.mark.parametrize(
+    ("stage", "phase", "then"),
+    [
+        (Stage.RESTORING, Phase.STARTING, Stage.STARTING_API),
+        (Stage.THAWING, Phase.STARTED, Stage.STARTING_API),
+        (Stage.STARTING_API, Phase.THAWED, Stage.THAWING),
+    ],
+)
+def test_the_chosen_machine_overrules_the_stored_stage(stage, phase, then):
+    assert move(stage, chosen(phase), frozen(B), pause=PAUSE).stage is then
+
+
+def test_a_stored_restore_without_a_bound_needs_all_its_survivors():
+    restore = with_remedy(data_not_older_than=None)
+    assert move(restore, frozen(A), frozen(B)).stage is Stage.RESTORING
+    assert move(restore, frozen(A)).stage is Stage.THAWING
+
+
+@pytest.mark.parametrize(("revision", "best"), [(500, B), (501, A)])
+def test_the_snapshot_moves_etcd_to_a_machine_that_stays_if_that_loses_nothing(revision, best):
+    ending = replace(frozen(A, revision, "Terminating:Wait"), joins_by_itself=True)
+    assert move(with_remedy(snapshot=SNAPSHOT), ending, frozen(B, 400)).source.machine == best
