@@ -24,9 +24,10 @@ _UNANSWERED_AFTER = timedelta(minutes=3)
 
 
 @click.command()
+@click.option("--stop", is_flag=True, help="End the open restore, and undo it if that is safe.")
 @ask_first
 @of_a_cluster
-def restore(target: Target, confirmation: Confirmation) -> None:
+def restore(target: Target, confirmation: Confirmation, *, stop: bool) -> None:
     """Bring etcd back after it has lost its quorum.
 
     Shows the evidence, the remedy and what will be lost, and asks. Regrow goes ahead only if the
@@ -35,11 +36,14 @@ def restore(target: Target, confirmation: Confirmation) -> None:
 
     It needs no kubeconfig. `regrow etcd` says in advance whether a restore would be possible.
 
-    Exit code: 0 restored or nothing to restore, 1 refused or failed, 3 not read.
+    Exit code: 0 restored, stopped or nothing to restore, 1 refused or failed, 3 not read.
     """
     from regrow.texts import restore_text
     from regrow.texts.output import show
 
+    if stop:
+        _stop(target, confirmation)
+        return
     installation = target.installation()
     preview = _preview(installation)
     if preview["refused"]:
@@ -68,6 +72,25 @@ def restore(target: Target, confirmation: Confirmation) -> None:
         sys.exit(IN_TROUBLE)
     whole = follow_up("regrow", "status", "--wait")
     click.echo(f"To wait until the cluster is complete: {whole}", err=True)
+
+
+def _stop(target: Target, confirmation: Confirmation) -> None:
+    from regrow.texts import restore_text
+    from regrow.texts.output import show
+
+    installation = target.installation()
+    answer = installation.read({"do": "restore", "stop": True, "dry_run": True})
+    if answer["restore"] and not confirmation.dry_run:
+        confirmation.about(target.account).ask(restore_text.stop_plan(answer["restore"]))
+        answer = installation.act({"do": "restore", "stop": True})
+    if not (opened := answer["restore"]):
+        show(answer, "No restore is open.", target.output)
+    elif confirmation.dry_run:
+        show(answer, restore_text.stop_plan(opened), target.output)
+        click.echo("This was a dry run. Nothing was changed.", err=True)
+    else:
+        closed = _follow(installation, opened["number"] - 1, datetime.fromisoformat(answer["at"]))
+        show({**answer, "restore": closed}, restore_text.report(closed), target.output)
 
 
 def _preview(installation: Installation) -> dict[str, Any]:

@@ -33,7 +33,7 @@ def evidence(preview: Answer) -> str:
             machine["zone"] or "",
             machine["state"] or "not known",
             machine["lifecycle_state"] or "in no group",
-            f"unknown: {machine['problem']}" if machine["problem"] else machine["data"],
+            _data(machine, preview["at"]),
         )
         for machine in found["machines"]
     ]
@@ -48,6 +48,23 @@ def evidence(preview: Answer) -> str:
     return "\n".join(lines)
 
 
+def _data(machine: Answer, now: str) -> str:
+    if machine["problem"]:
+        return f"unknown: {machine['problem']}"
+    if machine["data"] != "yes":
+        return str(machine["data"])
+    at = machine.get("data_not_older_than")
+    return f"yes, as of {_time(at)}, {_age(at, now)} ago" if at else "yes, of unknown age"
+
+
+def stop_plan(restore: Answer) -> str:
+    return (
+        f"{progress(restore)}\n\nRegrow ends this restore, and begins no other for this loss. "
+        "Until the API server starts, the machines get their old data back. After that, the "
+        "restored data stays."
+    )
+
+
 def plan(preview: Answer) -> str:
     """Return the evidence, the remedy with its steps, and the loss."""
     remedy = preview["remedy"]
@@ -56,6 +73,8 @@ def plan(preview: Answer) -> str:
     steps = _steps(remedy, is_protected=bool(preview.get("protected")))
     lines += [f"  {number}. {step}" for number, step in enumerate(steps, start=1)]
     lines += ["", f"What you lose: {remedy['loss']}."]
+    if warning := remedy.get("warning"):
+        lines.append(f"CRITICAL: {warning}")
     if pause := preview["evidence"]["pause"]:
         lines.append(f"{sentence(pause)}Your request overrides that only for the restore itself.")
     waiting = preview["restore"]
@@ -145,7 +164,7 @@ def readiness(preview: Answer) -> str:
         ("restore from a snapshot", _possible(ready["against_snapshot"])),
         (
             "age of the last verified snapshot",
-            _age(snapshot, preview["at"]) if snapshot else "none",
+            _age(snapshot["at"], preview["at"]) if snapshot else "none",
         ),
         ("authorities' keys saved", keys),
     ]
@@ -169,11 +188,11 @@ def _possible(obstacles: Sequence[str]) -> str:
 def _snapshot(snapshot: Answer | None, now: str) -> str:
     if snapshot is None:
         return "none"
-    return f"{_time(snapshot['at'])}, {_age(snapshot, now)} ago"
+    return f"{_time(snapshot['at'])}, {_age(snapshot['at'], now)} ago"
 
 
-def _age(snapshot: Answer, now: str) -> str:
-    return duration_text(datetime.fromisoformat(now) - datetime.fromisoformat(snapshot["at"]))
+def _age(at: str, now: str) -> str:
+    return duration_text(datetime.fromisoformat(now) - datetime.fromisoformat(at))
 
 
 def _time(iso: str) -> str:

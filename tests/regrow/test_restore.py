@@ -6,6 +6,7 @@ The real functions answer, and their passes run in a fake world.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
@@ -75,9 +76,9 @@ def test_it_shows_the_evidence_asks_and_follows_the_restore_to_its_report(functi
     result = run("restore", input="y\n")
     assert result.exit_code == 0, result.output
     plan, _, progress = result.stderr.partition("Go on?")
-    assert any(row.startswith(FIRST) and row.endswith("InService yes") for row in rows(plan))
+    assert any(row.startswith(FIRST) and "InService yes, as of" in row for row in rows(plan))
     assert "Remedy: restore etcd from a survivor." in plan
-    assert "What you lose: the last writes before the failure" in plan
+    assert "What you lose: at most the writes since" in plan
     assert progress.count(f"stop etcd and the API on {FIRST}") == 1
     assert f"Regrow has restored etcd on {FIRST} from its own database" in result.stdout
     cluster.assert_restored_from(data)
@@ -313,3 +314,28 @@ def test_etcd_names_machines_with_too_old_an_image(functions):
     assert ready["old_images"] == [FIRST, SECOND, THIRD]
     assert ready["against_survivor"]
     assert ready["against_snapshot"]
+
+
+def test_it_shows_the_ages_of_a_stale_survivor_and_of_the_snapshot_before_it_asks(functions):
+    cluster = served(functions)
+    cluster.lose(SECOND, THIRD)
+    cluster.change_data(FIRST, behind=5 * 3600)
+    plan, _, _ = run("restore", input="n\n").stderr.partition("Go on?")
+    assert re.search(rf"{FIRST} .* yes, as of .*, 5 h.* ago", plan)
+    assert re.search(r"Last verified snapshot: .* ago", plan)
+    assert "Remedy: restore etcd from the snapshot." in plan
+
+
+def test_stop_asks_and_follows_the_restore_to_its_end(functions):
+    cluster = served(functions)
+    assert run("restore", "--stop").stdout == "No restore is open.\n"
+    cluster.lose(SECOND, THIRD)
+    cluster.ask()
+    cluster.run_until(lambda: cluster.done("begin freezing"))
+    assert run("restore", "--stop", "--dry-run").exit_code == 0
+    assert run("restore", "--stop", input="n\n").exit_code == 1
+    assert cluster.world.disks.restore_to_stop is None
+    result = run("restore", "--stop", "--yes")
+    assert result.exit_code == 0, result.output
+    assert "you have stopped the restore" in result.stdout
+    assert cluster.world.disks.of[FIRST].runs_etcd
