@@ -109,7 +109,12 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
     "tokens": (("join/token_decision.py",), ("join/mint",)),
     "silent_hosts": (("domain/silent_hosts.py",), ("tests/faults/test_silent_host.py",)),
     "restore": (
-        ("domain/restore_decision.py", "domain/restore_opening.py", "domain/restore_progress.py"),
+        (
+            "domain/restore_decision.py",
+            "domain/restore_opening.py",
+            "domain/restore_progress.py",
+            "domain/restore_members.py",
+        ),
         (
             "domain/test_restore_decision.py",
             "domain/test_restore_opening.py",

@@ -15,7 +15,6 @@ from functions.domain.assess import MIN_RECORD_AGE
 from functions.domain.etcd import Etcd
 from functions.domain.facts import Pause, Unknown, is_right_region, read_or_unknown
 from functions.domain.membership import Member, Membership
-from functions.domain.pause_settings import pauses_from_tags
 from functions.domain.resources import (
     STANDALONE,
     Group,
@@ -28,6 +27,7 @@ from functions.domain.restore import ControlPlane, Evidence, Restore
 from functions.domain.restore_members import identified, listed_by_survivors
 from functions.errors import RetryableError
 from functions.reconcile.membership import locate
+from functions.reconcile.observe import read_restrictions
 from functions.reconcile.observe_etcd import ControlPlaneProbe, probe_without_kubernetes
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
@@ -79,7 +79,7 @@ def evidence_of(
         has_quorum=has_quorum and probe.queried_instance not in without_api,
         lost_since=ports.store.flag_set_at(LOST_SINCE, now=now) or now,
         snapshot=ports.store.stored_snapshot(),
-        pause=pause_of(probe.groups, machines, ports, settings.cluster, now=now),
+        pause=pause_of(probe.groups, machines, ports, settings, now=now),
         last=last,
         membership=stored,
         members=members,
@@ -150,14 +150,13 @@ def pause_of(
     groups: Sequence[Group],
     machines: Iterable[ControlPlane],
     ports: Ports,
-    cluster: str,
+    settings: Settings,
     *,
     now: datetime,
 ) -> Pause | None:
     instances = [machine.instance for machine in machines if machine.instance]
-    subjects = {cluster, *(group.name for group in groups), *(one.id for one in instances)}
-    pauses = (*ports.store.pauses(), *pauses_from_tags(groups, instances, now))
-    return next((pause for pause in pauses if pause.applies_to(subjects, now)), None)
+    restrictions = read_restrictions(groups, instances, ports, settings, now=now)
+    return restrictions.pause(*(group.name for group in groups), *(one.id for one in instances))
 
 
 def _recorded(last: Restore | None, ports: Ports) -> Iterator[tuple[InstanceId, datetime, bool]]:

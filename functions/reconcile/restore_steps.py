@@ -12,7 +12,8 @@ from functools import partial
 
 from functions.domain import restore_texts
 from functions.domain.circuit_breaker import leases_unreadable
-from functions.domain.etcd import RunningSnapshot
+from functions.domain.ending import Voters
+from functions.domain.etcd import Etcd, RunningSnapshot
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.membership import confirmed
 from functions.domain.resources import Group, InstanceState
@@ -20,6 +21,7 @@ from functions.domain.restore import Action, ControlPlane, Restore, Source, Stag
 from functions.domain.restore_decision import names
 from functions.domain.restore_opening import stopped
 from functions.domain.restore_progress import CleanUp, Send, Wait, next_move, wait_or_leave
+from functions.domain.restrictions import suspended
 from functions.errors import ConflictError
 from functions.reconcile.api_targets import keep_only_target
 from functions.reconcile.notify import notify, notify_or_raise
@@ -119,7 +121,7 @@ class Restorer:
             self.save(result)
 
     def _move(self, restore: Restore) -> Restore | Wait:
-        ports, cluster, now = self.ports, self.settings.cluster, self.clock()
+        ports, now = self.ports, self.clock()
         source = restore.source
         if source and restore.stage is Stage.SAVING:
             return self._take_snapshot(restore, source)
@@ -129,7 +131,7 @@ class Restorer:
         machines = read_control_planes(
             self.groups, restore, stored, ports, self.settings, now=now, known=known
         )
-        pause = pause_of(self.groups, machines, ports, cluster, now=now)
+        pause = pause_of(self.groups, machines, ports, self.settings, now=now)
         move = next_move(restore, machines, pause, self.clock())
         if isinstance(move, Send):
             machines = self._send(move, restore, machines)
@@ -194,7 +196,8 @@ class Restorer:
             return wait_or_leave(restore, source.machine, reason, now)
         # All Leases are old now, although the kubelets work.
         chores = [partial(ports.store.save_open_breaker, leases_unreadable(now))]
-        if not move.keeps_spares:
+        keeps_spares = move.keeps_spares or not self._may_terminate(spares, etcd)
+        if not keeps_spares:
             chores += [partial(self._terminate, spare) for spare in spares]
         results = [read_or_unknown(chore) for chore in chores]
         failures = [f"A clean-up has failed: {one.reason}" for one in results if one]
@@ -203,7 +206,7 @@ class Restorer:
             return Wait(failures[0])
         notes = [*restore.notes, *failures]
         retired = tuple(spare.id for spare in spares)
-        if retired and move.keeps_spares:
+        if retired and keeps_spares:
             notes.append(f"Terminate {names(retired)}, where etcd stays stopped with the old data.")
         elif retired:
             notes.append(f"Regrow terminates {names(retired)}.")
@@ -220,6 +223,12 @@ class Restorer:
         warning = restore_texts.hook_warning([source.machine]) if move.ends_with_hook else ""
         restore = replace(restore, notes=tuple(notes), retired=retired, warning=warning)
         return restore.entering(Stage.SAVING, "take a snapshot", self.clock())
+
+    def _may_terminate(self, spares: Sequence[ControlPlane], etcd: Etcd) -> bool:
+        """The mode and the pauses are part of the move, because a request overrides a pause."""
+        voters = Voters(etcd, self.groups, [one.instance for one in spares if one.instance])
+        is_needed = any(voters.ending_blocker(spare.id) for spare in spares)
+        return not is_needed and not any(map(suspended, self.groups))
 
     def _terminate(self, spare: ControlPlane) -> None:
         """Also stop it, because its kubelet has no API server and could not end a drain."""

@@ -1,0 +1,138 @@
+"""Every path that terminates a control plane passes the same two decisions.
+
+They are `functions/domain/restrictions.py` and `functions/domain/ending.py`.
+"""
+
+import ast
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+import functions
+from functions.domain.resources import MODE_TAG, PAUSE_TAG
+from functions.domain.restore import Stage
+from functions.errors import RefusedError
+from tests.faults.driving import Drive
+from tests.faults.operating import change_group, come_back_after, command, outdate_control_planes
+from tests.faults.restores import ASK, FIFTH, FOURTH, MINUTE, SECOND, SURVIVOR, THIRD, Cluster
+from tests.faults.test_broken_control_plane import REPLACES, WAIT, change_member
+from tests.faults.test_restore import SLOWLY
+from tests.unit.functions.builders import CLUSTER, pause
+from tests.unit.functions.worlds import CONTROL_PLANES, a_cluster, listed_as
+
+
+def by_command(change):
+    cluster = Cluster.of(3, ASK)
+    change(cluster)
+    with suppress(RefusedError):
+        command(cluster, do="replace", machine=SECOND)
+    return cluster
+
+
+def by_renewal(change):
+    cluster = Cluster.of(3, ASK)
+    outdate_control_planes(cluster)
+    command(cluster, do="renew", groups=[CONTROL_PLANES])
+    change(cluster)
+    cluster.run(MINUTE / 2)
+    return cluster
+
+
+def by_repair(change):
+    world = a_cluster(control_planes=3)
+    cluster = Cluster(world, Drive(world, REPLACES))
+    change_member(world, SECOND, responds=False)
+    cluster.run(3 * MINUTE)
+    change(cluster)
+    come_back_after(cluster, WAIT)
+    return cluster
+
+
+def by_restore(change):
+    cluster = Cluster.of(5, SURVIVOR)
+    cluster.lose(THIRD, FOURTH, FIFTH)
+    cluster.world.disks.work_takes = SLOWLY
+    cluster.run_until(lambda: cluster.stage is Stage.STARTING_API)
+    change(cluster)
+    cluster.run(MINUTE)
+    return cluster
+
+
+PATHS = {
+    "replace_machine": by_command,
+    "_carry_out": by_renewal,
+    "replace": by_repair,
+    "_terminate": by_restore,
+}
+"""Each function that calls `terminate_for_replacement`, and a way to let it end SECOND."""
+
+
+def suspends(process):
+    return lambda cluster: change_group(cluster, suspended_processes=frozenset({process}))
+
+
+def pauses(subject):
+    return lambda cluster: cluster.world.pauses.update({subject: pause(subject)})
+
+
+def observes_another_group(cluster):
+    groups = cluster.world.groups
+    groups["other"] = replace(groups[CONTROL_PLANES], name="other", desired=0, members=())
+    change_group(cluster, "other", tags={MODE_TAG: "observe"})
+
+
+RESTRICTIONS = {
+    "observe": lambda cluster: change_group(cluster, tags={MODE_TAG: "observe"}),
+    "observe another group": observes_another_group,
+    "invalid pause tag": lambda cluster: change_group(cluster, tags={PAUSE_TAG: "later"}),
+    **{f"pause {one}": pauses(one) for one in (CLUSTER, CONTROL_PLANES, SECOND)},
+    **{one: suspends(one) for one in ("Launch", "Terminate", "ReplaceUnhealthy")},
+}
+
+
+@pytest.mark.parametrize("path", PATHS.values())
+def test_each_path_terminates_if_only_an_unrelated_process_is_suspended(path):
+    assert path(suspends("AZRebalance")).done("replace") == [SECOND]
+
+
+@pytest.mark.parametrize("restriction", RESTRICTIONS)
+def test_no_path_terminates_against_a_restriction(restriction):
+    for path in PATHS.values():
+        assert path(RESTRICTIONS[restriction]).done("replace") == [], path
+
+
+@pytest.mark.parametrize("path", [by_command, by_renewal, by_repair])
+def test_no_path_counts_on_a_voter_that_is_terminating(path):
+    def another_one_leaves(cluster):
+        change_group(cluster, terminates_abandoned=True, desired=2)
+        listed_as(cluster.world, THIRD, "Terminating:Wait")
+
+    assert path(another_one_leaves).done("replace") == []
+
+
+@pytest.mark.parametrize(
+    ("call", "callers"),
+    [
+        ("terminate_for_replacement", PATHS),
+        # IAM limits this call to workers.
+        ("terminate_without_shutdown", ["start_drill", "_skip_shutdown"]),
+        # A stopped instance keeps its volume.
+        ("stop_without_shutdown", ["_start_instances", "_terminate"]),
+        # `without_loss` checks each plan. The dead launches are terminated already.
+        ("complete_hooks", ["complete", "_abandon_dead_launches"]),
+    ],
+)
+def test_a_new_way_to_end_an_instance_must_join_these_tests(call, callers):
+    sources = (file.read_text() for file in Path(functions.__file__).parent.rglob("*.py"))
+    found = [
+        function.name
+        for source in sources
+        if call in source
+        for function in ast.walk(ast.parse(source))
+        if isinstance(function, ast.FunctionDef)
+        for node in ast.walk(function)
+        if isinstance(node, ast.Attribute) and node.attr == call
+    ]
+    assert sorted(found) == sorted(callers)
