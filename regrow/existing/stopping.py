@@ -27,6 +27,8 @@ from functions.domain.resources import (
     Instance,
     InstanceState,
     Node,
+    Role,
+    Transition,
 )
 from functions.reconcile.plan import RemoveMarks
 from functions.reconcile.ports import Kubernetes, LoadBalancing
@@ -78,6 +80,19 @@ def refuse_if_renewing(group: Group, instances: Sequence[Instance], nodes: Itera
             f"  {follow_up('aws', 'autoscaling', 'cancel-instance-refresh', *of_group)}\n"
             f"  {follow_up('kubectl', 'taint', 'nodes', '--all', f'{OUTDATED_TAINT}-')}"
         )
+
+
+def refuse_if_control_plane_is_held(group: Group, instances: Iterable[Instance]) -> None:
+    """Deleting a terminate hook ends the machines that it holds. This needs no function."""
+    for instance in instances if group.role is Role.CONTROL_PLANE else ():
+        member = group.member(instance.id)
+        is_held = member and member.waits_in_hook(Transition.TERMINATING)
+        if is_held and instance.state is not InstanceState.TERMINATED:
+            raise UserMustActError(
+                f"A terminate hook holds {instance.id}, and etcd may still need it. Without "
+                "Regrow, it would end at once. Run this again when it is gone. To see what it "
+                f"waits for: {follow_up('regrow', 'explain', instance.id)}"
+            )
 
 
 def _stop_the_renewal(group: str) -> str:
@@ -153,6 +168,7 @@ def stop_changes(
 
     The records of `installation` name further Nodes of the group, whose machines may be gone.
     """
+    refuse_if_control_plane_is_held(group, cluster.instances)
     account = cluster.account
     autoscaling = account.client("autoscaling")
     kubernetes = as_user(cluster.kubernetes_api)

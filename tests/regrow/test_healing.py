@@ -13,6 +13,7 @@ from regrow.existing import stopping
 from regrow.existing.stopping import (
     await_cleanups,
     recorded_nodes,
+    refuse_if_control_plane_is_held,
     refuse_if_renewing,
     restore_all_nodes,
     restore_machines,
@@ -221,3 +222,20 @@ def test_regrows_records_name_the_nodes_of_dead_machines(functions, installation
     ]
     functions.answers[:] = [answer_json({"machines": machines})]
     assert recorded_nodes(installation, "web") == {"ip-10-0-0-1"}
+
+
+def test_no_hook_is_removed_while_it_holds_a_control_plane_with_its_data():
+    world = a_cluster()
+    (only,) = world.groups[CONTROL_PLANES].members
+
+    def check():
+        for group in world.groups.values():
+            refuse_if_control_plane_is_held(group, world.instances.values())
+
+    listed_as(world, ONE, "Terminating:Wait")
+    check()
+    listed_as(world, only.id, "Terminating:Wait")
+    with pytest.raises(UserMustActError, match="etcd may still need it"):
+        check()
+    kill(world, only.id)
+    check()
