@@ -119,6 +119,7 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
             "domain/test_restore_decision.py",
             "domain/test_restore_opening.py",
             "domain/test_restore_progress.py",
+            "domain/test_restore_data.py",
         ),
     ),
     "renewal": (
