@@ -149,7 +149,10 @@ class AutoScalingClient:
             )
         for raw in latest["InstanceRefreshes"]:
             return Refresh(
-                raw.get("InstanceRefreshId", ""), raw["Status"], raw.get("StatusReason", "")
+                raw.get("InstanceRefreshId", ""),
+                raw["Status"],
+                raw.get("StatusReason", ""),
+                raw.get("StartTime"),
             )
         return None
 

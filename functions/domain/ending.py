@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
+from datetime import datetime
 from enum import Enum
 from functools import cached_property
 
@@ -115,10 +116,13 @@ class Voters:
             f"it needs {needed} until a new one has joined"
         )
 
-    def refresh_blocker(self, group: Group, hold: Hold) -> Needed | None:
+    def refresh_blocker(
+        self, group: Group, hold: Hold, started_at: datetime | None
+    ) -> Needed | None:
         """Return why an instance refresh must not choose its next machine, None if it may.
 
         A refresh takes a machine in service for a working one, even if that has not joined.
+        It replaces only machines from before its start.
         """
         kept = [one.id for one in group.members if one.pending or one.in_service]
         if isinstance(self.etcd, Etcd) and (new := set(kept) - self.staying):
@@ -126,7 +130,11 @@ class Voters:
         if not group.is_complete:
             # The refresh must still launch the successor, which its launch hook then holds.
             return None
-        return next(filter(None, (self.ending_blocker(one, hold) for one in kept)), None)
+        # EC2's LaunchTime has whole seconds.
+        since = started_at and started_at.replace(microsecond=0)
+        newer = {one.id for one in self.instances if since and one.launched_at >= since}
+        blockers = (self.ending_blocker(one, hold) for one in kept if one not in newer)
+        return next(filter(None, blockers), None)
 
     @property
     def _desired(self) -> int:

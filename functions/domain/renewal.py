@@ -132,6 +132,8 @@ class Refresh:
     id: str
     status: str
     reason: str = ""
+    # None while it is pending.
+    started_at: datetime | None = None
 
     @property
     def is_active(self) -> bool:

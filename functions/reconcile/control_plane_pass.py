@@ -145,7 +145,7 @@ def run_control_plane_pass(
         if policy.is_protected:
             keep_up(probe, ports, now=clock())
         refreshes = pace_refreshes(probe, ports, settings, now=now)
-        hook_ends = watch_leaving_voters(probe, ports, settings, now=now) if heals else {}
+        hook_ends = watch_leaving_voters(probe, ports, settings, now=now)
         if outcome := recover_if_lost(probe, restorer):
             _requeue(request, [outcome], ports, now=clock())
             return

@@ -62,7 +62,7 @@ def _pace(
     refresh = ports.autoscaling.latest_refresh(group.name)
     if refresh and refresh.is_active and refresh.status != "Cancelling":
         hold = Hold.of(group, ports.autoscaling.own_hooks(group.name), settings.policy)
-        if needed := probe.voters.refresh_blocker(group, hold):
+        if needed := probe.voters.refresh_blocker(group, hold, refresh.started_at):
             if not is_suspended:
                 ports.store.set_flag(key, now=now, within=_KEPT)
                 ports.autoscaling.suspend_process(group.name, REFRESH_PROCESS)

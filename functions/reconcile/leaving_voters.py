@@ -41,7 +41,9 @@ def watch_leaving_voters(
         for member in group.members:
             if not member.waits_in_hook(Transition.TERMINATING) or not probe.runs(member.id):
                 continue
-            end = read_or_unknown(partial(_hook_end, member.id, group, ports, settings, now))
+            read = partial(_hook_end, member.id, group, ports, settings, now)
+            # Without heartbeats, the hook may end at any moment.
+            end = read_or_unknown(read) if settings.policy.heals(group, probe.groups) else now
             if isinstance(end, Unknown):
                 ports.log.info("hook_unread", machine=member.id, reason=end.reason)
             elif end:
@@ -77,7 +79,7 @@ def _keep_or_alert(
     is_last = machine in voters.leaving and not voters.staying
     if needed := voters.ending_blocker(machine):
         message = _ends_with_hook(machine, group, end, needed)
-        wait = timedelta(0) if is_last else FAILING_FOR
+        wait = timedelta(0) if is_last or end <= now else FAILING_FOR
         notify_of(ports, Finding(message, must_last=wait), now=now)
 
     def register() -> None:
@@ -97,8 +99,8 @@ def _ends_with_hook(
     text = (
         f"Auto Scaling terminates {machine}, and its lifecycle hook can hold it only until about "
         f"{end:%F %TZ}. {sentence(f'But {needed.reason}')}Regrow removes its member in time, "
-        "unless Regrow is paused or the other voters cannot go on alone. End any pause, and make "
-        "sure that a new control plane joins before that time.\n"
+        "unless Regrow is paused, only observes, or the other voters cannot go on alone. Let "
+        "Regrow act, and make sure that a new control plane joins before that time.\n"
         "What you can do: regrow runbook etcd"
     )
     return AlertMessage(

@@ -185,3 +185,12 @@ def test_a_renewal_of_control_planes_that_cannot_begin_fails_at_its_deadline():
     assert renewal_of(cluster).is_open
     come_back_after(cluster, 90 * MINUTE)
     assert "NOSPACE" in cluster.text_of("renewal-failed")
+
+
+@pytest.mark.parametrize(("leaving", "alerts"), [([THIRD], False), ([SECOND, THIRD], True)])
+def test_without_heartbeats_the_alert_about_a_needed_voter_comes_at_once(leaving, alerts):
+    cluster = protected(3, joins=False)
+    change_group(cluster, tags={"regrow:mode": "observe"})
+    group_terminates(cluster, *leaving)
+    cluster.run(MINUTE / 2)
+    assert (f"control-plane-ends {THIRD}" in cluster.alerts) is alerts

@@ -270,7 +270,9 @@ class Disks:
 
     @staticmethod
     def _is_member(world: World, one: InstanceId) -> bool:
-        return any(member.name == one for member in world.etcd.values())
+        # The member of a restore has its cluster's id, and gets its data from that restore alone.
+        joined = (member for member in world.etcd.values() if member.id != world.disks.cluster)
+        return any(member.name == one for member in joined)
 
     def _begin_work(self, world: World, one: InstanceId, disk: Disk, record: Record) -> None:
         if record.phase == RESTORING and not self._source_problem(one, disk, record):

@@ -209,6 +209,7 @@ class World:
     observations: dict[tuple[InstanceId, datetime], Observation] = field(default_factory=dict)
     # Groups with an instance refresh.
     refreshing: set[str] = field(default_factory=set)
+    refreshing_since: datetime | None = None
     # The latest instance refresh that Regrow has started in each group.
     refreshes: dict[str, InstanceRefresh] = field(default_factory=dict)
     # What each group would launch. Without an entry, that is not known.

@@ -479,7 +479,7 @@ class FakeAutoScaling(_Edge):
 
     def _latest(self, group: str) -> Refresh | None:
         if group in self.world.refreshing:
-            return Refresh("of-the-operator", "InProgress")
+            return Refresh("of-the-operator", "InProgress", "", self.world.refreshing_since)
         own = self.world.refreshes.get(group)
         return Refresh(own.id, own.status) if own else None
 

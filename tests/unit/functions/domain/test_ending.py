@@ -10,7 +10,7 @@ from functions.domain.facts import Unknown
 from functions.domain.lifecycle_hooks import LifecycleHook
 from functions.domain.policy import Policy, Protection
 from functions.domain.resources import GroupInstance, InstanceState, Role, Transition
-from tests.unit.functions.builders import group, instance, machine
+from tests.unit.functions.builders import NOW, group, instance, machine
 from tests.unit.functions.etcds import etcd_member
 
 NONE, HOOK, RETAINED = Hold
@@ -107,7 +107,7 @@ def test_the_refusal_for_a_single_voter_says_how_to_launch_first():
 )
 def test_a_refresh_goes_on_only_when_each_new_machine_votes(machines, desired, may_go_on):
     found = voters(machines, desired)
-    assert (found.refresh_blocker(found.groups[0], HOOK) is None) is may_go_on
+    assert (found.refresh_blocker(found.groups[0], HOOK, None) is None) is may_go_on
 
 
 def test_only_a_created_group_with_its_hook_and_policy_retains_a_machine():
@@ -117,3 +117,9 @@ def test_only_a_created_group_with_its_hook_and_policy_retains_a_machine():
     assert Hold.of(group(), [replace(hook, abandons=False)], Policy()) is HOOK
     assert Hold.of(replace(group(), terminates_abandoned=True), [hook], Policy()) is HOOK
     assert Hold.of(group(), [replace(hook, transition=Transition.LAUNCHING)], Policy()) is NONE
+
+
+def test_a_refresh_that_has_replaced_the_only_control_plane_may_finish():
+    found = voters("v")
+    assert found.refresh_blocker(found.groups[0], HOOK, NOW)
+    assert found.refresh_blocker(found.groups[0], HOOK, found.instances[0].launched_at) is None
