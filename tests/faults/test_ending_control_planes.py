@@ -105,6 +105,8 @@ def test_a_held_voter_leaves_etcd_before_its_hook_ends(is_paused):
 def test_a_successor_can_join_through_the_last_voter_that_its_group_terminates():
     cluster = protected(1, joins=True)
     group_terminates(cluster, FIRST)
+    cluster.until(lambda: len(cluster.world.etcd) == 2)
+    assert (FIRST, API_TARGET_GROUP) in cluster.world.targets
     cluster.until(lambda: cluster.voters() == {SUCCESSOR})
     assert "only voter" in cluster.text_of("control-plane-ends")
 
