@@ -143,7 +143,7 @@ def test_protect_says_that_regrow_runs_documents_as_root(user: User) -> None:
     assert user.planes.with_programs == user.planes.all
     assert policies() == [f"arn:aws:iam::{ACCOUNT}:policy/regrow-{CLUSTER}-control-planes"]
     assert "s3:PutObject" in actions_of_the_machines()
-    assert "s3:GetObject" not in actions_of_the_machines()
+    assert "s3:GetObject" in actions_of_the_machines()
     assert "ssm:PutParameter" not in actions_of_the_machines()
     assert {user.tags(one)["regrow:role"] for one in user.planes.all} == {"control-plane"}
     assert (user.setting("CONTROL_PLANES"), user.setting("MODE")) == ({"save"}, {"observe"})

@@ -142,7 +142,9 @@ def test_an_action_is_sent_with_its_number_and_answers_the_state():
     restored = MachineProgress(
         3, Phase.RESTORED, "", 0, Database(True, 7, NOW), "c0ffee", ("NOSPACE",)
     )
-    assert state == MachineState(True, True, False, VERSIONS, restored, "x" * 300)
+    assert state == MachineState(
+        True, True, False, VERSIONS, restored, "x" * 300, guards_served_data=False
+    )
 
 
 def test_an_old_image_differs_from_a_failing_command_and_from_a_missing_document():

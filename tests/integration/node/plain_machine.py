@@ -108,7 +108,7 @@ class PlainMachine(Plane):
     def act(self, *words: str) -> Any:
         return self.shell(command(" ".join(f"'{word}'" for word in words), str(self.root)))
 
-    def step(self, action: str) -> Any:
+    def step(self, action: str, *arguments: str) -> Any:
         """Ask for a step of restore 1, and be the kubelet until it has ended or failed."""
 
         def ended() -> None:
@@ -119,7 +119,7 @@ class PlainMachine(Plane):
             if record["phase"] in WHEN_DONE and not record["error"]:
                 raise NodeError(f"it is {record['phase']}")
 
-        answer = self.act(action, "1")
+        answer = self.act(action, "1", *arguments)
         assert not {"error", "refused"} & set(answer), answer
         retry_until(ended, 300)
         return self.act("inspect")["restore"]

@@ -67,13 +67,14 @@ def test_a_machine_that_has_not_joined_gets_the_programs_and_loses_them_again(
     installed = {"installed": programs_hash(), "joined": False, "lacks": []}
     assert [answer.result() for answer in answers] == [installed, installed]
 
-    assert new.act("inspect") == {
+    state = new.act("inspect")
+    assert "error" in state.pop("data")
+    assert state == {
         **dict.fromkeys(("has_data", "joined", "etcd_runs"), False),
         **dict.fromkeys(("versions", "restore")),
     }
     assert "no etcd runs on this machine" in new.act("members")["error"]
-    for action in ("restore-snapshot", "upload-certificates"):
-        assert new.act(action)["error"].startswith("no such action")
+    assert new.act("upload-certificates")["error"].startswith("no such action")
     assert (new.step("freeze")["database"], new.step("thaw")["phase"]) == (None, "thawed")
     assert [new.uninstall(), new.uninstall()] == [{"removed": True}] * 2
     assert new.files() == before

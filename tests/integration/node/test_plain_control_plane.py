@@ -176,6 +176,30 @@ def test_a_snapshot_is_verified_and_stored_with_the_authorities(
     assert "BEGIN CERTIFICATE" in stored["Parameter"]["Value"]
 
 
+def test_a_machine_reports_its_data_and_its_versions_and_restores_a_snapshot(
+    machine: PlainMachine, metadata: str, aws: str
+) -> None:
+    machine.variables["AWS_EC2_METADATA_SERVICE_ENDPOINT"] = metadata
+    keys = {"aws_access_key_id": "A", "aws_secret_access_key": "b"}
+    s3: Any = boto3.client("s3", endpoint_url=aws, region_name="us-east-1", **keys)
+    s3.create_bucket(Bucket="snapshots")
+    for pod, tag in (("etcd", "3.5.21-0"), ("kube-apiserver", "v1.33.2@sha256:12ab")):
+        manifest = machine.pods.folder / f"manifests/{pod}.yaml"
+        manifest.write_text(manifest.read_text().replace(f"{pod}:1\n", f"{pod}:{tag}\n"))
+    revision = machine.act("snapshot", "snapshots", "etcd/2.db")["revision"]
+    state = read_state(machine.act("inspect"))
+    assert str(state.versions) == "Kubernetes 1.33.2 and etcd 3.5.21"
+    assert state.data is not None
+    assert (state.data.member_id, state.data.revision) == (machine.etcd.confirmed().own, revision)
+    assert [member.id for member in state.data.members] == [state.data.member_id]
+
+    machine.put("written", "after the snapshot")
+    machine.step("freeze")
+    restored = machine.step("restore-snapshot", "snapshots", "etcd/2.db")
+    assert (restored["phase"], restored["error"]) == ("restored", None)
+    assert machine.read() == "before"
+
+
 @SLOW
 def test_a_snapshot_without_keys_or_with_damage_is_not_accepted(
     machine: PlainMachine, monkeypatch: pytest.MonkeyPatch
