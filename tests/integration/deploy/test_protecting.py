@@ -55,15 +55,18 @@ class User:
         assert NOTHING in self.computer.run(line).stderr
         return runs
 
-    def sends(self, function: str, document: str, machine: str, **parameters: Any) -> str:
-        """Return what AWS answers if the function sends this document."""
+    def client_of(self, function: str, service: str) -> Any:
         (stack,) = boto3.client("cloudformation").describe_stacks(
             StackName=f"regrow-{CLUSTER}-remediator"
         )["Stacks"]
         outputs = {one["OutputKey"]: one["OutputValue"] for one in stack["Outputs"]}
         account = Account(self.world.cloud, outputs, "")
+        return account.client(service, account.function(function))
+
+    def sends(self, function: str, document: str, machine: str, **parameters: Any) -> str:
+        """Return what AWS answers if the function sends this document."""
         return outcome(
-            account.client("ssm", account.function(function)),
+            self.client_of(function, "ssm"),
             "send_command",
             DocumentName=f"regrow-{CLUSTER}-{document}",
             InstanceIds=[machine],
@@ -164,6 +167,18 @@ def test_while_it_saves_regrow_removes_no_member_and_reaches_no_worker(user: Use
         assert user.sends(function, "etcd-members", machine) == "ok"
         assert user.sends(function, "inspect", machine) == "ok"
         assert user.sends(function, "programs", machine) == "AccessDeniedException"
+
+
+def test_while_it_saves_regrow_lends_a_snapshot_but_cannot_read_it(user: User) -> None:
+    machine, s3 = user.planes.standalone, user.client_of("remediate", "s3")
+    snapshot: Any = {"Bucket": f"regrow-{CLUSTER}-{ACCOUNT}-snapshots", "Key": "etcd/lent.db"}
+    boto3.client("s3").put_object(**snapshot, Body=b"data")
+    arn = f"arn:aws:ec2:{s3.meta.region_name}:{ACCOUNT}:instance/{machine}"
+    s3.put_object_tagging(**snapshot, Tagging={"TagSet": [{"Key": "InstanceArn", "Value": arn}]})
+    assert outcome(s3, "get_object", **snapshot) == "AccessDenied"
+    s3.delete_object_tagging(**snapshot)
+    step = {"action": ["restore-snapshot"], "number": ["1"]}
+    assert user.sends("remediate", "restore", machine, **step) == "ok"
 
 
 def test_saved_authorities_stay_on_until_an_option_switches_them_off(user: User) -> None:
