@@ -164,16 +164,17 @@ class Drive:
             self._run(self._receive())
             self.settles(self.world)
         else:
-            ticks = (
-                datetime.fromtimestamp(request.due_s or 0, UTC) for request in self.world.later
-            )
-            self.world.now = max(self.world.now, min([self.next_sweep, *ticks]))
+            self._wait()
             self.weather(self.world)
             self._deliver_due()
         if self.sweeps and self.world.now >= self.next_sweep:
             self.sweep()
         elif self.world.now >= self.next_sweep:
             self.next_sweep = self.world.now + _SWEEP_EVERY
+
+    def _wait(self) -> None:
+        ticks = (datetime.fromtimestamp(request.due_s or 0, UTC) for request in self.world.later)
+        self.world.now = max(self.world.now, min([self.next_sweep, *ticks]))
 
     def _receive(self) -> list[ReconcileRequest]:
         waiting = self.world.passes

@@ -31,6 +31,7 @@ from tests.unit.functions.worlds import (
     CONTROL_PLANES,
     a_cluster,
     address_name,
+    control_planes_to_launch,
     launch,
     leave_group,
     name_after_address,
@@ -55,6 +56,21 @@ SAVE = installed("save", "observe")
 HEAL = installed("heal", REGROW_JOIN_DEADLINE_S="60")
 
 
+def protect(world: World, *, heals: bool) -> None:
+    """Turn the control planes of `a_cluster` into plain ones."""
+    world.programs, world.disks.initialised_by = set(), None
+    group = world.groups[CONTROL_PLANES]
+    tags = tags_to_heal(repair=False, hold_launches=True) if heals else {}
+    world.groups[CONTROL_PLANES] = replace(
+        group,
+        tags={JOINS_TAG: "by-itself", **tags},
+        api_target_group=None,
+        target_groups=(API_TARGET_GROUP,),
+    )
+    for one in group.members:
+        world.host_names[one.id] = name_after_address(world, one.id)
+
+
 @dataclass
 class Script:
     """The group and its user data. Each call takes each join one step further.
@@ -76,16 +92,18 @@ class Script:
             if name not in world.nodes or world.nodes[name].out_of_service:
                 del world.attachments[volume]
         if group := world.groups.get(CONTROL_PLANES):
-            for _ in range(group.desired - sum(not one.terminating for one in group.members)):
-                self._launch(world)
+            for _ in range(control_planes_to_launch(group)):
+                self.launch(world, machine(0xD0 + len(self.launched)))
+        self.join(world)
+        world.mend()
+
+    def join(self, world: World) -> None:
         joining = [one for one in self.launched if self._is_at_work(world, one)]
         self.most_at_once = max(self.most_at_once, len(joining))
         for one in joining:
             self._join(world, one)
-        world.mend()
 
-    def _launch(self, world: World) -> None:
-        new = machine(0xD0 + len(self.launched))
+    def launch(self, world: World, new: InstanceId) -> None:
         self.launched.append(new)
         # EC2 frees an address only some time after the last renewal of its Lease.
         world.now += timedelta(seconds=1)
@@ -151,19 +169,9 @@ class Protected(Cluster):
         """Return the cluster two minutes after it has reached this stage."""
         world = a_cluster(0, control_planes=size)
         world.snapshots.clear()
-        world.programs, world.disks.initialised_by = set(), None
-        group = world.groups[CONTROL_PLANES]
-        heals = tags_to_heal(repair=False, hold_launches=True) if settings == HEAL else {}
-        group = replace(
-            group,
-            tags={JOINS_TAG: "by-itself", **heals},
-            api_target_group=None,
-            target_groups=(API_TARGET_GROUP,),
-            desired=size - len(outside_group),
-        )
+        protect(world, heals=settings == HEAL)
+        group = replace(world.groups[CONTROL_PLANES], desired=size - len(outside_group))
         world.groups = {CONTROL_PLANES: group}
-        for one in group.members:
-            world.host_names[one.id] = name_after_address(world, one.id)
         for alone in outside_group:
             leave_group(world, alone)
             del world.instances[alone].tags[GROUP_TAG]

@@ -116,7 +116,7 @@ class Renewing:
 
     def _settle(self, world: World) -> None:
         self._replace_pods()
-        self._refresh()
+        refresh_workers(world)
         settle(world)
         for name, group in self.groups.items():
             template = world.launches[name].options[0].template
@@ -146,29 +146,29 @@ class Renewing:
                 world.pods[replace(pod, ready=True)] = world.pods.pop(pod)
         self.most_unready = max(self.most_unready, sum(not pod.ready for pod in world.pods))
 
-    def _refresh(self) -> None:
-        world = self.world
-        for name, refresh in world.refreshes.items():
-            group = self.groups[name]
-            unprotected = [
-                one.id for one in group.members if one.in_service and not one.scale_in_protected
-            ]
-            old = [one for one in unprotected if one in refresh.old]
-            for _ in range(group.in_service - group.desired):
-                leaving = old.pop(0) if old else unprotected[-1]
-                listed_as(world, leaving, "Terminating:Wait")
-                world.hooks_end[leaving, Transition.TERMINATING] = world.now + HOOK_TIMEOUT
-                world.passes.append(ReconcileRequest(leaving, f"{name} terminates it"))
-            members = self.groups[name].members
-            if refresh.status == "InProgress" and not world.sold_out:
-                extra = min(len(old), max(1, group.desired * refresh.extra_percent // 100))
-                for _ in range(group.desired + extra - sum(not one.terminating for one in members)):
-                    launch(world, machine(0x200 + len(world.instances)), group_name=name)
-            if all(one.in_service for one in self.groups[name].members):
-                if refresh.status == "Cancelling":
-                    refresh.status = "Cancelled"
-                elif refresh.status == "InProgress" and not old:
-                    refresh.status = "Successful"
+
+def refresh_workers(world: World) -> None:
+    for name, refresh in world.refreshes.items():
+        group = world.groups[name]
+        unprotected = [
+            one.id for one in group.members if one.in_service and not one.scale_in_protected
+        ]
+        old = [one for one in unprotected if one in refresh.old]
+        for _ in range(group.in_service - group.desired):
+            leaving = old.pop(0) if old else unprotected[-1]
+            listed_as(world, leaving, "Terminating:Wait")
+            world.hooks_end[leaving, Transition.TERMINATING] = world.now + HOOK_TIMEOUT
+            world.passes.append(ReconcileRequest(leaving, f"{name} terminates it"))
+        members = world.groups[name].members
+        if refresh.status == "InProgress" and not world.sold_out:
+            extra = min(len(old), max(1, group.desired * refresh.extra_percent // 100))
+            for _ in range(group.desired + extra - sum(not one.terminating for one in members)):
+                launch(world, machine(0x200 + len(world.instances)), group_name=name)
+        if all(one.in_service for one in world.groups[name].members):
+            if refresh.status == "Cancelling":
+                refresh.status = "Cancelled"
+            elif refresh.status == "InProgress" and not old:
+                refresh.status = "Successful"
 
 
 def _pod(name: str, uid: str, at: datetime, *, ready: bool) -> Pod:

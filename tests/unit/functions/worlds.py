@@ -139,6 +139,15 @@ def settle(world: World) -> None:
     """
     if world.disks.is_active:
         world.mend()
+    settle_workers(world)
+    _let_hooks_run_out(world)
+    ours = world.groups[CONTROL_PLANES]
+    for _ in range(control_planes_to_launch(ours)):
+        launch(world, _unused(world, _FIRST_NEW_CONTROL_PLANE), group_name=CONTROL_PLANES)
+    join_with_tokens(world)
+
+
+def settle_workers(world: World) -> None:
     for name, where in list(world.attachments.items()):
         there = world.nodes.get(where)
         if (there is None or there.out_of_service) and where not in world.pods.values():
@@ -153,8 +162,17 @@ def settle(world: World) -> None:
         for _ in range(0 if world.sold_out else workers.desired - len(workers.members)):
             launch(world, _unused(world, _FIRST_REPLACEMENT), group_name=workers.name)
     _join_by_themselves(world)
-    _let_hooks_run_out(world)
-    _settle_control_planes(world)
+
+
+def control_planes_to_launch(ours: Group) -> int:
+    """The group launches at once, even while its terminate hook still holds the old machine."""
+    if "Launch" in ours.suspended_processes:
+        return 0
+    return ours.desired - sum(not there.terminating for there in ours.members)
+
+
+def join_with_tokens(world: World) -> None:
+    _join_control_planes(world)
     for one, approval in world.approvals.items():
         runs = world.instances[one].state is InstanceState.RUNNING
         if (
@@ -178,7 +196,7 @@ def _join_by_themselves(world: World) -> None:
     for one in [there.id for ours in groups for there in ours.members]:
         there = world.instances.get(one)
         runs = there is not None and there.state is InstanceState.RUNNING
-        if not runs or one in world.stuck or world.node_of(one):
+        if not runs or one in world.stuck or one in world.host_names or world.node_of(one):
             continue
         name = address_name(world, one)
         if name not in world.nodes:
@@ -190,21 +208,14 @@ def _join_by_themselves(world: World) -> None:
             take_over(world, name, one)
 
 
-def _settle_control_planes(world: World) -> None:
-    """Launch missing control planes and advance each join by one step.
-
-    The group launches at once, even while its terminate hook still holds the old machine.
+def _join_control_planes(world: World) -> None:
+    """Advance each join by one step.
 
     A machine with a token and certificates follows kubeadm's steps. It waits until all etcd members
     answer. It becomes an unstarted learner, then a started learner, then a voter. Its kubelet then
     requests a certificate and gets a Ready Node. Finally, its API server becomes a healthy target
     of the load balancer in which it is registered.
     """
-    ours = world.groups[CONTROL_PLANES]
-    active = [there for there in ours.members if not there.terminating]
-    if "Launch" not in ours.suspended_processes:
-        for _ in range(ours.desired - len(active)):
-            launch(world, _unused(world, _FIRST_NEW_CONTROL_PLANE), group_name=CONTROL_PLANES)
     for one, record in world.joins.items():
         can_join = world.disks.api_answers and not world.disks.is_frozen(one)
         if record.role is Role.CONTROL_PLANE and can_join and world.disks.is_up(world, one):
@@ -221,7 +232,7 @@ def _serves(world: World, one: InstanceId) -> bool:
         return False
     return (
         runs
-        and one in world.nodes
+        and world.node_of(one) is not None
         and any(member.name == one and member.voter for member in world.etcd.values())
     )
 
