@@ -7,13 +7,9 @@ the same run. test_simulations.py and test_bursts.py in tests/faults run them on
 from __future__ import annotations
 
 import time
-import traceback
 from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Any, ParamSpec
-
-from hypothesis import HealthCheck, seed, settings
-from hypothesis.stateful import run_state_machine_as_test
 
 from lab.bench import Figures, Say
 from tests.faults.bursts import spot_is_interrupted, zone_is_terminated
@@ -23,21 +19,11 @@ from tests.faults.simulations import (
     never_joins,
     zone_falls_silent,
 )
-from tests.faults.state_machine import Clusters
+from tests.faults.state_machine.search import STEPS, search
 
 _Parameters = ParamSpec("_Parameters")
 CLUSTERS_EACH = 50
 """The random clusters that `search_for_trouble` tries with each seed."""
-STEPS = 25
-"""The most steps that hypothesis takes in one of these clusters."""
-SEARCH = settings(
-    max_examples=CLUSTERS_EACH,
-    stateful_step_count=STEPS,
-    deadline=None,
-    database=None,
-    print_blob=True,
-    suppress_health_check=list(HealthCheck),
-)
 MACHINES = 1000
 """The size of the cluster in the simulations in which a zone fails."""
 IN_THE_ZONE = 500
@@ -141,28 +127,7 @@ def _total(runs: Sequence[Figures], figure: str) -> Any:
 
 
 def search_for_trouble(seeds: int, say: Say) -> Figures:
-    """Test Regrow on clusters with random faults, which hypothesis generates.
-
-    Each seed gives `CLUSTERS_EACH` clusters. Hypothesis reduces a failing example and prints it.
-    """
-    failed = []
-    for number in range(1, seeds + 1):
-        started = time.monotonic()
-        try:
-            # Each seed gets a subclass of its own, so that `Clusters` itself stays without a seed.
-            subclass = type("Clusters", (Clusters,), {})
-            seeded = seed(number)(subclass)
-            run_state_machine_as_test(seeded, settings=SEARCH)
-        # Any exception is a finding.
-        except Exception:
-            failed.append(number)
-            say(traceback.format_exc())
-        result = "FAILED" if number in failed else "held"
-        duration_s = time.monotonic() - started
-        say(f"seed {number}: {CLUSTERS_EACH} clusters in trouble, {result} ({duration_s:.0f} s)")
-    return {
-        "seeds": seeds,
-        "clusters": seeds * CLUSTERS_EACH,
-        "steps_each": STEPS,
-        "failed_seeds": failed,
-    }
+    """Test Regrow on `CLUSTERS_EACH` random clusters for each seed."""
+    clusters = seeds * CLUSTERS_EACH
+    failed = search(range(clusters), say)
+    return {"seeds": seeds, "clusters": clusters, "steps_each": STEPS, "failed_seeds": failed}

@@ -1,0 +1,261 @@
+"""One random cluster in a fake world that also changes by itself."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from datetime import timedelta
+from random import Random
+from typing import TypeVar
+
+from functions.domain.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK, LifecycleHook
+from functions.domain.outdated import Launch, Launches
+from functions.domain.policy import Protection
+from functions.domain.resources import MODE_TAG, InstanceId, InstanceState, Transition
+from regrow.existing.group_tags import tags_to_heal
+from tests.faults.protected import Script, installed, protect
+from tests.faults.renewals import IMAGE, OLD
+from tests.faults.restores import MINUTE, settings_with
+from tests.faults.simulations import OTHERS, ZONES, readiness
+from tests.faults.state_machine.auto_scaling import AutoScaling
+from tests.faults.state_machine.data_rules import DataRules
+from tests.faults.state_machine.rules import ENDS_WITHIN, Rules
+from tests.faults.state_machine.skipping import SkippingDrive
+from tests.unit.functions.builders import NOW, WORKERS, machine
+from tests.unit.functions.fake_world import Call, World
+from tests.unit.functions.worlds import (
+    CONTROL_PLANES,
+    a_cluster,
+    add_group,
+    add_worker,
+    join_with_tokens,
+    settle_workers,
+)
+
+T = TypeVar("T")
+Fault = Callable[[Call], None]
+_PROTECTED_HOOKS = (
+    LifecycleHook(LAUNCH_HOOK, Transition.LAUNCHING, 300, abandons=False),
+    LifecycleHook(TERMINATE_HOOK, Transition.TERMINATING, 300, abandons=False),
+)
+
+
+class NoChoiceError(Exception):
+    """The step does not apply to the cluster as it is now."""
+
+
+class Cluster:
+    """With `spares_quorum`, no more control planes fail than etcd can spare."""
+
+    def __init__(self, luck: Random, *, spares_quorum: bool, in_detail: bool) -> None:
+        self.luck, self.spares_quorum, self.in_detail = luck, spares_quorum, in_detail
+        self.story: list[str] = []
+        self.choices: list[str] = []
+        # These raise before a call reaches its service, and after it has.
+        self.failing_calls: list[Fault] = []
+        self.lost_answers: list[Fault] = []
+        self.joins = "work"
+        self.behind_firewall: set[InstanceId] = set()
+        self.stale: set[InstanceId] = set()
+        self.lost_tags: dict[InstanceId, dict[str, str]] = {}
+        self.suspended: set[tuple[str, str]] = set()
+        self._learners: set[InstanceId] = set()
+        self._told_effects = self._told_alerts = 0
+
+        self.world = world = a_cluster(0, control_planes=self.pick([1, 3, 3, 5], "control planes"))
+        self._add_workers()
+        limits = {"REGROW_MAX_IN_FLIGHT": "2"} if self.flip("limited") else {}
+        self.script = None
+        if not spares_quorum and self.flip("protected"):
+            self.script = Script(self.flip("script waits"), self.flip("reuses addresses"))
+            protect(world, heals=True)
+            self.tag(CONTROL_PLANES, tags_to_heal(repair=self.flip("repair"), hold_launches=True))
+            settings = installed("heal", "heal", **limits)
+        else:
+            settings = settings_with(
+                self.pick(["ask", "survivor", "snapshot"], "restore"), **limits
+            )
+        world.launches = dict.fromkeys(world.groups, Launches((Launch(OLD, IMAGE),)))
+        world.snapshots.clear()
+        world.disks.work_takes = timedelta(seconds=self.pick([0, 12, 70], "work takes"))
+        world.disks.advance(world)
+        world.before, world.after = self._before, self._after
+        self.rules, self.data_rules = Rules(self), DataRules(self)
+        self.auto_scaling = AutoScaling(
+            world, self.script, self.data_rules.hook_times_out, self.data_rules.refresh_takes
+        )
+        self.drive = SkippingDrive(
+            world,
+            settings,
+            next_sweep=world.now + timedelta(seconds=luck.randrange(60)),
+            weather=self.settle,
+            settles=self.settle,
+            holds=lambda: self.auto_scaling.holds.values(),
+        )
+        self.set_mode(self.pick(["heal"] * 5 + ["save"], "mode") if self.script else "heal")
+        self.tell("a cluster")
+
+    def _add_workers(self) -> None:
+        world = self.world
+        count = self.pick(range(1, 7 if self.spares_quorum else 4), "workers")
+        zones, groups = self.pick([1, 2, 3], "zones"), self.pick([1, 2][:count], "groups")
+        if groups == 2:
+            add_group(world, OTHERS, 0)
+        for number in range(count):
+            name = (WORKERS, OTHERS)[number % groups]
+            add_worker(world, machine(1 + number), group_name=name, zone=ZONES[number % zones])
+            world.groups[name] = replace(world.groups[name], desired=1 + number // groups)
+        usual = a_cluster(count)
+        world.attachments = usual.attachments
+        for pod, where in usual.pods.items():
+            world.pods[replace(pod, is_replica=pod.name.endswith("-0"))] = where
+        self.pod_names = {pod.name for pod in usual.pods}
+
+    # --- Chance, and its story
+
+    def pick(self, options: Iterable[T], name: str = "") -> T:
+        if not (listed := list(options)):
+            raise NoChoiceError
+        chosen = self.luck.choice(listed)
+        self.choices.append(f"{name} {getattr(chosen, '__name__', chosen)}".strip())
+        return chosen
+
+    def flip(self, name: str) -> bool:
+        if is_true := self.luck.random() < 0.5:
+            self.choices.append(name)
+        return is_true
+
+    def tell(self, what: str) -> None:
+        world = self.world
+        lines = [f"{what}: {', '.join(self.choices)}".removesuffix(": ")] if what else []
+        if self.in_detail:
+            lines += [f"    {did} {whom}" for did, whom in world.effects[self._told_effects :]]
+            lines += [
+                f"    alert {name}: {text!r}" for name, text in world.alerts[self._told_alerts :]
+            ]
+            self._told_effects, self._told_alerts = len(world.effects), len(world.alerts)
+        self.story += [f"{str(world.now - NOW).partition('.')[0]} {line}" for line in lines]
+        self.choices.clear()
+
+    # --- The truth
+
+    def runs(self, one: InstanceId) -> bool:
+        return self.world.instances[one].state is InstanceState.RUNNING
+
+    def exists(self, one: InstanceId) -> bool:
+        return self.world.instances[one].state is not InstanceState.TERMINATED
+
+    def in_service(self, one: InstanceId) -> bool:
+        member = self.world.member(one)
+        return member is not None and member.in_service and self.runs(one)
+
+    def members(self) -> list[InstanceId]:
+        return sorted(one.id for group in self.world.groups.values() for one in group.members)
+
+    def control_planes(self) -> list[InstanceId]:
+        """Return those that run, whether they have joined or not."""
+        members = self.world.groups[CONTROL_PLANES].members
+        return sorted(one.id for one in members if self.runs(one.id))
+
+    def voters(self) -> dict[InstanceId, bool]:
+        """Return whether each voter responds."""
+        return {InstanceId(one.name): one.responds for one in self.world.etcd.values() if one.voter}
+
+    @property
+    def calls_fail(self) -> bool:
+        return bool(self.failing_calls or self.lost_answers)
+
+    @property
+    def is_paused(self) -> bool:
+        return any(pause.until > self.world.now for pause in self.world.pauses.values())
+
+    # --- Changes
+
+    def tag(self, name: str, tags: dict[str, str]) -> None:
+        group = self.world.groups[name]
+        self.world.groups[name] = replace(group, tags={**group.tags, **tags})
+
+    def set_mode(self, mode: str) -> None:
+        """`observe` changes only the control planes' tag. `save` also removes their hooks."""
+        self.mode, settings = mode, self.drive.settings
+        self.tag(CONTROL_PLANES, {MODE_TAG: "heal" if mode == "heal" else "observe"})
+        if self.script:
+            self.world.hooks[CONTROL_PLANES] = () if mode == "save" else _PROTECTED_HOOKS
+            stage = Protection.SAVE if mode == "save" else Protection.HEAL
+            policy = replace(settings.policy, protection=stage)
+            self.drive.settings = replace(settings, policy=policy)
+
+    def set_state(self, one: InstanceId, state: InstanceState) -> None:
+        world = self.world
+        instance = replace(world.instances[one], state=state)
+        if state is InstanceState.TERMINATED:
+            instance = replace(instance, address=None)
+        elif state is InstanceState.RUNNING:
+            instance = replace(instance, launched_at=world.now)
+        world.instances[one] = instance
+
+    # --- Time
+
+    def run(
+        self, duration: timedelta, *, until: Callable[[], object] = bool, skips: bool = True
+    ) -> None:
+        world, drive = self.world, self.drive
+        end = world.now + duration
+        while world.now < end and not until():
+            # Regrow gets passes without gaps before any work counts as overdue.
+            overdue_at = min(self.rules.unreported.values(), default=world.now) + ENDS_WITHIN
+            drive.skips_until = min(end, overdue_at - 15 * MINUTE) if skips else world.now
+            drive.step()
+            self.tell("")
+            self.rules.check()
+
+    def _before(self, call: Call) -> None:
+        self.data_rules.before_call()
+        for fault in tuple(self.failing_calls):
+            fault(call)
+
+    def _after(self, call: Call) -> None:
+        self.data_rules.after_call()
+        for fault in tuple(self.lost_answers):
+            fault(call)
+
+    def settle(self, world: World) -> None:
+        settle_workers(world)
+        self.auto_scaling.settle()
+        world.mend()
+        self._fail_joins()
+        if self.script:
+            self.script.join(world)
+        join_with_tokens(world)
+        world.mend()
+        readiness(world)
+        self._settle_pods()
+        world.unreachable &= world.silent.keys() | self.behind_firewall
+
+    def _fail_joins(self) -> None:
+        world, script = self.world, self.script
+        in_etcd = {InstanceId(one.name) for one in world.etcd.values()}
+        if script:
+            # kubeadm gives up when its member is removed or its etcd is stopped.
+            script.broken |= self._learners - in_etcd
+            script.broken |= set(filter(world.disks.is_frozen, script.launched))
+            self._learners |= in_etcd
+        if self.joins == "work":
+            return
+        for one in self.members():
+            if not world.node_of(one) and (self.joins == "never begin" or one in in_etcd):
+                world.stuck.add(one)
+                if script:
+                    (script.stuck if one in in_etcd else script.broken).add(one)
+
+    def _settle_pods(self) -> None:
+        world = self.world
+        open_nodes = [
+            one.name for one in world.nodes.values() if one.ready and not one.unschedulable
+        ]
+        for pod, where in list(world.pods.items()):
+            if pod.is_terminating and world.heard_at(world.kubelet_of(where)) == world.now:
+                del world.pods[pod]
+            elif where not in world.nodes and open_nodes:
+                del world.pods[pod]
+                world.pods[replace(pod, uid=f"uid-of-{pod.name}-again")] = min(open_nodes)

@@ -1,0 +1,128 @@
+"""What people do, with Regrow's commands and in AWS."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+from typing import Any
+
+from functions.admin.commands import handle
+from functions.domain.outdated import Launch, Launches
+from functions.errors import RegrowError
+from tests.faults.renewals import IMAGE, OLD
+from tests.faults.state_machine.cluster import Cluster, NoChoiceError
+from tests.unit.functions.builders import CLUSTER
+from tests.unit.functions.fake_world import Crash
+from tests.unit.functions.fakes import desk_of
+from tests.unit.functions.worlds import CONTROL_PLANES
+
+WINDOW_TAG = "regrow:renew-window"
+_PROCESSES = ("Launch", "Terminate", "HealthCheck", "ReplaceUnhealthy", "InstanceRefresh")
+
+
+def command(cluster: Cluster, **request: object) -> dict[str, Any]:
+    """Return the answer, which is empty after a refusal or a failure."""
+    world = cluster.world
+    try:
+        return handle(request, desk_of(world), cluster.drive.settings, now=world.now)
+    except (RegrowError, Crash) as error:
+        cluster.choices.append(repr(error))
+        return {}
+
+
+def _group(cluster: Cluster) -> str:
+    return cluster.pick([CONTROL_PLANES, CONTROL_PLANES, *cluster.world.groups])
+
+
+def renew(cluster: Cluster) -> None:
+    world = cluster.world
+    names = list(world.groups) if cluster.flip("all groups") else [_group(cluster)]
+    version = replace(OLD, version=str(len(world.calls)))
+    world.launches |= dict.fromkeys(names, Launches((Launch(version, IMAGE),)))
+    if cluster.pick(["command", "command", "command", "window"], "by") == "command":
+        command(cluster, do="renew")
+    else:
+        for name in names:
+            cluster.tag(name, {WINDOW_TAG: "always"})
+
+
+def stop_renewals(cluster: Cluster) -> None:
+    command(cluster, do="renew", groups=[cluster.pick(cluster.world.renewals)], stop=True)
+
+
+def replace_a_machine(cluster: Cluster) -> None:
+    world = cluster.world
+    one = cluster.pick(one.id for one in world.groups[_group(cluster)].members if one.in_service)
+    command(cluster, do="replace", machine=one)
+    # The fakes take this for a repair or a renewal. Their limits do not bind the operator.
+    world.violations = [text for text in world.violations if not text.startswith(f"{one} was re")]
+
+
+def restore(cluster: Cluster) -> None:
+    """Agree to whatever the command shows."""
+    cluster.world.now += timedelta(seconds=1)
+    shown = command(cluster, do="restore", dry_run=True)
+    if remedy := shown.get("remedy"):
+        cluster.choices.append(f"{remedy['kind']} loses {remedy['loss']}")
+        cluster.data_rules.operator_agrees(remedy)
+        command(cluster, do="restore", accept=shown["accept"])
+    elif refused := shown.get("refused"):
+        cluster.choices.append(refused["reason"])
+
+
+def stop_the_restore(cluster: Cluster) -> None:
+    if not cluster.world.restore_request and not cluster.world.restore:
+        raise NoChoiceError
+    command(cluster, do="restore", stop=True)
+
+
+def pause(cluster: Cluster) -> None:
+    of = cluster.pick([CLUSTER, CLUSTER, *cluster.world.groups, *cluster.members()[::3]])
+    minutes = cluster.pick([1, 10, 60, 600], "minutes")
+    command(cluster, do="pause", of=of, minutes=minutes, reason="a person works on it")
+
+
+def resume(cluster: Cluster) -> None:
+    command(cluster, do="resume", of=cluster.pick(cluster.world.pauses))
+
+
+def start_a_refresh(cluster: Cluster) -> None:
+    if cluster.auto_scaling.refresh:
+        raise NoChoiceError
+    cluster.auto_scaling.start_refresh(launches_first=cluster.flip("launches first"))
+
+
+def cancel_the_refresh(cluster: Cluster) -> None:
+    if not cluster.auto_scaling.refresh:
+        raise NoChoiceError
+    cluster.auto_scaling.end_refresh()
+
+
+def change_the_mode(cluster: Cluster) -> None:
+    modes = ["heal", "observe", "save"] if cluster.script else ["heal", "observe"]
+    cluster.set_mode(cluster.pick(mode for mode in modes if mode != cluster.mode))
+
+
+def suspend_a_process(cluster: Cluster) -> None:
+    group = cluster.world.groups[_group(cluster)]
+    process = cluster.pick(one for one in _PROCESSES if one not in group.suspended_processes)
+    suspended = group.suspended_processes | {process}
+    cluster.world.groups[group.name] = replace(group, suspended_processes=suspended)
+    cluster.suspended.add((group.name, process))
+
+
+def resume_processes(cluster: Cluster) -> None:
+    groups = cluster.world.groups
+    while cluster.suspended:
+        name, process = cluster.suspended.pop()
+        suspended = groups[name].suspended_processes - {process}
+        groups[name] = replace(groups[name], suspended_processes=suspended)
+
+
+PAUSES = (pause, resume)
+REPLACEMENTS = (
+    renew, renew, stop_renewals, replace_a_machine, replace_a_machine, start_a_refresh,
+    cancel_the_refresh,
+)  # fmt: skip
+RESTORES = (restore, restore, stop_the_restore)
+SWITCHES = (*PAUSES, change_the_mode, suspend_a_process, resume_processes)

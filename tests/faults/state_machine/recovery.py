@@ -1,0 +1,163 @@
+"""The end of each story: Regrow is left alone first, and then the cluster must become complete."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+from functions.domain.resources import InstanceId, InstanceState, Transition
+from tests.faults.restores import MINUTE
+from tests.faults.state_machine import call_faults, etcd_faults, machine_faults, people
+from tests.faults.state_machine.cluster import Cluster
+from tests.faults.state_machine.rules import ENDS_WITHIN, require
+from tests.unit.functions.builders import TARGET_GROUP
+from tests.unit.functions.worlds import API_TARGET_GROUP, CONTROL_PLANES
+
+# Launches may be suspended for one hour, and a rebalance recommendation is valid for one hour.
+_COMPLETE_WITHIN = timedelta(hours=3)
+
+
+def leave_alone(cluster: Cluster) -> None:
+    """Only Regrow's calls work again. All other troubles last, until the hooks of voters end."""
+    call_faults.all_answer_again(cluster)
+    cluster.tell("calls work, and nobody helps")
+    cluster.run(MINUTE)
+    cluster.run(30 * MINUTE, until=lambda: not cluster.auto_scaling.refresh)
+    cluster.run(ENDS_WITHIN + 10 * MINUTE, until=lambda: not cluster.rules.unreported)
+    if cluster.script or cluster.luck.random() < 0.1:
+        _wait_for_hooks(cluster)
+
+
+def _wait_for_hooks(cluster: Cluster) -> None:
+    def no_voter_leaves() -> bool:
+        holds = cluster.auto_scaling.holds
+        voters = filter(cluster.exists, cluster.voters())
+        return not any((one, Transition.TERMINATING) in holds for one in voters)
+
+    cluster.run(timedelta(hours=17), until=no_voter_leaves)
+
+
+def recover(cluster: Cluster) -> None:
+    world = cluster.world
+    _end_troubles(cluster)
+    end = world.now + _COMPLETE_WITHIN
+    while lack := _lack(cluster):
+        require(world.now < end, f"in the end, the cluster lacks {lack}")
+        if _needs_a_rebuild(cluster):
+            _wait_for_hooks(cluster)
+            return
+        _help(cluster)
+        cluster.settle(world)
+        cluster.run(10 * MINUTE, until=lambda: not _lack(cluster))
+    cluster.run(5 * MINUTE)
+    cluster.run(MINUTE, until=lambda: not _lack(cluster))
+    require(not _lack(cluster), f"without any trouble, the cluster has lost {_lack(cluster)}")
+
+
+def _end_troubles(cluster: Cluster) -> None:
+    world = cluster.world
+    cluster.joins = "work"
+    cluster.set_mode("heal")
+    for name, group in world.groups.items():
+        tags = {key: value for key, value in group.tags.items() if key != people.WINDOW_TAG}
+        world.groups[name] = replace(group, tags=tags)
+    world.pauses.clear()
+    world.scheduled.clear()
+    world.disks.failing.clear()
+    call_faults.all_answer_again(cluster)
+    machine_faults.mend_hosts(cluster)
+    etcd_faults.mend_members(cluster)
+    people.resume_processes(cluster)
+    cluster.tell("all troubles end")
+    cluster.settle(world)
+    cluster.drive.changed_at = world.now
+
+
+def _survivors(cluster: Cluster) -> list[InstanceId]:
+    disks = cluster.world.disks.of
+    return [one for one in cluster.voters() if cluster.exists(one) and disks[one].joined]
+
+
+def _needs_a_rebuild(cluster: Cluster) -> bool:
+    """Regrow restores a protected cluster only from a survivor that stays."""
+    return bool(cluster.script) and not any(
+        (member := cluster.world.member(one)) and not member.terminating
+        for one in _survivors(cluster)
+    )
+
+
+def _help(cluster: Cluster) -> None:
+    """Do what the alerts and the run-books ask for."""
+    world = cluster.world
+    machine_faults.start(cluster)
+    if world.restore and world.restore.is_open:
+        return
+    for one in filter(cluster.exists, cluster.members()):
+        if _is_useless(cluster, one):
+            cluster.tell(f"the operator terminates {one}")
+            cluster.auto_scaling.terminate(one)
+    group = world.groups[CONTROL_PLANES]
+    extra = [one.id for one in group.members if one.pending and one.id not in cluster.voters()]
+    if extra and group.is_complete and not cluster.script:
+        # A created cluster admits no more control planes than it wants.
+        cluster.tell("the operator gives up the refresh that launches first")
+        cluster.auto_scaling.end_refresh()
+        cluster.auto_scaling.terminate(extra[0])
+    elif group.in_service > group.desired and not cluster.auto_scaling.refresh:
+        cluster.auto_scaling.let_go(next(one.id for one in group.members if one.in_service))
+    world.mend()
+    if not world.disks.has_quorum:
+        people.restore(cluster)
+        cluster.tell("restore")
+
+
+def _is_useless(cluster: Cluster, one: InstanceId) -> bool:
+    world, script, member = cluster.world, cluster.script, cluster.world.member(one)
+    if world.instances[one].state is InstanceState.STOPPED:
+        return bool(script) or world.disks.has_quorum
+    if one in cluster.voters():
+        return False
+    if member and member.retained:
+        return True
+    return (
+        script is not None and world.is_control_plane(one) and one in script.broken | script.stuck
+    )
+
+
+def _lack(cluster: Cluster) -> str | None:
+    world, disks = cluster.world, cluster.world.disks
+    if not disks.api_answers:
+        return "an API"
+    groups, nodes, members = world.groups.values(), world.nodes.values(), cluster.members()
+    if not all(len(of.members) == of.in_service == of.desired for of in groups):
+        return "complete groups"
+    control_planes = cluster.control_planes()
+    targets = {
+        (one, API_TARGET_GROUP if one in control_planes else TARGET_GROUP) for one in members
+    }
+    readers = [disks.authorities_reader, *(saved.reader for saved in disks.bucket.values())]
+    needs = {
+        "running machines": all(map(cluster.runs, members)) and not world.interrupted,
+        "a closed restore": not (world.restore and world.restore.is_open),
+        "its voters": cluster.voters() == dict.fromkeys(control_planes, True),
+        "an etcd without learners": len(world.etcd) == len(control_planes),
+        "a Node for each machine": sorted(map(world.kubelet_of, world.nodes)) == members,
+        "closed renewals": not any(one.is_open or one.attempt for one in world.renewals.values()),
+        "Ready Nodes": all(one.ready for one in nodes),
+        "Nodes without marks": not any(
+            one.unschedulable or one.has_regrow_marks or one.taints for one in nodes
+        ),
+        "its targets": world.targets == targets,
+        "resumed processes": not any(
+            of.suspended_processes or of.launch_suspended_until for of in groups
+        ),
+        "a finished refresh": not cluster.auto_scaling.refresh,
+        "closed cases": not (world.cases or world.places),
+        "closed admissions": not (world.admission or world.certificates_for),
+        "closed joins": not any(join.is_open for join in world.joins.values()),
+        "backups without a reader": not any(readers),
+        "its pods": {pod.name for pod, where in world.pods.items() if where in world.nodes}
+        == cluster.pod_names,
+        "empty queues": not (world.passes or world.later),
+    }
+    return next((need for need, is_met in needs.items() if not is_met), None)
