@@ -37,6 +37,8 @@ class Hold:
     timeout: timedelta
     since: datetime
     heartbeat_at: datetime
+    # The time since then in which skipped passes would have sent heartbeats.
+    skipped: timedelta = timedelta(0)
 
     @property
     def limit(self) -> datetime:
@@ -44,7 +46,7 @@ class Hold:
 
     @property
     def ends_at(self) -> datetime:
-        return min(self.heartbeat_at + self.timeout, self.limit)
+        return min(self.heartbeat_at + self.skipped + self.timeout, self.limit)
 
 
 @dataclass
@@ -142,7 +144,9 @@ class AutoScaling:
         for one, of in list(self.world.targets):
             if of in group.target_groups:
                 member = self.world.member(one)
-                if member is None or member.terminating:
+                if member is None or (
+                    member.terminating and (one, Transition.TERMINATING) not in self.holds
+                ):
                     self.world.targets.remove((one, of))
 
     def _set_templates(self, group: Group) -> None:
@@ -158,7 +162,7 @@ class AutoScaling:
                 key = (one.id, transition)
                 hold = known.get(key) or Hold(self._timeout(group), world.now, world.now)
                 if extended := world.hooks_end.pop(key, None):
-                    hold.heartbeat_at = extended - HOOK_TIMEOUT
+                    hold.heartbeat_at, hold.skipped = extended - HOOK_TIMEOUT, timedelta(0)
                 if world.now < hold.ends_at:
                     self.holds[key] = hold
                 else:

@@ -220,6 +220,7 @@ class Cluster:
             fault(call)
 
     def settle(self, world: World) -> None:
+        self.data_rules.note_hindrances()
         settle_workers(world)
         self.auto_scaling.settle()
         world.mend()

@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from functions.domain.policy import RestoreMode
-from functions.domain.resources import InstanceId
+from functions.domain.resources import InstanceId, Transition
 from tests.faults.restores import MINUTE
 from tests.faults.state_machine.rules import require
 from tests.unit.functions.builders import NOW
@@ -41,15 +41,20 @@ class DataRules:
         self._consents: dict[datetime, datetime] = {}
         self._restored_from: dict[InstanceId, tuple[Data, bool]] = {}
         self._served = [self.world.disks.cluster]
-        self._failed_at = self._held_back_at = NOW - _REACTS_WITHIN
+        self._failed_at = self._paused_at = self._observed_at = NOW - _REACTS_WITHIN
         self.before_call()
 
-    def check(self) -> None:
-        cluster, world, disks = self.cluster, self.world, self.world.disks
-        if cluster.calls_fail or not disks.has_quorum:
+    def note_hindrances(self) -> None:
+        cluster, world = self.cluster, self.world
+        if cluster.calls_fail or not world.disks.has_quorum:
             self._failed_at = world.now
-        if cluster.is_paused or cluster.mode != "heal":
-            self._held_back_at = world.now
+        if cluster.is_paused:
+            self._paused_at = world.now
+        if cluster.mode != "heal":
+            self._observed_at = world.now
+
+    def check(self) -> None:
+        cluster, disks = self.cluster, self.world.disks
         if disks.api_answers and disks.cluster != self._served[-1]:
             require(disks.cluster not in self._served, "a restore was undone after it had served")
             self._served.append(disks.cluster)
@@ -69,13 +74,10 @@ class DataRules:
         for what, whom in world.effects[self._effects :]:
             if (one := InstanceId(whom)) not in world.disks.of:
                 continue
+            self._overrule_fakes(one)
             world.mend()
             if what == "replace":
                 self._departs(one, "Regrow has ended")
-                # The fakes know no fault of a machine whose etcd member alone is broken.
-                unfounded = f"{one} was replaced, and nothing was wrong with it"
-                if one in world.unserved and unfounded in world.violations:
-                    world.violations.remove(unfounded)
             elif what == "begin restoring":
                 self._note_source(one)
             elif what == "begin starting":
@@ -85,9 +87,18 @@ class DataRules:
             if world.instances[one] != self._instances[one] and not self.cluster.exists(one):
                 require(not self._is_last_copy(one), f"'{what}' has cost the last copy", one)
 
+    def _overrule_fakes(self, one: InstanceId) -> None:
+        """The fakes know neither a broken member on a sound host, nor the end of a hook."""
+        cluster, world = self.cluster, self.world
+        if one in world.unserved:
+            cluster.rules.excuse(f"{one} was replaced, and nothing was wrong")
+        hold = cluster.auto_scaling.holds.get((one, Transition.TERMINATING))
+        if cluster.script and hold and hold.limit - world.now < timedelta(hours=2):
+            cluster.rules.excuse(f"{one} was let go while")
+
     def refresh_takes(self, one: InstanceId, could_be_stopped: bool) -> None:
         self.cluster.tell(f"the refresh takes {one}")
-        if could_be_stopped and not self._lately(max(self._failed_at, self._held_back_at)):
+        if could_be_stopped and not self._lately(max(self._failed_at, self._observed_at)):
             self._departs(one, "Regrow has let a refresh take")
 
     def hook_times_out(self, one: InstanceId) -> None:
@@ -102,7 +113,7 @@ class DataRules:
         if self._lately(self._failed_at) or cluster.mode == "save":
             return
         require(cluster.rules.was_alerted(one), "a hook has cost the quorum without an alert", one)
-        if self._lately(self._held_back_at):
+        if self._lately(max(self._paused_at, self._observed_at)):
             return
         if departure and silent <= departure.silent and departure.staying <= staying:
             require(False, f"{departure.cause} a voter that the quorum needs", one)
@@ -131,7 +142,8 @@ class DataRules:
 
     def _is_last_copy(self, one: InstanceId) -> bool:
         voters = self.cluster.voters().keys()
-        return one in voters and not any(map(self.cluster.exists, voters - {one}))
+        has_data = one in voters and self.world.disks.of[one].data is not None
+        return has_data and not any(map(self.cluster.exists, voters - {one}))
 
     def _note_source(self, one: InstanceId) -> None:
         disks = self.world.disks

@@ -55,7 +55,8 @@ def replace_a_machine(cluster: Cluster) -> None:
     one = cluster.pick(one.id for one in world.groups[_group(cluster)].members if one.in_service)
     command(cluster, do="replace", machine=one)
     # The fakes take this for a repair or a renewal. Their limits do not bind the operator.
-    world.violations = [text for text in world.violations if not text.startswith(f"{one} was re")]
+    cluster.rules.excuse(f"{one} was replaced")
+    cluster.rules.excuse(f"{one} was renewed")
 
 
 def restore(cluster: Cluster) -> None:

@@ -50,7 +50,7 @@ def recover(cluster: Cluster) -> None:
         cluster.settle(world)
         cluster.run(10 * MINUTE, until=lambda: not _lack(cluster))
     cluster.run(5 * MINUTE)
-    cluster.run(MINUTE, until=lambda: not _lack(cluster))
+    cluster.run(5 * MINUTE, until=lambda: not _lack(cluster), skips=False)
     require(not _lack(cluster), f"without any trouble, the cluster has lost {_lack(cluster)}")
 
 

@@ -34,6 +34,7 @@ class SkippingDrive(Drive):
         state = (
             len(world.effects),
             len(world.nodes),
+            len(world.abandoned),
             list(world.etcd.values()),
             list(world.groups.values()),
             world.restore and world.restore.stage,
@@ -56,7 +57,7 @@ class SkippingDrive(Drive):
             skipped -= timedelta(microseconds=skipped.microseconds)
             world.now += skipped
             for hold in extended:
-                hold.heartbeat_at += skipped
+                hold.skipped += skipped
             self._renew_records(began, skipped)
         self._flags = dict(world.said)
 
@@ -70,6 +71,8 @@ class SkippingDrive(Drive):
         world.admission = world.admission and renewed(world.admission)
         world.admissions = {one: renewed(its) for one, its in world.admissions.items()}
         world.first_seen_until += skipped
-        for key, until in self._flags.items():
-            if began < until < world.said.get(key, until):
+        for key, until in world.said.items():
+            earlier = self._flags.get(key, began)
+            # Other flags are timers, which a pass sets only after they have expired.
+            if earlier < until and (began < earlier or key.startswith("seen#")):
                 world.said[key] += skipped
