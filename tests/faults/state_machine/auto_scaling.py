@@ -97,6 +97,7 @@ class AutoScaling:
         old = [one.id for one in self.world.groups[CONTROL_PLANES].members]
         self.refresh = Refresh(old, launches_first, self.world.now)
         self.world.refreshing.add(CONTROL_PLANES)
+        self.world.refreshing_since = self.world.now
 
     def end_refresh(self) -> None:
         self.refresh = None

@@ -191,7 +191,10 @@ class Cluster:
         if state is InstanceState.TERMINATED:
             instance = replace(instance, address=None)
         elif state is InstanceState.RUNNING:
-            instance = replace(instance, launched_at=world.now)
+            # A stopped instance keeps its address, but the fake Spot interruption drops it.
+            node = world.node_of(one)
+            address = node.addresses[0] if node else instance.address
+            instance = replace(instance, launched_at=world.now, address=address)
         world.instances[one] = instance
 
     # --- Time

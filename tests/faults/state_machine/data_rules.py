@@ -120,12 +120,9 @@ class DataRules:
         require(silent or not staying, "a hook has ended on a voter that Regrow could remove", one)
 
     def operator_agrees(self, remedy: dict[str, Any]) -> None:
-        """A remedy that names no time promises to lose only the last writes."""
-        shown = remedy.get("data_not_older_than")
-        if not shown and remedy["kind"] == "snapshot":
-            shown = remedy["snapshot"]["at"]
-        last_writes = self.world.disks.api_answered_at - 10 * MINUTE
-        self._consents[self.world.now] = datetime.fromisoformat(shown) if shown else last_writes
+        """A remedy that names no time promises to lose nothing."""
+        shown, last_write = remedy["data_not_older_than"], self.world.disks.api_answered_at
+        self._consents[self.world.now] = datetime.fromisoformat(shown) if shown else last_write
 
     def _lately(self, at: datetime) -> bool:
         return self.world.now - at < _REACTS_WITHIN

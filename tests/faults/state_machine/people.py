@@ -59,8 +59,8 @@ def replace_a_machine(cluster: Cluster) -> None:
     cluster.rules.excuse(f"{one} was renewed")
 
 
-def restore(cluster: Cluster) -> None:
-    """Agree to whatever the command shows."""
+def restore(cluster: Cluster) -> str:
+    """Agree to whatever the command shows. Return its advice if it refuses."""
     cluster.world.now += timedelta(seconds=1)
     shown = command(cluster, do="restore", dry_run=True)
     if remedy := shown.get("remedy"):
@@ -69,6 +69,8 @@ def restore(cluster: Cluster) -> None:
         command(cluster, do="restore", accept=shown["accept"])
     elif refused := shown.get("refused"):
         cluster.choices.append(refused["reason"])
+        return refused["lifted_by"] or ""
+    return ""
 
 
 def stop_the_restore(cluster: Cluster) -> None:

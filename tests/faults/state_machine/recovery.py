@@ -107,8 +107,12 @@ def _help(cluster: Cluster) -> None:
         cluster.auto_scaling.let_go(next(one.id for one in group.members if one.in_service))
     world.mend()
     if not world.disks.has_quorum:
-        people.restore(cluster)
+        advice = people.restore(cluster)
         cluster.tell("restore")
+        for one in filter(cluster.exists, cluster.members()):
+            if f"terminate-instances --instance-ids {one}" in advice:
+                cluster.tell(f"the operator terminates {one}")
+                cluster.set_state(one, InstanceState.TERMINATED)
 
 
 def _is_useless(cluster: Cluster, one: InstanceId) -> bool:
