@@ -41,7 +41,7 @@ RARE = pytest.mark.before_release
 
 
 @pytest.mark.every_change
-@pytest.mark.parametrize("name", ["worker", "pdb-blocked", "hostile-join"])
+@pytest.mark.parametrize("name", ["worker", "long-drain", "hostile-join"])
 def test_drills_about_workers_succeed_in_a_cluster_with_three_control_planes(
     cluster: Cluster, name: str
 ) -> None:
