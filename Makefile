@@ -57,7 +57,7 @@ test: $(VENV)/complete ## what must hold before a change lands
 	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target clients released
 	@$(MAKE) --no-print-directory healing
 
-test-all: $(VENV)/complete ## every test, on each version of Kubernetes, in parts; it continues where it stopped
+test-all: $(VENV)/complete ## every test, in parts; it continues where it stopped (PARTS="unit drill-renew": only these)
 	@$(RUN) tests/parts.py $(PARTS)
 
 # Build the programs before any test, because the first build takes minutes.
@@ -136,43 +136,45 @@ rare_control_planes: programs
 	$(VENV)/bin/pytest -m before_release tests/e2e_control_planes
 
 # $(call stopping,WORLD) stops this world at the end of a line, also after a failure.
-stopping = trap '$(LOCAL) down --world $(1)' EXIT; trap 'exit 130' INT TERM;
+stopping = trap '$(LOCAL) down --world $(1) 2>&1 | grep -v "is not up"' EXIT; trap 'exit 130' INT TERM;
 
-large_clusters: programs
-	$(call stopping,drills-storm) $(LOCAL) drill storm --world drills-storm
-	$(call stopping,drills-five) $(LOCAL) drill two-at-once --world drills-five
-	$(call stopping,drills-large) \
-		$(LOCAL) up --world drills-large --control-planes 3 --worker-groups 2 && \
-		$(LOCAL) drill worker --world drills-large && \
-		$(LOCAL) drill control-plane --world drills-large
-	$(call stopping,drills-requests) \
-		$(LOCAL) drill scale-in-requests --world drills-requests && \
-		$(LOCAL) drill spot-requests --world drills-requests
+# tests/parts.py reads the drills of a target from its recipe, and stores a pass for each.
+IN_TURN := --no-print-directory --jobs=1
 
-existing_clusters: programs
-	$(LOCAL) drill observed
-	$(LOCAL) drill own-join
-	$(LOCAL) drill same-address
-	$(LOCAL) drill own-control-planes --delays aws
-	$(LOCAL) drill own-quorum-lost
-	$(LOCAL) drill secure-joins
-	$(LOCAL) drill terraform
-	$(LOCAL) drill renew-installed
+large_clusters:
+	@$(MAKE) $(IN_TURN) drill-storm drill-two-at-once drill-two-groups drill-scale-in-requests drill-spot-requests
+
+existing_clusters:
+	@$(MAKE) $(IN_TURN) drill-observed drill-own-join drill-same-address drill-secure-joins drill-terraform \
+		drill-renew-installed drill-own-control-planes drill-own-quorum-lost
+
+renewals:
+	@$(MAKE) $(IN_TURN) drill-renew drill-renew-blocked drill-renew-worker-dies drill-renew-never-joins \
+		drill-renew-window drill-renew-control-planes
+
+new_clusters:
+	@$(MAKE) $(IN_TURN) drill-from-nothing
+
+# Each drill has its own world, so that the next one does not replace its logs.
+own_world = $(shell printf %.15s $(@:drill-%=%))
+
+drill-%: programs
+	$(call stopping,$(own_world)) $(LOCAL) drill $* --world $(own_world)
+
+drill-own-control-planes: programs
+	$(LOCAL) drill own-control-planes --world $(own_world) --delays aws
+
+drill-two-groups: programs
+	$(call stopping,$(own_world)) \
+		$(LOCAL) up --world $(own_world) --control-planes 3 --worker-groups 2 && \
+		$(LOCAL) drill worker --world $(own_world) && \
+		$(LOCAL) drill control-plane --world $(own_world)
+
+drill-all-lost: programs
+	$(VENV)/bin/pytest -k all-lost tests/e2e_control_planes
 
 old_etcd: $(VENV)/complete
 	KUBERNETES=1.34 ETCD=3.5 $(LOCAL) drill own-quorum-lost
-
-renewals: programs
-	$(call stopping,drills-renew) \
-		$(LOCAL) drill renew --world drills-renew && \
-		$(LOCAL) drill renew-blocked --world drills-renew && \
-		$(LOCAL) drill renew-worker-dies --world drills-renew && \
-		$(LOCAL) drill renew-never-joins --world drills-renew && \
-		$(LOCAL) drill renew-window --world drills-renew
-	$(call stopping,drills-renew) $(LOCAL) drill renew-control-planes --world drills-renew
-
-new_clusters: programs
-	$(LOCAL) drill from-nothing
 
 # This drill builds its own Kubernetes versions, so it does not need `programs`.
 upgrades: $(VENV)/complete

@@ -2,25 +2,26 @@
 
 A part that has passed does not run again until a file that it depends on changes. An interrupted
 run therefore continues where it stopped, also in another checkout of the same code. `make test-all`
-ends with an error unless all parts have passed. `make test-all PARTS="e2e unit" KUBERNETES=1.34`
-runs only these parts, on this version.
+ends with an error unless all parts have passed. `make test-all PARTS="e2e drill-renew"` runs only
+these parts, and `KUBERNETES=1.37` runs them on this version.
 """
 
 from __future__ import annotations
 
 import hashlib
 import os
+import re
 import subprocess
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 CHECKOUT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(CHECKOUT))
 
 from lab.building.cache import cache_root  # noqa: E402
-from lab.versions import OFFERED, VARIABLE, chosen  # noqa: E402
+from lab.versions import ETCD_VARIABLE, OFFERED, VARIABLE, chosen  # noqa: E402
 
 PASSED = cache_root() / "test-all"
 RUN_ONCE = (
@@ -33,55 +34,55 @@ RUN_ONCE = (
     "old_etcd",
     "upgrades",
 )
-RUN_ON_EACH_VERSION = (
-    "integration_kubernetes",
-    "e2e",
-    "e2e_control_planes",
+RUN_ON_ONE_VERSION = (
     "rare_workers",
     "rare_control_planes",
     "large_clusters",
     "existing_clusters",
     "renewals",
-    "new_clusters",
 )
-"""Targets of the Makefile. These run on each version of Kubernetes, the others once."""
+RUN_ON_EACH_VERSION = (
+    "integration_kubernetes",
+    "e2e",
+    "e2e_control_planes",
+    "new_clusters",
+    # These two depend on etcd, which differs between the versions.
+    "drill-all-lost",
+    "drill-own-control-planes",
+)
+TARGETS = (*RUN_ONCE, *RUN_ON_EACH_VERSION, *RUN_ON_ONE_VERSION)
 TESTS_ON_CLUSTERS = {
     "e2e": "tests/e2e/",
     "e2e_control_planes": "tests/e2e_control_planes/",
     "rare_workers": "tests/e2e/",
     "rare_control_planes": "tests/e2e_control_planes/",
-    "large_clusters": "",
-    "existing_clusters": "",
-    "old_etcd": "",
-    "renewals": "",
-    "new_clusters": "",
-    "upgrades": "",
+    "drill-all-lost": "tests/e2e_control_planes/",
 }
-"""The folder of test modules that each of these parts runs. No other part reads these modules, and
-these parts read no documentation page.
-"""
-COMMAND, WRITES_PAGES = "regrow/", "regrow/texts/page.py"
-"""The folder of the `regrow` command, and its module that writes the pages about drills."""
+"""The folder that pytest runs in each of these parts. Each test there gets a pass of its own."""
+HELPERS = ("tests/conftest.py", "tests/e2e/", "tests/lab/local/worlds/")
+VARIABLES_IN_KEY = (ETCD_VARIABLE, "REGROW_E2E_WORLD", "PYTEST_ADDOPTS")
 
 
 def main() -> int:
-    selected = sys.argv[1:]
-    if unknown := set(selected) - {*RUN_ONCE, *RUN_ON_EACH_VERSION}:
-        print(f"There is no part {', '.join(sorted(unknown))}.", file=sys.stderr)
+    selected = sys.argv[1:] or TARGETS
+    if unknown := [one for one in selected if one not in TARGETS and not one.startswith("drill-")]:
+        print(f"There is no part {', '.join(unknown)}.", file=sys.stderr)
         return 2
     PASSED.mkdir(parents=True, exist_ok=True)
-    parts = [part for part in _parts() if not selected or part[0] in selected]
+    versions = [chosen()] if os.environ.get(VARIABLE) else OFFERED
+    parts = parts_of(selected, [kubernetes.minor for kubernetes in versions])
     results = []
     for number, (target, kubernetes) in enumerate(parts, 1):
         name = f"{target} on Kubernetes {kubernetes}" if kubernetes else target
-        passed = PASSED / f"{target}-{kubernetes}-{_state_of_the_code(target)}"
+        key = f"{kubernetes}-{key_of(target, os.environ)}"
+        passed = PASSED / f"{target}-{key}"
         if not passed.exists():
             print(f"part {number} of {len(parts)}: {name}", flush=True)
             began = time.monotonic()
             done = subprocess.run(
-                ["make", target],
+                ["make", target, f"{VARIABLE}={kubernetes}"],
                 cwd=CHECKOUT,
-                env={**os.environ, VARIABLE: kubernetes},
+                env={**os.environ, "REGROW_E2E_PASSED": str(PASSED / f"tests-{key}")},
                 check=False,
             )
             if done.returncode == 0:
@@ -92,18 +93,27 @@ def main() -> int:
     return 1 if any(result == "FAILED" for _, result in results) else 0
 
 
-def _parts() -> Iterator[tuple[str, str]]:
-    """Yield each part's target, and its version of Kubernetes if it runs on each one."""
-    for target in RUN_ONCE:
-        yield target, ""
-    for kubernetes in [chosen()] if os.environ.get(VARIABLE) else OFFERED:
-        for target in RUN_ON_EACH_VERSION:
-            yield target, kubernetes.minor
+def parts_of(selected: Sequence[str], versions: Sequence[str]) -> list[tuple[str, str]]:
+    """Return each part's target with its version of Kubernetes, which is empty for RUN_ONCE."""
+    targets = dict.fromkeys(_split(selected))
+    on_each = set(_split(RUN_ON_EACH_VERSION))
+    first, *others = versions
+    parts = [(target, "" if target in RUN_ONCE else first) for target in targets]
+    return parts + [(target, other) for other in others for target in targets if target in on_each]
 
 
-def _state_of_the_code(target: str) -> str:
-    """Return a hash of the files on which the part `target` depends."""
-    digest = hashlib.sha256()
+def _split(targets: Sequence[str]) -> Iterator[str]:
+    """Yield the targets, but the single drills of one that only runs drills in turn."""
+    makefile = (CHECKOUT / "Makefile").read_text().replace("\\\n", "")
+    drills = dict(re.findall(r"\n(\w+):\n.*\$\(IN_TURN\)(.*)\n(?!\t)", makefile))
+    for target in targets:
+        yield from drills.get(target, target).split()
+
+
+def key_of(target: str, environment: Mapping[str, str]) -> str:
+    """Return a hash of the variables and files on which the part `target` depends."""
+    values = [environment.get(name, "") for name in VARIABLES_IN_KEY]
+    digest = hashlib.sha256("\0".join(values).encode())
     for name in files_of(target):
         file = CHECKOUT / name
         digest.update(f"\0{name}\0".encode() + (file.read_bytes() if file.is_file() else b""))
@@ -123,21 +133,16 @@ def files_of(target: str) -> list[str]:
 
 
 def _matters(name: str, target: str) -> bool:
-    """Return whether the file `name` can change the result of the part `target`."""
-    is_test_module = name.startswith("tests/") and Path(name).name.startswith("test_")
-    if target in TESTS_ON_CLUSTERS and name.startswith("lab/bench/"):
-        return False
-    if name.endswith(".md") and (target == "lint" or target in TESTS_ON_CLUSTERS):
-        return False
-    if TESTS_ON_CLUSTERS.get(target) and name.startswith(COMMAND) and name != WRITES_PAGES:
-        # pytest runs these parts, without the command.
-        return False
-    if not is_test_module or target == "lint":
-        return True
-    if target in TESTS_ON_CLUSTERS:
-        folder = TESTS_ON_CLUSTERS[target]
-        return bool(folder) and name.startswith(folder)
-    return not name.startswith(("tests/e2e/", "tests/e2e_control_planes/"))
+    if not (target.startswith("drill-") or target in (*TESTS_ON_CLUSTERS, "old_etcd", "upgrades")):
+        return target != "lint" or not name.endswith(".md")
+    if name.startswith("docs/runbooks/"):
+        # This drill builds the package, which contains the run-books.
+        return target == "drill-from-nothing"
+    if name.startswith("tests/"):
+        folder = TESTS_ON_CLUSTERS.get(target)
+        is_helper = name.startswith(HELPERS) and not Path(name).name.startswith("test_")
+        return folder is not None and (is_helper or name.startswith(folder))
+    return not name.startswith(("docs/", "mkdocs.yml")) and not name.endswith(".md")
 
 
 if __name__ == "__main__":

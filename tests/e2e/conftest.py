@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from lab.paths import WorldError
+from tests.e2e.passes import pytest_configure  # noqa: F401 - a hook
 from tests.e2e.scene import Scene, scene_of
 from tests.e2e.worlds import alone, own_cluster
 

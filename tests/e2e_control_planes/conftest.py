@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from lab.cluster import Cluster
+from tests.e2e.passes import pytest_configure  # noqa: F401 - a hook
 from tests.e2e.worlds import alone, own_cluster
 
 
