@@ -115,12 +115,12 @@ def plain(value: Any) -> Any:
 
 
 def read_texts(value: Any) -> Any:
-    """Parse each text that contains a JSON object or a number, at any depth."""
+    """Parse each text that contains a JSON object, a list of lists or a number, at any depth."""
     if isinstance(value, dict):
         return {name: read_texts(content) for name, content in value.items()}
     if isinstance(value, list):
         return [read_texts(content) for content in value]
-    if isinstance(value, str) and (value.startswith("{") or value.isdecimal()):
+    if isinstance(value, str) and (value.startswith(("{", "[[")) or value.isdecimal()):
         return read_texts(json.loads(value))
     return value
 

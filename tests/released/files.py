@@ -51,7 +51,18 @@ def templates() -> Json:
         str(path): interface_of(yaml.load(path.read_text(), Loader))  # noqa: S506 - a safe one
         for path in sorted(Path("infra").glob("*/template.yaml"))
     }
+    found["Terraform module"] = terraform()
     return found | {"alarms and dashboard": interface_of(monitoring()), "functions": functions()}
+
+
+def terraform() -> Json:
+    text = "".join(file.read_text() for file in sorted(Path("infra", "terraform").glob("*.tf")))
+    variables = dict(re.findall(r'(?ms)^variable "(\w+)" \{(.*?)^\}', text))
+    return {
+        "variables": list(variables),
+        "required": [name for name, block in variables.items() if "\n  default " not in block],
+        "outputs": re.findall(r'(?m)^output "(\w+)"', text),
+    }
 
 
 def monitoring() -> Json:

@@ -9,6 +9,7 @@ import json
 import os
 from base64 import b64encode
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from zipfile import ZipFile
 
@@ -92,23 +93,25 @@ class Site:
         reservations = self.clients["ec2"].describe_instances()["Reservations"]
         return [instance for one in reservations for instance in one["Instances"]]
 
-    def stored(self) -> set[str]:
+    def stored(self, group: str = GROUP) -> set[str]:
         """Return one text for each fact, such as `group > tag > regrow:mode > Value = heal`."""
-        things = [*self._tags_and_hooks(), *self._parameters(), *self._stacks(), *self._functions()]
+        things = [*self._tags_and_hooks(group), *self._parameters()]
+        things += [*self._stacks(), *self._functions()]
         things += [described(thing) for thing in self.api.objects.values() if "kind" in thing]
         return {fact for thing in things for fact in fields(plain(thing))}
 
-    def _tags_and_hooks(self) -> Iterator[Json]:
+    def _tags_and_hooks(self, group: str) -> Iterator[Json]:
         autoscaling = self.clients["autoscaling"]
-        groups = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[GROUP])
+        groups = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[group])
         for tag in groups["AutoScalingGroups"][0]["Tags"]:
             yield {f"tag {tag['Key']} of the group": picked(tag, "Value", "PropagateAtLaunch")}
         balancing = self.clients["elbv2"].describe_tags(ResourceArns=[self.target_group])
-        tagged = {"instance": self.instances(), "target group": balancing["TagDescriptions"]}
+        # A subclass may list fewer instances.
+        tagged = {"instance": Site.instances(self), "target group": balancing["TagDescriptions"]}
         for kind, things in tagged.items():
             for tag in (tag for thing in things for tag in thing.get("Tags", ())):
                 yield {f"tag {tag['Key']} of the {kind}": tag["Value"]}
-        hooks = autoscaling.describe_lifecycle_hooks(AutoScalingGroupName=GROUP)
+        hooks = autoscaling.describe_lifecycle_hooks(AutoScalingGroupName=group)
         for hook in hooks["LifecycleHooks"]:
             kept = picked(hook, "LifecycleTransition", "DefaultResult")
             yield {f"hook {hook['LifecycleHookName']}": kept}
@@ -136,7 +139,12 @@ class Site:
     def _functions(self) -> Iterator[Json]:
         for function in self.clients["lambda"].list_functions()["Functions"]:
             yield {f"function {function['FunctionName']}": picked(function, "Handler", "Role")}
-            yield {"settings of the functions": function["Environment"]["Variables"]}
+            variables = function["Environment"]["Variables"]
+            yield {
+                "settings of the functions": picked(
+                    variables, *variables.keys() - {"REGROW_VERSION"}
+                )
+            }
 
 
 def picked(thing: Json, *names: str) -> Json:
@@ -158,16 +166,19 @@ def described(thing: Json) -> Json:
     return {f"{thing['kind']} {namespace}/{metadata['name']}": content}
 
 
+def note_change(
+    site: Site, terminal: Terminal, line: str, when: str = "", group: str = GROUP
+) -> None:
+    before = site.stored(group)
+    seen = terminal.type(line, when)
+    after = site.stored(group)
+    seen["stores"] = sorted(after - before)
+    seen["removes"] = sorted(set(map(subject, before)) - set(map(subject, after)))
+
+
 def on_existing_cluster(site: Site, terminal: Terminal) -> None:
     """Go through docs/existing-cluster.md, and note what each command stores and removes."""
-
-    def change(line: str, when: str = "") -> None:
-        before = site.stored()
-        seen = terminal.type(line, when)
-        after = site.stored()
-        seen["stores"] = sorted(after - before)
-        seen["removes"] = sorted(set(map(subject, before)) - set(map(subject, after)))
-
+    change = partial(note_change, site, terminal)
     install = "install --subnet-ids none --alarm-email ops@example.org"
     for line in ("status -o json", "machines -o json --context admin", "explain WORKER -o json"):
         terminal.type(line, "before the installation")

@@ -1,7 +1,7 @@
 """Record what users of a released commit rely on, as one JSON file for each kind of interface.
 
-1. Add the commit to RELEASES.
-2. Export it with `git archive`, and replace the export's tests/released by this folder.
+1. Add the commit to lab/releases.py.
+2. Export it with `git archive`, and copy that file and this folder into the export.
 3. In the export, run `python -m tests.released.record COMMIT`.
 4. Copy the new folder tests/released/COMMIT back.
 
@@ -22,10 +22,12 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from lab.releases import RELEASES
 from tests.released.account import isolated_environment
 from tests.released.data import stored, understood, written
 from tests.released.files import cluster_file, paths, rights, templates
 from tests.released.kubernetes_api import Json
+from tests.released.open_work import open_work
 from tests.released.python_api import python_api
 from tests.released.settings import settings
 from tests.released.story import story
@@ -33,8 +35,6 @@ from tests.released.terminal import operated
 from tests.released.words import words
 
 FOLDER = Path(__file__).parent
-RELEASES = ("8a6e7b9", "94c637ea")
-"""The oldest is first."""
 LEFT_OUT = shutil.ignore_patterns("__pycache__", "deployed", "deployments")
 ENVIRONMENT = isolated_environment()
 """Read only once, because `account` changes the variables while other threads start programs."""
@@ -90,14 +90,13 @@ RECORDERS: dict[str, Callable[[], Json]] = {
     "rights": rights,
     "settings": settings,
     "words": words,
-}
-OF_THE_COMMAND: dict[str, Callable[[], Json]] = {
+    "open_work": open_work,
+    "protected": lambda: printed_in_copy("protecting"),
     "operated": operated,
     "installed": lambda: printed_in_copy("installing"),
     "created": lambda: printed_in_copy("creating")["commands"],
 }
-"""8a6e7b9 has no command `regrow`."""
-WHOLE = ("stored", "understood", "cluster_file")
+WHOLE = ("stored", "understood", "cluster_file", "open_work")
 """Each of these records is an input, or the result of an input, so no part of it is left out."""
 
 
@@ -157,9 +156,8 @@ def main() -> int:
     earlier = RELEASES[: RELEASES.index(options.commit)]
     folder = FOLDER / options.commit
     folder.mkdir(exist_ok=True)
-    recorders = RECORDERS | (OF_THE_COMMAND if Path("regrow").is_dir() else {})
-    for name in options.only or recorders:
-        now = json.loads(json.dumps(recorders[name]()))
+    for name in options.only or RECORDERS:
+        now = json.loads(json.dumps(RECORDERS[name]()))
         if content := now if name in WHOLE else additions(recorded(name, earlier), now):
             text = json.dumps(content, indent=1, sort_keys=True, ensure_ascii=False)
             (folder / f"{name}.json").write_text(f"{text}\n")

@@ -13,6 +13,7 @@ import shlex
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, redirect_stdout
+from datetime import timedelta
 from functools import cache
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -21,7 +22,16 @@ import boto3
 from botocore.handlers import BUILTIN_HANDLERS
 from click.testing import CliRunner
 
-from tests.released.account import ANSWERED, REGION, account, environment, load_app, sample
+from tests.released.account import (
+    ANSWERED,
+    REGION,
+    Account,
+    account,
+    environment,
+    load_app,
+    moto_instance,
+    sample,
+)
 from tests.released.data import MACHINE
 from tests.released.kubernetes_api import Json
 from tests.released.story import let_in, lose_workers
@@ -125,11 +135,14 @@ def operated() -> Json:
         aws.create_functions("drill", "read")
         with running_functions():
             look(terminal)
+            terminal.type("restore -o json", "with a quorum")
             act(terminal)
             lose_workers(aws, dead=workers[1], replaced=workers[2], silent=workers[3])
             let_in(aws, min(aws.machines("worker") - set(workers)))
             aws.send("inbox-dead", sample("inbox-terminate-action")["Records"][0]["body"])
             look_at_trouble(terminal)
+            renew(terminal, aws)
+            restore(terminal, aws)
     return terminal.seen
 
 
@@ -205,3 +218,29 @@ def look_at_trouble(terminal: Terminal) -> None:
         "dead-letters put-back -o json",
     ):
         terminal.type(line, "in trouble")
+
+
+def renew(terminal: Terminal, aws: Account) -> None:
+    terminal.type("renew --yes -o json", "with nothing outdated")
+    autoscaling = aws.clients["autoscaling"]
+    tag = {"ResourceId": "drill-worker", "Key": "regrow:max-age", "Value": "7d"}
+    autoscaling.create_or_update_tags(Tags=[tag | {"PropagateAtLaunch": False}])
+    moto_instance(terminal.names["WORKER"]).launch_time -= timedelta(days=30)
+    for line in (
+        "renew",
+        "renew no-such-group --yes",
+        "renew --dry-run -o json",
+        "renew drill-worker --yes -o json",
+        "renew --stop --yes -o json",
+    ):
+        terminal.type(line)
+
+
+def restore(terminal: Terminal, aws: Account) -> None:
+    control_plane = terminal.names["CONTROL_PLANE"]
+    aws.clients["ssm"].put_parameter(
+        Name="/regrow/drill/initialised-by", Type="String", Value=control_plane
+    )
+    aws.clients["ec2"].stop_instances(InstanceIds=[control_plane])
+    for line in ("restore", "restore --dry-run -o json"):
+        terminal.type(line, "with a stopped control plane")

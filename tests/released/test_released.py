@@ -19,12 +19,14 @@ from typing import Any
 import pytest
 
 from functions.settings import Settings
+from lab.releases import RELEASES
 from tests.released import record
 from tests.released.data import written
 from tests.released.files import paths, rights, stacks_of, templates
 from tests.released.kubernetes_api import Json
+from tests.released.open_work import reopened
 from tests.released.python_api import classes, described
-from tests.released.record import RELEASES, is_set, recorded, recorded_by
+from tests.released.record import is_set, recorded, recorded_by
 from tests.released.settings import documented, read, setting
 from tests.released.story import Story, story
 from tests.released.terminal import operated
@@ -41,6 +43,7 @@ def beside() -> Iterator[dict[str, Future[Json]]]:
     with chdir(CHECKOUT), ThreadPoolExecutor() as other:
         yield {
             "installed": other.submit(record.printed_in_copy, "installing"),
+            "protected": other.submit(record.printed_in_copy, "protecting"),
             "created": other.submit(record.printed_in_copy, "creating", str(PROGRAM)),
             "commands": other.submit(record.printed_by, "commands"),
             "outputs": other.submit(record.printed_by, "outputs"),
@@ -151,6 +154,12 @@ def test_stored_items_and_queued_messages_are_understood_as_before(
     check(recorded_by(release, "understood"), beside["understood"].result()[release], "stored")
 
 
+@pytest.mark.parametrize("release", [one for one in RELEASES if recorded_by(one, "open_work")])
+def test_open_restores_and_renewals_are_read_and_stored_again_without_loss(release: str) -> None:
+    before = recorded_by(release, "open_work")
+    check(before["gives"], reopened(before["items"]), "open work")
+
+
 def test_every_object_in_the_cluster_keeps_its_name_its_subjects_and_its_rights() -> None:
     check(recorded("rights"), rights(), "rights")
 
@@ -213,6 +222,13 @@ def test_commands_that_install_store_and_remove_the_same(
     line: str, beside: dict[str, Future[Json]]
 ) -> None:
     check(recorded("installed")[line], beside["installed"].result()[line], line)
+
+
+@pytest.mark.parametrize("line", recorded("protected"))
+def test_commands_that_protect_store_and_remove_the_same(
+    line: str, beside: dict[str, Future[Json]]
+) -> None:
+    check(recorded("protected")[line], beside["protected"].result()[line], line)
 
 
 @pytest.mark.parametrize("line", recorded("created"))

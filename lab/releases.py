@@ -1,0 +1,3 @@
+"""The commits that count as released, the oldest first."""
+
+RELEASES = ("8a6e7b9", "94c637ea", "80c4c5e1")
