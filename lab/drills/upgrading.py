@@ -20,9 +20,9 @@ from lab.drills.findings import Finding
 from lab.drills.many_nodes import instances
 from lab.paths import CHECKOUT, CODE_TAG, VERSION_TAG
 from lab.progress import Progress
+from lab.releases import RELEASES
 
-RELEASED = "8a6e7b9"
-"""The commit of the oldest version from which an upgrade is supported."""
+RELEASED = RELEASES[-1]
 
 # Going back takes these rights away before it replaces the code, which goes on without them.
 _NEWER_RIGHTS = re.compile(
