@@ -146,7 +146,8 @@ large_clusters:
 
 existing_clusters:
 	@$(MAKE) $(IN_TURN) drill-observed drill-own-join drill-same-address drill-secure-joins drill-terraform \
-		drill-renew-installed drill-own-control-planes drill-own-quorum-lost
+		drill-renew-installed drill-own-control-planes drill-own-quorum-lost drill-own-renew-one drill-own-refresh \
+		drill-own-stale-survivor
 
 renewals:
 	@$(MAKE) $(IN_TURN) drill-renew drill-renew-blocked drill-renew-worker-dies drill-renew-never-joins \

@@ -47,21 +47,23 @@ def up(
     delays: str,
     workers: int,
     control_planes: int = 1,
+    in_group: bool = False,
     services: bool = False,
     progress: Progress,
 ) -> Cluster:
     """Start a world with such a cluster, and wait until all its Nodes are Ready.
 
-    A single control plane is in no group. For several, see `lab.plain_group`.
+    A single control plane is in no group, unless `in_group` is set. See `lab.plain_group`.
     """
-    if control_planes > 1:
+    in_group = in_group or control_planes > 1
+    if in_group:
         plain_group.require_curl()
     world = empty_world(name, delays=delays, services=services, plain=True, progress=progress)
     try:
         cluster = enter(world)
         progress.say("a cluster by plain kubeadm, without Regrow")
         with progress.watching(lambda: "waiting for the Nodes"):
-            _start_machines(cluster, workers, control_planes)
+            _start_machines(cluster, workers, control_planes, in_group=in_group)
             if services:
                 wait_for("flannel's manifest, applied", lambda: _apply_flannel(cluster), every_s=2)
             machines = workers + control_planes
@@ -89,7 +91,7 @@ def _ready_nodes(cluster: Cluster) -> int:
         return 0
 
 
-def _start_machines(cluster: Cluster, workers: int, control_planes: int) -> None:
+def _start_machines(cluster: Cluster, workers: int, control_planes: int, *, in_group: bool) -> None:
     """Start the control planes, and create the group of workers.
 
     The user data of the machines runs `kubeadm init` or `kubeadm join`.
@@ -105,7 +107,7 @@ def _start_machines(cluster: Cluster, workers: int, control_planes: int) -> None
         "SecurityGroupIds": [_default_security_group(ec2, subnets[0]["VpcId"])],
     }
     settings = image_settings(cluster.kubernetes, services=cluster.services)
-    if control_planes == 1:
+    if not in_group:
         address = CONTROL_PLANE
         init = {"localAPIEndpoint": {"advertiseAddress": address}}
         ec2.run_instances(

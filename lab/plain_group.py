@@ -117,23 +117,27 @@ def create(
 def grow(cluster: Cluster, count: int) -> None:
     """Add one machine after the other, because two joins at once can cost etcd its quorum."""
     for size in range(1, count + 1):
-        if size > 1:
-            cluster.client("autoscaling").update_auto_scaling_group(
-                AutoScalingGroupName=GROUP,
-                DesiredCapacity=size,
-                LaunchTemplate={"LaunchTemplateName": GROUP, "Version": "$Latest"},
-            )
         wait_for(f"kubeadm on control plane {size}", lambda: _have_joined(cluster), every_s=1)
+        cluster.client("autoscaling").update_auto_scaling_group(
+            AutoScalingGroupName=GROUP,
+            DesiredCapacity=min(size + 1, count),
+            LaunchTemplate={"LaunchTemplateName": GROUP, "Version": "$Latest"},
+        )
 
 
 def join_at_boot(cluster: Cluster) -> None:
     """Give new machines a join script that does not wait until their instance is in service."""
+    change_script(cluster, _AWAIT_SERVICE, "")
+
+
+def change_script(cluster: Cluster, old: str, new: str) -> None:
+    """Replace a text in the join script, in a new version of the launch template."""
     ec2 = cluster.client("ec2")
     (latest,) = ec2.describe_launch_template_versions(
         LaunchTemplateName=GROUP, Versions=["$Latest"]
     )["LaunchTemplateVersions"]
     launch = latest["LaunchTemplateData"]
-    script = b64decode(launch["UserData"]).decode().replace(_AWAIT_SERVICE, "")
+    script = b64decode(launch["UserData"]).decode().replace(old, new)
     ec2.create_launch_template_version(
         LaunchTemplateName=GROUP,
         LaunchTemplateData=launch | {"UserData": b64encode(script.encode()).decode()},

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from lab.drills.existing import ExistingKind, heal_and_remove, reuse_the_address
 from lab.drills.from_nothing import create_use_and_destroy, empty_account
 from lab.drills.observing import observe_only
-from lab.drills.own_cluster import three_control_planes
+from lab.drills.own_cluster import one_control_plane, play_scenes, three_control_planes
 from lab.drills.own_control_planes import lose_control_planes
+from lab.drills.own_expired_token import refresh_three, renew_the_only_one
 from lab.drills.own_quorum_lost import lose_the_quorum
+from lab.drills.own_stale_survivor import restore_beside_a_newer_snapshot
 from lab.drills.renewing_installed import renew_after_installing
 from lab.drills.securing import secure_the_joins
 from lab.drills.terraform import cluster_with_opentofu, install_with_opentofu
@@ -64,6 +68,27 @@ KINDS = {
             "`protect` and `heal` are killed at each step; then two of three control planes die",
             "a snapshot can be restored, and only `regrow restore` brings the cluster back",
             lose_the_quorum,
+            three_control_planes,
+        ),
+        ExistingKind(
+            "own-renew-one",
+            "the only control plane of such a cluster is renewed, at first with an expired token",
+            "Regrow ends it only after a second one has joined, and no confirmed write is lost",
+            partial(play_scenes, scenes=renew_the_only_one),
+            one_control_plane,
+        ),
+        ExistingKind(
+            "own-refresh",
+            "the operator starts an instance refresh of three control planes with an expired token",
+            "Regrow suspends the refresh until a successor joins, so two or more always serve",
+            partial(play_scenes, scenes=refresh_three),
+            three_control_planes,
+        ),
+        ExistingKind(
+            "own-stale-survivor",
+            "one etcd member stops before a snapshot; then the other two control planes die",
+            "`regrow restore` shows the age of both, and restores the snapshot",
+            partial(play_scenes, scenes=restore_beside_a_newer_snapshot),
             three_control_planes,
         ),
         ExistingKind(

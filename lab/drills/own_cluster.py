@@ -10,20 +10,23 @@ import json
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
 from lab import plain, plain_group
 from lab.drills.denials import AwsLog, judge_denials
-from lab.drills.etcd_witness import EtcdState, EtcdWitness
+from lab.drills.etcd_witness import EtcdState, EtcdWitness, judge_course
 from lab.drills.existing import ExistingDrill, leftovers_of
 from lab.drills.findings import Finding, judge_none
+from lab.drills.outage_findings import judge_kept
 from lab.drills.stolen_token import run_in
+from lab.drills.writer import Writer, writing
 from lab.paths import WorldError
 
 SIZE = 3
 three_control_planes = partial(plain.up, workers=1, control_planes=SIZE)
+one_control_plane = partial(plain.up, workers=1, in_group=True)
 
 _WITHIN_S = 180.0
 _FIND_FILES = (
@@ -166,6 +169,20 @@ class OwnCluster:
             for machine in self.machines()
             for process in run_in(self.drill.cluster, machine, "sh", "-c", _FIND_SERVICES).split()
         }
+
+    @contextmanager
+    def keeping_writes(self, scene: str) -> Iterator[Writer]:
+        """Write during the scene, and judge the writes and etcd's members after it."""
+        first = len(self.etcd.states) - 1
+        with writing(self.drill.cluster, keeps_each=True) as writer:
+            self.wait("a write is confirmed", lambda: bool(writer.confirmed()))
+            yield writer
+        findings = (
+            judge_kept("no confirmed write is lost", writer.confirmed(), writer.found()),
+            *judge_course(self.etcd.states[first:], wanted=SIZE),
+        )
+        for finding in findings:
+            self.judge(replace(finding, promise=f"{scene}: {finding.promise}"))
 
     @contextmanager
     def without_denials(self) -> Iterator[None]:

@@ -8,17 +8,13 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import replace
 from datetime import UTC, datetime
 
 from lab import plain_group
 from lab.drills.control_plane import kill
-from lab.drills.etcd_witness import judge_course
 from lab.drills.existing import ExistingDrill, leave_no_free_address
 from lab.drills.findings import Finding, judge_none
-from lab.drills.outage_findings import judge_kept
 from lab.drills.own_cluster import SIZE, OwnCluster, play_scenes, uninstall
-from lab.drills.writer import writing
 from lab.versions import PAUSE_IMAGE
 
 VOTES_WITHIN_S = 90.0
@@ -78,18 +74,9 @@ def _protect_and_heal(cluster: OwnCluster) -> None:
 
 @contextmanager
 def _scene(cluster: OwnCluster, name: str) -> Iterator[str]:
-    """Write to the cluster during the scene, and judge the writes and etcd's members after it."""
     cluster.drill.timeline.note(f"scene: {name}")
-    first = len(cluster.etcd.states) - 1
-    with writing(cluster.drill.cluster, keeps_each=True) as writer:
-        cluster.wait("a write is confirmed", lambda: bool(writer.confirmed()))
+    with cluster.keeping_writes(name):
         yield name
-    findings = (
-        judge_kept("no confirmed write is lost", writer.confirmed(), writer.found()),
-        *judge_course(cluster.etcd.states[first:], wanted=SIZE),
-    )
-    for finding in findings:
-        cluster.judge(replace(finding, promise=f"{name}: {finding.promise}"))
 
 
 def _replace_dead(cluster: OwnCluster, scene: str, victim: str) -> None:

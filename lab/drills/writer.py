@@ -117,7 +117,7 @@ def judge_writes(writes: Writes, at_most_s: float | None = LONGEST_GAP_S) -> tup
     nothing_lost = _judge_loss(writes.last_confirmed, writes.read_back)
     if at_most_s is None:
         return (nothing_lost,)
-    return _judge_gap(writes, at_most_s), nothing_lost
+    return judge_gap(writes, at_most_s), nothing_lost
 
 
 def _judge_loss(confirmed: int | None, read: int | None) -> Finding:
@@ -133,7 +133,7 @@ def _judge_loss(confirmed: int | None, read: int | None) -> Finding:
     )
 
 
-def _judge_gap(writes: Writes, at_most_s: float) -> Finding:
+def judge_gap(writes: Writes, at_most_s: float) -> Finding:
     """Return a finding that the time without a confirmed write never exceeded `at_most_s`.
 
     The promise is also broken if no write was confirmed at all. Example of the text in `seen`: `4.2
