@@ -87,7 +87,9 @@ def items() -> Iterator[tuple[str, Json]]:
 def requests() -> Iterator[tuple[str, Json]]:
     """Yield the requests to AWS services other than DynamoDB."""
     for service, call, parameters in story().calls:
-        if service != "dynamodb" and not LEAVES_NOTHING.match(call):
+        # The time decides which queue gets the checks of Leases.
+        checks_leases = '"leases"' in str(parameters.get("Entries"))
+        if service != "dynamodb" and not checks_leases and not LEAVES_NOTHING.match(call):
             tags = {tag["Key"]: tag["Value"] for tag in parameters.get("Tags", ())}
             yield f"{service}: {call}", parameters | ({"Tags": tags} if tags else {})
 

@@ -61,6 +61,8 @@ def stable(value: Any, names: Mapping[str, str], field: str = "") -> Any:
 
     Lists of machines are sorted by their placeholders, because the ids are random.
     """
+    if field == "step_reasons":
+        return dict.fromkeys(value, "<text>")
     if isinstance(value, dict):
         return {
             stable(name, names): stable(content, names, name) for name, content in value.items()

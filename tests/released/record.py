@@ -17,6 +17,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Sequence
+from copy import deepcopy
 from functools import reduce
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -24,7 +25,7 @@ from typing import Any
 
 from lab.releases import RELEASES
 from tests.released.account import isolated_environment
-from tests.released.data import stored, understood, written
+from tests.released.data import fields, stored, understood, written
 from tests.released.files import cluster_file, paths, rights, templates
 from tests.released.kubernetes_api import Json
 from tests.released.open_work import open_work
@@ -42,7 +43,12 @@ ENVIRONMENT = isolated_environment()
 
 def answers() -> Json:
     """Return the answer to each documented payload, and the messages that follow events."""
-    return {"drill": story().answers, "inbox": story().followed}
+    drill = deepcopy(story().answers)
+    for answer in drill.values():
+        if "alerts" in answer:
+            # Their order depends on the random ids of machines.
+            answer["alerts"] = sorted(set(fields(answer["alerts"])))
+    return {"drill": drill, "inbox": story().followed}
 
 
 def printed_by(module: str, *arguments: str, folder: str = ".", **variables: str) -> Json:
