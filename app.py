@@ -92,7 +92,7 @@ def intake(event: SQSEvent) -> None:
     queue=f"regrow-{CLUSTER}-pass.fifo", batch_size=BATCH_SIZE, maximum_concurrency=BATCHES_AT_ONCE
 )
 def remediate(event: SQSEvent) -> None:
-    from functions.reconcile.batch import run_batch
+    from functions.batch import run_batch
     from functions.reconcile.early_cordon import cordon_early
 
     with _log("remediate") as log:
@@ -113,7 +113,7 @@ def remediate(event: SQSEvent) -> None:
 @app.schedule(Rate(1, unit=Rate.MINUTES))
 def sweep(event: CloudWatchEvent) -> None:
     from functions.reconcile.lease_check import request_lease_checks
-    from functions.reconcile.sweep import run_sweep
+    from functions.sweep.sweep import run_sweep
 
     with _log("sweep") as log:
         request_lease_checks(_ports(log), _settings(), _now)

@@ -101,7 +101,7 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
         ),
     ),
     "control_plane": (
-        ("reconcile/plans/control_plane.py",),
+        ("control_planes/plans/control_plane.py",),
         ("test_control_plane_plan.py", "test_control_plane_details.py"),
     ),
     "ending": (("domain/ending.py",), ("domain/test_ending.py",)),
@@ -110,10 +110,10 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
     "silent_hosts": (("domain/silent_hosts.py",), ("tests/faults/test_silent_host.py",)),
     "restore": (
         (
-            "domain/restore_decision.py",
-            "domain/restore_opening.py",
-            "domain/restore_progress.py",
-            "domain/restore_members.py",
+            "control_planes/restore/restore_decision.py",
+            "control_planes/restore/restore_opening.py",
+            "control_planes/restore/restore_progress.py",
+            "control_planes/restore/restore_members.py",
         ),
         (
             "domain/test_restore_decision.py",
@@ -124,15 +124,15 @@ SETS: dict[str, tuple[Sequence[str], Sequence[str]]] = {
     ),
     "renewal": (
         (
-            "reconcile/renewal/rules.py",
-            "reconcile/renewal/workers.py",
-            "reconcile/renewal/control_planes.py",
-            "reconcile/renewal/successors.py",
+            "renewal/rules.py",
+            "renewal/workers.py",
+            "renewal/control_planes.py",
+            "renewal/successors.py",
         ),
         ("test_renewal_decisions.py",),
     ),
     "sweep": (
-        ("reconcile/sweep_rules.py", "reconcile/stuck.py"),
+        ("sweep/sweep_rules.py", "sweep/stuck.py"),
         ("test_sweep.py", "test_stuck.py"),
     ),
     "unhealthy": (

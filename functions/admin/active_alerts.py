@@ -10,6 +10,9 @@ from collections.abc import Iterator, Sequence, Set
 from datetime import datetime
 from functools import partial
 
+from functions.control_planes import control_plane_findings
+from functions.control_planes.broken_control_plane import read_broken
+from functions.control_planes.plans.control_plane import plan_snapshot
 from functions.domain import alert_texts, quorum
 from functions.domain.alerts import (
     ANY_CONTROL_PLANE,
@@ -24,24 +27,21 @@ from functions.domain.control_plane import ControlPlaneState
 from functions.domain.etcd import Etcd
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.requests import ALL_CONTROL_PLANES
-from functions.reconcile import control_plane_findings
-from functions.reconcile.broken_control_plane import read_broken
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
 from functions.reconcile.decision import Decision
-from functions.reconcile.findings import (
+from functions.reconcile.plan import AlertUnrepairable
+from functions.reconcile.ports import Ports
+from functions.settings import Settings
+from functions.sweep.findings import (
     breaker_finding,
     cluster_findings,
     stuck_findings,
     suspension_findings,
     upgrade_findings,
 )
-from functions.reconcile.group_checks import check_group
-from functions.reconcile.plan import AlertUnrepairable
-from functions.reconcile.plans.control_plane import plan_snapshot
-from functions.reconcile.ports import Ports
-from functions.reconcile.sweep import failed_volume_checks, last_wait
-from functions.reconcile.sweep_rules import find_work
-from functions.settings import Settings
+from functions.sweep.group_checks import check_group
+from functions.sweep.sweep import failed_volume_checks, last_wait
+from functions.sweep.sweep_rules import find_work
 
 # `status --watch` reads every 10 s. For further groups, the sweep's last check counts.
 _MAX_GROUPS_READ = 20

@@ -68,7 +68,7 @@ from functions.domain.resources import (
     instance_id,
 )
 from functions.errors import PermanentError, RefusedError
-from functions.reconcile.renewal.requests import current_renewals
+from functions.renewal.requests import current_renewals
 from functions.settings import Settings
 
 _Verb = Literal[

@@ -15,6 +15,10 @@ from typing import Any
 from functions.admin.active_alerts import active_alerts
 from functions.admin.control_planes import without_others
 from functions.admin.outdated import OutdatedMachines, failure_findings, read_outdated
+from functions.control_planes.api_outage import explain_outage
+from functions.control_planes.control_plane_pass import decide_control_plane
+from functions.control_planes.observe_etcd import control_plane_state, probe_for_explanation
+from functions.control_planes.restore.observe_restore import LOST_SINCE
 from functions.domain import pause_settings, quorum
 from functions.domain.alerts import Finding
 from functions.domain.assess import Verdict, VerdictKind, assess
@@ -37,7 +41,6 @@ from functions.domain.renewal import Renewal
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import PAUSE_ANNOTATION, InstanceId, Node, Role
 from functions.domain.restore import Restore
-from functions.reconcile.api_outage import explain_outage
 from functions.reconcile.cluster_snapshot import (
     ClusterSnapshot,
     cluster_health_of,
@@ -46,19 +49,16 @@ from functions.reconcile.cluster_snapshot import (
     read_cluster,
     with_memory,
 )
-from functions.reconcile.control_plane_pass import decide_control_plane
 from functions.reconcile.decision import Decision, apply_guards, decide
 from functions.reconcile.guards import Refusal
 from functions.reconcile.observe import read_facts, readiness
-from functions.reconcile.observe_etcd import control_plane_state, probe_for_explanation
-from functions.reconcile.observe_restore import LOST_SINCE
 from functions.reconcile.plan import Plan
 from functions.reconcile.planner import make_plan
 from functions.reconcile.ports import Ports
-from functions.reconcile.renewal.requests import current_renewals
-from functions.reconcile.sweep import LAST_SWEEP
-from functions.reconcile.sweep_rules import sweep_blocker
+from functions.renewal.requests import current_renewals
 from functions.settings import Settings
+from functions.sweep.sweep import LAST_SWEEP
+from functions.sweep.sweep_rules import sweep_blocker
 
 # A drain is read in full, which takes about ten calls.
 _MAX_DRAINS_READ = 10

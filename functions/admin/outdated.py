@@ -9,9 +9,9 @@ from functions.domain.alerts import Finding
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.outdated import Outdated, outdated_machines
 from functions.domain.renewal import Renewal, Stage
-from functions.domain.renewal_texts import renewal_failed
 from functions.domain.resources import Group, Instance, InstanceId
 from functions.reconcile.ports import Ports
+from functions.renewal.renewal_texts import renewal_failed
 
 OutdatedMachines = Mapping[InstanceId, Outdated | Unknown]
 """The machines that are outdated, or may be."""

@@ -21,7 +21,7 @@ from functions.domain.renewal_tags import read_renewal_tags
 from functions.domain.resources import Group, Role
 from functions.errors import PermanentError, RefusedError
 from functions.reconcile.ports import Ports
-from functions.reconcile.renewal.requests import current_renewals, request_renewal, setup_problem
+from functions.renewal.requests import current_renewals, request_renewal, setup_problem
 from functions.settings import Settings
 
 

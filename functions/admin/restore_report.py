@@ -6,9 +6,11 @@ from collections import Counter
 from typing import Any
 
 from functions.admin.shown import to_json_data
+from functions.control_planes.restore.restore_decision import can_open, silence, snapshot_blocker
 from functions.domain.etcd import StoredSnapshot
 from functions.domain.facts import Unknown
 from functions.domain.membership import NEVER
+from functions.domain.printable import names
 from functions.domain.restore import (
     ControlPlane,
     Evidence,
@@ -18,7 +20,6 @@ from functions.domain.restore import (
     Remedy,
     Restore,
 )
-from functions.domain.restore_decision import can_open, names, silence, snapshot_blocker
 from functions.domain.restore_texts import hook_warning, report
 from functions.domain.zones import zone_warning
 from functions.settings import Settings

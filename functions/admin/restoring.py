@@ -17,14 +17,14 @@ from functions.admin.restore_report import (
     restore_report,
 )
 from functions.admin.shown import to_json_data
+from functions.control_planes.restore.observe_restore import read_evidence
+from functions.control_planes.restore.restore_decision import choose_remedy
 from functions.domain.facts import Unknown
 from functions.domain.printable import quoted
 from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
 from functions.domain.resources import InstanceId
 from functions.domain.restore import NoRemedy, Obstacle, RemedyKind, Restore, RestoreRequest, Stage
-from functions.domain.restore_decision import choose_remedy
 from functions.errors import PermanentError, RefusedError
-from functions.reconcile.observe_restore import read_evidence
 from functions.settings import Settings
 
 _NOT_CREATED = NoRemedy(

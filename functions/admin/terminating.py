@@ -10,6 +10,7 @@ from datetime import datetime
 from typing import Any
 
 from functions.admin.ports import AdminPorts
+from functions.control_planes.observe_etcd import probe_without_kubernetes
 from functions.domain.alert_texts import sentence
 from functions.domain.assess import missing_readiness
 from functions.domain.ending import Hold, Needed
@@ -19,7 +20,6 @@ from functions.domain.resources import Group, InstanceId, Role
 from functions.domain.restrictions import NEEDED_TO_REPLACE, Restrictions
 from functions.errors import RefusedError
 from functions.reconcile.observe import read_facts, readiness
-from functions.reconcile.observe_etcd import probe_without_kubernetes
 from functions.settings import Settings
 
 

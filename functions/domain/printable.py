@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import reprlib
 import shlex
+from collections.abc import Iterable
 
 EXCERPT_LENGTH = 80
 
@@ -42,3 +43,7 @@ def command_line(*words: str) -> str:
     For example, the group `web (spot)` gives: regrow heal 'web (spot)'
     """
     return printable(shlex.join(words))
+
+
+def names(machines: Iterable[str]) -> str:
+    return ", ".join(machines)

@@ -15,6 +15,8 @@ from functions.domain.membership import NEVER, Member, Membership
 from functions.domain.resources import Group, GroupInstance, Instance, InstanceId, InstanceState
 
 REQUEST_VALID_FOR = timedelta(minutes=2)
+# The quorum may return by itself within this time, and the operator can pause Regrow.
+AUTOMATIC_WAIT = timedelta(minutes=2)
 
 
 class Action(Enum):

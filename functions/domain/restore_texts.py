@@ -16,8 +16,8 @@ from functions.domain.alerts import (
     Recurrence,
 )
 from functions.domain.durations import duration_text
+from functions.domain.printable import names
 from functions.domain.restore import NoRemedy, Remedy, RemedyKind, Restore, Stage
-from functions.domain.restore_decision import names
 
 _WHILE_SEEN = Recurrence(THE_CLUSTER, timedelta(seconds=90))
 _SHOW = "To see the evidence and what is possible: regrow restore"

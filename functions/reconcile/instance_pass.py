@@ -20,8 +20,8 @@ from functions.reconcile.plan import IMMEDIATELY, SOON, CloseCase, Plan
 from functions.reconcile.planner import plan_heartbeats
 from functions.reconcile.plans.drain import is_drain_young
 from functions.reconcile.ports import Ports
-from functions.reconcile.renewal.requests import wake
 from functions.reconcile.slots import update_slots
+from functions.reconcile.waking import wake
 from functions.settings import Settings
 
 # After this many passes in a row without a result, the sweep takes over. It runs every minute.

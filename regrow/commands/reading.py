@@ -247,7 +247,7 @@ def _inspect(target: Target, machine: str | None = None) -> dict[str, Any]:
 
     from functions.errors import ConfigurationError, PermanentError, RefusedError, RetryableError
     from regrow.existing.inspection import inspect, inspect_machine
-    from regrow.existing.kubeconfig import connect, find_context
+    from regrow.kubeconfig.kubeconfig import connect, find_context
 
     context = find_context(target.context)
     kubernetes = connect(context)

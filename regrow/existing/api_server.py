@@ -22,8 +22,8 @@ from regrow.advice import follow_up
 from regrow.errors import UserMustActError
 from regrow.existing.cluster import ApiServer
 from regrow.existing.eks import EksCluster, eks_clusters, names_in_tags
-from regrow.existing.kubeconfig import Context
 from regrow.installation import Account
+from regrow.kubeconfig.kubeconfig import Context
 
 _ADDRESS_OF_EKS = re.compile(r"\.eks[.-]")
 _VERSION_OF_EKS = "-eks-"

@@ -33,8 +33,8 @@ from regrow.existing.inspection import (
     machines_at_addresses,
     refuse_wrong_region,
 )
-from regrow.existing.kubeconfig import api_client, find_context
 from regrow.installation import Target
+from regrow.kubeconfig.kubeconfig import api_client, find_context
 
 _CHOOSE_AGAIN = "Choose another --context, or give this cluster a name of its own with --cluster."
 _MANAGED_BY_AWS = "eks:nodegroup-name"

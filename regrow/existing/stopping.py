@@ -39,10 +39,10 @@ from regrow.advice import follow_up
 from regrow.errors import NotReadError, UserMustActError
 from regrow.existing.cluster import ConnectedCluster
 from regrow.existing.group_tags import hook_deletions, read_again, tag_changes
-from regrow.existing.kubeconfig import no_credentials
 from regrow.existing.launch_advice import advice_to_undo
 from regrow.existing.launch_templates import templates_of
 from regrow.installation import Account, Installation
+from regrow.kubeconfig.kubeconfig import no_credentials
 
 _CLEANED_WITHIN_S = 600.0
 """Kubernetes detaches the volumes of a dead machine after six minutes at the latest."""

@@ -13,7 +13,7 @@ from infra.deployment.changes import Action, Change
 from infra.deployment.progress import Say
 from regrow.existing.cluster import ConnectedCluster
 from regrow.existing.cluster_objects import read_object
-from regrow.existing.kubeconfig import no_credentials
+from regrow.kubeconfig.kubeconfig import no_credentials
 
 _CLOCKS_DIFFER_BY = timedelta(minutes=1)
 

@@ -29,8 +29,8 @@ from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceId, Role
 from functions.reconcile.instance_pass import run_pass
 from functions.reconcile.ports import Ports
-from functions.reconcile.sweep import run_sweep
 from functions.settings import Settings
+from functions.sweep.sweep import run_sweep
 from lab.drills.alerts import Subscriber
 from tests.e2e.scene import Scene, settings_of
 from tests.e2e.sights import see_cluster

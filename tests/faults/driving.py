@@ -9,6 +9,8 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+from functions.batch import run_batch
+from functions.control_planes.control_plane_pass import run_control_plane_pass
 from functions.domain.requests import (
     ALL_CONTROL_PLANES,
     ALL_LEASES,
@@ -19,14 +21,12 @@ from functions.domain.requests import (
 from functions.domain.resources import InstanceId
 from functions.errors import RegrowError
 from functions.events.intake import enqueue_passes
-from functions.reconcile.batch import run_batch
-from functions.reconcile.control_plane_pass import run_control_plane_pass
 from functions.reconcile.instance_pass import run_pass
 from functions.reconcile.lease_check import request_lease_checks, run_lease_check
 from functions.reconcile.ports import Ports
-from functions.reconcile.renewal.renewal_pass import run_renewal_pass
-from functions.reconcile.sweep import run_sweep
+from functions.renewal.renewal_pass import run_renewal_pass
 from functions.settings import Settings
+from functions.sweep.sweep import run_sweep
 from tests.unit.functions.builders import NOW, SETTINGS
 from tests.unit.functions.fake_world import Call, Crash, World
 from tests.unit.functions.fakes import FakeMessages, outside_of

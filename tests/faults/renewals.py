@@ -15,7 +15,7 @@ from functions.domain.outdated import Launch, Launches
 from functions.domain.renewal import Renewal
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import Group, InstanceId, Pod, TemplateVersion, Transition
-from functions.reconcile.renewal.requests import request_renewal
+from functions.renewal.requests import request_renewal
 from functions.settings import Settings
 from tests.faults.driving import Drive
 from tests.unit.functions.builders import SETTINGS, WORKERS, instance, machine

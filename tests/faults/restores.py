@@ -8,12 +8,12 @@ from datetime import timedelta
 from typing import Any
 
 from functions.admin.commands import handle
+from functions.control_planes.restore.observe_restore import read_evidence
+from functions.control_planes.restore.restore_decision import automatic_remedy, choose_remedy
 from functions.domain.facts import Unknown
 from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.resources import InstanceId, InstanceState
 from functions.domain.restore import NoRemedy, Obstacle, Remedy, RestoreRequest, Stage
-from functions.domain.restore_decision import automatic_remedy, choose_remedy
-from functions.reconcile.observe_restore import read_evidence
 from functions.settings import Settings
 from infra.node.etcd_data import BUMP
 from tests.faults.driving import Drive

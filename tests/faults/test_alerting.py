@@ -22,8 +22,8 @@ from functions.reconcile.notify import (
     notify_or_raise,
     send_pending_alerts,
 )
-from functions.reconcile.sweep import run_sweep
 from functions.settings import AlertLevel
+from functions.sweep.sweep import run_sweep
 from tests.faults.driving import Drive, run_for, run_to_end
 from tests.unit.functions.builders import ONE, SETTINGS, TWO, WORKERS, control_plane_node, machine
 from tests.unit.functions.fake_world import Call, World

@@ -14,7 +14,7 @@ from functions.domain.repair_policy import CONDITIONS_TAG, REPAIR_IMPAIRED_TAG, 
 from functions.domain.resources import MODE_TAG, Condition, InstanceState, Transition
 from functions.reconcile.plan import SuspendLaunches
 from functions.reconcile.steps.joining import suspend_launch
-from functions.reconcile.sweep import run_sweep
+from functions.sweep.sweep import run_sweep
 from regrow.existing.group_tags import tags_of, tags_to_heal
 from tests.unit.functions.builders import CLUSTER, NOW, ONE, SETTINGS, WORKERS, machine, pause
 from tests.unit.functions.fakes import desk_of, outside_of

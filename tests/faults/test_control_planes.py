@@ -12,11 +12,11 @@ from threading import Barrier, Event
 
 import pytest
 
+from functions.control_planes.control_plane_pass import run_control_plane_pass
 from functions.domain.requests import ALL_CONTROL_PLANES as LINE
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceId, InstanceState, Pod, Transition
 from functions.errors import ConfigurationError, RegrowError, RetryableError
-from functions.reconcile.control_plane_pass import run_control_plane_pass
 from tests.faults.driving import at, one_pass, run_for, run_to_end, with_another_pass_at
 from tests.unit.functions.builders import CLUSTER, NOW, ONE, SETTINGS, machine, pause, said
 from tests.unit.functions.etcds import address, etcd_member, unstarted

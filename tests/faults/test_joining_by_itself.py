@@ -8,7 +8,7 @@ from datetime import timedelta
 import pytest
 
 from functions.domain.resources import JOINS_TAG, InstanceId, Node
-from functions.reconcile.sweep import run_sweep
+from functions.sweep.sweep import run_sweep
 from tests.faults.driving import run_for
 from tests.unit.functions.builders import ONE, SETTINGS, WORKERS
 from tests.unit.functions.fake_world import World

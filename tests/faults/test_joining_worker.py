@@ -12,7 +12,7 @@ from functions.domain.facts import FailedLaunch
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceState, Transition
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
-from functions.reconcile.sweep import run_sweep
+from functions.sweep.sweep import run_sweep
 from tests.faults.driving import VISIBILITY, at, one_pass, run_for, run_to_end, with_another_pass_at
 from tests.unit.functions.builders import (
     CLUSTER,

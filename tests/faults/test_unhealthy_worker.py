@@ -26,7 +26,7 @@ from functions.domain.repair_policy import (
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import REGROW_ANNOTATIONS, Condition, InstanceId
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
-from functions.reconcile.sweep import run_sweep
+from functions.sweep.sweep import run_sweep
 from tests.faults.driving import Drive, at, one_pass, run_for, run_to_end
 from tests.unit.functions.builders import (
     CLUSTER,

@@ -18,7 +18,7 @@ from functions.domain.repair_policy import RepairAction
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, InstanceId, InstanceState, Pod
 from functions.errors import RefusedError, RetryableError
-from functions.reconcile.sweep import run_sweep
+from functions.sweep.sweep import run_sweep
 from tests.faults.driving import run_for, run_to_end
 from tests.unit.functions.builders import CLUSTER, SETTINGS, instance, machine, node
 from tests.unit.functions.fake_world import Call, World

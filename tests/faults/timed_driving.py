@@ -27,8 +27,8 @@ from functions.errors import RegrowError, RetryableError
 from functions.events.intake import enqueue_passes
 from functions.reconcile.lease_check import request_lease_checks
 from functions.reconcile.ports import Ports
-from functions.reconcile.sweep import run_sweep
 from functions.settings import Settings
+from functions.sweep.sweep import run_sweep
 from lab.cloud.delays import AWS
 from lab.cloud.throttling import Throttle
 from tests.faults.call_costs import cost_of

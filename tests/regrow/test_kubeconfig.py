@@ -22,8 +22,8 @@ from lab.building import prebuilt
 from lab.building.cache import cache_root, digest, make_once
 from lab.progress import Progress
 from regrow.cli import main
-from regrow.existing.kubeconfig import connect, find_context
-from regrow.existing.proxies import proxy_variable
+from regrow.kubeconfig.kubeconfig import connect, find_context
+from regrow.kubeconfig.proxies import proxy_variable
 from tests.integration.functions.answering import closed_port
 from tests.regrow import kubeconfigs
 from tests.regrow.kubeconfigs import SECRET, one, program

@@ -12,7 +12,7 @@ from functions.domain.repair_policy import REPAIR_SILENT_TAG
 from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.resources import PAUSE_ANNOTATION, Condition, TemplateVersion
 from functions.errors import ConfigurationError
-from functions.reconcile.renewal.requests import request_renewal
+from functions.renewal.requests import request_renewal
 from regrow.texts import machine_text, status_text
 from regrow.texts.output import show
 from tests.faults.driving import Drive

@@ -34,5 +34,5 @@ def test_a_pass_does_not_load_a_library_that_it_does_not_use(
 
 def test_a_pass_does_not_load_the_code_of_other_functions(modules: list[str]) -> None:
     assert "functions.reconcile.instance_pass" in modules
-    assert "functions.reconcile.sweep" not in modules
+    assert "functions.sweep.sweep" not in modules
     assert below("functions.admin", modules) == below("functions.join", modules) == []

@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from functions.control_planes.plans.control_plane import needs_pass, plan_orphan, plan_snapshot
 from functions.domain.assess import assess
 from functions.domain.control_plane import ControlPlaneState
 from functions.domain.etcd import COMPONENTS, Etcd, EtcdMember, StaticPod, StoredSnapshot
@@ -70,7 +71,6 @@ from functions.reconcile.plan import (
     SendHeartbeat,
     TakeSnapshot,
 )
-from functions.reconcile.plans.control_plane import needs_pass, plan_orphan, plan_snapshot
 from tests.unit.functions.builders import (
     NOW,
     ONE,

@@ -13,6 +13,13 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from functions.control_planes.plans.control_plane import (
+    admission_of,
+    plan_control_plane,
+    plan_orphan,
+    plan_snapshot,
+    urgency,
+)
 from functions.domain import quorum
 from functions.domain.assess import Verdict, VerdictKind, assess
 from functions.domain.control_plane import ControlPlaneState
@@ -63,13 +70,6 @@ from functions.reconcile.plan import (
     TakeSnapshot,
     UploadJoinCertificates,
     WaitForDetach,
-)
-from functions.reconcile.plans.control_plane import (
-    admission_of,
-    plan_control_plane,
-    plan_orphan,
-    plan_snapshot,
-    urgency,
 )
 from tests.unit.functions.builders import (
     NOW,

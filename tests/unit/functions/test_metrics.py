@@ -6,7 +6,7 @@ from datetime import timedelta
 
 from functions.domain.resources import InstanceState
 from functions.errors import RetryableError
-from functions.reconcile.sweep import run_sweep
+from functions.sweep.sweep import run_sweep
 from tests.unit.functions.builders import NOW, SETTINGS, TWO, case, not_ready
 from tests.unit.functions.fake_world import Call, World
 from tests.unit.functions.fakes import outside_of

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from functions.control_planes.observe_etcd import control_plane_state, probe_for_explanation
 from functions.domain.facts import Case, Phase, Unknown
 from functions.domain.policy import Mode
 from functions.domain.renewal import Attempt, Evicted, Refresh, Renewal, Stage
@@ -19,11 +20,10 @@ from functions.domain.resources import (
     Taint,
 )
 from functions.reconcile.cluster_snapshot import read_cluster
-from functions.reconcile.observe_etcd import control_plane_state, probe_for_explanation
 from functions.reconcile.plan import LATER, SOON
-from functions.reconcile.renewal import control_planes, reading, rules, workers
-from functions.reconcile.renewal.facts import Move, RenewalFacts
-from functions.reconcile.renewal.successors import wait_for_pods
+from functions.renewal import control_planes, reading, rules, workers
+from functions.renewal.facts import Move, RenewalFacts
+from functions.renewal.successors import wait_for_pods
 from tests.faults.renewals import NEW, OLD, minutes, outdated_cluster
 from tests.unit.functions.builders import (
     CLUSTER,

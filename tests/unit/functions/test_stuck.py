@@ -23,7 +23,7 @@ from functions.domain.resources import (
     Role,
 )
 from functions.errors import RetryableError
-from functions.reconcile.sweep import run_sweep
+from functions.sweep.sweep import run_sweep
 from tests.faults.driving import run_for
 from tests.unit.functions.builders import (
     CLUSTER,

@@ -36,8 +36,8 @@ from functions.domain.resources import (
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, instance_health_of
 from functions.reconcile.observe import readiness
-from functions.reconcile.sweep import run_sweep
-from functions.reconcile.sweep_rules import SweepResult, find_work
+from functions.sweep.sweep import run_sweep
+from functions.sweep.sweep_rules import SweepResult, find_work
 from infra.node.agent.conditions import OF_FIGURES
 from tests.unit.functions.builders import (
     CLUSTER,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 
 from functions.domain.resources import Role
-from functions.reconcile.sweep import RECORDS_A_SWEEP, run_sweep
+from functions.sweep.sweep import RECORDS_A_SWEEP, run_sweep
 from tests.unit.functions.builders import NOW, SETTINGS, machine, record
 from tests.unit.functions.fake_world import World
 from tests.unit.functions.fakes import outside_of

@@ -15,8 +15,8 @@ from functions.domain import alert_texts, restrictions
 from functions.domain.printable import command_line
 from functions.domain.resources import Instance, InstanceId, InstanceState
 from functions.join.token_decision import _metadata_problem
-from functions.reconcile.group_setup import hook_finding
-from functions.reconcile.stuck import _by_force
+from functions.sweep.group_setup import hook_finding
+from functions.sweep.stuck import _by_force
 from infra.deployment.alert_targets import unconfirmed
 from infra.deployment.chalice_project import Network
 from lab.paths import CHECKOUT

@@ -17,7 +17,7 @@ from functions.errors import RetryableError
 from functions.join import approve
 from functions.reconcile.plan import AlertLaunchFailed
 from functions.reconcile.steps.joining import report_failed_launch
-from functions.reconcile.sweep import run_sweep
+from functions.sweep.sweep import run_sweep
 from infra.monitoring.limits import MACHINES_REPORT_EACH_MIN, Limit, read_limits
 from infra.monitoring.template import alarm_name
 from infra.node.agent.main import NAMESPACE, dimensions_of

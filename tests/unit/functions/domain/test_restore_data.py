@@ -5,14 +5,22 @@ from datetime import timedelta
 
 import pytest
 
+from functions.control_planes.restore.restore_decision import (
+    automatic_remedy,
+    can_open,
+    choose_remedy,
+)
+from functions.control_planes.restore.restore_members import (
+    count_voters,
+    identified,
+    listed_by_survivors,
+)
+from functions.control_planes.restore.restore_opening import stopped
+from functions.control_planes.restore.restore_progress import Wait, wait_or_leave
 from functions.domain.etcd import Versions
 from functions.domain.membership import Member, Membership
 from functions.domain.policy import Policy, Protection
 from functions.domain.restore import MemberData, Obstacle, Phase, RemedyKind, Source, Stage
-from functions.domain.restore_decision import automatic_remedy, can_open, choose_remedy
-from functions.domain.restore_members import count_voters, identified, listed_by_survivors
-from functions.domain.restore_opening import stopped
-from functions.domain.restore_progress import Wait, wait_or_leave
 from tests.unit.functions.builders import NOW
 from tests.unit.functions.restores import (
     ALL,

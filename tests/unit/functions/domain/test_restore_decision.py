@@ -7,6 +7,7 @@ from datetime import timedelta
 
 import pytest
 
+from functions.control_planes.restore.restore_decision import automatic_remedy, choose_remedy
 from functions.domain.etcd import Versions
 from functions.domain.facts import Unknown
 from functions.domain.policy import Mode
@@ -21,7 +22,6 @@ from functions.domain.restore import (
     RestoreRequest,
     Stage,
 )
-from functions.domain.restore_decision import automatic_remedy, choose_remedy
 from tests.unit.functions.builders import NOW
 from tests.unit.functions.restores import (
     ALL,

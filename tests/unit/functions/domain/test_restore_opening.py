@@ -7,9 +7,9 @@ from datetime import timedelta
 
 import pytest
 
+from functions.control_planes.restore.restore_opening import next_record
 from functions.domain.resources import InstanceState
 from functions.domain.restore import NoRemedy, Phase, RemedyKind, RestoreRequest, Stage
-from functions.domain.restore_opening import next_record
 from tests.unit.functions.builders import NOW
 from tests.unit.functions.restores import (
     ALL,

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from functions.control_planes.restore.restore_progress import CleanUp, Send, Wait, next_move
 from functions.domain.restore import Action, Phase, RemedyKind, Source, Stage
-from functions.domain.restore_progress import CleanUp, Send, Wait, next_move
 from tests.unit.functions.builders import NOW
 from tests.unit.functions.restores import (
     LOST_AT,

@@ -1,0 +1,1 @@
+"""The pass over all control planes, which share one etcd."""

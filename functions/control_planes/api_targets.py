@@ -1,0 +1,82 @@
+"""Keep the targets of the API's load balancer right, apart from the plans of single machines."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime
+from functools import partial
+from typing import Literal
+
+from functions.control_planes.observe_etcd import ControlPlaneProbe
+from functions.domain import quorum
+from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.resources import Group, InstanceId, InstanceState
+from functions.errors import ConfigurationError, RetryableError
+from functions.reconcile.observe import read_restrictions
+from functions.reconcile.ports import Ports
+from functions.settings import Settings
+
+
+def keep_only_target(machine: InstanceId, groups: Iterable[Group], ports: Ports) -> None:
+    """Send all requests to this machine. With no healthy target, they would go to any target."""
+    for target_group in {group.api_target_group for group in groups if group.api_target_group}:
+        targets = read_or_unknown(partial(ports.load_balancing.health, target_group))
+        states = {} if isinstance(targets, Unknown) else targets
+        registered = {target for target, state in states.items() if state != "draining"}
+        if machine not in registered:
+            _change_targets("register", machine, target_group, ports)
+        for other in sorted(registered - {machine}):
+            _change_targets("deregister", other, target_group, ports)
+
+
+def correct_api_targets(
+    probe: ControlPlaneProbe, ports: Ports, settings: Settings, *, now: datetime
+) -> None:
+    """Deregister ended machines from the API's load balancer.
+
+    Until then, requests to the API server may reach a dead machine. If no target serves, also
+    register the running machines. During a pause, or without a quorum of etcd, nothing is changed.
+    """
+    if isinstance(probe.etcd, Unknown) or quorum.is_lost(probe.etcd):
+        return
+    if isinstance(probe.health, Unknown):
+        return
+    restrictions = read_or_unknown(
+        partial(read_restrictions, probe.groups, probe.fleet, ports, settings, now=now)
+    )
+    if isinstance(restrictions, Unknown):
+        return
+    ended: set[InstanceId] = set()
+    running: set[InstanceId] = set()
+    for instance in probe.fleet:
+        if restrictions.pause(instance.group or "", instance.id):
+            continue
+        if instance.state is InstanceState.TERMINATED:
+            ended.add(instance.id)
+        if instance.state is InstanceState.RUNNING:
+            running.add(instance.id)
+    for target_group, targets in probe.health.items():
+        registered = {machine for machine, state in targets.items() if state != "draining"}
+        for machine in sorted(ended & registered):
+            _change_targets("deregister", machine, target_group, ports)
+        alive = registered - ended
+        has_serving_target = any(targets[machine] in ("healthy", "initial") for machine in alive)
+        if has_serving_target:
+            continue
+        for machine in sorted(running - registered):
+            _change_targets("register", machine, target_group, ports)
+
+
+def _change_targets(
+    action: Literal["register", "deregister"], machine: InstanceId, target_group: str, ports: Ports
+) -> None:
+    """Register or deregister one machine.
+
+    After a failure, the next pass tries again, or the machine's own plan sends an alert.
+    """
+    try:
+        getattr(ports.load_balancing, action)(machine, target_group)
+    except (RetryableError, ConfigurationError) as error:
+        ports.log.info(f"{action}_failed", machine=machine, reason=str(error))
+    else:
+        ports.log.info(f"{action}ed", machine=machine, target_group=target_group)

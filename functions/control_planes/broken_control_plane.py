@@ -1,0 +1,128 @@
+"""Announce the replacement of a broken control plane, and plan it when its time has come.
+
+The wait begins with the alert. So the table's record of that alert is the only state.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from functions.control_planes import broken_rules as broken
+from functions.domain.alerts import MUST_LAST, Finding
+from functions.domain.control_plane import ControlPlaneState
+from functions.domain.facts import read_or_unknown
+from functions.domain.policy import Policy
+from functions.domain.repair_policy import RepairAction, RepairRecord, repair_policy_of
+from functions.domain.resources import Group, InstanceId, InstanceState
+from functions.reconcile.cluster_snapshot import ClusterSnapshot
+from functions.reconcile.execute import PassResult
+from functions.reconcile.notify import notify_of
+from functions.reconcile.plan import (
+    LATER,
+    SOON,
+    BlockedByEtcd,
+    Plan,
+    ReplaceInstance,
+    Requeue,
+    TakeSnapshot,
+)
+from functions.reconcile.ports import Ports
+
+_CHECK_EVERY = timedelta(minutes=2)
+_SNAPSHOT_AT_MOST = timedelta(minutes=5)
+
+
+@dataclass(frozen=True)
+class BrokenMachine:
+    """A control plane that the settings let Regrow replace.
+
+    `due_at` moves on until the alert is sent. `earlier` is a machine whose replacement within the
+    last 24 hours forbids this one.
+    """
+
+    instance: InstanceId
+    group: Group
+    is_announced: bool
+    due_at: datetime
+    earlier: InstanceId | None
+
+    def is_due(self, now: datetime) -> bool:
+        return self.is_announced and self.earlier is None and self.due_at <= now
+
+    @property
+    def finding(self) -> Finding:
+        if self.earlier:
+            message = broken.second_failure(self.instance, self.group.name, self.earlier)
+        else:
+            message = broken.announcement(self.instance, self.group.name, self.due_at)
+        return Finding(message, (self.instance,), MUST_LAST)
+
+
+def read_broken(
+    cluster: ClusterSnapshot, state: ControlPlaneState, ports: Ports, policy: Policy
+) -> BrokenMachine | None:
+    """This changes nothing. It asks the table only if a machine is broken."""
+    wait = policy.replaces_broken_after
+    running = [one.id for one in cluster.instances.values() if one.state is InstanceState.RUNNING]
+    machine = broken.broken_control_plane(state, running)
+    if wait is None or machine is None:
+        return None
+    group = next(group for group in cluster.groups if group.member(machine))
+    steps = repair_policy_of(group, policy.repair).silent
+    if all(step.action is not RepairAction.REPLACE for step in steps):
+        return None
+    key = broken.announcement_key(machine)
+    sent_at = read_or_unknown(lambda: ports.store.flag_set_at(key, now=state.at))
+    due_at = (sent_at if isinstance(sent_at, datetime) else state.at) + wait
+    earlier = broken.replaced_within_a_day(cluster.repair_records.values(), machine, state.at)
+    return BrokenMachine(machine, group, isinstance(sent_at, datetime), due_at, earlier)
+
+
+def announce(
+    machine: BrokenMachine | None, state: ControlPlaneState, ports: Ports, policy: Policy
+) -> PassResult:
+    """Send the alert once the failure has lasted, and say when to check again.
+
+    If a member has answered again, its next failure gets a new alert and a new wait.
+    """
+    if policy.replaces_broken_after is None:
+        return PassResult(())
+    now = state.at
+    for instance, member in state.member_by_instance.items():
+        if member.responds or machine is None:
+            _withdraw(instance, ports, now)
+    if machine is None:
+        return PassResult(())
+    notify_of(ports, machine.finding, now=now)
+    after = _CHECK_EVERY if machine.is_announced or machine.earlier else MUST_LAST
+    if now < machine.due_at:
+        after = min(after, max(SOON, machine.due_at - now))
+    return PassResult((), after, f"Regrow checks again whether {machine.instance} is broken")
+
+
+def _withdraw(machine: InstanceId, ports: Ports, now: datetime) -> None:
+    """If the table fails, the next pass tries again."""
+    key = broken.announcement_key(machine)
+    if read_or_unknown(lambda: ports.store.flag_set_at(key, now=now)):
+        read_or_unknown(lambda: ports.store.clear_flag(key))
+
+
+def plan_replacement(machine: BrokenMachine, state: ControlPlaneState, blocker: str | None) -> Plan:
+    """Take a snapshot on another machine, and replace this one in a later pass. Pure.
+
+    `blocker` says why etcd or the API cannot do without the machine now.
+    """
+    instance = machine.instance
+    if blocker:
+        text = f"{instance} is broken, but cannot be replaced now: {blocker}"
+        return Plan((BlockedByEtcd(instance, text),))
+    snapshot_at = state.snapshot_at
+    if not isinstance(snapshot_at, datetime) or state.at - snapshot_at > _SNAPSHOT_AT_MOST:
+        executor = min(state.member_by_instance.keys() - {instance})
+        reason = f"{instance} will be replaced"
+        snapshot = TakeSnapshot(executor, reason, overdue=True, wait_for_result=True)
+        return Plan((snapshot, Requeue(LATER, f"{instance} is replaced after a snapshot")))
+    record = RepairRecord(instance, machine.group.name, state.at, condition=broken.MEMBER_DOWN)
+    replacement = ReplaceInstance(record, "its etcd member does not answer")
+    return Plan((replacement, Requeue(LATER, "Regrow waits for the result of replace")))

@@ -1,0 +1,113 @@
+"""Look after voters that Auto Scaling terminates, in a group that does not retain them.
+
+This needs no Kubernetes, because Auto Scaling takes such machines out of the API's load balancer.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import datetime, timedelta
+from functools import partial
+
+from functions.control_planes.observe_etcd import ControlPlaneProbe
+from functions.domain.alert_texts import HOUR, sentence
+from functions.domain.alerts import (
+    FAILING_FOR,
+    THE_CLUSTER,
+    AlertAttributes,
+    AlertMessage,
+    Finding,
+    Recurrence,
+)
+from functions.domain.ending import Hold, Needed
+from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.lifecycle_hooks import longest_drain
+from functions.domain.resources import REGISTER_PROCESS, Group, InstanceId, Transition
+from functions.reconcile.notify import notify_of
+from functions.reconcile.observe import read_restrictions
+from functions.reconcile.ports import Ports
+from functions.settings import Settings
+
+# No lifecycle hook holds a machine for longer.
+_KEPT = timedelta(days=2)
+
+
+def watch_leaving_voters(
+    probe: ControlPlaneProbe, ports: Ports, settings: Settings, *, now: datetime
+) -> Mapping[InstanceId, datetime]:
+    """Return until when a hook holds each of them. After a failure, the next pass tries again."""
+    ends = {}
+    for group in probe.groups:
+        for member in group.members:
+            if not member.waits_in_hook(Transition.TERMINATING) or not probe.runs(member.id):
+                continue
+            read = partial(_hook_end, member.id, group, ports, settings, now)
+            # Without heartbeats, the hook may end at any moment.
+            end = read_or_unknown(read) if settings.policy.heals(group, probe.groups) else now
+            if isinstance(end, Unknown):
+                ports.log.info("hook_unread", machine=member.id, reason=end.reason)
+            elif end:
+                ends[member.id] = end
+                _keep_or_alert(member.id, group, end, probe, ports, settings, now)
+    return ends
+
+
+def _hook_end(
+    machine: InstanceId, group: Group, ports: Ports, settings: Settings, now: datetime
+) -> datetime | None:
+    """Auto Scaling does not say when a hook began. Without a pass, it ends after one timeout."""
+    hooks = ports.autoscaling.own_hooks(group.name)
+    if Hold.of(group, hooks, settings.policy) is not Hold.UNTIL_HOOK_ENDS:
+        return None
+    key = f"terminating-since#{machine}"
+    since = ports.store.flag_set_at(key, now=now)
+    if since is None:
+        ports.store.set_flag(key, now=now, within=_KEPT)
+    return (since or now) + longest_drain(hooks)
+
+
+def _keep_or_alert(
+    machine: InstanceId,
+    group: Group,
+    end: datetime,
+    probe: ControlPlaneProbe,
+    ports: Ports,
+    settings: Settings,
+    now: datetime,
+) -> None:
+    voters = probe.voters
+    is_last = machine in voters.leaving and not voters.staying
+    if needed := voters.ending_blocker(machine):
+        message = _ends_with_hook(machine, group, end, needed)
+        wait = timedelta(0) if is_last or end <= now else FAILING_FOR
+        notify_of(ports, Finding(message, must_last=wait), now=now)
+
+    def register() -> None:
+        restrictions = read_restrictions(probe.groups, probe.fleet, ports, settings, now=now)
+        if not restrictions.on(group, machine, needs=[REGISTER_PROCESS]):
+            for load_balancer in group.load_balancers:
+                ports.load_balancing.register(machine, load_balancer)
+
+    # A successor joins through the load balancer.
+    if is_last and (failure := read_or_unknown(register)):
+        ports.log.info("register_failed", machine=machine, reason=failure.reason)
+
+
+def _ends_with_hook(
+    machine: InstanceId, group: Group, end: datetime, needed: Needed
+) -> AlertMessage:
+    text = (
+        f"Auto Scaling terminates {machine}, and its lifecycle hook can hold it only until about "
+        f"{end:%F %TZ}. {sentence(f'But {needed.reason}')}Regrow removes its member in time, "
+        "unless Regrow is paused, only observes, or the other voters cannot go on alone. Let "
+        "Regrow act, and make sure that a new control plane joins before that time.\n"
+        "What you can do: regrow runbook etcd"
+    )
+    return AlertMessage(
+        f"control-plane-ends#{machine}",
+        f"etcd needs {machine}, which Auto Scaling terminates",
+        text,
+        HOUR,
+        AlertAttributes(machine=machine, group=group.name, critical=True),
+        Recurrence(THE_CLUSTER),
+    )

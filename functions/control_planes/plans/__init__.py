@@ -1,0 +1,1 @@
+"""The plans for a control plane and its etcd member. Pure."""

@@ -1,0 +1,1 @@
+"""Bring etcd back after it has lost its quorum."""

@@ -1,0 +1,213 @@
+"""Read the evidence about a lost etcd quorum, from AWS, the table and the machines.
+
+This changes nothing, and does not ask Kubernetes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from datetime import datetime
+from functools import partial
+
+from functions.control_planes.membership import locate
+from functions.control_planes.observe_etcd import ControlPlaneProbe, probe_without_kubernetes
+from functions.control_planes.restore.restore_members import identified, listed_by_survivors
+from functions.domain import quorum
+from functions.domain.assess import MIN_RECORD_AGE
+from functions.domain.etcd import Etcd
+from functions.domain.facts import Pause, Unknown, is_right_region, read_or_unknown
+from functions.domain.membership import Member, Membership
+from functions.domain.resources import (
+    STANDALONE,
+    Group,
+    GroupInstance,
+    InstanceId,
+    InstanceState,
+    Role,
+)
+from functions.domain.restore import ControlPlane, Evidence, Restore
+from functions.errors import RetryableError
+from functions.reconcile.observe import read_restrictions
+from functions.reconcile.ports import Ports
+from functions.settings import Settings
+
+# The time of this flag is when a pass first saw the present loss.
+LOST_SINCE = "quorum-lost-since"
+_NOT_ASKED = Unknown("it does not run")
+
+
+def read_evidence(ports: Ports, settings: Settings, *, now: datetime) -> Evidence | Unknown:
+    """This works with a quorum too, to see whether a restore would be possible."""
+
+    def read() -> Evidence:
+        groups = ports.autoscaling.groups(settings.cluster)
+        probe = probe_without_kubernetes(groups, ports, settings.cluster)
+        return evidence_of(probe, ports.store.restore(), ports, settings, now=now)
+
+    return read_or_unknown(read)
+
+
+def evidence_of(
+    probe: ControlPlaneProbe,
+    last: Restore | None,
+    ports: Ports,
+    settings: Settings,
+    *,
+    now: datetime,
+) -> Evidence:
+    """Raises RetryableError or ConfigurationError if AWS or the table cannot be read."""
+    is_protected = settings.policy.is_protected
+    first = first_control_plane(ports, settings)
+    stored = ports.store.membership()
+    read = partial(read_control_planes, probe.groups, last, stored, ports, settings, now=now)
+    known = [first] if first else []
+    machines = read(known=known)
+    live = tuple(map(Member.of, probe.etcd.members)) if isinstance(probe.etcd, Etcd) else ()
+    on_disks = listed_by_survivors(machines)
+    found, elsewhere = locate((*live, *on_disks), stored, probe.fleet, ports)
+    if untagged := found - {machine.id for machine in machines}:
+        machines = read(known=[*known, *untagged])
+    members = on_disks or live
+    has_quorum = isinstance(probe.etcd, Etcd) and not quorum.is_lost(probe.etcd)
+    without_api = {machine.id for machine in machines if machine.unstarted_restore}
+    return Evidence(
+        at=now,
+        groups=probe.groups,
+        machines=_with_failed_hosts(machines, ports, now),
+        is_initialised=is_protected or first is not None,
+        has_quorum=has_quorum and probe.queried_instance not in without_api,
+        lost_since=ports.store.flag_set_at(LOST_SINCE, now=now) or now,
+        snapshot=ports.store.stored_snapshot(),
+        pause=pause_of(probe.groups, machines, ports, settings, now=now),
+        last=last,
+        membership=stored,
+        members=members,
+        elsewhere=tuple(one for one in elsewhere if not any(m.runs(one) for m in machines)),
+        outside_groups=_outside_groups(members, probe.groups, ports) if is_protected else 0,
+    )
+
+
+def first_control_plane(ports: Ports, settings: Settings) -> InstanceId | None:
+    """Return the machine that has initialised a cluster which Regrow has created."""
+    return None if settings.policy.is_protected else ports.backups.first_control_plane()
+
+
+def _outside_groups(members: Sequence[Member], groups: Sequence[Group], ports: Ports) -> int:
+    if members:
+        in_groups = sum(group.desired_machines for group in groups)
+        return max(0, sum(member.voter for member in members) - in_groups)
+    records = (record for record in ports.store.records() if record.role is Role.CONTROL_PLANE)
+    return sum(record.group == STANDALONE for record in records)
+
+
+def read_control_planes(
+    groups: Sequence[Group],
+    last: Restore | None,
+    stored: Membership | None,
+    ports: Ports,
+    settings: Settings,
+    *,
+    now: datetime,
+    known: Iterable[InstanceId],
+) -> tuple[ControlPlane, ...]:
+    """Return every control plane that is not proven to be terminated, each with its own answer.
+
+    The `known` machines may have etcd's data. An instance that lacks its tags is found by its id.
+    Raises RetryableError if EC2 knows nothing of the cluster, because the region may be wrong.
+    """
+    tagged = ports.ec2.instances(settings.cluster)
+    if not is_right_region(groups, tagged):
+        raise RetryableError("EC2 finds none of this cluster's instances: wrong region or account?")
+    members = {member.id: member for group in groups for member in group.members}
+    known_since: dict[InstanceId, datetime] = {}
+    admitted = {*known, *(last.retired if last else ())}
+    admitted |= {one.instance for one in (stored.members if stored else ()) if one.instance}
+    for machine, at, was_admitted in _recorded(last, ports):
+        known_since[machine] = min(at, known_since.get(machine, at))
+        if was_admitted:
+            admitted.add(machine)
+    instances = {instance.id: instance for instance in tagged}
+    ids = {instance.id for instance in tagged if instance.role is Role.CONTROL_PLANE}
+    ids |= {*members, *known_since, *admitted}
+    if untagged := sorted(ids - instances.keys()):
+        instances |= {instance.id: instance for instance in ports.ec2.listed(untagged)}
+    machines = []
+    for machine in sorted(ids):
+        instance, member = instances.get(machine), members.get(machine)
+        if instance:
+            is_gone = instance.state is InstanceState.TERMINATED
+        else:
+            is_gone = _is_forgotten(member, known_since.get(machine), now)
+        if not is_gone:
+            found = ControlPlane(machine, instance, member, machine in admitted, _NOT_ASKED)
+            machines.append(replace(found, joins_by_itself=settings.policy.is_protected))
+    with ports.thread_pool(len(machines) or 1) as pool:
+        return identified(list(pool.map(partial(_inspected, ports=ports), machines)), stored, last)
+
+
+def pause_of(
+    groups: Sequence[Group],
+    machines: Iterable[ControlPlane],
+    ports: Ports,
+    settings: Settings,
+    *,
+    now: datetime,
+) -> Pause | None:
+    instances = [machine.instance for machine in machines if machine.instance]
+    restrictions = read_restrictions(groups, instances, ports, settings, now=now)
+    return restrictions.pause(*(group.name for group in groups), *(one.id for one in instances))
+
+
+def _recorded(last: Restore | None, ports: Ports) -> Iterator[tuple[InstanceId, datetime, bool]]:
+    """Yield the table's control planes: the id, a time when EC2 knew it, and if it was admitted."""
+    for record in ports.store.records():
+        if record.role is Role.CONTROL_PLANE:
+            yield record.instance, record.first_seen, True
+    for join in ports.store.joins():
+        if join.role is Role.CONTROL_PLANE and join.keep_until is None:
+            yield join.instance, join.issued_at, True
+    for case in ports.store.cases():
+        if case.role is Role.CONTROL_PLANE:
+            yield case.instance, case.opened_at, True
+    if last and last.is_open:
+        yield from ((machine, last.opened_at, False) for machine in last.remedy.machines)
+
+
+def _is_forgotten(
+    member: GroupInstance | None, known_since: datetime | None, now: datetime
+) -> bool:
+    """Return whether an instance that EC2 does not know is proven to be terminated.
+
+    EC2 may not know a new instance yet, but its group then lists it as pending or in service.
+    """
+    if member and not (member.waits_in_any_hook or member.terminating):
+        return False
+    if known_since is None:
+        return member is None or member.terminating
+    return now - known_since >= MIN_RECORD_AGE
+
+
+def _inspected(machine: ControlPlane, ports: Ports) -> ControlPlane:
+    if not machine.is_in(InstanceState.RUNNING):
+        return machine
+    return replace(machine, state=read_or_unknown(partial(ports.commands.inspect, machine.id)))
+
+
+def _with_failed_hosts(
+    machines: Sequence[ControlPlane], ports: Ports, now: datetime
+) -> tuple[ControlPlane, ...]:
+    """If EC2 does not say since when a check fails, the time begins with the loss."""
+    silent = [
+        machine.id
+        for machine in machines
+        if machine.is_in(InstanceState.RUNNING) and isinstance(machine.state, Unknown)
+    ]
+    checks = ports.ec2.failed_status_checks(silent) if silent else {}
+    failed_since: Mapping[InstanceId, datetime] = {
+        machine: check.since or ports.store.flag_set_at(LOST_SINCE, now=now) or now
+        for machine, failed in checks.items()
+        for check in failed
+        if check.check == "system"
+    }
+    return tuple(replace(one, host_failed_since=failed_since.get(one.id)) for one in machines)

@@ -1,0 +1,151 @@
+"""The pass over all control planes while etcd has no quorum, or while a restore holds machines."""
+
+from __future__ import annotations
+
+from concurrent.futures import wait
+from dataclasses import replace
+from datetime import timedelta
+from functools import partial
+
+from functions.control_planes.control_plane_alerts import alert_quorum_lost
+from functions.control_planes.observe_etcd import ControlPlaneProbe
+from functions.control_planes.restore.observe_restore import LOST_SINCE, evidence_of
+from functions.control_planes.restore.restore_opening import next_record
+from functions.control_planes.restore.restore_steps import Restorer
+from functions.domain import quorum
+from functions.domain.etcd import Etcd
+from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.resources import InstanceState, Transition
+from functions.domain.restore import Evidence, NoRemedy, Obstacle, Restore, Stage
+from functions.reconcile.execute import PassResult
+from functions.reconcile.plan import LATER, SOON
+
+_API_ANSWERS_WITHIN_S = 1.0
+# After this time in one stage, a pass every few seconds is no longer worth its commands.
+_QUICK_FOR = timedelta(minutes=3)
+
+
+def continue_restore(restorer: Restorer) -> PassResult:
+    """Make the next moves of a restore that holds machines."""
+    failure = read_or_unknown(restorer.advance)
+    return _announced(restorer, failure.reason if failure else "")
+
+
+def recover_if_lost(probe: ControlPlaneProbe, restorer: Restorer) -> PassResult | None:
+    """Return None if the usual pass may go on, because the quorum is not lost."""
+    evidence = _evidence_of_loss(probe, restorer)
+    if evidence is None:
+        _close_with_quorum(restorer)
+        return None
+    ports, settings = restorer.ports, restorer.settings
+    decision: Restore | NoRemedy
+    if isinstance(evidence, Unknown):
+        decision = NoRemedy(Obstacle.UNKNOWN, evidence.reason, "Regrow can read this")
+    else:
+        restorer.remember_loss(evidence.lost_since)
+        # The report of the last restore comes before another one takes its place.
+        if evidence.last and not evidence.last.is_open:
+            read_or_unknown(restorer.announce)
+        _abandon_dead_launches(evidence, restorer)
+        request = ports.store.restore_request()
+        evidence = replace(evidence, at=restorer.clock())
+        decision = next_record(evidence, request, settings.policy, settings.snapshot_every)
+    if isinstance(decision, Restore):
+        decision = restorer.save(decision)
+    alert_quorum_lost(probe.etcd, evidence, decision, ports, settings, now=restorer.clock())
+    if isinstance(decision, NoRemedy) or isinstance(evidence, Unknown):
+        reason = decision.reason if isinstance(decision, NoRemedy) else ""
+        return PassResult((), LATER, f"etcd has lost its quorum: {reason}", failed=True)
+    if decision.stage is Stage.STARTING_INSTANCES:
+        return _announced(restorer, _start_instances(decision, evidence, restorer))
+    return continue_restore(restorer)
+
+
+def _evidence_of_loss(probe: ControlPlaneProbe, restorer: Restorer) -> Evidence | Unknown | None:
+    """Return None if etcd or Kubernetes shows a quorum.
+
+    A member that starts without a quorum serves no client. So silence may mean a loss too. So may
+    the quorum of an etcd that a failed restore has left without an API server.
+    """
+    ports, settings = restorer.ports, restorer.settings
+    read = partial(evidence_of, probe, restorer.stored, ports, settings, now=restorer.clock())
+    if isinstance(probe.etcd, Etcd):
+        if quorum.is_lost(probe.etcd):
+            return read_or_unknown(read)
+        if restorer.stored is None or restorer.stored.stage not in (Stage.FAILED, Stage.CANCELLED):
+            return None
+    if not probe.groups and not (settings.policy.is_protected and probe.fleet):
+        return None
+    with ports.thread_pool(1) as pool:
+        # The API server reads a single object from etcd's quorum, even to say that there is none.
+        api = pool.submit(read_or_unknown, partial(ports.kubernetes.node, "regrow"))
+        if wait([api], _API_ANSWERS_WITHIN_S).done and not isinstance(api.result(), Unknown):
+            return None
+        evidence = read_or_unknown(read)
+    if isinstance(probe.etcd, Etcd) and (isinstance(evidence, Unknown) or evidence.has_quorum):
+        return None
+    return evidence if isinstance(api.result(), Unknown) else None
+
+
+def _abandon_dead_launches(evidence: Evidence, restorer: Restorer) -> None:
+    """Let the group replace a terminated instance that its launch hook holds.
+
+    Auto Scaling checks no health before an instance is in service, and a snapshot needs a machine.
+    """
+    if evidence.pause or not evidence.is_initialised or restorer.settings.policy.is_protected:
+        return
+    ports = restorer.ports
+    abandon = partial(ports.autoscaling.complete_hooks, abandon=True)
+    existing = {machine.id for machine in evidence.machines}
+    for group in evidence.groups:
+        for member in group.members:
+            if member.waits_in_hook(Transition.LAUNCHING) and member.id not in existing:
+                result = read_or_unknown(
+                    partial(abandon, member.id, group.name, Transition.LAUNCHING)
+                )
+                error = result.reason if isinstance(result, Unknown) else None
+                ports.log.info("dead_launch_abandoned", machine=member.id, error=error)
+
+
+def _close_with_quorum(restorer: Restorer) -> None:
+    restore = restorer.stored
+    if restore and restore.is_open:
+        if restore.stage is Stage.STARTING_INSTANCES:
+            stage, text = Stage.DONE, "the quorum is back"
+        else:
+            stage, text = Stage.CANCELLED, "the quorum has returned by itself"
+        restorer.ports.store.clear_flag(LOST_SINCE)
+        restorer.save(restore.entering(stage, text, restorer.clock()))
+    if failure := read_or_unknown(restorer.announce):
+        restorer.ports.log.info("alert_failed", subject="restore", reason=failure.reason)
+
+
+def _start_instances(restore: Restore, evidence: Evidence, restorer: Restorer) -> str:
+    """Return the errors of EC2. A zone without capacity must not hold the other instances up."""
+    ec2 = restorer.ports.ec2
+    calls = [partial(ec2.stop_without_shutdown, one) for one in restore.remedy.broken_hosts]
+    calls += [
+        partial(ec2.start, machine.id)
+        for machine in evidence.machines
+        if machine.id in restore.remedy.machines and machine.is_in(InstanceState.STOPPED)
+    ]
+    results = [read_or_unknown(call) for call in calls]
+    return "; ".join(result.reason for result in results if result)
+
+
+def _announced(restorer: Restorer, error: str) -> PassResult:
+    """Send the restore's alerts, and say when the next pass is due."""
+    failure = read_or_unknown(partial(restorer.announce, error))
+    restore = restorer.stored
+    if error or failure or restore is None:
+        reason = failure.reason if failure else error
+        restorer.ports.log.info("restore_delayed", reason=reason)
+        return PassResult((), LATER, f"the restore of etcd: {reason}", failed=True)
+    now = restorer.clock()
+    after = SOON if now - max(restore.stage_since, restore.begins_at) < _QUICK_FOR else LATER
+    if restore.stage is Stage.WAITING and now < restore.begins_at:
+        # Silent machines make a pass slow. The next one should have its evidence when it is due.
+        left = restore.begins_at - now - (now - restorer.began_at)
+        # A wait of LATER may last one and a half times as long; see `next_tick`.
+        after = LATER if left > 2 * LATER else max(SOON, min(left, LATER - SOON))
+    return PassResult((), after, f"the restore of etcd: {restore.waits_for or restore.stage.value}")

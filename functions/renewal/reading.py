@@ -1,0 +1,58 @@
+"""Add facts that need calls of their own. A failed read raises its error, so the renewal waits."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from functions.domain.facts import Unknown
+from functions.domain.image_versions import version_skew
+from functions.domain.renewal import Attempt
+from functions.errors import RetryableError
+from functions.reconcile.ports import Ports
+from functions.renewal.facts import RenewalFacts
+
+
+def with_launches(facts: RenewalFacts, ports: Ports) -> RenewalFacts:
+    if facts.cluster.read_error:
+        raise RetryableError(facts.cluster.read_error)
+    launches = ports.launch_templates.launches(facts.group)
+    if launches.unknown:
+        raise RetryableError(launches.unknown.reason)
+    return replace(facts, launches=launches)
+
+
+def with_hooks_and_budgets(facts: RenewalFacts, ports: Ports) -> RenewalFacts:
+    hooks = ports.autoscaling.own_hooks(facts.group.name)
+    return replace(facts, hooks=hooks, budgets=ports.kubernetes.exhausted_budgets())
+
+
+def with_failed_launches(facts: RenewalFacts, attempt: Attempt, ports: Ports) -> RenewalFacts:
+    failed = frozenset(one.instance for one in ports.store.failed_launches(now=facts.now))
+    error = None
+    if not facts.pending:
+        error = ports.autoscaling.launch_error(facts.group.name, since=attempt.started_at)
+    return replace(facts, failed_launches=failed, launch_error=error)
+
+
+def with_successors(facts: RenewalFacts, attempt: Attempt, ports: Ports) -> RenewalFacts:
+    of_group = (one for one in ports.store.evicted() if one.group == facts.group.name)
+    evicted = tuple(one for one in of_group if one.at >= attempt.started_at)
+    namespaces = {name.partition("/")[0] for one in evicted for name, _ in one.counts}
+    pods = [pod for one in sorted(namespaces) for pod in ports.kubernetes.pods_in(one)]
+    return replace(facts, evicted=evicted, pods=tuple(pods))
+
+
+def join_refusal(facts: RenewalFacts, ports: Ports) -> str | None:
+    """Return why `mint` would refuse a new machine after its launch, None if it would not."""
+    if facts.group.joins_by_itself or facts.group.role is None:
+        return None
+    for image in facts.launches.images:
+        problem = version_skew(image, ports.ec2.image_tags(image), ports.kubernetes.version())
+        if isinstance(problem, Unknown):
+            raise RetryableError(problem.reason)
+        if problem:
+            return problem
+    checked = ports.joining.check_cluster(facts.group.role)
+    if checked.did not in ("nothing", "refused"):
+        raise RetryableError(checked.reason)
+    return checked.reason if checked.did == "refused" else None

@@ -1,0 +1,65 @@
+"""Decide whether the pods that a renewal has evicted are Ready again elsewhere. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from dataclasses import replace
+from datetime import timedelta
+
+from functions.domain.durations import duration_text
+from functions.domain.renewal import Attempt, Evicted, Renewal
+from functions.domain.resources import Pod
+from functions.renewal.facts import Move, RenewalFacts
+from functions.renewal.rules import listed, pace, running_drains
+
+READY_WITHIN = timedelta(minutes=10)
+# A pod's creationTimestamp has whole seconds, and comes from another clock.
+_SKEW = timedelta(seconds=2)
+
+
+def wait_for_pods(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move | None:
+    """Return the wait for a drain or for the successors of its pods. None if all are Ready.
+
+    Successors are counted, because a quota or a webhook may refuse to create them. So a workload
+    that is scaled down at this moment stops the renewal too.
+    """
+    now = facts.now
+    missing = {name for evicted in facts.evicted for name in _missing(evicted, facts)}
+    drains = running_drains(facts)
+    if not drains and not missing:
+        return None
+    drained_at = None if drains else attempt.drained_at or now
+    late = missing if drained_at and now - drained_at >= READY_WITHIN else set()
+    late |= {
+        pod.workload
+        for evicted in facts.evicted
+        for pod in _successors(evicted, facts.pods)
+        if pod.workload in missing and not pod.ready
+        if pod.workload and pod.created_at and now - pod.created_at >= READY_WITHIN
+    }
+    if late:
+        reason = (
+            f"the evicted pods of {listed(late)} have no Ready successors after "
+            f"{duration_text(READY_WITHIN)}"
+        )
+        details = "If the workload was only scaled down or deleted, nothing is wrong."
+        return Move(renewal.failed(reason, now, details))
+    reason = drains or f"the evicted pods of {listed(missing)} are not Ready again"
+    waiting = replace(renewal, attempt=replace(attempt, drained_at=drained_at))
+    waiting = waiting.waiting_for(reason, now)
+    return Move(waiting, pace(waiting, now, eager=not drains))
+
+
+def _missing(evicted: Evicted, facts: RenewalFacts) -> set[str]:
+    """Pods of later drains count too, so that one successor does not stand for two pods."""
+    needed: Counter[str] = Counter()
+    for other in facts.evicted:
+        if other.at >= evicted.at:
+            needed.update(dict(other.counts))
+    ready = Counter(pod.workload for pod in _successors(evicted, facts.pods) if pod.ready)
+    return {workload for workload, count in needed.items() if ready[workload] < count}
+
+
+def _successors(evicted: Evicted, pods: tuple[Pod, ...]) -> list[Pod]:
+    new = (pod for pod in pods if pod.created_at and pod.created_at >= evicted.at - _SKEW)
+    return [pod for pod in new if not (pod.is_terminating or pod.finished)]

@@ -1,0 +1,166 @@
+"""Renew a group of workers with an instance refresh, and set its pace by the launch hook. Pure.
+
+Auto Scaling terminates an old worker as soon as a new one is in service. So Regrow releases a new
+worker only when an old one may leave. `plans/extra_worker.py` is the side of the new worker.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+from functions.domain.facts import Phase
+from functions.domain.outdated import Outdated, OutdatedBy
+from functions.domain.renewal import Attempt, Refresh, Renewal, Stage
+from functions.domain.resources import InstanceId
+from functions.reconcile.plan import SOON
+from functions.renewal import rules
+from functions.renewal.facts import Move, RenewalFacts
+from functions.renewal.successors import wait_for_pods
+
+TAINTS_A_PASS = 100
+# This is before the alert about a call that keeps failing, so that the operator gets only one.
+_STARTS_WITHIN = timedelta(minutes=4)
+# Auto Scaling may list a new refresh late.
+_LISTED_WITHIN = timedelta(seconds=30)
+# The shortest launch hook that Regrow accepts times out after 200 minutes, in spite of heartbeats.
+_LONGEST_HOLD = timedelta(minutes=90)
+
+
+def start(renewal: Renewal, facts: RenewalFacts, previous: Refresh | None) -> Move:
+    outdated = facts.outdated(renewal)
+    skips_matching = facts.launches.allows_skip_matching and all(
+        isinstance(why, Outdated) and why.by is OutdatedBy.LAUNCH_TEMPLATE
+        for why in outdated.values()
+    )
+    unprotected = (
+        one.id for one in facts.group.members if one.in_service and not one.scale_in_protected
+    )
+    current = tuple(machine for machine in unprotected if machine not in outdated)
+    attempt = Attempt(
+        facts.now,
+        len(outdated),
+        previous_refresh=previous.id if previous else "",
+        skips_matching=skips_matching,
+        protected=() if skips_matching else current,
+    )
+    running = renewal.at_stage(Stage.RUNNING, "Regrow starts an instance refresh", facts.now)
+    return _prepare(replace(running, attempt=attempt), attempt, facts)
+
+
+def _prepare(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
+    taints = rules.missing_taints(facts.outdated(renewal), renewal, facts)
+    if len(taints) > TAINTS_A_PASS:
+        return Move(renewal, SOON, taint=taints[:TAINTS_A_PASS])
+    in_service = {member.id for member in facts.group.members if member.in_service}
+    protect = tuple(machine for machine in attempt.protected if machine in in_service)
+    return Move(renewal, SOON, taint=taints, protect=protect, starts_refresh=True)
+
+
+def own_refresh(attempt: Attempt, latest: Refresh | None) -> Refresh | None:
+    if latest is None or latest.id == attempt.previous_refresh:
+        return None
+    return latest if attempt.refresh in ("", latest.id) else None
+
+
+def go_on(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
+    now = facts.now
+    refresh = own_refresh(attempt, facts.refresh)
+    if refresh is None:
+        if attempt.refresh:
+            reason = "its instance refresh is no longer the group's latest"
+            return Move(renewal.at_stage(Stage.WAITING, reason, now))
+        if now - attempt.started_at >= _STARTS_WITHIN:
+            return Move(
+                renewal.failed(f"the instance refresh did not start: {renewal.reason}", now)
+            )
+        return _prepare(renewal, attempt, facts)
+    is_holding = any(machine not in attempt.released for machine in _joined(facts))
+    held_since = (attempt.held_since or now) if is_holding else None
+    launching = tuple(machine for machine in facts.pending if machine not in _joined(facts))
+    attempt = replace(attempt, refresh=refresh.id, launching=launching, held_since=held_since)
+    renewal = replace(renewal, attempt=attempt)
+    if refresh.status == "Failed":
+        return Move(renewal.failed(f"the instance refresh has failed: {refresh.reason}", now))
+    if refresh.status not in ("Pending", "InProgress", "Successful"):
+        reason = f"its instance refresh was ended outside Regrow: {refresh.status}"
+        return Move(renewal.at_stage(Stage.STOPPED, reason, now))
+    if held_since and now - held_since >= _LONGEST_HOLD:
+        return Move(renewal.at_stage(Stage.WAITING, renewal.reason, now))
+    if wait := wait_for_pods(renewal, attempt, facts):
+        return wait
+    attempt = replace(attempt, drained_at=None)
+    renewal = replace(renewal, attempt=attempt)
+    move = _release(renewal, attempt, facts) if refresh.is_active else _end(renewal, attempt, facts)
+    return replace(move, forget_evicted=tuple(evicted.instance for evicted in facts.evicted))
+
+
+def _end(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
+    if renewal.remaining >= attempt.outdated_count:
+        reason = "the instance refresh has ended, but has replaced no outdated worker"
+        return Move(renewal.failed(reason, facts.now))
+    return Move(renewal.at_stage(Stage.WAITING, "the instance refresh has ended", facts.now))
+
+
+def _joined(facts: RenewalFacts) -> tuple[InstanceId, ...]:
+    nodes = facts.cluster.nodes
+    return tuple(one for one in facts.pending if one in nodes and nodes[one].ready)
+
+
+def _release(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
+    """Release all new workers together, so that an image which never joins costs no old one."""
+    now, group, cluster = facts.now, facts.group, facts.cluster
+    held = tuple(machine for machine in facts.pending if machine not in attempt.released)
+    joining = set(held) - set(_joined(facts))
+    cleaning = [case.instance for case in cluster.cases.values() if case.phase is Phase.CLEANING]
+    at_once = max(1, group.desired_machines * (facts.tags.percent or 0) // 100)
+    # With weights, a group may stay above its desired capacity by less than one machine.
+    heaviest = max((member.weight for member in group.members), default=1)
+    surplus = (group.in_service - group.desired) // heaviest
+    released_count = len(facts.pending) - len(held)
+    reason: str | None
+    if released_count or surplus >= at_once:
+        reason = "Auto Scaling chooses the next worker to terminate"
+    elif not held:
+        reason = (
+            "Auto Scaling launches the next worker" if renewal.remaining else "the refresh ends"
+        )
+    elif joining:
+        reason = f"Regrow waits for the Node of {rules.listed(joining)}"
+    elif cleaning:
+        reason = f"Regrow cleans up after {rules.listed(cleaning)}"
+    else:
+        groups = (group, *rules.groups_of_control_planes(cluster))
+        reason = rules.incomplete(cluster, groups) or rules.exhausted_budgets(
+            facts.outdated(renewal), facts
+        )
+    if reason:
+        waiting = renewal.waiting_for(reason, now)
+        is_eager = not renewal.remaining or bool(held and not joining)
+        return Move(waiting, rules.pace(waiting, now, eager=is_eager))
+    released = replace(renewal, attempt=replace(attempt, released=held, held_since=None))
+    return Move(
+        released.waiting_for(f"Regrow puts {rules.listed(held)} into service", now), SOON, wake=held
+    )
+
+
+def wind_down(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
+    """Cancel the refresh, and only then undo the protections, because it would replace those."""
+    group = facts.group
+    may_undo = rules.may_undo(group, facts.policy.mode)
+    refresh = own_refresh(attempt, facts.refresh)
+    extra = facts.pending if group.is_complete and may_undo else ()
+    again = rules.pace(renewal, facts.now, eager=not facts.draining)
+    if refresh and refresh.status in ("Pending", "InProgress") and may_undo:
+        return Move(renewal, SOON, cancels_refresh=True, wake=extra)
+    members = (one for one in group.members if one.id in attempt.protected and not one.terminating)
+    protected = tuple(one.id for one in members if one.scale_in_protected or may_undo)
+    if protected and may_undo:
+        done = replace(renewal, attempt=replace(attempt, protected=()))
+        return Move(renewal, SOON, unprotect=protected, then=done)
+    is_active = facts.refresh is not None and facts.refresh.is_active
+    may_appear = refresh is None and facts.now - renewal.changed_at < _LISTED_WITHIN
+    # The extra workers of somebody else's refresh are not Regrow's to withdraw.
+    if protected or may_appear or (refresh if is_active else extra):
+        return Move(renewal, again)
+    return Move(replace(renewal, attempt=None))

@@ -1,0 +1,1 @@
+"""The check of the whole cluster each minute, and what it reports."""

@@ -1,0 +1,203 @@
+"""Find the problems of a cluster that cause alerts. Pure.
+
+The sweep sends the findings, and `regrow status` shows them. Both use these functions, so they
+cannot disagree.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from datetime import datetime, timedelta
+
+from functions.domain import alert_texts, pause_settings
+from functions.domain.alerts import MUST_LAST, Finding
+from functions.domain.circuit_breaker import CircuitBreaker
+from functions.domain.condition_rules import rule_for
+from functions.domain.facts import Pause, Unknown
+from functions.domain.health import agent_silent_since, problem_conditions
+from functions.domain.repair_policy import CONDITIONS_TAG
+from functions.domain.resources import (
+    LAUNCH_PROCESS,
+    STANDALONE,
+    SUSPENDED_BECAUSE_TAG,
+    Condition,
+    InstanceId,
+    InstanceState,
+)
+from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes, sighting
+from functions.renewal.renewal_texts import upgrade_unfinished
+from functions.settings import Settings
+from functions.sweep.group_setup import tag_findings
+from functions.sweep.stuck import Stuck
+
+# A problem must last this long before an alert, because pressure on a Node comes and goes.
+_REPORTED_FOR = timedelta(minutes=5)
+# A machine can write anything on its own Node.
+_MAX_INVALID_PAUSES = 10
+
+
+def cluster_findings(
+    cluster: ClusterSnapshot,
+    failed_volume_checks: Mapping[InstanceId, datetime | None],
+    settings: Settings,
+    *,
+    now: datetime,
+) -> tuple[Finding, ...]:
+    """Return the problems that the snapshot shows, and that no pass can repair."""
+    return (
+        *_unreadable(cluster, settings.cluster),
+        *_conditions(cluster, settings, now),
+        *_volumes(cluster, failed_volume_checks, now),
+        *_silent_agents(cluster),
+        *_lost_tags(cluster, settings),
+        *tag_findings(cluster, settings),
+        *_invalid_pauses(cluster, now),
+    )
+
+
+def stuck_findings(
+    stuck: Iterable[Stuck], last_wait: Callable[[InstanceId], str]
+) -> Iterator[Finding]:
+    """`last_wait` gives the reason from a machine's history, if the snapshot has none."""
+    for entry in stuck:
+        reason = entry.reason or last_wait(entry.machines[0])
+        message = alert_texts.stuck(entry.group, entry.description, entry.machines, reason)
+        yield Finding(message, entry.machines)
+
+
+def breaker_finding(breakers: Iterable[CircuitBreaker], cluster_name: str) -> Finding:
+    """Return one finding for one or more open circuit breakers."""
+    by_scope = {breaker.scope: breaker for breaker in breakers}
+    reasons = ". ".join(
+        f"{scope}: {breaker.reason}; repairs continue when {breaker.closes_when}"
+        for scope, breaker in by_scope.items()
+    )
+    return Finding(alert_texts.repair_paused(cluster_name, list(by_scope), reasons))
+
+
+def suspension_findings(cluster: ClusterSnapshot, settings: Settings) -> Iterator[Finding]:
+    """Yield the groups whose launches Regrow has suspended. The pass has sent their alerts."""
+    for group in cluster.groups:
+        until = group.launch_suspended_until
+        if until and LAUNCH_PROCESS in group.suspended_processes:
+            reason = group.tags.get(SUSPENDED_BECAUSE_TAG, "Several launches in a row failed")
+            duration = settings.launch_suspension
+            yield Finding(alert_texts.launches_suspended(group.name, reason, until, duration))
+
+
+def upgrade_findings(stored: Iterable[Pause] | Unknown, now: datetime) -> Iterator[Finding]:
+    """The end of its pause is the deadline of `regrow upgrade`, whose computer may be gone."""
+    for pause in () if isinstance(stored, Unknown) else stored:
+        if pause.reason == pause_settings.UPGRADE_PAUSE_REASON and pause.until <= now:
+            yield Finding(upgrade_unfinished(pause.subject))
+
+
+def _unreadable(cluster: ClusterSnapshot, name: str) -> Iterator[Finding]:
+    if cluster.read_error:
+        return
+    if isinstance(cluster.scheduled, Unknown):
+        message = alert_texts.maintenance_events_unreadable(name, cluster.scheduled.reason)
+        yield Finding(message, must_last=MUST_LAST)
+    if isinstance(cluster.lease_renewals, Unknown):
+        message = alert_texts.node_leases_unreadable(name, cluster.lease_renewals.reason)
+        yield Finding(message, must_last=MUST_LAST)
+
+
+def _conditions(cluster: ClusterSnapshot, settings: Settings, now: datetime) -> Iterator[Finding]:
+    """Yield one finding for each type of condition that has lasted and causes no repair.
+
+    Only CloudWatch alarms report the conditions whose reason is in `settings.custom_limits`.
+    """
+    reports: defaultdict[str, dict[InstanceId, str]] = defaultdict(dict)
+    for machine, node in sorted(cluster.nodes.items()):
+        for condition in problem_conditions(node):
+            if condition.reason in settings.custom_limits:
+                continue
+            first_seen = cluster.first_seen.get(sighting(machine, condition.type), now)
+            since = min(first_seen, condition.since or now)
+            if now - since >= _REPORTED_FOR and not _is_repaired(machine, condition, cluster):
+                report = f"{machine} since {since:%FT%TZ}: {condition.message[:300]}"
+                reports[condition.type][machine] = report.removesuffix(": ")
+    for kind, by_machine in sorted(reports.items()):
+        message = alert_texts.node_condition(kind, list(by_machine.values()), CONDITIONS_TAG)
+        yield Finding(message, tuple(by_machine))
+
+
+def _is_repaired(machine: InstanceId, condition: Condition, cluster: ClusterSnapshot) -> bool:
+    """Return whether the condition makes the machine unhealthy, so that its pass deals with it."""
+    if machine not in cluster.unhealthy:
+        return False
+    return any(
+        rule_for(condition, group.tags) is not None
+        for group in cluster.groups
+        if group.name == cluster.group_of.get(machine)
+    )
+
+
+def _volumes(
+    cluster: ClusterSnapshot, failed_checks: Mapping[InstanceId, datetime | None], now: datetime
+) -> Iterator[Finding]:
+    """Yield each machine that cannot reach an EBS volume.
+
+    The kubelet may go on although a disk hangs. Auto Scaling only uses the other two status checks
+    of EC2.
+    """
+    control_plane_ids = frozenset(control_planes(cluster))
+    for machine, since in sorted(failed_checks.items()):
+        has_lasted = since is None or now - since >= _REPORTED_FOR
+        if machine in cluster.instances and has_lasted:
+            group = cluster.group_of.get(machine, STANDALONE)
+            message = alert_texts.volume_unreachable(
+                machine, group, since, is_control_plane=machine in control_plane_ids
+            )
+            yield Finding(message, (machine,))
+
+
+def _silent_agents(cluster: ClusterSnapshot) -> Iterator[Finding]:
+    """Yield the machines whose agent is silent, although their kubelet reports.
+
+    The alert waits a while, because kubelets may report first after an outage of the API.
+    """
+    reports: defaultdict[str, dict[InstanceId, str]] = defaultdict(dict)
+    for machine, node in sorted(cluster.nodes.items()):
+        if since := agent_silent_since(node):
+            group = cluster.group_of.get(machine, STANDALONE)
+            reports[group][machine] = f"{machine} since {since:%FT%TZ}"
+    for group, by_machine in sorted(reports.items()):
+        message = alert_texts.agents_silent(group, list(by_machine.values()))
+        yield Finding(message, tuple(by_machine), MUST_LAST)
+
+
+def _lost_tags(cluster: ClusterSnapshot, settings: Settings) -> Iterator[Finding]:
+    """Yield the groups that have lost the cluster's tag.
+
+    Terraform and other tools remove tags that they do not know, but only from the group. The
+    instances still have the tag.
+    """
+    managed = {group.name for group in cluster.groups}
+    lost: defaultdict[str, list[InstanceId]] = defaultdict(list)
+    for machine, instance in sorted(cluster.instances.items()):
+        is_running = instance.state is InstanceState.RUNNING
+        if is_running and instance.group and instance.group not in managed:
+            lost[instance.group].append(machine)
+    for group, machines in sorted(lost.items()):
+        message = alert_texts.tags_lost(
+            settings.cluster,
+            group,
+            machines,
+            cluster.instances[machines[0]].tags,
+            set_by_install=bool(settings.api_server),
+        )
+        yield Finding(message, tuple(machines), MUST_LAST)
+
+
+def _invalid_pauses(cluster: ClusterSnapshot, now: datetime) -> Iterator[Finding]:
+    invalid = pause_settings.invalid_pauses(
+        cluster.groups, cluster.instances.values(), cluster.nodes, now
+    )
+    for setting in invalid[:_MAX_INVALID_PAUSES]:
+        message = alert_texts.invalid_pause(
+            setting.subject, setting.source, str(setting.error), holds=bool(setting.pause)
+        )
+        yield Finding(message, (setting.subject,))

@@ -1,0 +1,56 @@
+"""Order a pass when a snapshot of etcd is due, and alert if none comes, whatever the cause."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+
+from functions.domain.alert_texts import DAY, sentence
+from functions.domain.alerts import (
+    FAILING_FOR,
+    THE_CLUSTER,
+    WARNING,
+    AlertMessage,
+    Finding,
+    Recurrence,
+)
+from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
+from functions.domain.resources import Role
+from functions.domain.snapshots import SnapshotDue, snapshot_due
+from functions.reconcile.cluster_snapshot import ClusterSnapshot
+from functions.reconcile.notify import notify_of
+from functions.reconcile.ports import Ports
+from functions.settings import Settings
+from functions.sweep.sweep_rules import sweep_blocker
+
+_TRIED_EVERY = timedelta(minutes=5)
+
+
+def check_snapshot(
+    cluster: ClusterSnapshot, ports: Ports, settings: Settings, *, now: datetime
+) -> None:
+    has_group = any(group.role is Role.CONTROL_PLANE for group in cluster.groups)
+    if not has_group and not settings.policy.is_protected:
+        return
+    every = settings.snapshot_every
+    due = snapshot_due(ports.store.stored_snapshot(), cluster.static_pods, every, now)
+    if due is None:
+        return
+    if not sweep_blocker(cluster) and ports.store.acquire_once(
+        "snapshot-due", now=now, within=_TRIED_EVERY
+    ):
+        request = ReconcileRequest(ALL_CONTROL_PLANES, f"the sweep: {due.reason}")
+        ports.queues.enqueue_now(QueuedRequest(request, f"snapshot-due-{now.isoformat()}"))
+    wait = max(FAILING_FOR, 2 * every - (due.age or timedelta(0)))
+    notify_of(ports, Finding(_overdue(settings.cluster, due), must_last=wait), now=now)
+
+
+def _overdue(cluster: str, due: SnapshotDue) -> AlertMessage:
+    text = (
+        sentence(f"A restore could fail or lose more than it should, because {due.reason}")
+        + "Regrow keeps trying. It needs a quorum, Systems Manager on a control plane, and the "
+        "bucket. In a cluster from `regrow create`, it must also heal the control planes.\n"
+        "To see what is missing, run: regrow etcd"
+    )
+    subject = f"etcd of {cluster} has no current snapshot"
+    recurrence = Recurrence(THE_CLUSTER, FAILING_FOR)
+    return AlertMessage("snapshot-overdue", subject, text, DAY, WARNING, recurrence)

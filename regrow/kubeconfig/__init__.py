@@ -1,0 +1,1 @@
+"""Read the user's kubeconfig as kubectl does, and connect with it."""
