@@ -11,7 +11,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from functions.domain.policy import RestoreMode
-from functions.domain.resources import InstanceId, Transition
+from functions.domain.resources import InstanceId, InstanceState, Transition
 from tests.faults.restores import MINUTE
 from tests.faults.state_machine.rules import require
 from tests.unit.functions.builders import NOW
@@ -88,10 +88,12 @@ class DataRules:
                 require(not self._is_last_copy(one), f"'{what}' has cost the last copy", one)
 
     def _overrule_fakes(self, one: InstanceId) -> None:
-        """The fakes know neither a broken member on a sound host, nor the end of a hook."""
+        """The fakes know no broken member on a sound host, no end of a hook and no lost quorum."""
         cluster, world = self.cluster, self.world
         if one in world.unserved:
             cluster.rules.excuse(f"{one} was replaced, and nothing was wrong")
+        if not self._had_quorum and self._instances[one].state is InstanceState.TERMINATED:
+            cluster.rules.excuse(f"{one} was let go, and etcd still has its member")
         hold = cluster.auto_scaling.holds.get((one, Transition.TERMINATING))
         if cluster.script and hold and hold.limit - world.now < timedelta(hours=2):
             cluster.rules.excuse(f"{one} was let go while")

@@ -96,14 +96,22 @@ def _help(cluster: Cluster) -> None:
         if _is_useless(cluster, one):
             cluster.tell(f"the operator terminates {one}")
             cluster.auto_scaling.terminate(one)
-    group = world.groups[CONTROL_PLANES]
+    group, refresh = world.groups[CONTROL_PLANES], cluster.auto_scaling.refresh
     extra = [one.id for one in group.members if one.pending and one.id not in cluster.voters()]
     if extra and group.is_complete and not cluster.script:
         # A created cluster admits no more control planes than it wants.
         cluster.tell("the operator gives up the refresh that launches first")
         cluster.auto_scaling.end_refresh()
         cluster.auto_scaling.terminate(extra[0])
-    elif group.in_service > group.desired and not cluster.auto_scaling.refresh:
+    elif (
+        refresh
+        and len(group.members) == 1
+        and group.members[0].id in refresh.old
+        and group.suspended_processes
+    ):
+        cluster.tell("the operator gives up the refresh of the only voter")
+        cluster.auto_scaling.end_refresh()
+    elif group.in_service > group.desired and not refresh:
         cluster.auto_scaling.let_go(next(one.id for one in group.members if one.in_service))
     world.mend()
     if not world.disks.has_quorum:
