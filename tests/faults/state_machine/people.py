@@ -8,8 +8,12 @@ from typing import Any
 
 from functions.admin.commands import handle
 from functions.domain.outdated import Launch, Launches
+from functions.domain.resources import InstanceId
 from functions.errors import RegrowError
+from infra.node.restore_record import RESTORED, RESTORING
 from tests.faults.renewals import IMAGE, OLD
+from tests.faults.restores import MINUTE
+from tests.faults.state_machine.call_faults import ssm_falls_silent
 from tests.faults.state_machine.cluster import Cluster, NoChoiceError
 from tests.unit.functions.builders import CLUSTER
 from tests.unit.functions.fake_world import Crash
@@ -79,6 +83,25 @@ def stop_the_restore(cluster: Cluster) -> None:
     command(cluster, do="restore", stop=True)
 
 
+def start_the_api_by_hand(cluster: Cluster) -> None:
+    """Systems Manager falls silent while a survivor restores etcd, so the operator goes on."""
+    world = cluster.world
+
+    def survivors_in(phase: str) -> list[InstanceId]:
+        disks = [(one, disk) for one, disk in world.disks.of.items() if cluster.runs(one)]
+        return [
+            one for one, its in disks if its.joined and its.record and its.record.phase == phase
+        ]
+
+    if not (world.restore and world.restore.is_open):
+        raise NoChoiceError
+    cluster.run(5 * MINUTE, until=lambda: survivors_in(RESTORING))
+    ssm_falls_silent(cluster)
+    cluster.tell("ssm falls silent")
+    cluster.run(cluster.luck.choice([2, 20]) * MINUTE)
+    world.disks.start_api_by_hand(world, cluster.pick(survivors_in(RESTORED)))
+
+
 def pause(cluster: Cluster) -> None:
     of = cluster.pick([CLUSTER, CLUSTER, *cluster.world.groups, *cluster.members()[::3]])
     minutes = cluster.pick([1, 10, 60, 600], "minutes")
@@ -127,5 +150,5 @@ REPLACEMENTS = (
     renew, renew, stop_renewals, replace_a_machine, replace_a_machine, start_a_refresh,
     cancel_the_refresh,
 )  # fmt: skip
-RESTORES = (restore, restore, stop_the_restore)
+RESTORES = (restore, restore, stop_the_restore, start_the_api_by_hand)
 SWITCHES = (*PAUSES, change_the_mode, suspend_a_process, resume_processes)
