@@ -135,15 +135,10 @@ class Rules:
             elif renewal.is_open:
                 # It has changed nothing yet, so an alert about its obstacle is enough.
                 yield "the wait of a renewal", name, "."
-        refresh = cluster.auto_scaling.refresh
         for name, group in world.groups.items():
             for process in sorted(group.suspended_processes):
                 # A refresh gets one alert, however often it is suspended.
-                is_told = (
-                    process == "InstanceRefresh"
-                    and refresh
-                    and self.was_alerted("^refresh-suspended")
-                )
+                is_told = process == "InstanceRefresh" and self.was_alerted("^refresh-suspended")
                 if (name, process) not in cluster.suspended and not is_told:
                     yield f"the suspension of {process}", name, "suspend"
         # The alerts about the whole cluster name no machine.
