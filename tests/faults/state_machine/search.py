@@ -107,6 +107,7 @@ def search(seeds: range, say: Callable[[str], None]) -> list[int]:
         outcome = play(seed)
         if outcome.cause:
             found[outcome.cause].append((len(outcome.story), seed))
+            say(f"{seed} fails: {outcome.cause}")
         if count % 250 == 0:
             say(f"{count} clusters, {sum(map(len, found.values()))} failed")
     for cause, failures in sorted(found.items()):
