@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from datetime import datetime
 from typing import Protocol
 
 from functions.admin.dead_letters import DeadLetters
-from functions.domain.facts import InstanceRecord, Pause
+from functions.domain.facts import Pause
 from functions.domain.join_records import Invitation
 from functions.domain.resources import InstanceId
 from functions.domain.restore import RestoreRequest
@@ -29,9 +28,6 @@ class Table(PassTable, Protocol):
 
     def resume(self, subject: str) -> None:
         """Delete the stored pause of a cluster, a group or a machine, if there is one."""
-
-    def ended_instances(self, *, since: datetime) -> tuple[tuple[InstanceRecord, datetime], ...]:
-        """Return the machines that have ended since this time, and when, oldest first."""
 
     def save_invitation(self, invitation: Invitation) -> None:
         """Store the permission to join. It replaces an earlier one of the same machine."""

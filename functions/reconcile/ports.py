@@ -615,6 +615,9 @@ class Table(Protocol):
     def save_restore(self, restore: Restore) -> None:
         """Raises ConflictError unless the table has the version before, or none for version 1."""
 
+    def ended_instances(self, *, since: datetime) -> tuple[tuple[InstanceRecord, datetime], ...]:
+        """Return the machines that have ended since this time, and when, oldest first."""
+
     def membership(self) -> Membership | None:
         """Return etcd's members, as a pass has last seen them with a quorum."""
 

@@ -6,7 +6,7 @@ import pytest
 
 from functions.domain.lifecycle_hooks import LifecycleHook
 from functions.domain.renewal import Stage
-from functions.domain.resources import Transition
+from functions.domain.resources import GROUP_TAG, Transition
 from functions.errors import ConfigurationError, RefusedError
 from tests.faults.operating import change_group, come_back_after, command, outdate_control_planes
 from tests.faults.protected import HEAL, Protected, Script
@@ -196,3 +196,15 @@ def test_without_heartbeats_the_alert_about_a_needed_voter_comes_at_once(leaving
     group_terminates(cluster, *leaving)
     cluster.run(MINUTE / 2)
     assert (f"control-plane-ends {THIRD}" in cluster.alerts) is alerts
+
+
+def test_a_held_successor_that_has_lost_its_tags_is_not_forgotten():
+    cluster = Cluster.of(3, ASK)
+    world = cluster.world
+    world.disks.of[THIRD].runs_etcd = False
+    change_group(cluster, desired=4)
+    cluster.run(MINUTE)
+    (new,) = (one.id for one in world.groups[CONTROL_PLANES].members if one.pending)
+    world.instances[new] = replace(world.instances[new], tags={GROUP_TAG: CONTROL_PLANES})
+    come_back_after(cluster, 15 * MINUTE)
+    assert new in cluster.text_of("etcd-change-blocked")

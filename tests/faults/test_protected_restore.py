@@ -164,3 +164,21 @@ def test_a_crash_after_any_call_of_the_restore_does_no_harm(offset: int) -> None
         cluster.until(partial(is_restored, cluster))
         cluster.until(cluster.is_whole)
         assert len(cluster.voters()) == 3
+
+
+def test_a_node_without_a_provider_id_that_a_snapshot_brings_back_is_removed_again() -> None:
+    cluster = Protected.at(HEAL)
+
+    def terminate(*machines):
+        cluster.lose(*machines)
+        for one in machines:
+            leave_group(cluster.world, one)
+
+    terminate(SECOND)
+    cluster.until(cluster.is_whole)
+    terminate(THIRD, *cluster.script.launched)
+    cluster.change_data(FIRST, behind=3600)
+    cluster.run(MINUTE)
+    restore(cluster)
+    assert cluster.world.node_of(SECOND)
+    cluster.until(cluster.is_whole)

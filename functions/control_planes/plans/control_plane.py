@@ -204,6 +204,9 @@ def needs_pass(
             return isinstance(facts.node, Node) and facts.node.has_regrow_marks
         case VerdictKind.UNHEALTHY:
             return bool(plan_repair(verdict, facts, policy))
+        case VerdictKind.UNDECIDED:
+            # If it has lost its tags, only its own reading finds the instance.
+            return verdict.member is not None and verdict.member.waits_in_any_hook
     return verdict.kind in (VerdictKind.LEAVING, VerdictKind.JOINING)
 
 

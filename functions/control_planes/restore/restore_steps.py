@@ -51,6 +51,8 @@ _STUCK_AFTER = timedelta(minutes=5)
 _CLEANED_WITHIN = timedelta(minutes=2)
 # While the quorum is lost, the sweep requests a pass each minute.
 _LOSS_KEPT = timedelta(minutes=3)
+# A machine gets its record only when it is healthy, some time after it got its Node.
+_RECORDED_WITHIN = timedelta(minutes=10)
 
 
 @dataclass
@@ -202,6 +204,7 @@ class Restorer:
             return wait_or_leave(restore, source.machine, reason, now)
         # All Leases are old now, although the kubelets work.
         chores = [partial(ports.store.save_open_breaker, leases_unreadable(now))]
+        chores.append(partial(self._recall_ended_machines, source))
         keeps_spares = move.keeps_spares or not self._may_terminate(spares, etcd)
         if not keeps_spares:
             chores += [partial(self._terminate, spare) for spare in spares]
@@ -229,6 +232,14 @@ class Restorer:
         warning = restore_texts.hook_warning([source.machine]) if move.ends_with_hook else ""
         restore = replace(restore, notes=tuple(notes), retired=retired, warning=warning)
         return restore.entering(Stage.SAVING, "take a snapshot", self.clock())
+
+    def _recall_ended_machines(self, source: Source) -> None:
+        """Older data brings deleted Nodes back. Without a providerID, only a record tells whose."""
+        store = self.ports.store
+        for record, _ in store.ended_instances(since=source.written_at):
+            had_node = record.first_seen <= source.written_at + _RECORDED_WITHIN
+            if had_node and record.node_name != record.instance:
+                store.save_instance(replace(record, is_terminated=False))
 
     def _may_terminate(self, spares: Sequence[ControlPlane], etcd: Etcd) -> bool:
         """The mode and the pauses are part of the move, because a request overrides a pause."""
