@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import time
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 from lab.drills.control_plane import kill
 from lab.drills.findings import Finding
@@ -12,11 +13,12 @@ from lab.drills.outage_findings import judge_kept
 from lab.drills.own_cluster import OwnCluster
 from lab.drills.restore_setup import age_snapshot, request_control_plane_pass, stored_snapshot
 from lab.drills.stolen_token import run_in
+from lab.drills.targets import Targets
 from lab.drills.writer import writing
 from lab.plain_group import GROUP
 
-_BEHIND_S = 60.0
-_STOP_ETCD = "systemctl stop kubelet; kill -9 $(grep -lsx etcd /proc/[0-9]*/comm | cut -d/ -f3)"
+_BEHIND_S = 45.0
+_FIND_ETCD = "grep -lsx etcd /proc/[0-9]*/comm | cut -d/ -f3"
 
 
 def restore_beside_a_newer_snapshot(cluster: OwnCluster) -> None:
@@ -25,10 +27,13 @@ def restore_beside_a_newer_snapshot(cluster: OwnCluster) -> None:
     drill.regrow("protect", "--yes")
     cluster.wait("Regrow has a snapshot", lambda: bool(stored_snapshot(aws)))
     survivor = cluster.follower()
+    shell = partial(run_in, aws, survivor, "sh", "-ec")
+    shell(f"systemctl stop kubelet; kill -9 $({_FIND_ETCD})")
+    stopped_at = datetime.now(UTC)
+    drill.timeline.note(f"etcd is stopped on {survivor}")
+    targets = Targets(aws.client("elbv2"), aws.group(GROUP)["TargetGroupARNs"][0])
+    cluster.wait("it gets no requests", lambda: targets.states()[survivor] == "unhealthy")
     with cluster.without_denials(), writing(aws, keeps_each=True) as writer:
-        run_in(aws, survivor, "sh", "-ec", _STOP_ETCD)
-        stopped_at = datetime.now(UTC)
-        drill.timeline.note(f"etcd is stopped on {survivor}")
         time.sleep(_BEHIND_S)
         saved = writer.confirmed()
         _take_snapshot(cluster, saved[-1].revision)
@@ -40,16 +45,14 @@ def restore_beside_a_newer_snapshot(cluster: OwnCluster) -> None:
         drill.timeline.note(f"all but {survivor} are terminated", milestone="terminated")
         cluster.wait("they are gone", lambda: cluster.machines() == [survivor])
         # etcd writes to its files when it starts, so their time says nothing about the data.
-        run_in(aws, survivor, "systemctl", "start", "kubelet")
-        cluster.wait("its etcd runs again", lambda: bool(cluster.etcd.applied_revision(survivor)))
-        applied = cluster.etcd.applied_revision(survivor)
+        shell("systemctl start kubelet")
+        cluster.wait("its etcd runs again", lambda: bool(shell(_FIND_ETCD)))
         cluster.wait("Regrow has a remedy", lambda: cluster.ask("restore", "--dry-run")["remedy"])
         _expect_both_ages(cluster, survivor, stopped_at)
         count = len(writer.confirmed())
         drill.timeline.note(drill.regrow("restore", "--yes"))
         cluster.wait("the cluster takes writes", lambda: len(writer.confirmed()) > count)
-    missed = [write for write in saved if write.revision > applied]
-    cluster.judge(judge_kept("the writes that only the snapshot had exist", missed, writer.found()))
+    cluster.judge(judge_kept("the writes that only the snapshot had exist", saved, writer.found()))
 
 
 def _take_snapshot(cluster: OwnCluster, revision: int) -> None:
