@@ -719,7 +719,7 @@ def snapshot_failed(error: str, reason: str, bucket: str) -> AlertMessage:
         f"bucket {bucket}.\nWhat you can do: regrow runbook etcd"
     )
     about = AlertAttributes(AlertKind.FAILED)
-    # The sweep asks for a snapshot that is due every five minutes.
+    # The sweep asks for a snapshot that is due every ten minutes.
     recurrence = Recurrence(ANY_CONTROL_PLANE, timedelta(minutes=15))
     return AlertMessage("snapshot-failed", "etcd snapshot failed", text, HOUR, about, recurrence)
 

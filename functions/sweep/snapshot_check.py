@@ -22,7 +22,8 @@ from functions.reconcile.ports import Ports
 from functions.settings import Settings
 from functions.sweep.sweep_rules import sweep_blocker
 
-_TRIED_EVERY = timedelta(minutes=5)
+# Each attempt loads etcd, also one that fails.
+_TRIED_EVERY = timedelta(minutes=10)
 
 
 def check_snapshot(
@@ -35,9 +36,9 @@ def check_snapshot(
     due = snapshot_due(ports.store.stored_snapshot(), cluster.static_pods, every, now)
     if due is None:
         return
-    if not sweep_blocker(cluster) and ports.store.acquire_once(
-        "snapshot-due", now=now, within=_TRIED_EVERY
-    ):
+    # No event tells that the control planes are protected now, so that starts the attempts again.
+    key = f"snapshot-due#{settings.policy.protection.value}"
+    if not sweep_blocker(cluster) and ports.store.acquire_once(key, now=now, within=_TRIED_EVERY):
         request = ReconcileRequest(ALL_CONTROL_PLANES, f"the sweep: {due.reason}")
         ports.queues.enqueue_now(QueuedRequest(request, f"snapshot-due-{now.isoformat()}"))
     wait = max(FAILING_FOR, 2 * every - (due.age or timedelta(0)))

@@ -46,3 +46,7 @@ def come_back_after(cluster, duration):
     world.now += duration
     world.hooks_end = {hook: end + duration for hook, end in world.hooks_end.items()}
     cluster.run(timedelta(minutes=2))
+
+
+def alerts_in_status(cluster):
+    return [alert["alert"] for alert in command(cluster, do="explain")["alerts"]]

@@ -1336,8 +1336,8 @@ def test_a_snapshot_that_takes_too_long_is_reported_and_tried_again() -> None:
     world = with_a_snapshot_due(timedelta(minutes=9))
     run_for(world, timedelta(minutes=50))
     assert world.violations == []
-    assert len(world.snapshot_commands) == 2
-    assert [alert for alert, _ in world.alerts] == ["snapshot-failed"]
+    assert len(world.snapshot_commands) == 5
+    assert [alert for alert, _ in world.alerts] == ["snapshot-failed", "snapshot-overdue"]
 
 
 def test_a_long_snapshot_does_not_delay_the_removal_of_a_dead_member() -> None:

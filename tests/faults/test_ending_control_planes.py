@@ -8,7 +8,13 @@ from functions.domain.lifecycle_hooks import LifecycleHook
 from functions.domain.renewal import Stage
 from functions.domain.resources import GROUP_TAG, Transition
 from functions.errors import ConfigurationError, RefusedError
-from tests.faults.operating import change_group, come_back_after, command, outdate_control_planes
+from tests.faults.operating import (
+    alerts_in_status,
+    change_group,
+    come_back_after,
+    command,
+    outdate_control_planes,
+)
 from tests.faults.protected import HEAL, Protected, Script
 from tests.faults.restores import ASK, FIRST, MINUTE, SECOND, THIRD, Cluster
 from tests.unit.functions.builders import machine
@@ -97,6 +103,7 @@ def test_a_held_voter_leaves_etcd_before_its_hook_ends(is_paused):
     cluster.run(7 * MINUTE)
     assert len(cluster.voters()) == 2 + is_paused
     assert f"control-plane-ends {THIRD}" in cluster.alerts
+    assert "control-plane-ends" in alerts_in_status(cluster)
     come_back_after(cluster, 460 * MINUTE)
     cluster.run(3 * MINUTE)
     assert [one.name for one in cluster.world.etcd.values()] == [FIRST]
@@ -126,6 +133,7 @@ def test_a_refresh_is_suspended_until_the_successor_votes(joins):
     assert SUCCESSOR in cluster.text_of("refresh-suspended")
     cluster.run(4 * MINUTE)
     assert bool(suspended(cluster)) is not joins
+    assert ("refresh-suspended" in alerts_in_status(cluster)) is not joins
     cluster.world.refreshing.clear()
     cluster.run(2 * MINUTE)
     assert not suspended(cluster)

@@ -18,7 +18,7 @@ from functions.domain.requests import ALL_RENEWALS, ReconcileRequest
 from functions.domain.resources import VERSION_TAG, Transition
 from functions.errors import ConfigurationError, RetryableError
 from tests.faults.driving import one_pass
-from tests.faults.operating import change_group, come_back_after, command
+from tests.faults.operating import alerts_in_status, change_group, come_back_after, command
 from tests.faults.renewals import IMAGE, NEW, OLD, Renewing, aged_cluster, minutes, outdated_cluster
 from tests.unit.functions.builders import CLUSTER, SETTINGS, WORKERS, machine
 from tests.unit.functions.fake_world import Call
@@ -547,6 +547,7 @@ def test_a_renewal_that_waits_for_hours_alerts_and_gives_up_after_a_week() -> No
     assert scene.alerts == []
     come_back_after(scene, minutes(90))
     assert (scene.alerts, scene.renewal.is_open) == (["renewal-stuck"], True)
+    assert alerts_in_status(scene) == ["renewal-stuck"]
     come_back_after(scene, minutes(7 * 24 * 60))
     assert scene.alerts == ["renewal-stuck", "renewal-failed"]
 

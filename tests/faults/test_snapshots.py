@@ -7,7 +7,7 @@ import pytest
 from functions.domain.etcd import API_SERVER, ETCD
 from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
 from functions.domain.resources import MODE_TAG
-from tests.faults.operating import change_group, come_back_after, command
+from tests.faults.operating import alerts_in_status, change_group, come_back_after, command
 from tests.faults.restores import ASK, MINUTE, Cluster
 from tests.unit.functions.builders import CLUSTER
 from tests.unit.functions.worlds import CONTROL_PLANES
@@ -43,7 +43,7 @@ def test_an_alert_follows_after_two_intervals_without_a_snapshot(mode, alerts):
     cluster.run(115 * MINUTE)
     assert cluster.alerts == []
     cluster.run(6 * MINUTE)
-    assert cluster.alerts == alerts
+    assert cluster.alerts == alerts_in_status(cluster) == alerts
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,6 @@ def test_an_upgrade_whose_pause_runs_out_causes_an_alert(reason, alerts):
     cluster.run(34 * MINUTE)
     assert cluster.alerts == []
     cluster.run(32 * MINUTE)
-    assert cluster.alerts == alerts
-    assert ("is unfinished" in str(command(cluster, do="explain"))) is bool(alerts)
+    assert cluster.alerts == alerts_in_status(cluster) == alerts
     command(cluster, do="resume")
-    assert "is unfinished" not in str(command(cluster, do="explain"))
+    assert alerts_in_status(cluster) == []

@@ -49,6 +49,12 @@ PAST_EVENTS = {
     "restore-planned",
     "restore-refused",
     "restore-stuck",
+    # These last too. The tests in tests/faults that cause them also read the status.
+    "control-plane-ends",
+    "refresh-suspended",
+    "renewal-stuck",
+    "snapshot-overdue",
+    "upgrade-unfinished",
 }
 
 
