@@ -36,8 +36,9 @@ def check_snapshot(
     due = snapshot_due(ports.store.stored_snapshot(), cluster.static_pods, every, now)
     if due is None:
         return
-    # No event tells that the control planes are protected now, so that starts the attempts again.
-    key = f"snapshot-due#{settings.policy.protection.value}"
+    # No event tells of `regrow protect` or of a new version, so each starts the attempts again.
+    is_unfit = due.age is not None and due.age < every
+    key = f"snapshot-{'unfit' if is_unfit else 'due'}#{settings.policy.protection.value}"
     if not sweep_blocker(cluster) and ports.store.acquire_once(key, now=now, within=_TRIED_EVERY):
         request = ReconcileRequest(ALL_CONTROL_PLANES, f"the sweep: {due.reason}")
         ports.queues.enqueue_now(QueuedRequest(request, f"snapshot-due-{now.isoformat()}"))
