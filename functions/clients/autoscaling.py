@@ -344,6 +344,7 @@ def _group(raw: dict[str, Any], cluster: str, warm_pool: list[dict[str, Any]]) -
         api_target_group=tags.get(API_TARGET_GROUP_TAG),
         tags=tags,
         terminates_abandoned=retention.get("TerminateHookAbandon") == "terminate",
+        max_size=raw.get("MaxSize", 0),
         has_max_instance_lifetime=bool(raw.get("MaxInstanceLifetime")),
         launch_options=launch_options(raw),
         launch_configuration=raw.get("LaunchConfigurationName", ""),

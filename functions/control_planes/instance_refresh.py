@@ -12,7 +12,7 @@ from datetime import datetime, timedelta
 from functions.control_planes.observe_etcd import ControlPlaneProbe
 from functions.domain.alert_texts import DAY, sentence
 from functions.domain.alerts import THE_CLUSTER, AlertAttributes, AlertMessage, Recurrence
-from functions.domain.ending import Hold, Needed
+from functions.domain.ending import Hold, Needed, unready_target
 from functions.domain.renewal import Refresh
 from functions.domain.resources import REFRESH_PROCESS, Group
 from functions.domain.restrictions import resume_command
@@ -62,7 +62,9 @@ def _pace(
     refresh = ports.autoscaling.latest_refresh(group.name)
     if refresh and refresh.is_active and refresh.status != "Cancelling":
         hold = Hold.of(group, ports.autoscaling.own_hooks(group.name), settings.policy)
-        if needed := probe.voters.refresh_blocker(group, hold, refresh.started_at):
+        targets = map(ports.load_balancing.health, group.target_groups)
+        needed = probe.voters.refresh_blocker(group, hold, refresh.started_at)
+        if needed := needed or unready_target(group, targets):
             if not is_suspended:
                 ports.store.set_flag(key, now=now, within=_KEPT)
                 ports.autoscaling.suspend_process(group.name, REFRESH_PROCESS)

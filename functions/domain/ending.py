@@ -144,13 +144,30 @@ class Voters:
         group = next((one for one in self.groups if one.member(machine)), None)
         if group is None or self._desired > 1:
             return "Another control plane must join first. To see why none has, run: regrow status"
-        size = str(2 * group.desired)
+        size = 2 * group.desired
         command = command_line(
             *("aws", "autoscaling", "update-auto-scaling-group"),
             *("--auto-scaling-group-name", group.name),
-            *("--max-size", size, "--desired-capacity", size),
+            *(("--max-size", str(size)) if group.max_size < size else ()),
+            *("--desired-capacity", str(size)),
         )
         return (
             "Launch a second control plane, and try again when it has joined. Set the size back "
-            f"afterwards.\nTo launch it, run: {command}"
+            f"afterwards. To launch it, run: {command}"
         )
+
+
+def unready_target(
+    group: Group, target_groups: Iterable[Mapping[InstanceId, str]]
+) -> Needed | None:
+    """Return why the API cannot spare a machine yet, given the state of each target.
+
+    Auto Scaling deregisters a machine before its hook. A target group without any healthy target
+    serves something else.
+    """
+    for states in target_groups:
+        for member in group.members:
+            is_unready = member.in_service and states.get(member.id) != "healthy"
+            if is_unready and "healthy" in states.values():
+                return Needed(f"{member.id} is not a healthy target of its load balancer yet")
+    return None

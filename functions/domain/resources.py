@@ -351,6 +351,7 @@ class Group:
     # Its instance lifecycle policy says so. Older models of the API do not show that policy.
     terminates_abandoned: bool = False
     has_max_instance_lifetime: bool = False
+    max_size: int = 0
 
     @property
     def may_join_by_kubeadm_token(self) -> bool:

@@ -139,6 +139,7 @@ class Script:
             world.etcd[own.id] = replace(own, is_learner=one in self.stuck)
         else:
             world.targets.add((one, API_TARGET_GROUP))
+            world.serving |= {one} - world.shut_off
             if name in world.nodes:
                 take_over(world, name, one)
                 return

@@ -216,3 +216,14 @@ def test_a_held_successor_that_has_lost_its_tags_is_not_forgotten():
     world.instances[new] = replace(world.instances[new], tags={GROUP_TAG: CONTROL_PLANES})
     come_back_after(cluster, 15 * MINUTE)
     assert new in cluster.text_of("etcd-change-blocked")
+
+
+def test_a_refresh_also_waits_until_the_successor_gets_requests():
+    cluster = refreshing(joins=True)
+    cluster.world.shut_off.add(SUCCESSOR)
+    cluster.until(cluster.is_whole)
+    cluster.run(2 * MINUTE)
+    assert suspended(cluster)
+    cluster.world.serving.add(SUCCESSOR)
+    cluster.run(2 * MINUTE)
+    assert not suspended(cluster)
