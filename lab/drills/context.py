@@ -39,14 +39,12 @@ class DrillResult:
     - `findings` has one entry for each promise. The drill has passed if all are kept.
     - `figures` are additional values for its record. A name that ends with `_s` means seconds.
       None means that the value could not be measured.
-    - `expected_denials` has the lines of AWS's log about calls that it had to refuse.
     - `has_api` is False if the drill has left the cluster without a working API server.
     """
 
     machine: str
     findings: tuple[Finding, ...]
     figures: dict[str, float | None] = field(default_factory=dict)
-    expected_denials: tuple[str, ...] = ()
     has_api: bool = True
 
 

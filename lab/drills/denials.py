@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from pathlib import Path
 
 from lab.drills.findings import Finding
@@ -37,8 +37,8 @@ class AwsLog:
             return text.splitlines()
 
 
-def judge_denials(lines: Iterable[str], *, besides: Collection[str] = ()) -> Finding:
-    """Return a finding that AWS refused no request, `besides` those in these lines.
+def judge_denials(lines: Iterable[str]) -> Finding:
+    """Return a finding that AWS refused no request.
 
     A request that the simulated IAM could not decide also counts as refused.
 
@@ -50,7 +50,7 @@ def judge_denials(lines: Iterable[str], *, besides: Collection[str] = ()) -> Fin
         if denied := _DENIED.search(line):
             _, _, session = denied["principal"].rpartition("/")
             request = f"{session} {denied['action']} {denied['resource']}"
-            if not _OWN_BUNDLE.fullmatch(request) and line not in besides:
+            if not _OWN_BUNDLE.fullmatch(request):
                 refused[request] += 1
         elif undecided := _UNDECIDED.search(line):
             refused[undecided["request"]] += 1

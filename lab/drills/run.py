@@ -76,7 +76,7 @@ def run(
     finally:
         witness.stop()
         subscriber.end()
-    findings += (judge_denials(aws_log.lines(), besides=result.expected_denials),)
+    findings += (judge_denials(aws_log.lines()),)
     healed = all(finding.kept for finding in findings)
     ended_at = datetime.now(UTC)
     return {

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import io
-import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
@@ -15,7 +14,6 @@ from lab.cluster import Cluster, create_again, wait_for
 from lab.drills import setup
 from lab.drills.actions import REPLICAS, before_kill, change_template, invoke_drill, suspended
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.denials import AwsLog
 from lab.drills.findings import Finding
 from lab.drills.many_nodes import instances
 from lab.paths import CHECKOUT, CODE_TAG, VERSION_TAG
@@ -23,16 +21,6 @@ from lab.progress import Progress
 from lab.releases import RELEASES
 
 RELEASED = RELEASES[-1]
-
-# Going back takes these rights away before it replaces the code, which goes on without them.
-_NEWER_RIGHTS = re.compile(
-    r"action=(autoscaling:DescribeLifecycleHooks|elasticloadbalancing:DescribeTags)"
-    r"|-sweep action=sqs:SendMessage resource=\S+-inbox"
-    r"|-intake action=lambda:InvokeFunction"
-    r"|-remediate action=(sqs:ChangeMessageVisibility|dynamodb:BatchGetItem)"
-    r"|action=ec2:DescribeLaunchTemplateVersions"
-    r"|-mint action=dynamodb:GetItem .*'restore'"
-)
 
 
 def upgrade(drill: DrillContext) -> DrillResult:
@@ -45,7 +33,7 @@ def upgrade(drill: DrillContext) -> DrillResult:
     cluster = drill.cluster
     released = checkout_of(RELEASED)
     drill.show(f"deploying {RELEASED}, the released version")
-    expected_denials = _go_back(cluster, released)
+    _deploy(cluster, released)
     try:
         tags = {VERSION_TAG: cluster.kubernetes, CODE_TAG: str(released)}
         with workers_image(cluster, f"regrow-{RELEASED}", tags) as use_image:
@@ -64,7 +52,7 @@ def upgrade(drill: DrillContext) -> DrillResult:
         def go_back() -> None:
             """Deploy the released version over this checkout's version."""
             drill.show(f"going back to {RELEASED}")
-            expected_denials.extend(_go_back(cluster, released))
+            _deploy(cluster, released)
 
         newest = _launched_last(cluster, list(members))
         oldest = next(machine for machine in members if machine != newest)
@@ -80,9 +68,7 @@ def upgrade(drill: DrillContext) -> DrillResult:
     # Later drills use the programs of this version on each machine.
     drill.show(f"replacing {newest}, which has the released version's image")
     setup.replace(cluster, drill.witness, newest, within_s=drill.healed_within_s)
-    return DrillResult(
-        victim, (*findings, keeps_its_image), expected_denials=tuple(expected_denials)
-    )
+    return DrillResult(victim, (*findings, keeps_its_image))
 
 
 @contextmanager
@@ -109,13 +95,6 @@ def _deploy(cluster: Cluster, checkout: Path) -> None:
     """Deploy the version of Regrow in this checkout, without showing the progress."""
     silent = Progress(io.StringIO())
     create_again(cluster, silent, checkout)
-
-
-def _go_back(cluster: Cluster, released: Path) -> list[str]:
-    """Deploy the released version, and return the lines of AWS's log about _NEWER_RIGHTS."""
-    aws_log = AwsLog(cluster.world.place.log / "aws.log")
-    _deploy(cluster, released)
-    return [line for line in aws_log.lines() if _NEWER_RIGHTS.search(line)]
 
 
 def _lose(
