@@ -187,10 +187,8 @@ def test_a_functions_role_has_no_rights_that_its_clients_do_not_use(
 ) -> None:
     statements = dict(of_roles())[f"`regrow-CLUSTER-{function}`"]
     # Some rights exist only where Regrow was installed on an existing cluster.
-    created = {"the stack": "IsCreated"}
-    here = [
-        one for one in statements if one.get("Condition", {}).get("only if", created) == created
-    ]
+    created = (None, {"the stack": "IsCreated"}, {"the stack": "Restores"})
+    here = [one for one in statements if one.get("Condition", {}).get("only if") in created]
     given = [statement["Action"] for statement in here if statement["Effect"] == "Allow"]
     granted = {action for one in given for action in ([one] if isinstance(one, str) else one)}
     assert granted - OF_SERVICES == used[function] - OF_SERVICES
