@@ -94,7 +94,9 @@ def _unhealthy_members(
 def _problem_of(member: EtcdMember, state: ControlPlaneState) -> str:
     if member.alarms:
         return f"{member} has raised {', '.join(member.alarms)}"
-    link = next(link for link in state.known_links if link.member.id == member.id)
+    link = next((link for link in state.known_links if link.member.id == member.id), None)
+    if link is None:
+        return f"{member} does not answer, and its machine is not known"
     reason = "its instance is running" if link.instance else link.reason
     if link.instance and not state.removes_members:
         reason = f"it belongs to {link.instance}. Regrow removes no member here"

@@ -359,3 +359,17 @@ def test_a_fault_at_any_call_ends_with_three_voters(story: str, fault: str, offs
         cluster.until(partial(is_replaced, cluster))
         assert cluster.did("remove member") == [FIRST], number
         assert cluster.did("delete node") == [f"uid-of-{FIRST}"], number
+
+
+def test_a_silent_member_is_reported_although_the_static_pods_cannot_be_read() -> None:
+    cluster = Protected.at(SAVE)
+
+    def hide_pods(call):
+        if call.method == "static_pods":
+            raise RetryableError("no answer")
+
+    cluster.world.before = hide_pods
+    cluster.world.disks.of[SECOND].runs_etcd = False
+    cluster.report(SECOND)
+    cluster.until(lambda: "etcd-unhealthy" in cluster.alerts)
+    assert "its machine is not known" in cluster.text_of("etcd-unhealthy")
