@@ -10,7 +10,7 @@ from typing import Literal
 from functions.control_planes.observe_etcd import ControlPlaneProbe
 from functions.domain import quorum
 from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.resources import Group, InstanceId, InstanceState
+from functions.domain.resources import REGISTER_PROCESS, Group, InstanceId, InstanceState
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.observe import read_restrictions
 from functions.reconcile.ports import Ports
@@ -65,6 +65,33 @@ def correct_api_targets(
             continue
         for machine in sorted(running - registered):
             _change_targets("register", machine, target_group, ports)
+
+
+def register_voters(
+    probe: ControlPlaneProbe, ports: Ports, settings: Settings, *, now: datetime
+) -> None:
+    """Give each attached load balancer a voter if it has none, so that successors can join.
+
+    Auto Scaling deregisters a terminating machine, and Regrow one that is stopped. If that is the
+    last voter, no plan could undo it, because plans need the API.
+    """
+    voters = probe.voters.staying or probe.voters.leaving
+    try:
+        restrictions = read_restrictions(probe.groups, probe.fleet, ports, settings, now=now)
+        for group in probe.groups:
+            machines = [
+                one.id
+                for one in group.members
+                if one.id in voters and not one.out_of_rotation
+                if not restrictions.on(group, one.id, needs=[REGISTER_PROCESS])
+            ]
+            for name in group.load_balancers if machines else ():
+                states = ports.load_balancing.health(name) if name in group.target_groups else {}
+                if all(states.get(voter, "draining") == "draining" for voter in voters):
+                    for machine in machines:
+                        _change_targets("register", machine, name, ports)
+    except (RetryableError, ConfigurationError) as error:
+        ports.log.info("register_failed", reason=str(error))
 
 
 def _change_targets(

@@ -23,7 +23,7 @@ from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
-from functions.control_planes.api_targets import correct_api_targets
+from functions.control_planes.api_targets import correct_api_targets, register_voters
 from functions.control_planes.broken_control_plane import announce, plan_replacement, read_broken
 from functions.control_planes.control_plane_alerts import (
     alert_not_serving,
@@ -68,7 +68,7 @@ from functions.domain.facts import (
 )
 from functions.domain.interruptions import effective_notice
 from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
-from functions.domain.resources import Group, GroupInstance, InstanceId, Role
+from functions.domain.resources import Group, GroupInstance, Instance, InstanceId, Role
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import (
     ClusterSnapshot,
@@ -157,6 +157,8 @@ def run_control_plane_pass(
         return
     if heals:
         _send_heartbeats(_misplaced_control_planes(cluster), ports, settings, clock)
+    if policy.is_protected and (cluster.kubernetes_unreadable or not probe.voters.staying):
+        register_voters(probe, ports, settings, now=now)
     if cluster.read_error:
         outcomes = [unknown_result(cluster.read_error)]
     else:
@@ -386,8 +388,10 @@ def decide_control_plane(
             plan = plan_control_plane(
                 verdict, facts, state, settings.policy, settings.snapshot_every
             )
-    voters = Voters(state.etcd, cluster.groups, cluster.instances.values())
-    plan = without_loss(plan, facts.instance_id, voters)
+    if isinstance(facts.instance, Instance):
+        instances = {**cluster.instances, facts.instance_id: facts.instance}
+        voters = Voters(state.etcd, cluster.groups, instances.values())
+        plan = without_loss(plan, facts.instance_id, voters)
     if plan.repair_action:
         read_health = partial(
             cluster_health_of,

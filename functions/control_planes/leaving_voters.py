@@ -1,4 +1,4 @@
-"""Look after voters that Auto Scaling terminates, in a group that does not retain them.
+"""Watch voters that Auto Scaling terminates, in a group that does not retain them.
 
 This needs no Kubernetes, because Auto Scaling takes such machines out of the API's load balancer.
 """
@@ -19,12 +19,11 @@ from functions.domain.alerts import (
     Finding,
     Recurrence,
 )
-from functions.domain.ending import Hold, Needed
+from functions.domain.ending import Hold, Needed, Voters
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.lifecycle_hooks import longest_drain
-from functions.domain.resources import REGISTER_PROCESS, Group, InstanceId, Transition
+from functions.domain.resources import Group, InstanceId, Transition
 from functions.reconcile.notify import notify_of
-from functions.reconcile.observe import read_restrictions
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
 
@@ -48,7 +47,7 @@ def watch_leaving_voters(
                 ports.log.info("hook_unread", machine=member.id, reason=end.reason)
             elif end:
                 ends[member.id] = end
-                _keep_or_alert(member.id, group, end, probe, ports, settings, now)
+                _alert_if_needed(member.id, group, end, probe.voters, ports, now)
     return ends
 
 
@@ -66,31 +65,14 @@ def _hook_end(
     return (since or now) + longest_drain(hooks)
 
 
-def _keep_or_alert(
-    machine: InstanceId,
-    group: Group,
-    end: datetime,
-    probe: ControlPlaneProbe,
-    ports: Ports,
-    settings: Settings,
-    now: datetime,
+def _alert_if_needed(
+    machine: InstanceId, group: Group, end: datetime, voters: Voters, ports: Ports, now: datetime
 ) -> None:
-    voters = probe.voters
     is_last = machine in voters.leaving and not voters.staying
     if needed := voters.ending_blocker(machine):
         message = _ends_with_hook(machine, group, end, needed)
         wait = timedelta(0) if is_last or end <= now else FAILING_FOR
         notify_of(ports, Finding(message, must_last=wait), now=now)
-
-    def register() -> None:
-        restrictions = read_restrictions(probe.groups, probe.fleet, ports, settings, now=now)
-        if not restrictions.on(group, machine, needs=[REGISTER_PROCESS]):
-            for load_balancer in group.load_balancers:
-                ports.load_balancing.register(machine, load_balancer)
-
-    # A successor joins through the load balancer.
-    if is_last and (failure := read_or_unknown(register)):
-        ports.log.info("register_failed", machine=machine, reason=failure.reason)
 
 
 def _ends_with_hook(

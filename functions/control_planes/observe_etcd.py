@@ -19,6 +19,7 @@ from functions.domain.ending import Voters
 from functions.domain.etcd import Etcd, MemberLink, link_members
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.join_records import Admission
+from functions.domain.membership import Membership
 from functions.domain.policy import Policy
 from functions.domain.resources import Group, Instance, InstanceId, InstanceState, Role
 from functions.errors import RetryableError
@@ -77,10 +78,10 @@ def probe_without_kubernetes(
     meanwhile, another one answers.
     """
     groups = _control_plane_groups(all_groups)
-    fleet = _control_plane_fleet(groups, ports.ec2.instances(cluster))
+    fleet = _read_fleet(groups, ports, cluster)
     running = _query_order(fleet, groups)
     etcd, queried_instance = _query_etcd(running, ports)
-    fleet = _control_plane_fleet(groups, ports.ec2.instances(cluster))
+    fleet = _read_fleet(groups, ports, cluster)
     running = _query_order(fleet, groups)
     if queried_instance and queried_instance not in running:
         etcd, queried_instance = _query_etcd(running, ports)
@@ -177,6 +178,14 @@ def _control_plane_groups(groups: Iterable[Group]) -> tuple[Group, ...]:
     return tuple(group for group in groups if group.role is Role.CONTROL_PLANE)
 
 
+def _read_fleet(groups: Sequence[Group], ports: Ports, cluster: str) -> tuple[Instance, ...]:
+    """A member of these groups may have lost its tags, and still vote."""
+    tagged = _control_plane_fleet(groups, ports.ec2.instances(cluster))
+    listed = {member.id for group in groups for member in group.members}
+    others = sorted(listed - {instance.id for instance in tagged})
+    return (*tagged, *ports.ec2.listed(others)) if others else tagged
+
+
 def _control_plane_fleet(
     groups: Sequence[Group], instances: Iterable[Instance]
 ) -> tuple[Instance, ...]:
@@ -220,6 +229,10 @@ def _query_etcd(
     Return the answer and the machine that gave it. If no machine answers, return Unknown and None.
     An answer with a quorum is returned at once, without waiting for the other machines.
     """
+    stored = read_or_unknown(ports.store.membership) if len(machines) > _MAX_QUERIES else None
+    if isinstance(stored, Membership):
+        # Replacements that never joined may be older than voters that were started again.
+        machines = sorted(machines, key=lambda machine: stored.on(machine) is None)
     pool = ports.thread_pool(_MAX_QUERIES)
     answers: dict[InstanceId, Future[Etcd | Unknown]] = {}
     first = machines[:1]

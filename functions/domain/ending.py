@@ -100,6 +100,8 @@ class Voters:
             return Needed(f"the state of etcd is unknown: {self.etcd.reason}")
         if not self.etcd.linearizable:
             return Needed(f"etcd confirms no quorum, so a restore may need the data of {machine}")
+        if all(instance.id != machine for instance in self.instances):
+            return Needed(f"EC2 does not show {machine}, so Regrow cannot tell whether it votes")
         if machine not in self.by_machine:
             return None
         voters = len(self.etcd.voters)

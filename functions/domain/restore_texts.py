@@ -51,7 +51,8 @@ def hook_warning(machines: Iterable[str]) -> str:
         f"Auto Scaling terminates {names(machines)} when the terminate hook times out, and nothing "
         "can stop that. If etcd has no other voters by then, the cluster is lost. After the "
         "restore, join new control planes at once, and remove that member before it ends. The load "
-        "balancer has dropped the machine, so register it again first: regrow runbook etcd"
+        "balancer has dropped the machine, so register it again unless Regrow heals its group: "
+        "regrow runbook etcd"
     )
 
 

@@ -18,7 +18,7 @@ from tests.faults.operating import (
 from tests.faults.protected import HEAL, Protected, Script
 from tests.faults.restores import ASK, FIRST, MINUTE, SECOND, THIRD, Cluster
 from tests.unit.functions.builders import machine
-from tests.unit.functions.worlds import API_TARGET_GROUP, CONTROL_PLANES, listed_as
+from tests.unit.functions.worlds import API_TARGET_GROUP, CONTROL_PLANES, launch, listed_as
 
 SUCCESSOR = machine(0xD0)
 
@@ -227,3 +227,31 @@ def test_a_refresh_also_waits_until_the_successor_gets_requests():
     cluster.world.serving.add(SUCCESSOR)
     cluster.run(2 * MINUTE)
     assert not suspended(cluster)
+
+
+def test_a_voter_that_has_lost_its_tags_still_counts():
+    cluster = protected(3, joins=False)
+    world = cluster.world
+    world.instances[THIRD] = replace(world.instances[THIRD], tags={GROUP_TAG: CONTROL_PLANES})
+    assert command(cluster, do="replace", machine=SECOND)["did"] == "replace"
+    with pytest.raises(RefusedError, match="it needs 2"):
+        command(cluster, do="replace", machine=THIRD)
+
+
+def test_the_last_voter_returns_to_a_load_balancer_that_has_none():
+    cluster = protected(1, joins=True)
+    cluster.world.targets.clear()
+    command(cluster, do="pause", minutes=3, reason="a test")
+    cluster.run(2 * MINUTE)
+    assert not cluster.world.disks.api_answers
+    cluster.until(lambda: cluster.world.disks.api_answers)
+
+
+def test_the_voter_is_found_among_many_older_machines_that_never_joined():
+    cluster = Cluster.of(1, ASK)
+    world = cluster.world
+    for number in range(7):
+        launch(world, machine(0x10 + number), group_name=CONTROL_PLANES)
+    listed_as(world, FIRST, "Terminating:Retained")
+    world.instances[FIRST] = replace(world.instances[FIRST], launched_at=world.now + MINUTE)
+    assert command(cluster, do="restore", dry_run=True)["evidence"]["has_quorum"]

@@ -375,7 +375,7 @@ def _plan_leaving(
 
 
 def _all_voters_end(facts: Facts, state: ControlPlaneState) -> bool:
-    """`leaving_voters.py` then keeps them in the load balancer, so that a successor can join."""
+    """`api_targets.py` then keeps them in the load balancer, so that a successor can join."""
     members = state.member_by_instance
     voting = {machine for machine, member in members.items() if member.voter and member.responds}
     return facts.instance_id in voting and voting <= state.hook_ends.keys()

@@ -96,6 +96,12 @@ def _help(cluster: Cluster) -> None:
         if _is_useless(cluster, one):
             cluster.tell(f"the operator terminates {one}")
             cluster.auto_scaling.terminate(one)
+    for name in list(world.nodes) if world.disks.api_answers else ():
+        one = world.kubelet_of(name)
+        # A machine without a providerID has died before Regrow could record its Node.
+        if name != one and not cluster.exists(one) and one not in world.records | world.ended:
+            cluster.tell(f"the operator deletes the Node {name}")
+            del world.nodes[name]
     group, refresh = world.groups[CONTROL_PLANES], cluster.auto_scaling.refresh
     extra = [one.id for one in group.members if one.pending and one.id not in cluster.voters()]
     if extra and group.is_complete and not cluster.script:

@@ -77,6 +77,7 @@ def test_the_voters_that_stay_must_be_a_quorum(machines, hold, may_end):
 def test_nothing_ends_unless_a_quorum_confirms_the_members(machines):
     known = voters(machines)
     assert known.ending_blocker(ASKED) is None
+    assert "cannot tell" in str(replace(known, instances=()).ending_blocker(ASKED))
     assert "no quorum" in str(voters(machines, linearizable=False).ending_blocker(ASKED))
     assert "silent" in str(replace(known, etcd=Unknown("SSM is silent")).ending_blocker(ASKED))
 
