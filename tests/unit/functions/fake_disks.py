@@ -281,6 +281,10 @@ class Disks:
             assert source is not None
             cluster = f"{0xC0DE00 + len(self.memberships):x}"
             member = etcd_member(int(one[2:], 16), id=cluster, is_leader=True)
+            if one in world.host_names:
+                member = replace(
+                    member, peer_urls=(f"https://{world.instances[one].address}:2380",)
+                )
             self.memberships[cluster] = {member.id: member}
             revision = self.began_with[cluster] = source.revision + BUMP * record.number
             disk.kept, disk.data = disk.data, Data(cluster, revision, world.now)

@@ -378,6 +378,7 @@ class FakeAutoScaling(_Edge):
             pod.name for pod, where in world.pods.items() if where == instance and pod.blocks_drain
         ]
         told = f"drain-timed-out {instance}" in [alert for alert, _ in world.alerts]
+        told |= any(later.key == f"drain-timed-out#{instance}" for later in world.aside)
         if transition is Transition.TERMINATING and running and left and not told:
             world.violations.append(f"{instance} was let go with {left} on it")
         members = [one for one in world.etcd.values() if one.name == instance]
