@@ -10,7 +10,7 @@ from functions.control_planes.control_plane_findings import (
     quorum_lost,
     status_unknown,
 )
-from functions.domain import restore_texts
+from functions.domain import quorum, restore_texts
 from functions.domain.alerts import MUST_LAST, Finding
 from functions.domain.control_plane import ControlPlaneState
 from functions.domain.etcd import Etcd
@@ -77,6 +77,8 @@ def alert_quorum_lost(
         status = answering_voters(etcd)
         finding = quorum_lost(etcd, read_or_unknown(ports.store.stored_snapshot), settings)
         facts, _, commands = finding.message.text.partition("\n")
+        if not quorum.is_lost(etcd):
+            facts = "A restore that did not finish has left etcd without an API server."
         text = f"{facts} {outlook}".rstrip() + f"\n{commands}"
         finding = replace(finding, message=replace(finding.message, text=text))
     elif isinstance(evidence, Evidence) and _shows_loss(evidence):

@@ -255,3 +255,13 @@ def test_the_voter_is_found_among_many_older_machines_that_never_joined():
     listed_as(world, FIRST, "Terminating:Retained")
     world.instances[FIRST] = replace(world.instances[FIRST], launched_at=world.now + MINUTE)
     assert command(cluster, do="restore", dry_run=True)["evidence"]["has_quorum"]
+
+
+def test_a_retained_voter_that_never_got_a_node_makes_room_for_its_successor():
+    cluster = Cluster.of(3, ASK)
+    world = cluster.world
+    del world.nodes[THIRD]
+    listed_as(world, THIRD, "Terminating:Retained")
+    cluster.run(3 * MINUTE)
+    assert cluster.done("remove member") == [THIRD]
+    assert world.groups[CONTROL_PLANES].is_complete

@@ -47,6 +47,7 @@ def test_an_etcd_that_never_served_is_undone_and_can_be_restored_again(returns_i
     cluster = silent_until(returns_in)
     cluster.run(2 * MINUTE)
     assert cluster.stage is Stage.FAILED
+    assert "do not answer: ." not in str(cluster.world.alerts)
     assert cluster.ask().survivors == (FIRST, SECOND)
     cluster.recover()
 

@@ -362,9 +362,9 @@ def _plan_leaving(
         others = [step for step in steps if not isinstance(step, DeregisterTargets)]
         with_removal = _insert_before(others, (CompleteLifecycleAction,), (*targets, *removal))
         return cut_after_block(with_removal)
-    if facts.draining_since is None:
-        return steps
     is_retained = verdict.member is not None and verdict.member.retained
+    if facts.draining_since is None and not (is_retained and isinstance(facts.node, Absent)):
+        return steps
     pods_are_ending = any(isinstance(step, Requeue) and step.after == SOON for step in steps)
     is_drained_for_interruption = is_interrupted and not pods_are_ending
     is_retained_and_may_leave = is_retained and _is_empty(facts) and not blocker

@@ -120,7 +120,7 @@ def _help(cluster: Cluster) -> None:
     elif group.in_service > group.desired and not refresh:
         cluster.auto_scaling.let_go(next(one.id for one in group.members if one.in_service))
     world.mend()
-    if not world.disks.has_quorum:
+    if not world.disks.api_answers:
         advice = people.restore(cluster)
         cluster.tell("restore")
         for one in filter(cluster.exists, cluster.members()):

@@ -16,6 +16,7 @@ from functions.domain.renewal import Stage
 from functions.domain.resources import InstanceId, Role
 from tests.faults.simulations import ENDS
 from tests.unit.functions.builders import machine
+from tests.unit.functions.worlds import CONTROL_PLANES
 
 if TYPE_CHECKING:
     from tests.faults.state_machine.cluster import Cluster
@@ -129,10 +130,11 @@ class Rules:
         for one, disk in world.disks.of.items():
             if disk.is_frozen and cluster.exists(one):
                 yield "a freeze", one, f"^restore-(stuck|failed)|{one}"
+        first = world.renewals.get(CONTROL_PLANES)
         for name, renewal in world.renewals.items():
             if renewal.attempt or renewal.stage is Stage.RUNNING:
                 yield "a renewal", name, "renew"
-            elif renewal.is_open:
+            elif renewal.is_open and (renewal is first or not (first and first.is_open)):
                 # It has changed nothing yet, so an alert about its obstacle is enough.
                 yield "the wait of a renewal", name, "."
         for name, group in world.groups.items():

@@ -139,3 +139,18 @@ def test_started_instances_get_ten_minutes_unless_they_are_too_few(machine, minu
 def test_an_instance_that_ec2_does_not_start_is_given_up_after_two_hours(minutes, stage):
     facts = evidence(survivor(A, "Terminating:Wait", InstanceState.STOPPED), at=NOW + MINUTE)
     assert decided(facts, last=decided(facts), at=facts.at + minutes * MINUTE).stage is stage
+
+
+def test_a_pause_ends_only_an_automatic_start_of_instances():
+    facts = evidence(survivor(A, "Terminating:Wait", InstanceState.STOPPED), at=NOW + MINUTE)
+    begun = decided(facts)
+    assert decided(facts, last=begun, pause=PAUSE).steps[-1].text == str(PAUSE)
+    asked = replace(begun, requested_at=NOW)
+    assert decided(facts, last=asked, pause=PAUSE).stage is Stage.STARTING_INSTANCES
+
+
+@pytest.mark.parametrize(("asked_at", "begins"), [(NOW, False), (NOW + SECOND, True)])
+def test_a_request_from_before_the_end_of_a_restore_begins_no_other(asked_at, begins):
+    request = RestoreRequest(asked_at, RemedyKind.SURVIVOR, (A,))
+    result = decided(ALONE, request, ASK, last=a_restore(Stage.FAILED), at=NOW + SECOND)
+    assert isinstance(result, NoRemedy) is not begins
