@@ -171,7 +171,7 @@ class OwnCluster:
         }
 
     @contextmanager
-    def keeping_writes(self, scene: str) -> Iterator[Writer]:
+    def keeping_writes(self, scene: str, most_members: int = SIZE) -> Iterator[Writer]:
         """Write during the scene, and judge the writes and etcd's members after it."""
         first = len(self.etcd.states) - 1
         with writing(self.drill.cluster, keeps_each=True) as writer:
@@ -179,7 +179,7 @@ class OwnCluster:
             yield writer
         findings = (
             judge_kept("no confirmed write is lost", writer.confirmed(), writer.found()),
-            *judge_course(self.etcd.states[first:], wanted=SIZE),
+            *judge_course(self.etcd.states[first:], wanted=most_members),
         )
         for finding in findings:
             self.judge(replace(finding, promise=f"{scene}: {finding.promise}"))

@@ -52,7 +52,8 @@ def refresh_three(cluster: OwnCluster) -> None:
     def suspended() -> list[str]:
         return [process["ProcessName"] for process in aws.group(GROUP)["SuspendedProcesses"]]
 
-    with cluster.without_denials(), cluster.keeping_writes("the refresh") as writer:
+    # A successor may join while the old machine still waits for its requests to end.
+    with cluster.without_denials(), cluster.keeping_writes("the refresh", SIZE + 1) as writer:
         aws.client("autoscaling").start_instance_refresh(
             AutoScalingGroupName=GROUP, Preferences={"InstanceWarmup": 0}
         )
@@ -114,11 +115,13 @@ def _await_new_machine(cluster: OwnCluster, old: Collection[str]) -> str:
 
 
 def _expect_in_service(cluster: OwnCluster, voters: Collection[str]) -> None:
+    """A machine that is terminating already may keep its member meanwhile."""
+    before = {member.id for member in cluster.state().members}
     time.sleep(_LEFT_ALONE_S)
     staying = _in_service(cluster).intersection(voters)
-    members = cluster.state().members
-    promise = "the new machine does not join, and no voter leaves meanwhile"
-    kept = len(staying) == len(members) == len(voters)
+    members = {member.id for member in cluster.state().members}
+    promise = "the new machine does not join, and no further voter leaves meanwhile"
+    kept = members <= before and len(members) >= len(staying) == len(voters)
     cluster.judge(Finding(promise, kept, f"{len(staying)} of {len(members)} members in service"))
 
 
