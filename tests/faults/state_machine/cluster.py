@@ -34,6 +34,7 @@ from tests.unit.functions.worlds import (
 
 T = TypeVar("T")
 Fault = Callable[[Call], None]
+_MAINTENANCE_TAKES = timedelta(hours=1)
 _PROTECTED_HOOKS = (
     LifecycleHook(LAUNCH_HOOK, Transition.LAUNCHING, 300, abandons=False),
     LifecycleHook(TERMINATE_HOOK, Transition.TERMINATING, 300, abandons=False),
@@ -234,6 +235,9 @@ class Cluster:
         world.mend()
         readiness(world)
         self._settle_pods()
+        for one, events in list(world.scheduled.items()):
+            if all(world.now - event.not_before > _MAINTENANCE_TAKES for event in events):
+                del world.scheduled[one]
         world.unreachable &= world.silent.keys() | self.behind_firewall
 
     def _fail_joins(self) -> None:
