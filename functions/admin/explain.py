@@ -17,6 +17,7 @@ from functions.admin.control_planes import without_others
 from functions.admin.outdated import OutdatedMachines, failure_findings, read_outdated
 from functions.control_planes.api_outage import explain_outage
 from functions.control_planes.control_plane_pass import decide_control_plane
+from functions.control_planes.leaving_voters import hook_ends
 from functions.control_planes.observe_etcd import control_plane_state, probe_for_explanation
 from functions.control_planes.restore.observe_restore import LOST_SINCE
 from functions.domain import pause_settings, quorum
@@ -241,6 +242,7 @@ def _read_control_planes(
     """Read the state of all control planes, and find out whether something blocks all of them."""
     probe = probe_for_explanation(cluster, ports)
     state = control_plane_state(cluster, probe, ports, settings.policy, now=now)
+    state = replace(state, hook_ends=hook_ends(probe, ports, settings, now=now))
     blocker = f"unknown: {cluster.read_error}" if cluster.read_error else None
     if isinstance(state.etcd, Etcd) and quorum.is_lost(state.etcd):
         blocker = "etcd has lost its quorum. Restore it: regrow restore"

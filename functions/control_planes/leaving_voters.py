@@ -34,6 +34,20 @@ _KEPT = timedelta(days=2)
 def watch_leaving_voters(
     probe: ControlPlaneProbe, ports: Ports, settings: Settings, *, now: datetime
 ) -> Mapping[InstanceId, datetime]:
+    """Return `hook_ends`, and alert about the voters among them that etcd needs."""
+    ends = hook_ends(probe, ports, settings, now=now)
+    for group in probe.groups:
+        for machine in filter(group.member, ends):
+            note = partial(ports.store.acquire_once, _since_key(machine), now=now, within=_KEPT)
+            if isinstance(failure := read_or_unknown(note), Unknown):
+                ports.log.info("hook_not_recorded", machine=machine, reason=failure.reason)
+            _alert_if_needed(machine, group, ends[machine], probe.voters, ports, now)
+    return ends
+
+
+def hook_ends(
+    probe: ControlPlaneProbe, ports: Ports, settings: Settings, *, now: datetime
+) -> Mapping[InstanceId, datetime]:
     """Return until when a hook holds each of them. After a failure, the next pass tries again."""
     ends = {}
     for group in probe.groups:
@@ -47,7 +61,6 @@ def watch_leaving_voters(
                 ports.log.info("hook_unread", machine=member.id, reason=end.reason)
             elif end:
                 ends[member.id] = end
-                _alert_if_needed(member.id, group, end, probe.voters, ports, now)
     return ends
 
 
@@ -58,11 +71,11 @@ def _hook_end(
     hooks = ports.autoscaling.own_hooks(group.name)
     if Hold.of(group, hooks, settings.policy) is not Hold.UNTIL_HOOK_ENDS:
         return None
-    key = f"terminating-since#{machine}"
-    since = ports.store.flag_set_at(key, now=now)
-    if since is None:
-        ports.store.set_flag(key, now=now, within=_KEPT)
-    return (since or now) + longest_drain(hooks)
+    return (ports.store.flag_set_at(_since_key(machine), now=now) or now) + longest_drain(hooks)
+
+
+def _since_key(machine: InstanceId) -> str:
+    return f"terminating-since#{machine}"
 
 
 def _alert_if_needed(

@@ -112,6 +112,7 @@ class ControlPlane:
     - `is_retired`: its data is of a replaced cluster. It is never thawed or restored.
     - `joins_by_itself`: it needs no token of Regrow, so only its own answer shows if it has data.
     - `recorded`: its member in the stored membership.
+    - `ends_with_hook`: its group terminates it, and does not retain it when the hook times out.
     """
 
     id: InstanceId
@@ -123,6 +124,7 @@ class ControlPlane:
     is_retired: bool = False
     joins_by_itself: bool = False
     recorded: Member | None = None
+    ends_with_hook: bool = False
 
     def is_in(self, *states: InstanceState) -> bool:
         return self.instance is not None and self.instance.state in states
@@ -147,11 +149,6 @@ class ControlPlane:
     @property
     def is_leaving(self) -> bool:
         return self.member is not None and self.member.terminating
-
-    @property
-    def ends_with_hook(self) -> bool:
-        """Only a group of `regrow create` retains a machine whose terminate hook times out."""
-        return self.joins_by_itself and self.is_leaving
 
     @property
     def data(self) -> MemberData | None:

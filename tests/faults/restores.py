@@ -7,7 +7,6 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any
 
-from functions.admin.commands import handle
 from functions.control_planes.restore.observe_restore import read_evidence
 from functions.control_planes.restore.restore_decision import automatic_remedy, choose_remedy
 from functions.domain.facts import Unknown
@@ -17,11 +16,12 @@ from functions.domain.restore import NoRemedy, Obstacle, Remedy, RestoreRequest,
 from functions.settings import Settings
 from infra.node.etcd_data import BUMP
 from tests.faults.driving import Drive
+from tests.faults.operating import command
 from tests.faults.simulations import ACTS, readiness
 from tests.unit.functions.builders import ENVIRONMENT, WORKERS, machine
 from tests.unit.functions.fake_disks import FIRST_CLUSTER, Data
 from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import desk_of, outside_of
+from tests.unit.functions.fakes import outside_of
 from tests.unit.functions.worlds import API_TARGET_GROUP, CONTROL_PLANES, a_cluster, kill
 
 FIRST, SECOND, THIRD, FOURTH, FIFTH = (machine(0xC1 + number) for number in range(5))
@@ -95,9 +95,7 @@ class Cluster:
 
     def command(self, **request: object) -> dict[str, Any]:
         """Send a payload of `regrow restore`."""
-        self.world.now += timedelta(seconds=1)
-        desk, settings = desk_of(self.world), self.drive.settings
-        return handle({"do": "restore", **request}, desk, settings, now=self.world.now)
+        return command(self, do="restore", **request)
 
     def ask(self) -> Remedy:
         """Agree to the remedy, as the operator does with `regrow restore`."""

@@ -265,3 +265,25 @@ def test_a_retained_voter_that_never_got_a_node_makes_room_for_its_successor():
     cluster.run(3 * MINUTE)
     assert cluster.done("remove member") == [THIRD]
     assert world.groups[CONTROL_PLANES].is_complete
+
+
+def test_explain_shows_that_a_held_voter_leaves_before_its_hook_ends():
+    cluster = protected(3, joins=False)
+    group_terminates(cluster, SECOND, THIRD)
+    cluster.run(7 * MINUTE)
+    early = command(cluster, do="explain", machine=THIRD)
+    cluster.world.now += 480 * MINUTE
+    late = command(cluster, do="explain", machine=THIRD)
+    assert "RemoveMember" not in [one["step"] for one in early["plan"]]
+    assert "RemoveMember" in [one["step"] for one in late["plan"]]
+
+
+@pytest.mark.parametrize("retains", [True, False])
+def test_a_restore_warns_if_a_created_group_does_not_retain_the_survivor(retains):
+    cluster = Cluster.of(3, ASK)
+    change_group(cluster, terminates_abandoned=not retains)
+    cluster.lose(SECOND, THIRD)
+    group_terminates(cluster, FIRST)
+    cluster.run(3 * MINUTE)
+    shown = command(cluster, do="restore", dry_run=True)
+    assert shown.ending == (() if retains else (FIRST,))

@@ -15,6 +15,7 @@ from functions.control_planes.observe_etcd import ControlPlaneProbe, probe_witho
 from functions.control_planes.restore.restore_members import identified, listed_by_survivors
 from functions.domain import quorum
 from functions.domain.assess import MIN_RECORD_AGE
+from functions.domain.ending import Hold
 from functions.domain.etcd import Etcd
 from functions.domain.facts import Pause, Unknown, is_right_region, read_or_unknown
 from functions.domain.membership import Member, Membership
@@ -116,7 +117,7 @@ def read_control_planes(
     The `known` machines may have etcd's data. An instance that lacks its tags is found by its id.
     Raises RetryableError if EC2 knows nothing of the cluster, because the region may be wrong.
     """
-    tagged = ports.ec2.instances(settings.cluster)
+    tagged, policy = ports.ec2.instances(settings.cluster), settings.policy
     if not is_right_region(groups, tagged):
         raise RetryableError("EC2 finds none of this cluster's instances: wrong region or account?")
     members = {member.id: member for group in groups for member in group.members}
@@ -132,6 +133,13 @@ def read_control_planes(
     ids |= {*members, *known_since, *admitted}
     if untagged := sorted(ids - instances.keys()):
         instances |= {instance.id: instance for instance in ports.ec2.listed(untagged)}
+    ending = {
+        member.id
+        for group in groups
+        for member in group.members
+        if member.terminating
+        if Hold.of(group, ports.autoscaling.own_hooks(group.name), policy) is not Hold.RETAINED
+    }
     machines = []
     for machine in sorted(ids):
         instance, member = instances.get(machine), members.get(machine)
@@ -141,7 +149,11 @@ def read_control_planes(
             is_gone = _is_forgotten(member, known_since.get(machine), now)
         if not is_gone:
             found = ControlPlane(machine, instance, member, machine in admitted, _NOT_ASKED)
-            machines.append(replace(found, joins_by_itself=settings.policy.is_protected))
+            machines.append(
+                replace(
+                    found, joins_by_itself=policy.is_protected, ends_with_hook=machine in ending
+                )
+            )
     with ports.thread_pool(len(machines) or 1) as pool:
         return identified(list(pool.map(partial(_inspected, ports=ports), machines)), stored, last)
 

@@ -145,7 +145,7 @@ def test_a_clean_up_that_cannot_read_etcd_ends_at_its_deadline():
 
 @pytest.mark.parametrize(("listed", "ending"), [("InService", ()), ("Terminating:Wait", (A,))])
 def test_protected_instances_stay_and_only_the_operator_restores_them(listed, ending):
-    machine = with_data(A, listed=listed, joins_by_itself=True)
+    machine = with_data(A, listed=listed, joins_by_itself=True, ends_with_hook=bool(ending))
     remedy = asked(machine, policy=PROTECTED)
     assert (remedy.keeps_instances, remedy.ending) == (True, ending)
     assert "only when you ask" in automatic_remedy(evidence(machine), PROTECTED, HOUR).reason

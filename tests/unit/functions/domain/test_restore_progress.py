@@ -203,5 +203,5 @@ def test_a_stored_restore_without_a_bound_needs_all_its_survivors():
 
 @pytest.mark.parametrize(("revision", "best"), [(500, B), (501, A)])
 def test_the_snapshot_moves_etcd_to_a_machine_that_stays_if_that_loses_nothing(revision, best):
-    ending = replace(frozen(A, revision, "Terminating:Wait"), joins_by_itself=True)
+    ending = replace(frozen(A, revision, "Terminating:Wait"), ends_with_hook=True)
     assert move(with_remedy(snapshot=SNAPSHOT), ending, frozen(B, 400)).source.machine == best
