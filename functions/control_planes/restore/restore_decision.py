@@ -174,14 +174,17 @@ def _ids(machines: Iterable[ControlPlane]) -> tuple[InstanceId, ...]:
     return tuple(sorted(machine.id for machine in machines))
 
 
+def _ending(evidence: Evidence) -> tuple[InstanceId, ...]:
+    return _ids(one for one in evidence.machines if one.is_survivor and one.ends_with_hook)
+
+
 def _protected_remedy(evidence: Evidence) -> Remedy | NoRemedy:
     """Regrow starts and stops none of the operator's instances, and cannot set up a new one."""
     if evidence.has_quorum:
         return _HAS_QUORUM
     remedy = _restore(evidence)
     if isinstance(remedy, Remedy):
-        ending = _ids(one for one in evidence.machines if one.is_survivor and one.ends_with_hook)
-        return replace(remedy, keeps_instances=True, ending=ending)
+        return replace(remedy, keeps_instances=True)
     if remedy.obstacle in (Obstacle.NO_SNAPSHOT, Obstacle.NO_HOST):
         reason = "no control plane with intact data is left, and here Regrow needs a survivor"
         return NoRemedy(Obstacle.NO_SNAPSHOT, reason, _BY_HAND)
@@ -292,6 +295,7 @@ def _from_freshest(
         snapshot=usable,
         data_not_older_than=bound,
         floor=floor,
+        ending=_ending(evidence),
     )
 
 
@@ -362,6 +366,7 @@ def _from_snapshot(
         tuple(sorted({*_ids(to_freeze), *_ids(hosts)})),
         snapshot=snapshot,
         data_not_older_than=snapshot.at,
+        ending=_ending(evidence),
     )
 
 
