@@ -95,7 +95,7 @@ class Cluster:
 
     def command(self, **request: object) -> dict[str, Any]:
         """Send a payload of `regrow restore`."""
-        return command(self, do="restore", **request)
+        return dict(command(self, do="restore", **request))
 
     def ask(self) -> Remedy:
         """Agree to the remedy, as the operator does with `regrow restore`."""

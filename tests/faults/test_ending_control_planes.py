@@ -285,4 +285,4 @@ def test_a_restore_warns_if_a_created_group_does_not_retain_the_survivor(retains
     cluster.lose(SECOND, THIRD)
     listed_as(cluster.world, FIRST, "Terminating:Wait")
     cluster.run(3 * MINUTE)
-    assert cluster.shown().ending == (() if retains else (FIRST,))
+    assert cluster.ask().ending == (() if retains else (FIRST,))
