@@ -27,7 +27,7 @@ OF_ITS_OWN := tests/e2e/test_leftovers.py
 NEIGHBOURS := tests/e2e/test_neighbours.py
 
 .PHONY: help python drill test test-all programs lint unit clients released healing integration e2e e2e_control_planes drills \
-	integration_aws integration_kubernetes rare_faults rare_workers rare_control_planes large_clusters existing_clusters old_etcd renewals new_clusters upgrades mutation docs up status down clean shell create deploy bench
+	integration_aws integration_kubernetes rare_faults rare_workers rare_control_planes large_clusters existing_clusters old_etcd renewals upkeep new_clusters upgrades mutation docs up status down clean shell create deploy bench
 
 help: ## what there is to do
 	@grep -hE '^[a-z0-9_-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-18s %s\n", $$1, $$2}'
@@ -120,6 +120,7 @@ drills: ## what takes minutes and hardly ever changes
 	@$(MAKE) --no-print-directory existing_clusters
 	@$(MAKE) --no-print-directory old_etcd
 	@$(MAKE) --no-print-directory renewals
+	@$(MAKE) --no-print-directory upkeep
 	@$(MAKE) --no-print-directory new_clusters
 	@$(MAKE) --no-print-directory upgrades
 
@@ -153,6 +154,9 @@ renewals:
 	@$(MAKE) $(IN_TURN) drill-renew drill-renew-blocked drill-renew-worker-dies drill-renew-never-joins \
 		drill-renew-window drill-renew-control-planes
 
+upkeep:
+	@$(MAKE) $(IN_TURN) drill-certificates drill-certificates-expired drill-etcd-full
+
 new_clusters:
 	@$(MAKE) $(IN_TURN) drill-from-nothing
 
@@ -164,6 +168,9 @@ drill-%: programs
 
 drill-own-control-planes: programs
 	$(LOCAL) drill own-control-planes --world $(own_world) --delays aws
+
+drill-certificates drill-certificates-expired drill-etcd-full: programs
+	$(call stopping,$(own_world)) $(LOCAL) drill $(@:drill-%=%) --world $(own_world) --control-planes 3
 
 drill-two-groups: programs
 	$(call stopping,$(own_world)) \

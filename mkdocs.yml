@@ -52,12 +52,14 @@ nav:
       - docs/commands.md
       - docs/settings.md
       - docs/pauses.md
+      - docs/upkeep.md
       - docs/alerts.md
       - docs/monitoring.md
   - Run-books:
       - docs/runbooks/stuck-case.md
       - docs/runbooks/etcd.md
       - docs/runbooks/dead-letters.md
+      - docs/runbooks/certificates.md
       - docs/runbooks/credentials.md
       - docs/runbooks/upgrade.md
   - Security:

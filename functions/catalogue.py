@@ -45,6 +45,8 @@ SETTINGS = (
     _setting("RESTORE", "ask", "what Regrow restores by itself: ask, survivor or snapshot"),
     _setting("AUTHORITIES_KEY", "", "the KMS key with which certificate authorities are saved"),
     _setting("REPLACE_BROKEN_AFTER_S", "900", "the wait before a broken control plane is replaced"),
+    _setting("RENEW_CERTIFICATES", "", "yes or no; without it, only in created clusters"),
+    _setting("DEFRAGMENT", "", "free space in etcd: yes or no; without it, in created clusters"),
     _setting("JOIN_DEADLINE_S", "480", "how long a new machine may take until it is Ready"),
     _setting(
         "RENEW_SETTLE_S", "300", "how long a new control plane serves before the next renewal"

@@ -212,6 +212,9 @@ class Settings:
         if protection is not Protection.OFF:
             # Regrow restores such clusters only when the operator asks.
             restore = RestoreMode.ASK
+        # Regrow restarts nothing on other people's control planes unless they allow it.
+        upkeep = _Switch.YES if protection is Protection.OFF else _Switch.NO
+        renews = reader.choice("REGROW_RENEW_CERTIFICATES", upkeep) is _Switch.YES
         broken_wait = reader.seconds("REGROW_REPLACE_BROKEN_AFTER_S", 900, 30, 43_200)
         return cls(
             cluster=reader.required(
@@ -260,6 +263,8 @@ class Settings:
                 moves_pods=reader.choice("REGROW_MOVE_PODS", _Switch.YES) is _Switch.YES,
                 limits_cleanups=max_in_flight is not None,
                 restore=restore,
+                renews_certificates=renews,
+                defragments=reader.choice("REGROW_DEFRAGMENT", upkeep) is _Switch.YES,
                 protection=protection,
                 replaces_broken_after=None if restore is RestoreMode.ASK else broken_wait,
                 limits=Limits(

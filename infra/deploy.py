@@ -190,6 +190,7 @@ def remove(
             progress.say(f"deleting function {drill}")
             chalice_run.delete_function(drill, session.client("lambda"))
         remove_stack(formation, names.stack(cluster, "monitoring"), progress.say)
+        remove_stack(formation, names.stack(cluster, "upkeep"), progress.say)
         chalice_run.remove(project, session, progress.say)
         if build is None:
             forget_stage(cluster, source)

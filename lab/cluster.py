@@ -24,7 +24,7 @@ from lab.building import build, emulator
 from lab.building.cache import cache_root
 from lab.building.services import FLANNEL_MANIFEST, build_with_services
 from lab.host import probe
-from lab.paths import CHECKOUT, WorldError, has_services
+from lab.paths import CHECKOUT, CODE_TAG, WorldError, has_services
 from lab.progress import Progress
 from lab.versions import ETCD_VARIABLE, OLD_ETCD, chosen_etcd
 from lab.worlds.world import World
@@ -241,9 +241,10 @@ def up(
     worker_groups: int = WORKER_GROUPS,
     control_planes: int = CONTROL_PLANES,
     services: bool = False,
+    code: Path | None = None,
     progress: Progress,
 ) -> Cluster:
-    """Start a world, deploy Regrow and create a cluster.
+    """Start a world, deploy Regrow and create a cluster. `code` is another checkout for its image.
 
     Return when all Nodes are Ready and all machines are in service. If anything fails, stop the
     world, so that no command finds an incomplete cluster. The logs stay.
@@ -252,6 +253,10 @@ def up(
     machines = workers * worker_groups + control_planes
     try:
         cluster = enter(world)
+        if code:
+            ec2 = cluster.client("ec2")
+            images = [one["ImageId"] for one in ec2.describe_images(Owners=["self"])["Images"]]
+            ec2.create_tags(Resources=images, Tags=[{"Key": CODE_TAG, "Value": str(code)}])
         progress.say("a cluster and Regrow, by `python -m infra.create`")
         description = describe(
             cluster, workers=workers, worker_groups=worker_groups, control_planes=control_planes

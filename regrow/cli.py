@@ -18,6 +18,7 @@ from regrow.commands import (
     restoring,
     settings,
 )
+from regrow.commands.certificates import certificates
 from regrow.commands.connect import connect
 from regrow.commands.image import image
 from regrow.commands.init import init
@@ -32,6 +33,7 @@ SECTIONS = {
         reading.explain,
         history.history,
         reading.etcd,
+        certificates,
         reading.runbook,
     ),
     "Act on machines": (

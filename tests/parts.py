@@ -40,6 +40,7 @@ RUN_ON_ONE_VERSION = (
     "large_clusters",
     "existing_clusters",
     "renewals",
+    "upkeep",
 )
 RUN_ON_EACH_VERSION = (
     "integration_kubernetes",

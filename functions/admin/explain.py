@@ -20,6 +20,7 @@ from functions.control_planes.control_plane_pass import decide_control_plane
 from functions.control_planes.leaving_voters import hook_ends
 from functions.control_planes.observe_etcd import control_plane_state, probe_for_explanation
 from functions.control_planes.restore.observe_restore import LOST_SINCE
+from functions.control_planes.upkeep.findings import upkeep_findings
 from functions.domain import pause_settings, quorum
 from functions.domain.alerts import Finding
 from functions.domain.assess import Verdict, VerdictKind, assess
@@ -42,6 +43,7 @@ from functions.domain.renewal import Renewal
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import PAUSE_ANNOTATION, InstanceId, Node, Role
 from functions.domain.restore import Restore
+from functions.domain.upkeep import Upkeep
 from functions.reconcile.cluster_snapshot import (
     ClusterSnapshot,
     cluster_health_of,
@@ -104,6 +106,7 @@ class Overview:
     quorum_lost_since: datetime | None
     outdated: OutdatedMachines
     renewals: tuple[Renewal, ...] | Unknown
+    upkeep: Upkeep | None
 
 
 def explain_machine(
@@ -206,6 +209,8 @@ def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overv
     outdated = read_outdated(cluster.groups, cluster.instances.values(), ports, now=now)
     renewals = read_or_unknown(lambda: current_renewals(ports.store, now=now))
     alerts = active_alerts(cluster, decisions, state, blocker, ports, settings, now=now)
+    if upkeep := _stored_upkeep(cluster, ports, settings.policy):
+        alerts = (*alerts, *upkeep_findings(upkeep, cluster, settings.policy, now))
     return Overview(
         cluster=cluster,
         decisions=tuple(decisions),
@@ -224,6 +229,7 @@ def explain_cluster(ports: Ports, settings: Settings, *, now: datetime) -> Overv
         quorum_lost_since=lost_since if isinstance(lost_since, datetime) else None,
         outdated=outdated,
         renewals=renewals,
+        upkeep=upkeep,
     )
 
 
@@ -249,6 +255,13 @@ def _read_control_planes(
     if _open_restore(ports):
         blocker = "a restore of etcd is open. To follow it: regrow restore"
     return _ControlPlaneView(cluster, state, blocker)
+
+
+def _stored_upkeep(cluster: ClusterSnapshot, ports: Ports, policy: Policy) -> Upkeep | None:
+    if not policy.asks_control_planes(cluster.groups):
+        return None
+    stored = read_or_unknown(ports.store.upkeep)
+    return stored if isinstance(stored, Upkeep) else None
 
 
 def _open_restore(ports: Ports) -> Restore | None:

@@ -12,12 +12,14 @@ from functions.admin.explain import Explanation, Overview
 from functions.admin.renewal_report import is_kept, outdated_report, renewals_report, window_report
 from functions.admin.restore_report import restore_report
 from functions.admin.shown import to_json_data
+from functions.control_planes.upkeep.findings import Expiry, expiries
 from functions.domain.alerts import Finding
 from functions.domain.assess import missing_capacity
 from functions.domain.facts import UNTIL_CORRECTED, Pause, Unknown
 from functions.domain.policy import Policy
 from functions.domain.repair_policy import repair_policy_of
 from functions.domain.resources import Group, Node, Role, instance_id
+from functions.domain.upkeep import Upkeep
 from functions.reconcile.decision import Decision
 from functions.reconcile.plan import Requeue
 from functions.reconcile.ports import Ec2
@@ -78,6 +80,7 @@ def overview_report(overview: Overview, ec2: Ec2, *, cluster: str, at: datetime)
     - `groups`: what Regrow does in each group.
     - `restore`: the open restore of etcd, or None.
     - `renewals`: the latest renewal of each group. It is None if the table could not be read.
+    - `upkeep`: what expires on the control planes, the earliest first. None if it is not known.
     """
     snapshot = overview.cluster
     every_join = [join for joins in snapshot.joins.values() for join in joins]
@@ -123,6 +126,28 @@ def overview_report(overview: Overview, ec2: Ec2, *, cluster: str, at: datetime)
         "quorum_lost_since": to_json_data(overview.quorum_lost_since),
         "restore": restore_report(overview.restore) if overview.restore else None,
         "renewals": renewals_report(overview.renewals),
+        "upkeep": _upkeep(overview.upkeep, overview) if overview.upkeep else None,
+    }
+
+
+def _upkeep(upkeep: Upkeep, overview: Overview) -> dict[str, Any]:
+    return {
+        "read_at": upkeep.read_at.isoformat(),
+        "waits_for": upkeep.waits_for or None,
+        "problem": upkeep.problem or None,
+        "expires": list(map(_expiry, expiries(upkeep, overview.cluster, overview.policy))),
+    }
+
+
+def _expiry(expiry: Expiry) -> dict[str, Any]:
+    certificate = expiry.certificate
+    return {
+        "what": expiry.what,
+        "machine": expiry.machine,
+        "file": certificate.file,
+        "at": certificate.not_after.isoformat(),
+        "renewed_by": expiry.renewed_by,
+        "renew_at": certificate.renew_at.isoformat() if expiry.renewed_by == "regrow" else None,
     }
 
 

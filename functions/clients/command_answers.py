@@ -14,6 +14,7 @@ from typing import Any
 from functions.domain.etcd import Etcd, EtcdMember, Snapshot, Versions
 from functions.domain.membership import Member
 from functions.domain.restore import Database, MachineProgress, MachineState, MemberData, Phase
+from functions.domain.upkeep import Certificate, DatabaseSize, Outcome, Report, Task
 
 Answer = Mapping[str, Any]
 
@@ -107,6 +108,34 @@ def read_authorities(answer: Answer) -> tuple[str, ...]:
     """Return the fingerprints of the four key pairs, sorted."""
     authorities = _object(answer.get("authorities"))
     return tuple(sorted(_matching(authorities, name, _FINGERPRINT) for name in _AUTHORITIES))
+
+
+def read_report(answer: Answer) -> Report:
+    """Convert an answer of the document `upkeep`."""
+    if answer.get("works_on"):
+        return Report(works_on=Task(_text(answer, "works_on")))
+    database = None
+    if sizes := answer.get("database"):
+        database = DatabaseSize(
+            *(_number(_object(sizes), one) for one in ("size", "in_use", "quota"))
+        )
+    return Report(
+        certificate=_certificate(answer.get("certificate")),
+        authority=_certificate(answer.get("authority")),
+        kubelet=_certificate(answer.get("kubelet")),
+        database=database,
+        ended={
+            Task(_text(one, "task")): Outcome(_time(one, "ended_at"), _reason(one, "error"))
+            for one in map(_object, _list(answer, "ended"))
+        },
+    )
+
+
+def _certificate(value: object) -> Certificate | None:
+    if value is None:
+        return None
+    found = _object(value)
+    return Certificate(_text(found, "file"), _time(found, "not_before"), _time(found, "not_after"))
 
 
 def read_state(answer: Answer) -> MachineState:

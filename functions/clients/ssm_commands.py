@@ -2,7 +2,7 @@
 
 Two documents only read, one changes control planes, one restores etcd, and one restarts services.
 They run the programs in infra/node, which print one JSON object. A further document brings
-these programs to control planes whose image lacks them.
+these programs to control planes whose image lacks them, and `upkeep` carries its own.
 
 The whole output is never logged. If a command fails, the error message has only the program's own
 error or the end of the last line.
@@ -30,6 +30,7 @@ from functions.clients.command_answers import (
     read_expiry,
     read_leader,
     read_removal,
+    read_report,
     read_restart,
     read_snapshot,
     read_state,
@@ -37,8 +38,10 @@ from functions.clients.command_answers import (
 from functions.domain.etcd import Etcd, EtcdMember, RunningSnapshot, Snapshot
 from functions.domain.resources import InstanceId
 from functions.domain.restore import Action, MachineState, OldImage
+from functions.domain.upkeep import Report, Task
 from functions.errors import ConfigurationError, PermanentError, RetryableError
 
+_UPKEEP = ("status", *(task.value for task in Task))
 WITHIN_S = {
     # Without a quorum, etcd takes longer to answer.
     "members": 10.0,
@@ -52,6 +55,7 @@ WITHIN_S = {
     "restart-runtime": 12.0,
     "back-up-authorities": 6.0,
     "inspect": 6.0,
+    **dict.fromkeys(_UPKEEP, 6.0),
     # These go on in a unit of their own. A later pass asks for their result.
     **{action.value: 8.0 for action in Action},
 }
@@ -63,6 +67,7 @@ _DOCUMENTS = {
     "members": "etcd-members",
     "inspect": "inspect",
     "programs": "programs",
+    **dict.fromkeys(_UPKEEP, "upkeep"),
     "restart-kubelet": "machine",
     "restart-runtime": "machine",
     **{action.value: "restore" for action in Action},
@@ -209,6 +214,12 @@ class SsmCommandsClient:
 
     def back_up_authorities(self, instance: InstanceId, *, kms_key: str) -> tuple[str, ...]:
         return self._run(read_authorities, instance, "back-up-authorities", kms_key)
+
+    def upkeep(self, instance: InstanceId) -> Report:
+        return self._run(read_report, instance, "status")
+
+    def start_upkeep(self, instance: InstanceId, task: Task, *, not_after: datetime) -> None:
+        self._run(read_report, instance, task.value, f"{not_after.timestamp():.0f}")
 
     def inspect(self, instance: InstanceId) -> MachineState | OldImage:
         try:

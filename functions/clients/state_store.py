@@ -78,6 +78,7 @@ from functions.clients.table_items import (
     stored_snapshot_of,
     without_none,
 )
+from functions.clients.upkeep_store import UpkeepStore
 from functions.domain.alerts import AlertMessage, PendingAlert, Recurrence
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.etcd import RunningSnapshot, Snapshot, StoredSnapshot
@@ -115,7 +116,7 @@ _REPAIR = "repair-"
 _WAITS = "waits-"
 
 
-class StateStore(RestoreStore, RenewalStore):
+class StateStore(RestoreStore, RenewalStore, UpkeepStore):
     """Reads and writes Regrow's records. `client` is a boto3 DynamoDB client."""
 
     def __init__(self, client: Any, *, table: str) -> None:

@@ -11,7 +11,8 @@ A pass goes through these stages:
    quorum is lost, only recover it; see `restore_pass.py`.
 4. Correct the targets of the API's load balancer.
 5. Read the whole cluster, and carry out the plans in the order of their urgency.
-6. Order the next pass.
+6. If no plan has changed anything, renew certificates and free space; see `upkeep/`.
+7. Order the next pass.
 
 If Regrow only saves the control planes, the pass extends no hook and plans only the snapshot.
 """
@@ -55,6 +56,7 @@ from functions.control_planes.plans.protected_join import is_joining, plan_prote
 from functions.control_planes.protected_upkeep import keep_up, record_machines
 from functions.control_planes.restore.restore_pass import continue_restore, recover_if_lost
 from functions.control_planes.restore.restore_steps import Restorer
+from functions.control_planes.upkeep.upkeep_pass import read_dates, run_upkeep
 from functions.domain.assess import Verdict, VerdictKind, assess
 from functions.domain.control_plane import ControlPlaneState
 from functions.domain.ending import Voters
@@ -140,6 +142,9 @@ def run_control_plane_pass(
             return
         if is_observed:
             ports.log.info("control_planes_observed", reason=request.reason)
+            if policy.asks_control_planes(groups):
+                members = _control_plane_members(groups)
+                read_dates([one.id for _, one in members if one.in_service], ports, now=now)
             return
         probe = probe_without_kubernetes(groups, ports, settings.cluster)
         if policy.is_protected:
@@ -169,6 +174,8 @@ def run_control_plane_pass(
         if policy.is_protected:
             record_machines(state, cluster, ports)
         outcomes = _heal(cluster, state, request, ports, settings, clock, now=now)
+        if _OTHERS_WAIT not in outcomes and policy.asks_control_planes(groups):
+            outcomes.append(run_upkeep(cluster, state, ports, settings, clock))
     outcomes.append(refreshes)
     _requeue(request, outcomes, ports, now=clock())
     has_work_left = any(

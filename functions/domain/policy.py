@@ -89,6 +89,8 @@ class Policy:
     # A new control plane serves this long before the next one is renewed.
     renew_settle: timedelta = timedelta(minutes=5)
     protection: Protection = Protection.OFF
+    renews_certificates: bool = True
+    defragments: bool = True
 
     @property
     def is_protected(self) -> bool:
@@ -114,6 +116,11 @@ class Policy:
         if not of_control_planes:
             return self.acts_on(None, Role.CONTROL_PLANE)
         return all(self.acts_on(group) for group in of_control_planes)
+
+    def asks_control_planes(self, groups: Iterable[Group]) -> bool:
+        """Return whether Regrow has control planes here on which it may run a command."""
+        has_group = any(group.role is Role.CONTROL_PLANE for group in groups)
+        return self.is_protected or (has_group and self.mode is not Mode.OBSERVE)
 
     @property
     def maintenance_lead_time(self) -> timedelta:

@@ -94,17 +94,24 @@ def admission_blocker(etcd: Etcd, *, wanted: int) -> str | None:
     `wanted` is the number of voters after the join, so etcd must have exactly one voter less now.
     All members must answer and must have finished joining. etcd must have a leader and no alarm.
     """
-    silent = [str(member) for member in etcd.members if not member.responds]
-    if silent:
-        listed = "; ".join(silent)
-        return f"{len(silent)} of {len(etcd.members)} etcd members do not answer: {listed}"
-    if reason := _pending_member(etcd) or _raised_alarms(etcd):
-        return reason
     voters = len(etcd.voters)
     if voters != wanted - 1:
         needed = f"{wanted - 1} of {wanted}"
-        return f"etcd has {voters} voters, and a control plane may join only at {needed}"
-    return leader_blocker(etcd)
+        wrong_count = f"etcd has {voters} voters, and a control plane may join only at {needed}"
+        return _unfit_members(etcd) or wrong_count
+    return health_blocker(etcd)
+
+
+def health_blocker(etcd: Etcd) -> str | None:
+    """Return None if all members vote and answer, one leads, and there is no alarm."""
+    return _unfit_members(etcd) or leader_blocker(etcd)
+
+
+def _unfit_members(etcd: Etcd) -> str | None:
+    if silent := [str(member) for member in etcd.members if not member.responds]:
+        listed = "; ".join(silent)
+        return f"{len(silent)} of {len(etcd.members)} etcd members do not answer: {listed}"
+    return _pending_member(etcd) or _raised_alarms(etcd)
 
 
 def is_lost(etcd: Etcd) -> bool:

@@ -29,6 +29,7 @@ from functions.domain.facts import (
     Facts,
     InstanceRecord,
     ManagedGroups,
+    Pause,
     StoredState,
     Unknown,
     read_or_unknown,
@@ -38,9 +39,12 @@ from functions.domain.interruptions import workers_that_can_take_pods
 from functions.domain.join_records import Invitation, JoinRecord
 from functions.domain.node_matching import match_nodes
 from functions.domain.notice import Cause, Notice, ScheduledEvent
+from functions.domain.pause_settings import pauses_of
+from functions.domain.policy import Policy
 from functions.domain.repair_policy import FailedStatusCheck, RepairRecord
 from functions.domain.resources import (
     LAUNCH_PROCESS,
+    PAUSE_ANNOTATION,
     RUNNING_STATES,
     Group,
     GroupInstance,
@@ -51,6 +55,7 @@ from functions.domain.resources import (
     Role,
     Transition,
 )
+from functions.domain.restrictions import Restrictions
 from functions.errors import RetryableError
 from functions.reconcile.ports import Ports
 
@@ -493,6 +498,17 @@ def has_terminate_hook(group: Group, ports: Ports) -> bool:
     """Without this hook, Auto Scaling terminates a machine before Regrow can drain it."""
     hooks = ports.autoscaling.own_hooks(group.name)
     return any(hook.transition is Transition.TERMINATING for hook in hooks)
+
+
+def restrictions_of(
+    cluster: ClusterSnapshot, name: str, policy: Policy, stored: Iterable[Pause], now: datetime
+) -> Restrictions:
+    """Add the pauses in tags and in the Nodes' annotations to those of the table."""
+    pauses, fleet = list(stored), ManagedGroups(cluster.groups, ec2_knows_others=True)
+    for machine, node in cluster.nodes.items():
+        if PAUSE_ANNOTATION in node.annotations:
+            pauses += pauses_of(facts_of(machine, cluster, name, now, fleet))
+    return Restrictions.of(name, policy, cluster.groups, cluster.instances.values(), pauses, now)
 
 
 def facts_of(

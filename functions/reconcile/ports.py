@@ -58,6 +58,7 @@ from functions.domain.resources import (
 )
 from functions.domain.restore import Action, MachineState, OldImage, Restore, RestoreRequest
 from functions.domain.silent_hosts import Probe
+from functions.domain.upkeep import Report, Task, Upkeep
 
 
 @dataclass(frozen=True)
@@ -420,6 +421,11 @@ class Commands(Protocol):
     def back_up_authorities(self, on: InstanceId, *, kms_key: str) -> tuple[str, ...]:
         """Save the cluster's key pairs, unless they are saved. Return their sorted fingerprints."""
 
+    def upkeep(self, on: InstanceId) -> Report: ...
+
+    def start_upkeep(self, on: InstanceId, task: Task, *, not_after: datetime) -> None:
+        """The machine works in the background. It refuses a command that comes too late."""
+
     def inspect(self, on: InstanceId) -> MachineState | OldImage:
         """Return the state of a control plane. This needs no running etcd."""
 
@@ -617,6 +623,10 @@ class Table(Protocol):
 
     def ended_instances(self, *, since: datetime) -> tuple[tuple[InstanceRecord, datetime], ...]:
         """Return the machines that have ended since this time, and when, oldest first."""
+
+    def upkeep(self) -> Upkeep | None: ...
+
+    def save_upkeep(self, upkeep: Upkeep) -> None: ...
 
     def membership(self) -> Membership | None:
         """Return etcd's members, as a pass has last seen them with a quorum."""

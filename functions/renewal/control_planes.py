@@ -59,7 +59,7 @@ def _problem(facts: RenewalFacts, state: ControlPlaneState) -> str | None:
     if len(state.etcd.voters) != wanted:
         return f"etcd has {len(state.etcd.voters)} voters, and should have {wanted}"
     # The successor must be able to join afterwards.
-    if blocker := quorum.admission_blocker(state.etcd, wanted=wanted + 1):
+    if blocker := quorum.health_blocker(state.etcd):
         return blocker
     for group in groups:
         for machine in (member.id for member in group.members if member.in_service):

@@ -7,16 +7,15 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import cached_property
 
-from functions.domain.facts import ManagedGroups, Pause, Unknown
+from functions.domain.facts import Pause, Unknown
 from functions.domain.lifecycle_hooks import LifecycleHook
 from functions.domain.outdated import Launches, Outdated, outdated_machines
-from functions.domain.pause_settings import pauses_of
 from functions.domain.policy import Policy
 from functions.domain.renewal import Evicted, Refresh, Renewal
 from functions.domain.renewal_tags import RenewalTags, read_renewal_tags
-from functions.domain.resources import PAUSE_ANNOTATION, Group, InstanceId, Node, Pod, Role
+from functions.domain.resources import Group, InstanceId, Node, Pod, Role
 from functions.domain.restrictions import Restrictions
-from functions.reconcile.cluster_snapshot import ClusterSnapshot, facts_of
+from functions.reconcile.cluster_snapshot import ClusterSnapshot, restrictions_of
 
 
 @dataclass(frozen=True)
@@ -51,13 +50,7 @@ class RenewalFacts:
 
     @cached_property
     def restrictions(self) -> Restrictions:
-        cluster, name, pauses = self.cluster, self.group.cluster, list(self.pauses)
-        fleet = ManagedGroups(cluster.groups, ec2_knows_others=True)
-        for machine, node in cluster.nodes.items():
-            if PAUSE_ANNOTATION in node.annotations:
-                pauses += pauses_of(facts_of(machine, cluster, name, self.now, fleet))
-        instances = cluster.instances.values()
-        return Restrictions.of(name, self.policy, cluster.groups, instances, pauses, self.now)
+        return restrictions_of(self.cluster, self.group.cluster, self.policy, self.pauses, self.now)
 
     @property
     def machines(self) -> tuple[InstanceId, ...]:

@@ -53,6 +53,7 @@ from functions.sweep.group_setup import groups_to_check
 from functions.sweep.metrics import publish_metrics
 from functions.sweep.snapshot_check import check_snapshot
 from functions.sweep.sweep_rules import SweepResult, find_work
+from functions.sweep.upkeep_check import check_upkeep
 
 # If the sweep stops again within this time, the operator gets an alert. A circuit breaker that
 # opens because of the same failure is closed again by then.
@@ -98,6 +99,8 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
         ports.queues.enqueue_now(*queued)
     if failure := read_or_unknown(partial(check_snapshot, cluster, ports, settings, now=now)):
         ports.log.info("snapshot_unchecked", reason=failure.reason)
+    if failure := read_or_unknown(partial(check_upkeep, cluster, ports, settings, now=now)):
+        ports.log.info("upkeep_unchecked", reason=failure.reason)
     _open_breakers(found.open_breakers, ports, settings, now=now)
     saved_count = _save_records(found.records, ports)
     if isinstance(cluster.lease_renewals, Unknown):

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
+from typing import Any
 
 from botocore.exceptions import ClientError
 
@@ -37,6 +38,7 @@ from infra.deployment.configuring import (
     limits_variable,
     merged,
 )
+from infra.deployment.control_plane_stacks import upkeep_template
 from infra.deployment.errors import DeploymentError
 from infra.deployment.function_configuration import Configuration
 from infra.deployment.function_extras import extra_changes
@@ -47,7 +49,7 @@ from infra.deployment.progress import Say
 from infra.deployment.resource_tags import tag_changes
 from infra.deployment.settings import API_SERVER, rights_parameters
 from infra.deployment.slack_webhook import slack_changes
-from infra.deployment.stack import describe, outputs
+from infra.deployment.stack import describe, outputs, standing
 from infra.deployment.stack_changes import stack_changes
 from infra.deployment.template_files import REMEDIATOR
 from infra.deployment.verify import Deployed, verify
@@ -140,6 +142,7 @@ class Deployer:
             *rebalancing_changes(previous.cluster, self._session.client("autoscaling")),
             # On an existing cluster, the command applies the rights with the user's kubeconfig.
             *(() if is_existing else self._role_changes()),
+            *(() if is_existing else self._upkeep_changes(formation)),
             *before_functions,
             *self._function_changes(),
             *extra_changes(previous),
@@ -201,6 +204,12 @@ class Deployer:
         configure(self._project, self.outputs, self._network, self._variables, tags)
         if self._shares_stage:
             share_stage(self._project, self._source)
+
+    def _upkeep_changes(self, formation: Any) -> Iterator[Change]:
+        cluster = self._previous.cluster
+        name, template = names.stack(cluster, "upkeep"), upkeep_template(cluster)
+        stack = standing(name, formation)
+        return stack_changes(name, stack, template, {}, formation, self._rules.tags)
 
     def _role_changes(self) -> Iterator[Change]:
         """Only a control plane can compare the rights in a cluster that Regrow has made."""

@@ -1,4 +1,4 @@
-"""The scripts that bring Regrow's programs to a plain kubeadm control plane, run and remove them.
+"""The scripts that bring Regrow's programs to a control plane, run and remove them.
 
 The programs are part of an SSM document, so a machine needs no bucket and no right to get them.
 Each version has a folder with the name of its SHA-256. `root` is the machine's file system.
@@ -16,13 +16,14 @@ from pathlib import Path
 from typing import Any
 
 import infra.node
-from infra.node.plain_control_plane import LOCKS, PROGRAMS, STATE
+from infra.node.plain_pods import LOCKS, PROGRAMS, STATE
 
 MISSING = "programs missing: this machine has not received this version yet"
 _NODE = Path(infra.node.__file__).parent
+_PLAIN = "plain_actions"
 _PYTHONS = " ".join(["python3", *(f"python3.{minor}" for minor in range(15, 8, -1))])
 _MAIN = """import pathlib, sys
-from node.plain_actions import main
+from node.{module} import main
 sys.exit(main(pathlib.Path(__file__).resolve().parent, sys.argv[1:]))
 """
 _INSTALL = """for python in {pythons} none; do
@@ -32,7 +33,7 @@ if [ "$python" = none ]; then
   echo '{{"error": "Python 3.9 or newer is missing; install it as python3 or as python3.N"}}'
   exit 1
 fi
-exec "$python" -I - '{root}/{programs}' {digest} '{cluster}' << 'END'
+exec "$python" -I - '{root}/{programs}' {digest} '{cluster}' {arguments} << 'END'
 {unpack}
 main("{archive}")
 END"""
@@ -41,6 +42,10 @@ _REMOVE = """set -e
 cd '{root}/'
 if grep -qsvE '"phase": "(started|thawed)"' {state}/restore.json; then
   echo '{{"error": "a restore holds this machine; finish the restore, or terminate the machine"}}'
+  exit 1
+fi
+if [ -e {state}/old-certificates.json ]; then
+  echo '{{"error": "this machine renews its certificates; try again in some minutes"}}'
   exit 1
 fi
 if grep -qsF '{root}/{programs}/tools/image ' /proc/mounts; then
@@ -56,17 +61,26 @@ rm -rf {programs} {state} {locks}
 echo '{{"removed": true}}'"""
 
 
-def programs_document(cluster: str, root: str = "") -> dict[str, Any]:
-    """It answers with `installed`, `joined` and `lacks`, and may be sent any number of times."""
-    script = _INSTALL.format(
+def travelling(module: str, arguments: str, cluster: str, root: str = "") -> str:
+    """Return a script that carries a module of infra/node, and runs its `main`.
+
+    The caller quotes the `arguments`.
+    """
+    return _INSTALL.format(
         pythons=_PYTHONS,
         root=root,
         programs=PROGRAMS,
-        digest=programs_hash(),
+        digest=programs_hash(module),
         cluster=cluster,
+        arguments=arguments,
         unpack=_without_prose(_NODE / "unpack.py").strip(),
-        archive=base64.b64encode(zlib.compress(_files(), 9)).decode(),
+        archive=base64.b64encode(zlib.compress(_files(module), 9)).decode(),
     )
+
+
+def programs_document(cluster: str, root: str = "") -> dict[str, Any]:
+    """It answers with `installed`, `joined` and `lacks`, and may be sent any number of times."""
+    script = travelling(_PLAIN, "check", cluster, root)
     inputs = {"timeoutSeconds": "120", "runCommand": [script]}
     return {
         "schemaVersion": "2.2",
@@ -87,15 +101,15 @@ def removal_script(root: str = "") -> str:
     return _REMOVE.format(root=root, programs=PROGRAMS, state=STATE, locks=LOCKS)
 
 
-def programs_hash() -> str:
-    return hashlib.sha256(_files()).hexdigest()
+def programs_hash(module: str = _PLAIN) -> str:
+    return hashlib.sha256(_files(module)).hexdigest()
 
 
 @cache
-def _files() -> bytes:
-    """Return the paths and texts of `plain_actions` and of all that it imports, between NULs."""
-    files = {"__main__.py": _MAIN}
-    waiting = [_NODE / "plain_actions.py"]
+def _files(module: str) -> bytes:
+    """Return the paths and texts of the module and of all that it imports, between NULs."""
+    files = {"__main__.py": _MAIN.format(module=module)}
+    waiting = [_NODE / f"{module}.py"]
     while waiting:
         path = waiting.pop()
         name = f"node/{path.relative_to(_NODE).as_posix()}"

@@ -23,7 +23,7 @@ _IDS = ("ID", "cluster_id", "member_id")
 class Etcd35(Etcd):
     def _list(self, consistency: str) -> Membership:
         remembered = self._remembered() if consistency == "s" else None
-        return read_membership(remembered or self._query(["member", "list"]))
+        return read_membership(remembered or self.query(["member", "list"]))
 
     def _remembered(self) -> Any:
         """Return the local member's list in etcdctl's form, or None if the gateway is off."""

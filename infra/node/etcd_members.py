@@ -267,7 +267,7 @@ class Etcd:
         if reason:
             return {"refused": reason}
         try:
-            self._run(["member", "remove", member_id])
+            self.run(["member", "remove", member_id])
         except NodeError as problem:
             after_attempt = self._list("l")
             if after_attempt.member(member_id) is not None:
@@ -297,7 +297,7 @@ class Etcd:
         if successor is None or successor.learner or not membership.healthy(successor):
             return {**unmoved, "reason": f"{member_id} is not a healthy voter"}
         leader_url = leader.client_urls[0]
-        self._run(["move-leader", member_id], endpoint=leader_url)
+        self.run(["move-leader", member_id], endpoint=leader_url)
         return {"moved": True, "leader": member_id}
 
     def save(self, file: Path, *, timeout_s: float) -> None:
@@ -307,17 +307,17 @@ class Etcd:
         until the timeout. The snapshot is as large as the database.
         """
         require_space("a snapshot", self.own_status().db_size, file.parent)
-        self._run(["snapshot", "save", str(file)], timeout_s=timeout_s)
+        self.run(["snapshot", "save", str(file)], timeout_s=timeout_s)
 
     def own_status(self) -> Status:
-        status = _status(self._query(["endpoint", "status"], timeout_s=STATUS_S))
+        status = _status(self.query(["endpoint", "status"], timeout_s=STATUS_S))
         if status.error:
             raise NodeError(status.error)
         return status
 
     def get(self, key: str) -> tuple[bytes | None, int]:
         """Return the value of a key and etcd's revision, by a linearizable read."""
-        answer = self._query(["get", key])
+        answer = self.query(["get", key])
         values = [base64.b64decode(found.get("value", "")) for found in answer.get("kvs", ())]
         return (values[0] if values else None), answer["header"]["revision"]
 
@@ -328,7 +328,7 @@ class Etcd:
         (linearizable), a quorum must confirm the answer.
         """
         try:
-            answer = self._query(["member", "list", f"--consistency={consistency}"])
+            answer = self.query(["member", "list", f"--consistency={consistency}"])
             return read_membership(answer)
         except NodeError as problem:
             if "unknown flag: --consistency" not in str(problem):
@@ -344,7 +344,7 @@ class Etcd:
         Raises NodeError if there is no quorum.
         """
         membership = self._list("l")
-        alarm_list = self._query(["alarm", "list"])
+        alarm_list = self.query(["alarm", "list"])
         return replace(membership, alarms=_alarms(alarm_list))
 
     def _status(self, member: Member) -> Status:
@@ -357,24 +357,24 @@ class Etcd:
             return Status(error="it has never started")
         endpoint = member.client_urls[0]
         try:
-            answer = self._query(["endpoint", "status"], endpoint=endpoint, timeout_s=STATUS_S)
+            answer = self.query(["endpoint", "status"], endpoint=endpoint, timeout_s=STATUS_S)
         except NodeError as problem:
             return Status(error=_last_line(problem))
         return _status(answer, member.id)
 
-    def _query(
+    def query(
         self, command: Sequence[str], *, endpoint: str = "", timeout_s: float = CALL_S
     ) -> Any:
-        """Run an etcdctl command as `_run` does, and return its parsed JSON output."""
+        """Run an etcdctl command as `run` does, and return its parsed JSON output."""
         json_command = [*command, "--write-out=json"]
-        text = self._run(json_command, endpoint=endpoint, timeout_s=timeout_s)
+        text = self.run(json_command, endpoint=endpoint, timeout_s=timeout_s)
         try:
             return json.loads(text)
         except ValueError as problem:
             name = " ".join(command[:2])
             raise NodeError(f"etcdctl {name} answered with something that is not JSON") from problem
 
-    def _run(self, command: Sequence[str], *, endpoint: str = "", timeout_s: float = CALL_S) -> str:
+    def run(self, command: Sequence[str], *, endpoint: str = "", timeout_s: float = CALL_S) -> str:
         """Run an etcdctl command, and return its output. Raise NodeError if it fails.
 
         An empty `endpoint` means this machine's own member. `timeout_s` limits etcdctl's request.

@@ -90,16 +90,18 @@ class Issuer:
         return datetime.fromtimestamp(modified_s, timezone.utc)
 
     def certificate(self, machine: Machine, identity: str, valid: timedelta) -> dict[str, str]:
+        return self.sign(machine, f"regrow:{identity}", FUNCTION_GROUPS[identity], valid)
+
+    def sign(self, machine: Machine, name: str, group: str, valid: timedelta) -> dict[str, str]:
         """Return a new client certificate and its key, signed with the authority on this disk.
 
-        The certificate is for the user `regrow:IDENTITY`, in the group that `FUNCTION_GROUPS`
-        names. kubeadm prints a kubeconfig in YAML. kubectl converts it to JSON, because the
-        standard library cannot read YAML.
+        kubeadm prints a kubeconfig in YAML. kubectl converts it to JSON, because the standard
+        library cannot read YAML.
         """
         version = run(["kubeadm", "version", "--output", "short"], timeout_s=COMMAND_S).strip()
         text = signing_configuration(machine, str(self.certificates), version)
         configuration = write_secret("signing.json", text, self.secrets)
-        user = ["--client-name", f"regrow:{identity}", "--org", FUNCTION_GROUPS[identity]]
+        user = ["--client-name", name, "--org", group]
         valid_s = valid.total_seconds()
         life = ["--validity-period", f"{valid_s:.0f}s"]
         command = ["kubeadm", "kubeconfig", "user", "--config", str(configuration), *user, *life]

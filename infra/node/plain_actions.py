@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
@@ -10,7 +9,8 @@ from pathlib import Path
 from . import action_calls
 from .action_calls import Action, Result, common_actions
 from .backups import Authorities, configurations
-from .plain_control_plane import LOCKS, STATE, PlainControlPlane
+from .plain_control_plane import PlainControlPlane
+from .plain_pods import STATE, use_own_tools
 from .snapshots import Snapshots
 from .this_machine import on_this_machine
 
@@ -39,11 +39,7 @@ def check(plane: PlainControlPlane) -> Result:
 
 def main(programs: Path, given: Sequence[str]) -> int:
     plane = PlainControlPlane(programs)
-    os.environ["PATH"] = f"{plane.tools.folder}:{os.environ.get('PATH', os.defpath)}"
-    os.environ["KUBECACHEDIR"] = str(plane.root / LOCKS / "kubectl")
-    # etcdctl fails if a variable has the name of a flag that it also gets.
-    for name in [name for name in os.environ if name.startswith("ETCDCTL_")]:
-        del os.environ[name]
+    use_own_tools(programs)
     offered = common_actions(
         plane.running_etcd,
         plane.restore,

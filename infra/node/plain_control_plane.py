@@ -18,65 +18,11 @@ from .etcd_members import Etcd
 from .etcd_tools import EtcdTools
 from .failures import NodeError
 from .machine import Machine, run, search_path
+from .plain_pods import LOCKS, STATE, PlainPods
 from .restore import Restore, start_unit
 from .restore_record import RecordFile
-from .static_pods import API_SERVER, ETCD, StaticPods
+from .static_pods import API_SERVER, ETCD
 from .this_machine import on_this_machine
-
-PROGRAMS = "opt/regrow-etcd"
-STATE = "var/lib/regrow-etcd"
-LOCKS = "run/regrow-etcd"
-"""Regrow's only folders on such a machine."""
-
-
-class PlainPods(StaticPods):
-    @property
-    def data(self) -> Path:
-        """After a restore by hand, often only the volume names another folder of the machine."""
-        flag, manifest = super().data, self.manifest_text(ETCD)
-        mounted = re.search(r"mountPath: (/\S*)\s+name: etcd-data\s", manifest)
-        volume = re.search(r"\spath: (/\S*)\s+(?:type: \S+\s+)?name: etcd-data\s", manifest)
-        if mounted and volume and flag.is_relative_to(mounted[1]):
-            return volume[1] / flag.relative_to(mounted[1])
-        return flag
-
-    @property
-    def etcd_image(self) -> str:
-        found = re.search(r"""^[ -]*image: ["']?([^\s"']+)""", self.manifest_text(ETCD), re.M)
-        if found is None:
-            raise NodeError("this machine has no manifest of etcd with an image")
-        return found[1]
-
-    @property
-    def etcd_url(self) -> str:
-        """kubeadm names the loopback address first. Its certificate also has the other one."""
-        first, *_ = self.etcd_flag("listen-client-urls").split(",")
-        return first.replace("//0.0.0.0:", "//127.0.0.1:")
-
-    @property
-    def api_url(self) -> str:
-        flags = self.flags(API_SERVER)
-        if "advertise-address" not in flags:
-            raise NodeError(f"this machine has no manifest of {API_SERVER} with its address")
-        address = flags["advertise-address"]
-        host = f"[{address}]" if ":" in address else address
-        return f"https://{host}:{flags.get('secure-port', '6443')}"
-
-    @property
-    def kubeconfig(self) -> Path:
-        return self.folder / "admin.conf"
-
-    def has_joined(self) -> bool:
-        has_pods = all(map(self.manifest_text, (ETCD, API_SERVER)))
-        return has_pods and (self.folder / "kubelet.conf").exists()
-
-    def require_kubeadms_layout(self) -> None:
-        """A freeze takes the peer key away, and a restore replaces one folder."""
-        peer_key = self.pki / "etcd/peer.key"
-        if self.etcd_flag("peer-key-file") != str(peer_key):
-            raise NodeError(f"etcd's --peer-key-file is not {peer_key}; move the key there")
-        if "wal-dir" in self.flags(ETCD):
-            raise NodeError("etcd has a --wal-dir; keep its log in its data directory")
 
 
 @dataclass(frozen=True)

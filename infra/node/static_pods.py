@@ -59,9 +59,10 @@ class StaticPods:
 
     def runs(self, pod: str) -> bool:
         """Whether the pod runs, or the kubelet may start it."""
-        if self._manifest(pod).exists():
-            return True
-        return any(self._is_of((pod,), process) for process in processes.running())
+        return self._manifest(pod).exists() or bool(self.processes_of(pod))
+
+    def processes_of(self, pod: str) -> list[processes.Process]:
+        return [process for process in processes.running() if self._is_of((pod,), process)]
 
     def stop(self) -> None:
         """Stop all four pods until `start`, also across a reboot.

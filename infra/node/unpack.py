@@ -1,7 +1,7 @@
-"""Checks and unpacks the programs on a plain kubeadm control plane, and runs the action `check`.
+"""Checks and unpacks the programs on a control plane, and runs one of their actions.
 
 This file travels in the SSM document, beside the archive. Its arguments are the folder for the
-programs, their SHA-256 and the cluster's name.
+programs, their SHA-256, the cluster's name, and the action with its arguments.
 """
 
 import base64
@@ -41,11 +41,11 @@ def unpack(archive: str, folder: Path, cluster: str) -> None:
 
 
 def main(archive: str) -> None:
-    home, digest, cluster = sys.argv[1:]
+    home, digest, cluster, *action = sys.argv[1:]
     folder = Path(home, digest)
     try:
         unpack(archive, folder, cluster)
-        os.execl(folder / "python", folder / "python", "-I", folder, "check")  # noqa: S606
+        os.execl(folder / "python", folder / "python", "-I", folder, *action)  # noqa: S606
     except (OSError, ValueError, zlib.error) as problem:
         print(json.dumps({"error": f"the programs were not installed: {problem}"}))
         sys.exit(1)

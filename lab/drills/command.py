@@ -123,6 +123,7 @@ def _cluster(
             workers=kind.workers,
             control_planes=needed,
             services=kind.services,
+            code=checkout_of(RELEASED) if kind.released_image else None,
             progress=progress,
         )
     cluster = local_cluster.enter(world)

@@ -7,11 +7,12 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass
 
 from lab.cluster import CONTROL_PLANES, WORKERS, Cluster
-from lab.drills import false_alarms, member_dead, renewing, restoring
+from lab.drills import expiring, false_alarms, member_dead, renewing, restoring
 from lab.drills.condition import report_a_condition
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import let_two_go, lose_one, lose_the_leader, lose_two_at_once
 from lab.drills.control_plane_joins import keep_a_voter_from_its_node, kill_the_joining
+from lab.drills.etcd_full import fill_etcd
 from lab.drills.foreign import meet_a_stranger
 from lab.drills.hostile_join import join_as_another
 from lab.drills.interrupting import advise_to_leave, lose_a_spot_worker
@@ -44,7 +45,8 @@ class Kind:
     as many control planes. `storage` says that the drill needs the storage driver, and
     `services` that it needs kube-proxy, CoreDNS and flannel.
     `upgrades_kubernetes` says that the world begins with an older version, and `deploys_released`
-    that the drill deploys the released version of Regrow.
+    that the drill deploys the released version of Regrow. With `released_image`, the machines of
+    a new world have the programs of that version.
     """
 
     name: str
@@ -58,6 +60,7 @@ class Kind:
     services: bool = False
     upgrades_kubernetes: bool = False
     deploys_released: bool = False
+    released_image: bool = False
 
 
 _NO_HARM = "Regrow moves no pod and ends no machine"
@@ -311,6 +314,29 @@ _ALL = (
         "no confirmed write is lost",
         renew_control_planes,
         control_planes=3,
+        workers=1,
+    ),
+    Kind(
+        "certificates",
+        "control planes with the released image have certificates that last ten minutes",
+        "the cluster outlives two lifetimes, runs a new Deployment after each, loses no confirmed "
+        "write, and still lets a control plane join",
+        expiring.outlive_certificates,
+        workers=1,
+        released_image=True,
+    ),
+    Kind(
+        "certificates-expired",
+        "all certificates but the authorities expire while Regrow is paused",
+        "`regrow certificates --recover` brings the cluster back, with all its data",
+        expiring.let_certificates_expire,
+        released_image=True,
+    ),
+    Kind(
+        "etcd-full",
+        "a user fills etcd until it raises NOSPACE, and later deletes the objects",
+        "writes work again without a person, and no machine is replaced",
+        fill_etcd,
         workers=1,
     ),
     Kind(

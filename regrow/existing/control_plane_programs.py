@@ -13,7 +13,7 @@ from infra.deployment import machine_programs, run_command
 from infra.deployment.changes import Action, Change
 from infra.deployment.control_plane_stacks import programs_name
 from infra.deployment.progress import Say
-from infra.node.plain_control_plane import PROGRAMS, STATE
+from infra.node.plain_pods import PROGRAMS, STATE
 from regrow.errors import UserMustActError
 
 AGENT_FIX = (

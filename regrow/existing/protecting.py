@@ -109,7 +109,7 @@ def _plan(
     # The key stays, because nobody could read the saved authorities without it.
     has_key = back_up_authorities or is_protected(snapshots)
     of_backups = {"ClusterName": name, PROTECT: "yes" if has_key else "no"}
-    documents = control_planes_template(back_up_authorities=back_up_authorities)
+    documents = control_planes_template(name, back_up_authorities=back_up_authorities)
     programs = list(_stack_changes(cluster, "programs", programs_template(name), {}))
     machines = running(cluster.control_plane_instances)
     key = key_alias(name) if back_up_authorities else None

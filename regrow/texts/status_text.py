@@ -25,7 +25,13 @@ from rich.text import Text
 from functions.domain.alert_texts import named
 from regrow.advice import follow_up
 from regrow.errors import IN_TROUBLE, NOT_READ
-from regrow.texts import control_planes_text, etcd_text, renewal_text, restore_text
+from regrow.texts import (
+    certificates_text,
+    control_planes_text,
+    etcd_text,
+    renewal_text,
+    restore_text,
+)
 from regrow.texts.output import NOT_INSTALLED, indented, state_of, table, waits
 from regrow.texts.words import (
     FINE,
@@ -43,6 +49,7 @@ _SWEEP_OVERDUE = timedelta(minutes=5)
 """If the last sweep is older than this, the cluster counts as in trouble."""
 _BLOCKED_FOR = timedelta(minutes=1)
 """A shorter drain that waits for a disruption budget is no trouble. That is the budget's job."""
+_LIE_AHEAD = ("certificates-expire", "authorities-expire", "upkeep-failed")
 _EVICTION_REFUSED = "may not be evicted yet"
 
 
@@ -68,8 +75,10 @@ def is_settled(overview: Answer) -> bool:
     """Return whether the cluster is healthy, and no machine joins or leaves.
 
     `regrow status --wait` ends when this is true. A cluster that could not be read is not settled.
+    A coming expiry does not count, because no wait ends it, and an upgrade renews certificates.
     """
-    is_healthy = exit_code(overview) == 0
+    alerts = [one for one in overview.get("alerts", ()) if one["alert"] not in _LIE_AHEAD]
+    is_healthy = exit_code({**overview, "alerts": alerts}) == 0
     return is_healthy and not _machines_to_show(overview)
 
 
@@ -205,6 +214,7 @@ def _status(overview: Answer, region: str, installed: bool) -> Iterator[Renderab
     if knows_machines:
         yield from _machines_and_nodes(overview, installed)
         yield from renewal_text.in_status(overview, installed=installed)
+    yield from certificates_text.in_status(overview)
     for alert in _alerts(overview):
         yield ""
         yield Text(f"Alert: {alert['subject']}", style="bold")

@@ -50,6 +50,9 @@ PAST_EVENTS = {
     "restore-refused",
     "restore-stuck",
     # These last too. The tests in tests/faults that cause them also read the status.
+    "authorities-expire",
+    "certificates-expire",
+    "upkeep-failed",
     "control-plane-ends",
     "refresh-suspended",
     "renewal-stuck",

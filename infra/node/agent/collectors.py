@@ -10,7 +10,6 @@ Prometheus.
 
 from __future__ import annotations
 
-import base64
 import http.client
 import json
 import os
@@ -26,6 +25,7 @@ from datetime import datetime, timedelta, timezone
 from operator import attrgetter
 from pathlib import Path
 
+from ..certificate_files import CERTIFICATE, KEY, Validity, pem_in, read_validity
 from ..configuration import API_PORT
 from ..failures import NodeError
 from ..machine import ADMIN_KUBECONFIG, CLUSTER_CA, write_secret
@@ -41,15 +41,10 @@ KUBERNETES = Path("/etc/kubernetes")
 KUBELET_PKI = Path("/var/lib/kubelet/pki")
 SINGLE_OBJECTS = frozenset({"GET", "POST", "PUT", "PATCH", "DELETE"})
 """The verbs whose durations count for the API server's latency."""
-_CERTIFICATE = re.compile(r"client-certificate-data: *(\S+)")
-_KEY = re.compile(r"client-key-data: *(\S+)")
-"""Both match a kubeconfig as kubeadm writes it, in YAML."""
 _LABEL = re.compile(r'(\w+)="((?:[^"\\]|\\.)*)"')
 """Matches one label of a metrics page, such as `code="200"`, and captures its name and value."""
 _A_YEAR = timedelta(days=365)
 
-_Validity = tuple[datetime, datetime]
-"""From when to when a certificate is valid, in UTC."""
 _MetricLine = tuple[str, dict[str, str], float]
 """One line of a metrics page: the name of the metric, its labels and its value."""
 
@@ -246,7 +241,7 @@ def certificates(kubernetes: Path = KUBERNETES, kubelet: Path = KUBELET_PKI) -> 
     return Sample(gauges={"CertificateLeftPercent": left})
 
 
-def _validities(kubernetes: Path, kubelet: Path) -> dict[str, _Validity]:
+def _validities(kubernetes: Path, kubelet: Path) -> dict[str, Validity]:
     """Return the validity of each certificate in the two folders, by the path of its file.
 
     Only the first certificate of a file counts. A file that cannot be read or parsed is left out,
@@ -258,13 +253,9 @@ def _validities(kubernetes: Path, kubelet: Path) -> dict[str, _Validity]:
     control_plane_files = control_plane_pki.glob("**/*.crt")
     kubeconfigs = kubernetes.glob("*.conf")
     for file in (*kubelet_files, *control_plane_files, *kubeconfigs):
-        with suppress(OSError, ValueError, LookupError, StopIteration):
-            pem = file.read_text()
-            if file.suffix == ".conf":
-                pem = _pem_in(pem, _CERTIFICATE)
-            if pem:
-                certificate = _der(pem)
-                validities[str(file)] = validity(certificate)
+        with suppress(NodeError):
+            if found := read_validity(file):
+                validities[str(file)] = found
     return validities
 
 
@@ -280,76 +271,6 @@ def left_percent(begin: datetime, end: datetime, now: datetime) -> float:
     return 100 * (remaining / lifetime)
 
 
-def _pem_in(kubeconfig: str, field: re.Pattern[str]) -> str:
-    """Return the PEM text in a kubeconfig. It is empty if the kubeconfig names a file instead."""
-    data = field.search(kubeconfig)
-    if not data:
-        return ""
-    return base64.b64decode(data[1]).decode()
-
-
-def _der(pem: str) -> bytes:
-    """Return the first certificate in a file that may also have a key.
-
-    `pem` is the text of that file. The result is in the binary form (DER) that `validity` reads.
-    """
-    begin = "-----BEGIN CERTIFICATE-----"
-    end = "-----END CERTIFICATE-----"
-    after_begin = pem.partition(begin)[2]
-    content = after_begin.partition(end)[0]
-    return ssl.PEM_cert_to_DER_cert(begin + content + end)
-
-
-def validity(der: bytes) -> _Validity:
-    """Return from when to when a certificate is valid (RFC 5280, 4.1).
-
-    Without the optional version, the validity is the fourth field, after serial, algorithm and
-    issuer.
-    """
-    _, certificate = next(_values(der))
-    _, body = next(_values(certificate))
-    fields = []
-    for tag, value in _values(body):
-        # 0xA0 is the tag of the optional version.
-        if tag != 0xA0:
-            fields.append(value)
-    times = _values(fields[3])
-    begin, end = (_parse_time(tag, value.decode()) for tag, value in times)
-    return begin, end
-
-
-def _parse_time(tag: int, text: str) -> datetime:
-    """Parse a time of a certificate, such as `260131120000Z`. `tag` is its DER type.
-
-    A year of two digits is taken to be between 1950 and 2049. The result is in UTC. Raises
-    ValueError if the text has another form.
-    """
-    # UTCTime has only two digits for the year.
-    if tag == 0x17:
-        century = "20" if text < "50" else "19"
-        text = century + text
-    return datetime.strptime(text, "%Y%m%d%H%M%SZ").replace(tzinfo=timezone.utc)
-
-
-def _values(der: bytes) -> Iterator[tuple[int, bytes]]:
-    """Yield the tag and the content of each DER value, one after another.
-
-    Nested values stay encoded. To read them, call this function again with the content.
-    """
-    while der:
-        tag = der[0]
-        length = der[1]
-        begin = 2
-        # If the top bit is set, the other bits say how many bytes the length has.
-        if length & 0x80:
-            begin += length & 0x7F
-            length_bytes = der[2:begin]
-            length = int.from_bytes(length_bytes, "big")
-        end = begin + length
-        yield tag, der[begin:end]
-        der = der[end:]
-
-
 def admin_connection(endpoint: str, within_s: float = WITHIN_S) -> http.client.HTTPSConnection:
     """Return a connection to this control plane's API server, with kubeadm's admin certificate.
 
@@ -359,8 +280,8 @@ def admin_connection(endpoint: str, within_s: float = WITHIN_S) -> http.client.H
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.load_verify_locations(CLUSTER_CA)
     kubeconfig = ADMIN_KUBECONFIG.read_text()
-    certificate = _pem_in(kubeconfig, _CERTIFICATE)
-    key = _pem_in(kubeconfig, _KEY)
+    certificate = pem_in(kubeconfig, CERTIFICATE)
+    key = pem_in(kubeconfig, KEY)
     pem = certificate + key
     file_name = f"watch-{threading.get_native_id()}.pem"
     file = write_secret(file_name, pem)

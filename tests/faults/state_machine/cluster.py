@@ -35,6 +35,7 @@ from tests.unit.functions.worlds import (
 T = TypeVar("T")
 Fault = Callable[[Call], None]
 _MAINTENANCE_TAKES = timedelta(hours=1)
+_UPKEEP = {"REGROW_RENEW_CERTIFICATES": "yes", "REGROW_DEFRAGMENT": "yes"}
 _PROTECTED_HOOKS = (
     LifecycleHook(LAUNCH_HOOK, Transition.LAUNCHING, 300, abandons=False),
     LifecycleHook(TERMINATE_HOOK, Transition.TERMINATING, 300, abandons=False),
@@ -71,7 +72,7 @@ class Cluster:
             self.script = Script(self.flip("script waits"), self.flip("reuses addresses"))
             protect(world, heals=True)
             self.tag(CONTROL_PLANES, tags_to_heal(repair=self.flip("repair"), hold_launches=True))
-            settings = installed("heal", "heal", **limits)
+            settings = installed("heal", "heal", **limits, **_UPKEEP)
         else:
             settings = settings_with(
                 self.pick(["ask", "survivor", "snapshot"], "restore"), **limits

@@ -82,6 +82,9 @@ class DataRules:
                 self._note_source(one)
             elif what == "begin starting":
                 self._judge_source(*self._restored_from[one])
+            elif what in ("renew-certificates", "defragment") and len(world.etcd) < 3:
+                is_full = any(member.alarms for member in world.etcd.values())
+                require(is_full or what != "defragment", "defragmenting has stopped all writes")
             elif self._had_quorum and world.disks.cluster in self._served:
                 require(world.disks.has_quorum, f"'{what}' has cost the quorum", one)
             if world.instances[one] != self._instances[one] and not self.cluster.exists(one):

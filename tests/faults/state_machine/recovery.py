@@ -142,6 +142,13 @@ def _is_useless(cluster: Cluster, one: InstanceId) -> bool:
     )
 
 
+def _is_renewed(cluster: Cluster, one: InstanceId) -> bool:
+    """After a failure, the next attempt comes a day later."""
+    world = cluster.world
+    has_failed = any(ended.error for ended in world.upkeep.ended.get(one, {}).values())
+    return has_failed or world.upkeep.certificate(world, one).renew_at > world.now
+
+
 def _lack(cluster: Cluster) -> str | None:
     world, disks = cluster.world, cluster.world.disks
     if not disks.api_answers:
@@ -176,6 +183,8 @@ def _lack(cluster: Cluster) -> str | None:
         "backups without a reader": not any(readers),
         "its pods": {pod.name for pod, where in world.pods.items() if where in world.nodes}
         == cluster.pod_names,
+        "an etcd without alarms": not any(one.alarms for one in world.etcd.values()),
+        "renewed certificates": all(_is_renewed(cluster, one) for one in control_planes),
         "empty queues": not (world.passes or world.later),
     }
     return next((need for need, is_met in needs.items() if not is_met), None)

@@ -16,7 +16,7 @@ from datetime import timedelta
 from random import Random
 
 from tests.faults.restores import MINUTE
-from tests.faults.state_machine import call_faults, etcd_faults, machine_faults, people
+from tests.faults.state_machine import ageing, call_faults, etcd_faults, machine_faults, people
 from tests.faults.state_machine.cluster import Cluster, NoChoiceError
 from tests.faults.state_machine.recovery import leave_alone, recover
 from tests.faults.state_machine.rules import BrokenRule
@@ -32,6 +32,7 @@ _FAMILIES: list[Sequence[Step]] = [
     etcd_faults.STEPS,
     people.REPLACEMENTS,
     people.SWITCHES,
+    ageing.STEPS,
 ]
 _WAITS_S = (0, 0, 0, 1, 1, 5, 5, 20, 60, 130, 300, 600, 1800, 4200)
 

@@ -195,7 +195,7 @@ class Plane:
             os._exit(1)
 
     def ctl(self, *command: str) -> str:
-        return self.etcd._run(command)
+        return self.etcd.run(command)
 
     def put(self, key: str, value: str) -> None:
         self.ctl("put", key, value)

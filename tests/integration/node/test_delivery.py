@@ -15,7 +15,7 @@ import pytest
 from infra.deployment.machine_programs import programs_document, programs_hash
 from infra.node.aws import Api
 from infra.node.machine import run
-from infra.node.plain_control_plane import PlainPods
+from infra.node.plain_pods import PlainPods
 from infra.node.retrying import retry_until
 from lab.building.image import write_image
 from lab.machines.files import containerd_settings

@@ -14,43 +14,16 @@ import boto3
 import pytest
 
 from functions.clients.command_answers import read_etcd, read_snapshot, read_state
-from infra.node.aws import Api
 from infra.node.backups import PAIRS
 from infra.node.etcd_data import BUMP
 from infra.node.failures import NodeError, ProgramError
 from infra.node.retrying import retry_until
 from infra.node.snapshots import verified
 from infra.node.static_pods import CLIENTS
-from tests.integration.node.plain_machine import PlainMachine, etcd_image, plain_cluster
+from tests.integration.node.plain_machine import PlainMachine
 from tests.integration.node.test_metadata import Service
 
 SLOW = pytest.mark.before_release
-
-
-@pytest.fixture(
-    scope="module", params=["3.5", pytest.param("3.6", marks=SLOW), pytest.param("3.7", marks=SLOW)]
-)
-def minor(request: pytest.FixtureRequest) -> str:
-    return str(request.param)
-
-
-@pytest.fixture(scope="module")
-def image(minor: str, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Kubernetes' images of etcd 3.5 have no etcdutl."""
-    return etcd_image(tmp_path_factory.mktemp("image"), minor, etcdutl=minor != "3.5")
-
-
-@pytest.fixture
-def three(tmp_path: Path, image: Path, api: Api) -> Iterator[list[PlainMachine]]:
-    with plain_cluster(tmp_path, image, api, 3) as machines:
-        yield machines
-
-
-@pytest.fixture
-def machine(tmp_path: Path, image: Path, api: Api) -> Iterator[PlainMachine]:
-    with plain_cluster(tmp_path, image, api, 1) as (only,):
-        assert only.deliver()["lacks"] == []
-        yield only
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ def test_the_programs_fit_into_a_template_without_a_bucket() -> None:
 
 
 def test_each_document_runs_only_the_programs_of_this_version() -> None:
-    made = json.loads(control_planes_template(back_up_authorities=False))["Resources"]
+    made = json.loads(control_planes_template("own", back_up_authorities=False))["Resources"]
     documents = [one["Properties"] for one in made.values() if one["Type"] == "AWS::SSM::Document"]
     assert len(documents) == 4
     for document in documents:

@@ -380,7 +380,8 @@ class Disks:
         for id_, member in world.etcd.items():
             one = InstanceId(member.name)
             disk = self.of.get(one)
-            if disk and disk.runs_etcd and disk.data and self.is_up(world, one):
+            runs = disk and disk.runs_etcd and disk.data and self.is_up(world, one)
+            if disk and runs and not world.upkeep.is_away(world, one):
                 live[one] = disk
                 disk.members[self.cluster] = tuple(world.etcd.values())
             if member.responds != (one in live):

@@ -42,6 +42,7 @@ from functions.domain.resources import (
 from functions.domain.restore import Restore, RestoreRequest
 from tests.unit.functions.builders import NOW, SETTINGS
 from tests.unit.functions.fake_disks import Disks
+from tests.unit.functions.fake_upkeep import Upkeeps
 
 _ENDED = frozenset({InstanceState.TERMINATED, InstanceState.STOPPED})
 _RUNS = frozenset({InstanceState.PENDING, InstanceState.RUNNING})
@@ -126,6 +127,7 @@ class World:
     snapshots: list[tuple[datetime, str]] = field(default_factory=list)
     # What the table knows about each snapshot besides its time. Older versions stored nothing.
     snapshot_details: dict[str, Snapshot] = field(default_factory=dict)
+    upkeep: Upkeeps = field(default_factory=Upkeeps)
     disks: Disks = field(default_factory=Disks)
     restore: Restore | None = None
     restore_request: RestoreRequest | None = None
@@ -272,6 +274,7 @@ class World:
         for one in [one for one, at in self.mends_at.items() if at <= self.now]:
             for wrong in (self.silent, self.impaired, self.mends_at):
                 wrong.pop(one, None)
+        self.upkeep.advance(self)
         if self.disks.is_active:
             self.disks.advance(self)
         silent_members = [member for member in self.etcd.values() if not member.responds]

@@ -1386,6 +1386,14 @@ class FakeTable(_Edge):
                 raise ConflictError("another pass has changed the restore since it was read")
             world.restore = restore
 
+    def upkeep(self):
+        with self.call("upkeep") as world:
+            return world.upkeep.stored
+
+    def save_upkeep(self, upkeep):
+        with self.call("save_upkeep") as world:
+            world.upkeep.stored = upkeep
+
     def membership(self) -> Membership | None:
         with self.call("membership") as world:
             return world.disks.stored_membership
@@ -1470,6 +1478,14 @@ class FakeCommands(_Edge):
             if not world.disks.is_up(world, on):
                 raise RetryableError(f"programs to {on}: InvalidInstanceId")
             world.programs.add(on)
+
+    def upkeep(self, on):
+        with self._reach("upkeep", on) as world:
+            return world.upkeep.report(world, on)
+
+    def start_upkeep(self, on, task, *, not_after):
+        with self._reach("start_upkeep", on) as world:
+            world.upkeep.start(world, on, task)
 
     def inspect(self, on: InstanceId) -> MachineState | OldImage:
         with self._reach("inspect", on) as world:

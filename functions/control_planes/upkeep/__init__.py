@@ -1,0 +1,1 @@
+"""Keep running control planes fit: renew their certificates, and free space in etcd."""

@@ -1,0 +1,99 @@
+"""The texts about what expires, and those of `regrow certificates --recover`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import datetime, timedelta
+
+from rich.console import Group, RenderableType
+
+from functions.domain.alert_texts import named
+from functions.domain.upkeep import YEAR
+from regrow.advice import follow_up
+from regrow.texts.output import table
+from regrow.texts.words import Answer
+
+_WHAT = {
+    "certificates": "kubeadm's certificates",
+    "authorities": "the certificate authorities",
+    "kubelet": "the kubelet's certificate",
+}
+
+
+def in_status(overview: Answer) -> Iterator[str]:
+    """Name the next expiry, and that of the authorities in their last year."""
+    upkeep = overview.get("upkeep")
+    expires = upkeep["expires"] if upkeep else []
+    if not expires:
+        return
+    first = expires[0]
+    yield ""
+    yield f"{'Expired' if has_expired(overview) else 'Expires next'}: {_line(first, overview)}"
+    authority = next((one for one in expires if one["what"] == "authorities"), first)
+    if authority is not first and _left(authority, overview) <= YEAR:
+        yield f"Expires within a year: {_line(authority, overview)}"
+    if upkeep["waits_for"]:
+        yield f"The upkeep of the control planes waits: {upkeep['waits_for']}"
+
+
+def listing(overview: Answer) -> RenderableType:
+    upkeep = overview["upkeep"]
+    rows = table("MACHINE", "WHAT", "EXPIRES", "RENEWED BY")
+    for one in upkeep["expires"]:
+        rows.add_row(one["machine"], _WHAT[one["what"]], one["at"][:10], _who(one, overview))
+    lines = [f"Regrow last asked at {datetime.fromisoformat(upkeep['read_at']):%F %TZ}."]
+    if cause := upkeep["problem"] or upkeep["waits_for"]:
+        lines.append(f"Regrow waits: {cause}")
+    return Group(rows, "", *lines)
+
+
+def has_expired(overview: Answer) -> bool:
+    return any(_left(one, overview) <= timedelta(0) for one in overview["upkeep"]["expires"])
+
+
+def _left(expiry: Answer, overview: Answer) -> timedelta:
+    return datetime.fromisoformat(expiry["at"]) - datetime.fromisoformat(overview["at"])
+
+
+def _line(expiry: Answer, overview: Answer) -> str:
+    what = _WHAT[expiry["what"]]
+    return f"{what} on {expiry['at'][:10]}, to be renewed by {_who(expiry, overview)}"
+
+
+def _who(expiry: Answer, overview: Answer) -> str:
+    if _left(expiry, overview) <= timedelta(0) and expiry["what"] != "authorities":
+        return f"you: {follow_up('regrow', 'certificates', '--recover')}"
+    if expiry["renewed_by"] == "regrow":
+        return f"Regrow from {expiry['renew_at'][:10]}"
+    return (
+        "the kubelet" if expiry["renewed_by"] == "kubelet" else "you: regrow runbook certificates"
+    )
+
+
+def plan(answer: Answer, *, replaces: bool) -> str:
+    steps = ["Wait for the API servers. In a created cluster, renew Regrow's identities if due."]
+    heading = f"Cluster {answer['cluster']}: no control plane that answers has expired."
+    if answer["renewed"]:
+        heading = f"Cluster {answer['cluster']} has expired certificates."
+        restart = "Their static pods and kubelets restart, and etcd keeps its data."
+        steps.insert(0, f"Issue new certificates on {named(answer['renewed'])}. {restart}")
+    notes = [f"{one} was not read: {why}" for one, why in answer["unreached"].items()]
+    if (workers := answer["expired_workers"]) and replaces:
+        steps.append(f"Terminate and replace these expired workers: {', '.join(workers)}.")
+    elif workers:
+        notes.append(f"These workers have expired, and stay: {named(workers)}")
+    return "\n".join([heading, *(f"{n}. {step}" for n, step in enumerate(steps, 1)), *notes])
+
+
+def result(answer: Answer) -> str:
+    lines = [f"The API of {answer['cluster']} is ready."]
+    if answer["renewed"]:
+        lines.append("Copies of admin.conf have expired too; see: regrow runbook certificates")
+    if replaced := answer["replaced_workers"]:
+        lines.append(f"Regrow replaces {named(replaced)}.")
+    if left := [one for one in answer["expired_workers"] if one not in replaced]:
+        again = follow_up("regrow", "certificates", "--recover", "--replace-workers")
+        lines.append(f"These workers have expired: {named(left)}. To replace them: {again}")
+    if answer["unreached"]:
+        lines.append(f"These machines may still have expired ones: {named(answer['unreached'])}")
+    return "\n".join(lines)

@@ -1,0 +1,40 @@
+"""A cluster from the file of `regrow init`, which nobody touches."""
+
+from datetime import timedelta
+from pathlib import Path
+
+from click.testing import CliRunner
+
+from functions.domain.upkeep import YEAR
+from functions.settings import Settings
+from infra.cluster.cluster_spec import read_spec
+from regrow.cli import main
+from regrow.texts import certificates_text
+from tests.faults.operating import come_back_after, command
+from tests.faults.restores import Cluster
+from tests.unit.functions.builders import ENVIRONMENT
+
+STEP = timedelta(days=20)
+"""Regrow runs only for some minutes after each step, so it has fewer chances than in reality."""
+
+
+def test_nothing_expires_in_ten_years_and_the_authorities_are_announced(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    CliRunner().invoke(main, ["init", "mine"])
+    spec = read_spec(Path("mine.toml"))
+    settings = Settings.from_env(ENVIRONMENT | dict(spec.settings))
+    cluster = Cluster.of(int(spec.cluster["ControlPlaneCount"]), settings)
+    world = cluster.world
+    end = world.upkeep.authority_since + 10 * YEAR
+    while world.now + STEP < end:
+        come_back_after(cluster, STEP)
+        cluster.run_until(lambda: not world.later and not world.passes)
+        for member in world.etcd.values():
+            left = world.upkeep.certificate(world, member.name).not_after - world.now
+            assert left > timedelta(days=120)
+        assert world.now - world.snapshots[-1][0] < timedelta(hours=1)
+        assert set(cluster.alerts) == ({"authorities-expire"} if end - world.now <= YEAR else set())
+    status = "\n".join(certificates_text.in_status(command(cluster, do="explain")))
+    assert f"the certificate authorities on {end:%F}, to be renewed by you" in status
+    assert cluster.lacks() is None
+    cluster.assert_untouched()
