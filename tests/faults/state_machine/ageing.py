@@ -13,6 +13,8 @@ def certificates_age(cluster: Cluster) -> None:
     left = timedelta(days=cluster.pick([120, 50, 30], "days left"))
     for one in cluster.control_planes():
         cluster.world.upkeep.issued_at[one] = cluster.world.now + left - YEAR
+        # Months have passed since the last renewal.
+        cluster.world.upkeep.ended.pop(one, None)
     _come_due(cluster)
 
 

@@ -25,6 +25,7 @@ from functions.domain.restore import (
     Source,
     Stage,
 )
+from functions.domain.upkeep import YEAR, Certificate, DatabaseSize, Outcome, Report, Task, Upkeep
 from functions.errors import ConfigurationError, ConflictError, RetryableError
 from tests.integration.functions.answering import answering
 from tests.integration.functions.conftest import Clients
@@ -119,6 +120,15 @@ def test_the_membership_and_a_request_to_stop_are_stored(table):
     table.save_restore_to_stop(4)
     assert (table.membership(), table.restore_to_stop()) == (membership, 4)
     assert table.restore_request() is None
+
+
+def test_the_reports_of_the_upkeep_are_stored(table):
+    assert table.upkeep() is None
+    certificate, ended = Certificate("ca.crt", NOW, NOW + YEAR), {Task.COMPACT: Outcome(NOW, "no")}
+    report = Report(certificate, certificate, None, DatabaseSize(3, 2, 8 << 30), ended)
+    upkeep = Upkeep(NOW, NOW + YEAR, NOW, {A: report}, "a pause", "no answer", NOW)
+    table.save_upkeep(upkeep)
+    assert table.upkeep() == upkeep
 
 
 def test_a_snapshot_is_stored_with_what_a_restore_needs(table):

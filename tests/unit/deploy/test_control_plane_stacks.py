@@ -7,15 +7,24 @@ import json
 from infra.deployment.control_plane_stacks import control_planes_template, programs_template
 from infra.deployment.machine_programs import programs_hash
 from infra.deployment.template_files import REMEDIATOR, resources
+from infra.node.upkeep import TASKS
 from tests.unit.deploy.test_function_rights import who_may
 
 
 def test_the_programs_fit_into_a_template_without_a_bucket() -> None:
     assert len(programs_template("a" * 28)) <= 51_200  # CloudFormation user guide, "Quotas"
+    assert len(control_planes_template("a" * 28, back_up_authorities=True)) <= 51_200
+
+
+def test_the_upkeep_only_reads_until_regrow_heals_protected_control_planes() -> None:
+    made = json.loads(control_planes_template("own", back_up_authorities=False))["Resources"]
+    action = made["UpkeepDocument"]["Properties"]["Content"]["parameters"]["action"]
+    assert action["allowedValues"] == {"Fn::If": ["Heals", ["status", *TASKS], ["status"]]}
 
 
 def test_each_document_runs_only_the_programs_of_this_version() -> None:
     made = json.loads(control_planes_template("own", back_up_authorities=False))["Resources"]
+    del made["UpkeepDocument"]
     documents = [one["Properties"] for one in made.values() if one["Type"] == "AWS::SSM::Document"]
     assert len(documents) == 4
     for document in documents:

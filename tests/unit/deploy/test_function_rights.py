@@ -227,7 +227,8 @@ def test_the_drill_function_may_list_etcd_members_but_not_change_them() -> None:
     machines = "arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:instance/*"
     assert resources_of("DrillRole", "ssm:SendCommand") == [f"{begin}etcd-members", machines]
     assert resources_of("RemediateRole", "ssm:SendCommand") == [
-        f"{begin}control-plane", f"{begin}etcd-members", f"{begin}machine", machines,
+        f"{begin}control-plane", f"{begin}etcd-members", f"{begin}machine", f"{begin}upkeep",
+        machines,
     ]  # fmt: skip
 
 
@@ -344,6 +345,7 @@ def test_unhealthy_machines_may_be_rebooted_or_replaced_only_in_their_own_cluste
         f"{begin}control-plane",
         f"{begin}etcd-members",
         f"{begin}machine",
+        f"{begin}upkeep",
     ]
     assert machines["Condition"] == {
         "StringEquals": {"ssm:resourceTag/regrow:cluster": "ClusterName"}

@@ -147,6 +147,8 @@ WORDS = {
     "REGROW_MODE": "observe",
     "REGROW_CONTROL_PLANES": "save",
     "REGROW_RESTORE": "survivor",
+    "REGROW_RENEW_CERTIFICATES": "no",
+    "REGROW_DEFRAGMENT": "no",
     "REGROW_AUTHORITIES_KEY": "alias/backups",
     "REGROW_API_SERVER": "https://10.0.0.1:6443",
     "REGROW_API_CA": "Y2E=",
