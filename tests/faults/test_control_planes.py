@@ -20,6 +20,7 @@ from functions.errors import ConfigurationError, RegrowError, RetryableError
 from tests.faults.driving import at, one_pass, run_for, run_to_end, with_another_pass_at
 from tests.unit.functions.builders import CLUSTER, NOW, ONE, SETTINGS, machine, pause, said
 from tests.unit.functions.etcds import address, etcd_member, unstarted
+from tests.unit.functions.fake_upkeep import QUOTA
 from tests.unit.functions.fake_world import Call, Crash, World
 from tests.unit.functions.fakes import outside_of
 from tests.unit.functions.worlds import (
@@ -986,6 +987,7 @@ def test_an_etcd_alarm_is_reported_although_two_members_have_the_same_address() 
 
 def test_an_etcd_alarm_that_stops_writes_is_reported_although_every_etcd_pod_looks_ready() -> None:
     world = in_between_half_hours()
+    world.upkeep.data = QUOTA
     for id_, one in world.etcd.items():
         world.etcd[id_] = replace(one, alarms=("NOSPACE",) if one.name == THIRD else ())
     world.nodes = {
@@ -998,7 +1000,7 @@ def test_an_etcd_alarm_that_stops_writes_is_reported_although_every_etcd_pod_loo
     assert "Kubernetes cannot save any change" in text
     run_for(world, timedelta(minutes=45))
     assert len(world.alerts) == 1
-    assert effects_on_control_planes(world) == []
+    assert {what for what, _ in world.effects} <= {"compact", "snapshot"}
 
 
 def test_a_second_dead_etcd_on_a_running_machine_is_reported_at_once() -> None:
@@ -1218,6 +1220,7 @@ def test_an_etcd_alarm_blocks_joins_and_removals_that_depend_on_its_member(
     world = a_death(control_planes)
     alarmed = member_of(world, SECOND)
     assert alarmed
+    world.upkeep.data = QUOTA
     world.etcd[alarmed] = replace(world.etcd[alarmed], alarms=("NOSPACE",))
     run_for(world, timedelta(minutes=10))
     assert (("remove member", FIRST) in world.effects) == (control_planes == 5)

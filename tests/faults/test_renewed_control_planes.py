@@ -9,6 +9,7 @@ from functions.domain.renewal import Stage
 from functions.domain.resources import Role
 from tests.faults.renewals import NEW, Renewing, minutes, outdated_cluster
 from tests.unit.functions.builders import WORKERS, machine
+from tests.unit.functions.fake_upkeep import QUOTA
 from tests.unit.functions.worlds import CONTROL_PLANES
 
 FIRST, SECOND, THIRD = map(machine, (0xC1, 0xC2, 0xC3))
@@ -64,6 +65,7 @@ def test_no_control_plane_leaves_while_its_successor_would_get_no_token() -> Non
 def test_no_control_plane_leaves_while_a_member_has_an_alarm() -> None:
     scene = all_outdated()
     key, member = list(scene.world.etcd.items())[-1]
+    scene.world.upkeep.data = QUOTA
     scene.world.etcd[key] = replace(member, alarms=("NOSPACE",))
     scene.request(CONTROL_PLANES)
     scene.run(minutes(3))

@@ -57,6 +57,7 @@ READS = {
         "cases",
         "pauses",
         "restore",
+        "upkeep",
     ),
     *(
         "joins",

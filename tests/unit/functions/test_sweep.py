@@ -15,8 +15,8 @@ from functions.domain.join_records import JoinState
 from functions.domain.notice import Cause, Notice, ScheduledEvent
 from functions.domain.policy import Mode, Policy
 from functions.domain.repair_policy import RepairRecord
+from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.requests import ALL_CONTROL_PLANES as LINE
-from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import (
     AGENT_CONDITIONS,
     CLUSTER_TAG,
@@ -723,7 +723,7 @@ def test_reported_node_conditions_cause_one_alert_a_day_for_each_kind_and_no_cha
     both = ["DiskPressure is reported by 2 Nodes", "KernelDeadlock is reported by 1 Node"]
     assert told == both * 2
     assert f":\n{ONE} since 2026-11-21T11:55:00Z: why\n{TWO} since" in world.alerts[0][1]
-    assert ([one for one in world.passes if "snapshot" not in one.reason], world.effects) == (
+    assert ([one for one in world.passes if one.instance != ALL_CONTROL_PLANES], world.effects) == (
         [],
         [],
     )
@@ -751,7 +751,7 @@ def test_machines_that_cannot_reach_a_volume_cause_one_alert_a_day_and_no_change
         f"volume-unreachable {TWO}",
     ]
     assert "fails since 2026-11-21T11:55:00Z" in world.alerts[0][1]
-    assert ([one for one in world.passes if "snapshot" not in one.reason], world.effects) == (
+    assert ([one for one in world.passes if one.instance != ALL_CONTROL_PLANES], world.effects) == (
         [],
         [],
     )
