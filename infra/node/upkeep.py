@@ -116,10 +116,12 @@ class Upkeep:
                     self.close(task)
 
     def close(self, task: str, error: str = "") -> None:
+        """If undoing has failed, the record stays open, so that the next worker tries again."""
+        if self.renewal.old_files.exists():
+            raise NodeError(error)
         self._record(task, ended_at=datetime.now(timezone.utc).isoformat(), error=error[-300:])
-        if not self.renewal.old_files.exists():
-            for file in self._unit_files:
-                file.unlink(missing_ok=True)
+        for file in self._unit_files:
+            file.unlink(missing_ok=True)
 
     @contextmanager
     def working(self, how: int = fcntl.LOCK_EX) -> Iterator[None]:
