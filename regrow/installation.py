@@ -103,13 +103,14 @@ class Installation:
     versions have no function `read`. Despite its name, `drill` takes every kind of request.
 
     `version` is empty if the deployed version did not record itself, and None if Lambda does not
-    show the functions' variables.
+    show the functions' variables. `topic_arn`, where alerts go, is then None too.
     """
 
     account: Account
     cluster: str
     functions: frozenset[str]
     version: str | None = None
+    topic_arn: str | None = None
 
     @cached_property
     def _reader(self) -> Any:
@@ -236,15 +237,18 @@ def installed_clusters(account: Account) -> dict[str, Installation]:
         pages = paginator.paginate()
         functions = [function for page in pages for function in page["Functions"]]
     names_by_cluster: defaultdict[str, set[str]] = defaultdict(set)
-    versions = {}
+    versions, topics = {}, {}
     for function in functions:
         if match := _FUNCTION.fullmatch(function["FunctionName"]):
             cluster = match["cluster"]
             names_by_cluster[cluster].add(match["name"])
             if variables := function.get("Environment", {}).get("Variables"):
                 versions[cluster] = printable(variables.get(VERSION_VARIABLE, ""))
+                topics[cluster] = variables.get("REGROW_TOPIC_ARN")
     return {
-        cluster: Installation(account, cluster, frozenset(short_names), versions.get(cluster))
+        cluster: Installation(
+            account, cluster, frozenset(short_names), versions.get(cluster), topics.get(cluster)
+        )
         for cluster, short_names in names_by_cluster.items()
     }
 

@@ -49,6 +49,7 @@ def status(target: Target, *, wait: bool, watch: bool) -> None:
     Exit code: 0 healthy, 1 in trouble, 3 not read. An alert counts as trouble while its cause
     lasts. Machines that join or leave as they should do not, for example when a group scales.
     """
+    from regrow.alert_receivers import receiver_warning
     from regrow.texts import status_text
     from regrow.texts.output import show
 
@@ -78,6 +79,8 @@ def status(target: Target, *, wait: bool, watch: bool) -> None:
             version = installation.version if installation else None
             if version is not None and (versions := other_version(version)):
                 click.echo(f"\n{versions}", err=True)
+            if installation and (warning := receiver_warning(installation)):
+                click.echo(f"\n{warning}", err=True)
         else:
             summary = status_text.summary(overview)
             click.echo(printable(summary), err=True)

@@ -25,6 +25,7 @@ from infra.deployment.progress import Progress
 from infra.deployment.settings import MODE
 from infra.deployment.version import own_version
 from regrow.advice import follow_up
+from regrow.alert_receivers import receiver_warning
 from regrow.asking import Confirmation, carry_out
 from regrow.errors import NotReadError, UserMustActError
 from regrow.existing.api_server import refuse_users_own_way
@@ -79,7 +80,8 @@ def install(target: Target, options: Options, confirmation: Confirmation) -> Non
         deployer.verify()
     if not plan.is_empty:
         sweep_now(cluster)
-    machines = _await_machines(require_installation(cluster.account, cluster.name), cluster)
+    installation = require_installation(cluster.account, cluster.name)
+    machines = _await_machines(installation, cluster)
     progress.say(f"the function answers: {machines} machines seen")
     only_observes = previous.mode is Mode.OBSERVE and previous.protection is Protection.OFF
     does = "observes" if only_observes else "is up to date in"
@@ -91,6 +93,8 @@ def install(target: Target, options: Options, confirmation: Confirmation) -> Non
         f"  To let it act on one group:      {follow_up('regrow', 'heal', first_group)}\n"
         f"  To remove everything:            {follow_up('regrow', 'uninstall')}"
     )
+    if warning := receiver_warning(installation):
+        click.echo(f"\n{warning}", err=True)
 
 
 def _plan(cluster: ConnectedCluster, deployer: Deployer) -> Plan:
@@ -119,7 +123,7 @@ def _plan(cluster: ConnectedCluster, deployer: Deployer) -> Plan:
             f"control planes, and healing {healed}."
         )
         protect = follow_up("regrow", "protect")
-        notes.append(f"To update Regrow's programs on the control planes too: {protect}")
+        notes.append(f"To update the bucket and the control planes' programs too: {protect}")
     return Plan(changes, summary, notes)
 
 

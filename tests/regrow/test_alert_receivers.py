@@ -1,0 +1,60 @@
+"""`regrow status` says if nobody receives alerts."""
+
+import json
+
+import pytest
+
+from tests.integration.functions.answering import Answer, answer_json, answering
+from tests.regrow.installed import FUNCTIONS, run, serve
+from tests.unit.functions.worlds import a_cluster
+
+TOPIC = "arn:aws:sns:us-east-1:123456789012:regrow-prod-alarms"
+PENDING = ("PendingConfirmation", "email", "ops@example.org")
+
+
+def listing(*subscriptions):
+    members = "".join(
+        f"<member><SubscriptionArn>{arn}</SubscriptionArn><Protocol>{protocol}</Protocol>"
+        f"<Endpoint>{endpoint}</Endpoint></member>"
+        for arn, protocol, endpoint in subscriptions
+    )
+    result = "ListSubscriptionsByTopicResult"
+    body = f"<Response><{result}><Subscriptions>{members}</Subscriptions></{result}></Response>"
+    return Answer(200, body.encode(), "text/xml")
+
+
+def refusal(status, code):
+    body = f"<ErrorResponse><Error><Code>{code}</Code></Error></ErrorResponse>"
+    return Answer(status, body.encode(), "text/xml")
+
+
+@pytest.mark.parametrize(
+    ("answer", "warning"),
+    [
+        (listing(), f"no receiver. To subscribe: aws sns subscribe --topic-arn {TOPIC}"),
+        (listing(PENDING), "no receiver yet: 1 waits for confirmation (ops@example.org)"),
+        (listing(("Deleted", "email", "ops@example.org")), "no receiver"),
+        (listing(("PendingConfirmation", "https", "https://example.org/secret")), "no receiver"),
+        (listing(PENDING, (f"{TOPIC}:1", "email", "kim@example.org")), ""),
+        (refusal(403, "AuthorizationError"), ""),
+        (refusal(404, "NotFound"), "could not be read"),
+    ],
+)
+def test_status_warns_without_a_confirmed_receiver_and_keeps_its_result(
+    monkeypatch, answer, warning
+):
+    environment = {"Variables": {"REGROW_TOPIC_ARN": TOPIC}}
+    listed = {"Functions": [{"FunctionName": "regrow-prod-drill", "Environment": environment}]}
+    with (
+        answering(answer_json({}), at={FUNCTIONS: answer_json(listed)}) as functions,
+        answering(answer) as sns,
+    ):
+        monkeypatch.setenv("AWS_ENDPOINT_URL_LAMBDA", functions.url)
+        monkeypatch.setenv("AWS_ENDPOINT_URL_SNS", sns.url)
+        serve(functions, a_cluster(1))
+        result = run("status", "-o", "json")
+    assert result.exit_code == 0, result.output
+    assert json.loads(result.stdout)["machines"]
+    assert warning in result.stderr
+    assert ("Warning" in result.stderr) == bool(warning)
+    assert "secret" not in result.stderr
