@@ -31,6 +31,7 @@ from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
 from functions.reconcile.decision import Decision
 from functions.reconcile.plan import AlertUnrepairable
 from functions.reconcile.ports import Ports
+from functions.reconcile.steps.etcd import snapshot_to_restore
 from functions.settings import Settings
 from functions.sweep.findings import (
     breaker_finding,
@@ -122,7 +123,7 @@ def _of_control_planes(
     if state is None:
         return
     if isinstance(state.etcd, Etcd) and quorum.is_lost(state.etcd):
-        newest = read_or_unknown(ports.store.stored_snapshot)
+        newest = read_or_unknown(lambda: snapshot_to_restore(ports, state.at))
         yield control_plane_findings.quorum_lost(state.etcd, newest, settings)
     elif not cluster.read_error:
         if state.unknown_reason:

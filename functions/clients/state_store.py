@@ -17,6 +17,7 @@ Its key is (`pk`, `sk`). These are the items:
     control-plane     seen            the start of the last pass that covered all control planes
     control-plane     snapshot-begun  an etcd snapshot whose result is not known yet
     control-plane     snapshot        the last etcd snapshot that was verified and stored
+    control-plane     lasting         the last good etcd snapshot that never expires
     abandoned         GROUP#INSTANCE  a failed launch since the last successful one of the group
     invitation        INSTANCE        the operator's permission to join without a group
     pause             SUBJECT         the operator's pause of a cluster, a group or a machine
@@ -300,6 +301,14 @@ class StateStore(RestoreStore, RenewalStore):
     def save_snapshot(self, snapshot: Snapshot, *, at: datetime) -> None:
         """Record a verified snapshot of etcd. It replaces the record of the previous one."""
         item = {"pk": _CONTROL_PLANE, "sk": "snapshot", **snapshot_attributes(snapshot, at)}
+        self._table.put(without_none(item))
+
+    def lasting_snapshot(self) -> StoredSnapshot | None:
+        item = self._table.get(_CONTROL_PLANE, "lasting")
+        return stored_snapshot_of(item) if item else None
+
+    def save_lasting_snapshot(self, snapshot: Snapshot, *, at: datetime) -> None:
+        item = {"pk": _CONTROL_PLANE, "sk": "lasting", **snapshot_attributes(snapshot, at)}
         self._table.put(without_none(item))
 
     def snapshot_begun(self) -> RunningSnapshot | Absent:

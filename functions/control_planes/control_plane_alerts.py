@@ -24,6 +24,7 @@ from functions.reconcile.instance_pass import MAX_ATTEMPTS
 from functions.reconcile.notify import notify_if_lasting, notify_of
 from functions.reconcile.plan import LATER
 from functions.reconcile.ports import Ports
+from functions.reconcile.steps.etcd import snapshot_to_restore
 from functions.settings import Settings
 
 _HOUR = timedelta(hours=1)
@@ -75,7 +76,8 @@ def alert_quorum_lost(
     outlook = restore_texts.outlook(decision)
     if isinstance(etcd, Etcd):
         status = answering_voters(etcd)
-        finding = quorum_lost(etcd, read_or_unknown(ports.store.stored_snapshot), settings)
+        newest = read_or_unknown(lambda: snapshot_to_restore(ports, now))
+        finding = quorum_lost(etcd, newest, settings)
         facts, _, commands = finding.message.text.partition("\n")
         if not quorum.is_lost(etcd):
             facts = "A restore that did not finish has left etcd without an API server."

@@ -55,6 +55,7 @@ class ControlPlaneState:
     registered_targets: frozenset[InstanceId] | Unknown = frozenset()
     healthy_targets: frozenset[InstanceId] | Unknown = frozenset()
     snapshot: StoredSnapshot | Unknown | None = None
+    lasting_snapshot: StoredSnapshot | Unknown | None = None
     admission: Admission | Unknown | None = None
     is_protected: bool = False
     outside_groups: frozenset[InstanceId] = frozenset()

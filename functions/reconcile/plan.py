@@ -516,7 +516,8 @@ class TakeSnapshot(_Step):
     """Take a snapshot of etcd, or check the one that is running.
 
     A failure delays no other step. It causes an alert if the snapshot is `overdue`. With
-    `wait_for_result`, a later pass checks a snapshot that takes long.
+    `wait_for_result`, a later pass checks a snapshot that takes long. For a lasting snapshot,
+    `lasting_of` is etcd's cluster id.
     """
 
     NAME = "TakeSnapshot"
@@ -527,6 +528,7 @@ class TakeSnapshot(_Step):
     reason: str
     overdue: bool = False
     wait_for_result: bool = False
+    lasting_of: str = ""
 
 
 @dataclass(frozen=True)

@@ -609,6 +609,12 @@ class Table(Protocol):
     def save_snapshot(self, snapshot: Snapshot, *, at: datetime) -> None:
         """Record a verified snapshot of etcd. `at` is when it began."""
 
+    def lasting_snapshot(self) -> StoredSnapshot | None:
+        """Return the last good snapshot that never expires."""
+
+    def save_lasting_snapshot(self, snapshot: Snapshot, *, at: datetime) -> None:
+        """`at` is when the snapshot began."""
+
     def restore(self) -> Restore | None:
         """Return the open restore, or else the last one."""
 

@@ -13,6 +13,7 @@ from functions.domain.alerts import (
     Finding,
     Recurrence,
 )
+from functions.domain.lasting_snapshots import lasting_due
 from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
 from functions.domain.resources import Role
 from functions.domain.snapshots import SnapshotDue, snapshot_due
@@ -33,12 +34,16 @@ def check_snapshot(
     if not has_group and not settings.policy.is_protected:
         return
     every = settings.snapshot_every
-    due = snapshot_due(ports.store.stored_snapshot(), cluster.static_pods, every, now)
+    newest = ports.store.stored_snapshot()
+    regular = snapshot_due(newest, cluster.static_pods, every, now)
+    due = regular or lasting_due(newest, ports.store.lasting_snapshot(), now)
     if due is None:
         return
     # No event tells of `regrow protect` or of a new version, so each starts the attempts again.
     is_unfit = due.age is not None and due.age < every
     key = f"snapshot-{'unfit' if is_unfit else 'due'}#{settings.policy.protection.value}"
+    if newest and not regular:
+        key = f"snapshot-lasting#{newest.key}"
     if not sweep_blocker(cluster) and ports.store.acquire_once(key, now=now, within=_TRIED_EVERY):
         request = ReconcileRequest(ALL_CONTROL_PLANES, f"the sweep: {due.reason}")
         ports.queues.enqueue_now(QueuedRequest(request, f"snapshot-due-{now.isoformat()}"))

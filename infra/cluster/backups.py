@@ -36,9 +36,13 @@ def what_stays(cluster: str, formation: Any) -> list[str]:
     stack = describe(formation, f"regrow-{cluster}-snapshots")
     if stack is None:
         return []
+    expiry = "Each snapshot expires 30 days after it was taken, also the last one"
+    if prefix := outputs(stack).get("LastingPrefix"):
+        expiry = f"The snapshots below {prefix} never expire, and the others do after 30 days"
     lines = [
         f"{outputs(stack).get('SnapshotBucket')}, which may be the last copy of the cluster's "
-        f"data. To remove it, empty it and delete stack {stack['StackName']}"
+        f"data, with all Secrets. {expiry}. To remove the bucket, delete all versions of its "
+        f"objects, and then stack {stack['StackName']}. `regrow runbook etcd` has the commands"
     ]
     if is_protected(stack):
         lines += [

@@ -60,9 +60,26 @@ Resources:
           - ServerSideEncryptionByDefault: {SSEAlgorithm: AES256}
       PublicAccessBlockConfiguration:
         {BlockPublicAcls: true, BlockPublicPolicy: true, IgnorePublicAcls: true, RestrictPublicBuckets: true}
+      # Without versions, the right to write a snapshot would be the right to destroy one.
+      VersioningConfiguration: {Status: Enabled}
+      # No rule may expire the current objects below etcd/lasting/. An object that expires becomes a
+      # noncurrent version. Where rules overlap, S3 applies the shorter time.
       LifecycleConfiguration:
         Rules:
-          - {Id: expire, Status: Enabled, ExpirationInDays: 30}
+          - Id: replaced
+            Status: Enabled
+            NoncurrentVersionExpiration: {NoncurrentDays: 30}
+          # The key of a regular snapshot begins with its year.
+          - Id: expire
+            Status: Enabled
+            Prefix: etcd/2
+            ExpirationInDays: 30
+            NoncurrentVersionExpiration: {NoncurrentDays: 1}
+          - Id: manifests
+            Status: Enabled
+            Prefix: manifests/
+            ExpirationInDays: 1
+            NoncurrentVersionExpiration: {NoncurrentDays: 1}
       Tags:
         - {Key: "regrow:cluster", Value: !Ref ClusterName}
 
@@ -96,3 +113,6 @@ Resources:
 Outputs:
   SnapshotBucket:
     Value: !Ref SnapshotBucket
+  LastingPrefix:
+    Description: The snapshots below it never expire.
+    Value: etcd/lasting/

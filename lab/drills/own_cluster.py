@@ -254,6 +254,6 @@ def bucket(drill: ExistingDrill) -> str:
 
 
 def snapshots(drill: ExistingDrill) -> list[str]:
-    """Return the keys of the snapshots in the bucket, the oldest first."""
-    listing = drill.cluster.client("s3").list_objects_v2(Bucket=bucket(drill), Prefix="etcd/")
+    """Return the keys of the regular snapshots in the bucket, the oldest first."""
+    listing = drill.cluster.client("s3").list_objects_v2(Bucket=bucket(drill), Prefix="etcd/2")
     return sorted(one["Key"] for one in listing.get("Contents", ()) if one["Key"].endswith(".db"))

@@ -426,7 +426,7 @@ class _NoRecords:
             return lambda **_: ((), False)
         if name in ("history", "first_seen"):
             return lambda *_, **__: {}
-        if name in ("flag_set_at", "stored_snapshot", "restore", "renewal"):
+        if name in ("flag_set_at", "stored_snapshot", "lasting_snapshot", "restore", "renewal"):
             return lambda *_, **__: None
         if name in (
             "cases",

@@ -126,6 +126,7 @@ def _plan(
     lines = [
         f"From now on Regrow will, on the control planes of {name}:",
         "store a verified snapshot of etcd each hour, and keep it for 30 days",
+        "keep the newest good snapshot until you remove it",
         *(["save the keys of the certificate authorities"] if back_up_authorities else []),
         "watch etcd's members, and send alerts",
         "restore etcd on a survivor, but only if you run `regrow restore`",
@@ -253,8 +254,7 @@ def _stack_removals(
 
 def kept_backups(cluster: str, account: Account) -> list[str]:
     stays = what_stays(cluster, account.client("cloudformation"))
-    heading = "The backups stay. Each snapshot expires 30 days after it was taken."
-    return [heading, *(f"  {line}" for line in stays)] if stays else []
+    return ["The backups stay:", *(f"  {line}" for line in stays)] if stays else []
 
 
 def protected_groups(groups: Iterable[Group]) -> list[Group]:

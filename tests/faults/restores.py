@@ -47,6 +47,7 @@ class Cluster:
         """Return a cluster whose snapshot, taken by Regrow itself, is about two minutes old."""
         world = a_cluster(2, control_planes=control_planes)
         world.snapshots.clear()
+        world.lasting_snapshot = None
         world.disks.image_is_old = old_image
         world.disks.advance(world)
         cluster = cls(world, Drive(world, settings, next_sweep=world.now, weather=readiness))

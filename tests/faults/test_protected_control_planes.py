@@ -51,10 +51,12 @@ def test_save_takes_a_snapshot_at_once_and_then_each_hour() -> None:
     cluster = Protected.at(installed("save", "observe", REGROW_AUTHORITIES_KEY="alias/key"))
     world = cluster.world
     assert world.programs == set(ALL)
-    assert len(world.disks.bucket) == 1
+    assert len(set(world.snapshots)) == 1
     assert world.disks.are_authorities_saved
     cluster.run(60 * MINUTE)
-    assert len(world.disks.bucket) == 2
+    assert len(set(world.snapshots)) == 2
+    assert world.lasting_snapshot
+    assert world.lasting_snapshot.authorities_saved
     assert not world.effects
     assert not world.alerts
 

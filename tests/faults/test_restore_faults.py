@@ -30,6 +30,7 @@ from tests.unit.functions.worlds import CONTROL_PLANES, listed_as
 READS = frozenset({
     "groups", "instances", "listed", "health", "records", "joins", "cases", "pauses", "restore",
     "restore_request", "first_control_plane", "stored_snapshot", "snapshot_begun", "flag_set_at",
+    "lasting_snapshot",
     "last_control_plane_pass", "failed_status_checks", "etcd", "node", "inspect", "history",
     "membership", "restore_to_stop", "at_addresses",
 })  # fmt: skip
@@ -114,7 +115,7 @@ def assert_no_needless_loss(cluster: Cluster, story: Callable[[], Cluster]) -> N
         assert sorted(cluster.done("stop")) == [FIRST, THIRD]
         return
     before = beginning(story).cluster
-    (saved,) = before.world.disks.bucket.values()
+    saved = before.world.disks.bucket[before.world.snapshots[-1][1]]
     data = saved.data if story is all_lost else before.data_of(FIRST)
     cluster.assert_restored_from(data, number=cluster.world.restore.number)
     assert len(cluster.done("begin starting")) == 1

@@ -250,7 +250,7 @@ def test_a_request_does_not_hold_for_a_later_loss() -> None:
 def test_a_snapshot_of_another_cluster_never_serves() -> None:
     cluster = Cluster.of(1, SNAPSHOT)
     disks = cluster.world.disks
-    (saved,) = disks.bucket.values()
+    saved = disks.bucket[cluster.world.snapshots[-1][1]]
     saved.is_foreign = True
     cluster.lose(FIRST)
     cluster.run(12 * MINUTE)

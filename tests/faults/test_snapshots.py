@@ -18,7 +18,7 @@ def test_snapshots_go_on_during_a_pause(subject):
     cluster = Cluster.of(1, ASK)
     command(cluster, do="pause", of=subject, minutes=72 * 60, reason="holidays")
     come_back_after(cluster, timedelta(days=2))
-    assert (len(cluster.world.disks.bucket), cluster.alerts) == (2, [])
+    assert (len(set(cluster.world.snapshots)), cluster.alerts) == (2, [])
 
 
 @pytest.mark.parametrize("component", [API_SERVER, ETCD])
@@ -30,10 +30,10 @@ def test_a_new_minor_version_gets_a_snapshot_at_once(component):
     running = {API_SERVER: saved.kubernetes, ETCD: saved.etcd}
     world.running_minors = {name: version.rpartition(".")[0] for name, version in running.items()}
     cluster.run(6 * MINUTE)
-    assert len(world.disks.bucket) == 1
+    assert len(set(world.snapshots)) == 1
     world.running_minors[component] += "0"
     cluster.run(2 * MINUTE)
-    assert len(world.disks.bucket) == 2
+    assert len(set(world.snapshots)) == 2
 
 
 @pytest.mark.parametrize(("mode", "alerts"), [("observe", ["snapshot-overdue"]), ("heal", [])])

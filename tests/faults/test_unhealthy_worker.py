@@ -188,6 +188,7 @@ READS = frozenset({
     "static_pods", "attachments_of", "health", "targets", "cases", "records", "joins", "pauses",
     "load_instance_state",
     "stored_snapshot", "last_control_plane_pass", "lease_renewals", "lease_renewed_at",
+    "lasting_snapshot",
     "repair_records",
     "breakers", "failed_status_checks",
     "is_refreshing", "failed_ebs_checks", "etcd", "admission",

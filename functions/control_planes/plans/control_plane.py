@@ -13,7 +13,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
-from functions.control_planes.plans.etcd_changes import cut_after_block, due_snapshot, remove_member
+from functions.control_planes.plans.etcd_changes import (
+    cut_after_block,
+    due_lasting_snapshot,
+    due_snapshot,
+    remove_member,
+)
 from functions.domain import quorum
 from functions.domain.assess import Verdict, VerdictKind
 from functions.domain.control_plane import ControlPlaneState
@@ -711,11 +716,11 @@ def missing_to_serve(
 
 
 def plan_snapshot(state: ControlPlaneState, snapshot_every: timedelta) -> Plan:
-    """Plan the regular snapshot of etcd, if it is due.
+    """Plan the regular or the lasting snapshot of etcd, if it is due.
 
     Unlike the snapshot before a removal, this step orders further passes until its result is known.
     """
-    due = due_snapshot(state, snapshot_every)
+    due = due_snapshot(state, snapshot_every) or due_lasting_snapshot(state, snapshot_every)
     if due is None:
         return Plan()
     awaited = replace(due, wait_for_result=True)

@@ -9,6 +9,7 @@ from functions.domain import quorum
 from functions.domain.control_plane import ControlPlaneState
 from functions.domain.etcd import Etcd, EtcdMember
 from functions.domain.facts import Unknown
+from functions.domain.lasting_snapshots import has_good_data, lasting_due
 from functions.domain.resources import InstanceId
 from functions.domain.snapshots import snapshot_due
 from functions.reconcile.plan import (
@@ -119,6 +120,19 @@ def due_snapshot(
         return None
     is_overdue = due.age is None or due.age >= 2 * every
     return TakeSnapshot(state.queried_instance, reason or due.reason, is_overdue)
+
+
+def due_lasting_snapshot(state: ControlPlaneState, every: timedelta) -> TakeSnapshot | None:
+    etcd, executor, lasting = state.etcd, state.queried_instance, state.lasting_snapshot
+    if executor is None or not isinstance(etcd, Etcd) or not has_good_data(etcd):
+        return None
+    if isinstance(state.snapshot, Unknown) or isinstance(lasting, Unknown):
+        return None
+    due = lasting_due(state.snapshot, lasting, state.at)
+    if due is None:
+        return None
+    is_overdue = due.age is None or due.age >= 2 * every
+    return TakeSnapshot(executor, due.reason, is_overdue, lasting_of=etcd.cluster_id)
 
 
 def cut_after_block(steps: Sequence[Step]) -> tuple[Step, ...]:

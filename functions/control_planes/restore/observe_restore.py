@@ -31,6 +31,7 @@ from functions.domain.restore import ControlPlane, Evidence, Restore
 from functions.errors import RetryableError
 from functions.reconcile.observe import read_restrictions
 from functions.reconcile.ports import Ports
+from functions.reconcile.steps.etcd import snapshot_to_restore
 from functions.settings import Settings
 
 # The time of this flag is when a pass first saw the present loss.
@@ -79,7 +80,7 @@ def evidence_of(
         is_initialised=is_protected or first is not None,
         has_quorum=has_quorum and probe.queried_instance not in without_api,
         lost_since=ports.store.flag_set_at(LOST_SINCE, now=now) or now,
-        snapshot=ports.store.stored_snapshot(),
+        snapshot=snapshot_to_restore(ports, now),
         pause=pause_of(probe.groups, machines, ports, settings, now=now),
         last=last,
         membership=stored,

@@ -11,9 +11,15 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from functions.domain import alert_texts, quorum, restore_texts
-from functions.domain.etcd import RunningSnapshot, Snapshot
+from functions.domain.etcd import RunningSnapshot, Snapshot, StoredSnapshot
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.join_records import Admission
+from functions.domain.lasting_snapshots import (
+    LASTING_PREFIX,
+    lasting_key,
+    may_have_expired,
+    why_worse,
+)
 from functions.domain.resources import InstanceId
 from functions.domain.snapshots import snapshot_key, with_saved_authorities
 from functions.errors import ConfigurationError, PermanentError, RefusedError, RetryableError
@@ -39,6 +45,7 @@ LEASE = timedelta(seconds=60)
 SNAPSHOT_ENDS_WITHIN = timedelta(minutes=3)
 _SNAPSHOT_AGAIN_AFTER = timedelta(minutes=1)
 _UPLOAD_VALID_FOR = timedelta(minutes=1)
+_CLUSTER_ID_KEPT = timedelta(days=36_500)
 
 
 def remove_member(step: RemoveEtcdMember, ports: Ports, *, at: datetime) -> MustWait | None:
@@ -164,13 +171,16 @@ def _snapshot_is_stored(step: TakeSnapshot, ports: Ports, settings: Settings, at
     """
     running = ports.store.snapshot_begun()
     if isinstance(running, RunningSnapshot) and at < running.at + SNAPSHOT_ENDS_WITHIN:
-        return bool(running.command) and _finish_snapshot(running, ports, settings, at, wait=False)
-    begun = _begin_snapshot(step, ports, at, settings.snapshot_bucket)
+        if not running.command or not _finish_snapshot(running, ports, settings, at, wait=False):
+            return False
+        if running.key.startswith(LASTING_PREFIX) == bool(step.lasting_of):
+            return True
+    begun = _begin_snapshot(step, ports, settings, at)
     return begun is not None and _finish_snapshot(begun, ports, settings, at, wait=True)
 
 
 def _begin_snapshot(
-    step: TakeSnapshot, ports: Ports, at: datetime, bucket: str
+    step: TakeSnapshot, ports: Ports, settings: Settings, at: datetime
 ) -> RunningSnapshot | None:
     """Record the snapshot before it begins, so that a crash cannot cause a second one.
 
@@ -178,12 +188,16 @@ def _begin_snapshot(
 
     After a RetryableError, the record stays, because the command may have been sent all the same.
     """
-    key = snapshot_key(step.executor, at)
+    bucket, key = settings.snapshot_bucket, _next_key(step, ports, settings, at)
     snapshot = RunningSnapshot(step.executor, key, at)
     until = at + SNAPSHOT_ENDS_WITHIN
     if not ports.store.begin_snapshot(snapshot, now=at, until=until):
         return None
     try:
+        # Another pass may have stored a lasting snapshot under this key in the meantime.
+        if key != _next_key(step, ports, settings, at):
+            ports.store.end_snapshot(snapshot)
+            return None
         command = ports.commands.start_snapshot(step.executor, bucket=bucket, key=key)
     except (ConfigurationError, PermanentError):
         ports.store.end_snapshot(snapshot)
@@ -191,6 +205,20 @@ def _begin_snapshot(
     snapshot = replace(snapshot, command=command)
     ports.store.begin_snapshot(snapshot, now=at, until=until)
     return snapshot
+
+
+def _next_key(step: TakeSnapshot, ports: Ports, settings: Settings, at: datetime) -> str:
+    """Raises PermanentError if the regular snapshot shows that a lasting one would be refused."""
+    if not step.lasting_of:
+        return snapshot_key(step.executor, at)
+    store, flag = ports.store, f"etcd-cluster#{step.lasting_of}"
+    store.acquire_once(flag, now=at, within=_CLUSTER_ID_KEPT)
+    lasting = store.lasting_snapshot()
+    key = lasting_key(step.lasting_of, store.flag_set_at(flag, now=at) or at, lasting)
+    newest, saves = store.stored_snapshot(), bool(settings.authorities_key)
+    if newest and (reason := why_worse(newest, key, lasting, saves_authorities=saves)):
+        raise PermanentError(reason)
+    return key
 
 
 def _finish_snapshot(
@@ -208,11 +236,33 @@ def _finish_snapshot(
     if snapshot is None:
         return False
     snapshot = with_saved_authorities(snapshot, ports.store.stored_snapshot())
+    if running.key.startswith(LASTING_PREFIX):
+        _record_lasting(snapshot, running, ports, settings)
+        return True
     ports.store.save_snapshot(snapshot, at=running.at)
     ports.store.end_snapshot(running)
     if settings.authorities_key:
         _back_up_authorities(snapshot, running, ports, settings, at)
     return True
+
+
+def _record_lasting(
+    snapshot: Snapshot, running: RunningSnapshot, ports: Ports, settings: Settings
+) -> None:
+    lasting, saves = ports.store.lasting_snapshot(), bool(settings.authorities_key)
+    if reason := why_worse(snapshot, running.key, lasting, saves_authorities=saves):
+        ports.store.end_snapshot(running)
+        raise PermanentError(reason)
+    ports.store.save_lasting_snapshot(snapshot, at=running.at)
+    ports.store.end_snapshot(running)
+
+
+def snapshot_to_restore(ports: Ports, now: datetime) -> StoredSnapshot | None:
+    """Return the newest regular snapshot, or the lasting one when S3 may have deleted that."""
+    newest = ports.store.stored_snapshot()
+    if newest and may_have_expired(newest, now):
+        return ports.store.lasting_snapshot() or newest
+    return newest
 
 
 def _back_up_authorities(

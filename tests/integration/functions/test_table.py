@@ -391,6 +391,14 @@ def test_the_time_of_the_last_control_plane_pass_is_stored(table: StateStore) ->
         assert table.last_control_plane_pass() == at
 
 
+def test_the_lasting_snapshot_has_a_record_of_its_own(table: StateStore) -> None:
+    table.save_snapshot(Snapshot("etcd/1.db", 1, "1", 1), at=NOW)
+    assert table.lasting_snapshot() is None
+    table.save_lasting_snapshot(Snapshot("etcd/lasting/1/a.db", 1, "1", 2), at=NOW)
+    assert table.lasting_snapshot() == StoredSnapshot("etcd/lasting/1/a.db", NOW, 2)
+    assert table.stored_snapshot() == StoredSnapshot("etcd/1.db", NOW, 1)
+
+
 def test_the_newest_snapshot_is_stored_with_its_key_and_time(table: StateStore) -> None:
     assert table.stored_snapshot() is None
     for number in (1, 2):

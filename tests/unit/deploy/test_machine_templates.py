@@ -390,7 +390,9 @@ def test_snapshots_are_encrypted_kept_for_a_month_and_never_public() -> None:
     (encryption,) = bucket["BucketEncryption"]["ServerSideEncryptionConfiguration"]
     assert encryption["ServerSideEncryptionByDefault"] == {"SSEAlgorithm": "AES256"}
     assert set(bucket["PublicAccessBlockConfiguration"].values()) == {True}
-    assert [rule["ExpirationInDays"] for rule in bucket["LifecycleConfiguration"]["Rules"]] == [30]
+    rules = {rule.get("Prefix"): rule for rule in bucket["LifecycleConfiguration"]["Rules"]}
+    assert rules["etcd/2"]["ExpirationInDays"] == 30
+    assert rules[None]["NoncurrentVersionExpiration"] == {"NoncurrentDays": 30}
     refused = made["SnapshotBucketPolicy"]["Properties"]["PolicyDocument"]["Statement"][0]
     assert (refused["Effect"], refused["Condition"]) == (
         "Deny",

@@ -16,7 +16,7 @@ from typing import Any
 from functions.admin.dead_letters import DeadLetter
 from functions.domain.alerts import AlertAttributes, AlertMessage, PendingAlert
 from functions.domain.circuit_breaker import CircuitBreaker
-from functions.domain.etcd import EtcdMember, RunningSnapshot, Snapshot
+from functions.domain.etcd import EtcdMember, RunningSnapshot, Snapshot, StoredSnapshot
 from functions.domain.facts import Case, FailedLaunch, InstanceRecord, Pause
 from functions.domain.health import problem_conditions
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
@@ -129,6 +129,7 @@ class World:
     disks: Disks = field(default_factory=Disks)
     restore: Restore | None = None
     restore_request: RestoreRequest | None = None
+    lasting_snapshot: StoredSnapshot | None = None
     snapshot_begun: RunningSnapshot | None = None
     snapshot_begun_until: datetime = NOW
     snapshot_takes: timedelta = timedelta(0)

@@ -16,6 +16,7 @@ from typing import Any
 from functions.admin.dead_letters import DeadLetter
 from functions.admin.ports import AdminPorts
 from functions.clients.command_answers import read_state
+from functions.clients.table_items import snapshot_attributes, stored_snapshot_of, without_none
 from functions.domain.alerts import (
     WARNING,
     AlertAttributes,
@@ -1376,6 +1377,16 @@ class FakeTable(_Edge):
             world.snapshots.append((at, snapshot.key))
             world.snapshot_details[snapshot.key] = snapshot
 
+    def lasting_snapshot(self) -> StoredSnapshot | None:
+        with self.call("lasting_snapshot") as world:
+            return world.lasting_snapshot
+
+    def save_lasting_snapshot(self, snapshot: Snapshot, *, at: datetime) -> None:
+        with self.call("save_lasting_snapshot") as world:
+            world.lasting_snapshot = stored_snapshot_of(
+                without_none(snapshot_attributes(snapshot, at))
+            )
+
     def restore(self) -> Restore | None:
         with self.call("restore") as world:
             return world.restore
@@ -1582,6 +1593,8 @@ class FakeCommands(_Edge):
             lasts = min(world.snapshot_takes, COMMAND_ENDS)
             if any(ends > world.now for ends, _ in world.snapshot_commands.values()):
                 world.violations.append("two snapshots are under way at once")
+            if world.lasting_snapshot and world.lasting_snapshot.key == key:
+                world.violations.append("the lasting snapshot is overwritten")
             command = f"command-{len(world.snapshot_commands)}"
             world.snapshot_commands[command] = (world.now + lasts, key)
             world.disks.save_snapshot(world, on, key)

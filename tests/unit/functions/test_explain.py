@@ -63,6 +63,7 @@ READS = {
         "records",
         "admission",
         "stored_snapshot",
+        "lasting_snapshot",
         "flag_set_at",
         "lease_renewed_at",
         "lease_renewals",

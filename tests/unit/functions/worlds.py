@@ -9,6 +9,7 @@ from collections import Counter
 from dataclasses import replace
 from datetime import datetime
 
+from functions.domain.etcd import StoredSnapshot
 from functions.domain.notice import REBALANCE_VALID_FOR, SPOT_NOTICE, Cause, Notice, ScheduledEvent
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import (
@@ -66,6 +67,7 @@ def a_cluster(
     for number in range(1, control_planes + 1):
         _control_plane_in_service(world, 0xC0 + number)
     world.snapshots.append((world.now, "etcd/the-first.db"))
+    world.lasting_snapshot = StoredSnapshot("etcd/lasting/first/a.db", world.now)
     world.disks.initialised_by = CONTROL_PLANE
     world.groups[WORKERS] = group(desired=workers)
     for number in range(1, workers + 1):

@@ -7,11 +7,13 @@ import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from datetime import UTC, datetime
 from typing import Any
 
 import pytest
 from moto.iam.aws_managed_policies import aws_managed_policies_data
 
+from functions.domain.lasting_snapshots import LASTING_PREFIX, lasting_key
 from infra.cluster.backups import authorities_path, key_alias, what_stays
 from infra.cluster.checking import check
 from infra.cluster.cluster_spec import ClusterSpec, parse_spec
@@ -137,7 +139,7 @@ def name(backups: Backups) -> str:
 
 @pytest.fixture
 def key(backups: Backups) -> str:
-    stored = f"etcd/{uuid.uuid4().hex}.db"
+    stored = lasting_key(uuid.uuid4().hex, datetime.now(UTC), None)
     backups.store_snapshot(stored)
     return stored
 
@@ -207,6 +209,25 @@ def test_a_control_plane_cannot_lend_itself_a_backup(backups: Backups, name: str
     } == DENIED
 
 
+def test_no_function_and_no_machine_deletes_a_snapshot_even_by_overwriting_it(
+    account: Account, backups: Backups, managed: dict[str, str], key: str
+) -> None:
+    backups.store_snapshot(key)
+    _, replaced = account.client("s3").list_object_versions(Bucket=BUCKET, Prefix=key)["Versions"]
+
+    def deletions(keys: Keys) -> set[str]:
+        s3 = account.client("s3", keys)
+        return {
+            outcome(s3, "delete_object", Bucket=BUCKET, Key=key, VersionId=replaced["VersionId"]),
+            outcome(s3, "delete_object", Bucket=BUCKET, Key=key),
+        }
+
+    machines = map(account.machine, (backups.other, backups.worker))
+    for keys in (*machines, *map(account.function, FUNCTIONS)):
+        assert deletions(keys) == {"AccessDenied"}
+    assert deletions(person(account, managed["AdministratorAccess"])) == {"ok"}
+
+
 def test_an_authority_is_saved_once_and_only_under_the_key_of_the_cluster(
     backups: Backups, name: str
 ) -> None:
@@ -236,6 +257,7 @@ def test_the_removal_of_a_cluster_keeps_the_authorities_and_says_so(
     assert outcome(ssm, "get_parameter", Name=name) == "ok"
     bucket, kms_key, authorities = what_stays(CLUSTER, account.client("cloudformation"))
     assert BUCKET in bucket
+    assert f"below {LASTING_PREFIX} never expire" in bucket
     assert key_alias(CLUSTER) in kms_key
     assert authorities_path(CLUSTER) in authorities
 

@@ -19,6 +19,10 @@ def follow(advice: str, aws: Aws, *, default_region: str = "us-east-1") -> str:
     """Run each `aws` command of the text as it is printed, and return their output."""
     commands = _COMMAND.findall(advice)
     assert commands, advice
+    return paste(commands, aws, default_region=default_region)
+
+
+def paste(commands: list[str], aws: Aws, *, default_region: str = "us-east-1") -> str:
     environment = {
         "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.defpath}",
         "PYTHONPYCACHEPREFIX": sys.pycache_prefix or "",

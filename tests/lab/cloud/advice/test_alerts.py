@@ -19,9 +19,10 @@ from functions.sweep.group_setup import hook_finding
 from functions.sweep.stuck import _by_force
 from infra.deployment.alert_targets import unconfirmed
 from infra.deployment.chalice_project import Network
+from infra.deployment.template_files import SNAPSHOTS
 from lab.paths import CHECKOUT
 from regrow.existing.kubelet_port import missing_rules
-from tests.lab.cloud.advice.shell import follow
+from tests.lab.cloud.advice.shell import follow, paste
 from tests.lab.cloud.machines.fleet import Fleet
 from tests.lab.cloud.machines.rig import eventually
 from tests.unit.functions.builders import NOW, SETTINGS, facts, instance
@@ -180,6 +181,23 @@ def test_the_run_book_replaces_an_instance_that_never_joined(aws):
     (successor,) = eventually(lambda: fleet.ids() - {machine})
     waits = {"InstanceId": successor, "LifecycleState": "Pending:Wait"}
     eventually(lambda: any(waits.items() <= member.items() for member in fleet.members()))
+
+
+def test_the_run_book_removes_the_bucket_with_all_versions_of_snapshots(aws):
+    aws.client("cloudformation").create_stack(
+        StackName="regrow-prod-snapshots",
+        TemplateBody=SNAPSHOTS.read_text(),
+        Parameters=[{"ParameterKey": "ClusterName", "ParameterValue": "prod"}],
+    )
+    s3 = aws.client("s3")
+    (bucket,) = (one["Name"] for one in s3.list_buckets()["Buckets"])
+    for key in ("etcd/lasting/1/a.db", "etcd/lasting/1/a.db", "etcd/2.db"):
+        s3.put_object(Bucket=bucket, Key=key, Body=b"Secrets")
+    s3.delete_object(Bucket=bucket, Key="etcd/2.db")
+    page = (CHECKOUT / "docs/runbooks/etcd.md").read_text()
+    script = page.partition("### Remove snapshots")[2].split("```")[1]
+    paste([script.replace("BUCKET", bucket).replace("CLUSTER", "prod")], aws)
+    eventually(lambda: not s3.list_buckets()["Buckets"])
 
 
 def test_the_run_book_deletes_dead_letters(aws):
