@@ -1329,7 +1329,7 @@ def test_a_snapshot_that_takes_long_is_noticed_when_it_arrives_and_no_pass_waits
     world = with_a_snapshot_due(LONG_SNAPSHOT)
     run_for(world, timedelta(minutes=3))
     assert_has_one_of_now(world)
-    assert len(world.snapshot_commands) == 2, "a regular and a lasting one"
+    assert len(world.snapshot_commands) == 1
     assert world.alerts == []
 
 
@@ -1352,7 +1352,7 @@ def test_a_long_snapshot_does_not_delay_the_removal_of_a_dead_member() -> None:
     assert world.now - NOW <= timedelta(minutes=1)
     run_for(world, timedelta(minutes=35))
     assert_has_one_of_now(world)
-    assert len(world.snapshot_commands) == 2, "a regular and a lasting one"
+    assert len(world.snapshot_commands) == 1
 
 
 @pytest.mark.parametrize(

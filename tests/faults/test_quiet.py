@@ -257,7 +257,7 @@ def test_a_machine_that_has_to_wait_causes_few_passes_and_history_entries(name: 
 
 
 @pytest.mark.parametrize("control_planes", [1, 3, 5])
-def test_healthy_control_planes_cause_two_etcd_checks_and_one_snapshot_an_hour(
+def test_healthy_control_planes_cause_three_etcd_checks_and_two_snapshots_an_hour(
     control_planes: int,
 ) -> None:
     world = a_cluster(3, volumes=False, control_planes=control_planes)
@@ -265,6 +265,6 @@ def test_healthy_control_planes_cause_two_etcd_checks_and_one_snapshot_an_hour(
     calls, taken = len(world.calls), len(world.snapshots)
     run_for(world, HOUR)
     asked = [call.method for call in world.calls[calls:] if call.service == "commands"]
-    assert (asked.count("etcd"), asked.count("start_snapshot")) == (2, 1)
+    assert (asked.count("etcd"), asked.count("start_snapshot")) == (3, 2)
     assert len(world.snapshots) - taken == 1
     assert (world.effects, world.alerts, world.violations) == ([], [], [])

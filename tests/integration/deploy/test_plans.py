@@ -59,6 +59,7 @@ def test_install_names_its_cost_and_that_nobody_gets_alerts(user: User) -> None:
     assert "REGROW_VERSION: not set -> 0.1.0+20300601120000.g" in plan
     assert "8 USD a month" in plan
     assert "nobody will get alerts" in plan
+    assert "Warning: alerts have no receiver" in user.computer.run(INSTALL, 0).stderr
     assert "delete" not in plan, "the functions can only read"
 
 
