@@ -126,6 +126,7 @@ READS = frozenset({
     "load_instance_state",
     "membership",
     "stored_snapshot", "last_control_plane_pass", "snapshot_begun", "snapshot", "etcd", "admission",
+    "lasting_snapshot",
 })  # fmt: skip
 CALLS = calls_of_an_undisturbed_case()
 NUMBERS = [call.number for call in CALLS]
