@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 
 from lab.cluster import Cluster, wait_for
+from lab.drills.actions import await_whole
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import control_planes
 from lab.drills.findings import Finding
@@ -21,9 +22,9 @@ _NO_SPACE = "database space exceeded"
 def fill_etcd(drill: DrillContext) -> DrillResult:
     """The quota stays small afterwards."""
     cluster, pods, machines = drill.cluster, drill.witness.pods, members_of(drill.cluster)
-    for machine in cluster.world.control_planes():
-        drill.show(f"giving etcd on {machine} a quota of {_QUOTA_MIB} MiB")
-        _set_quota(cluster, machine)
+    drill.show(f"giving etcd a quota of {_QUOTA_MIB} MiB")
+    _set_quota(cluster)
+    await_whole(cluster, drill.witness)
 
     def asks_to_delete() -> bool:
         time.sleep(2)
@@ -54,18 +55,18 @@ def fill_etcd(drill: DrillContext) -> DrillResult:
     return DrillResult(cluster.control_plane_group, tuple(findings), {"writes_again_s": took_s})
 
 
-def _set_quota(cluster: Cluster, machine: str) -> None:
-    flag = f"quota-backend-bytes={_QUOTA_MIB << 20}"
+def _set_quota(cluster: Cluster) -> None:
+    flag, machines = f"quota-backend-bytes={_QUOTA_MIB << 20}", cluster.world.control_planes()
     edit = f"sed '/quota-backend/d; /- --data-dir/a\\    - --{flag}' {_MANIFEST}"
-    shell(cluster, machine, f"{edit} > /etc/etcd.yaml; mv /etc/etcd.yaml {_MANIFEST}")
-    pod = ("get", "pod", f"etcd-{machine}", "--namespace=kube-system", "--output=json")
+    for machine in machines:
+        shell(cluster, machine, f"{edit} > /etc/etcd.yaml; mv /etc/etcd.yaml {_MANIFEST}")
 
-    def has_restarted() -> bool:
-        time.sleep(2)
-        found = cluster.kubectl(*pod, check=False)
-        return flag in found and '"ready": true' in found
+    def have_restarted() -> bool:
+        pods = ("get", "pods", "-n=kube-system", "-l=tier=control-plane", "--output=json")
+        found = cluster.kubectl(*pods, "--request-timeout=10s", check=False)
+        return found.count(flag) == len(machines) == found.count('"ready": true') / 4
 
-    wait_for(f"etcd on {machine} with its new quota", has_restarted, within_s=300)
+    wait_for("etcd with its new quota", have_restarted, within_s=400, every_s=3.0)
 
 
 def _fill(cluster: Cluster) -> list[str]:
