@@ -14,14 +14,17 @@ import io
 import json
 import re
 import shutil
+import sys
 import tarfile
 import time
 import urllib.request
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from .failures import NodeError
+from . import package_keys
+from .failures import NodeError, ProgramError
 from .machine import IMAGE_FILE, replace_file, run, search_path
 from .requirements import COMMAND_S, ETCD_PROGRAMS
 
@@ -175,7 +178,7 @@ class Packages:
         # If dpkg cannot end it, apt may, or says why not.
         with suppress(NodeError):
             run_unlocked(["dpkg", "--force-confold", "--configure", "-a"])
-        run_unlocked([*APT, "update"])
+        update_lists(self.keys)
         names = [package.name for package in self.packages]
         versions = []
         for package in self.packages:
@@ -194,7 +197,49 @@ class Packages:
         run_unlocked(["apt-mark", "hold", *names])
 
 
-def run_unlocked(command: list[str]) -> None:
+def update_lists(keys: tuple[Download, ...]) -> None:
+    """Run `apt-get update`. An expired key is replaced only by a renewed copy of itself."""
+    output, failure = _update()
+    for key in keys:
+        fingerprint = package_keys.fingerprint(key.path.read_bytes())
+        copies = _other_copies(key)
+        while package_keys.has_expired(fingerprint, output):
+            copy = next(copies, None)
+            if copy is None:
+                raise NodeError(
+                    f"the key {fingerprint} at {key.url} has expired, and no renewed copy was "
+                    'found. Until there is one, name an existing image with image = "ami-…" in '
+                    "the cluster's file, or a mirror in its table [builder]"
+                )
+            replace_file(key.path, copy)
+            output, failure = _update()
+    if failure:
+        raise failure
+
+
+def _update() -> tuple[str, ProgramError | None]:
+    """If apt has older lists of a source, a bad signature shows only in its output."""
+    try:
+        return run_unlocked([*APT, "update"]), None
+    except ProgramError as failure:
+        return failure.output, failure
+
+
+def _other_copies(key: Download) -> Iterator[bytes]:
+    """Yield each different file of the same key that the sources of newer versions have."""
+    seen = [key.path.read_bytes()]
+    for url in package_keys.of_newer_minors(key.url):
+        try:
+            copy = _fetch_once(url)
+        except NodeError as problem:
+            print(f"the search for a renewed key ends: {problem}", file=sys.stderr)
+            return
+        if copy not in seen and package_keys.fingerprint(copy) == package_keys.fingerprint(seen[0]):
+            seen.append(copy)
+            yield copy
+
+
+def run_unlocked(command: list[str]) -> str:
     """Run a program of apt or dpkg as soon as no other program holds its lock.
 
     A machine that has just started also looks for updates by itself. Only `apt-get install` waits
@@ -204,8 +249,7 @@ def run_unlocked(command: list[str]) -> None:
     deadline = time.monotonic() + UNLOCKED_WITHIN_S
     while True:
         try:
-            run(command, timeout_s=INSTALL_S, variables=APT_VARIABLES)
-            return
+            return run(command, timeout_s=INSTALL_S, variables=APT_VARIABLES)
         except NodeError as problem:
             is_locked = LOCKED.search(str(problem)) is not None
             if not is_locked or time.monotonic() >= deadline:
@@ -323,6 +367,11 @@ class EtcdTools:
                 replace_file(target, content.read(), 0o755)
 
 
+def pulled_images() -> set[str]:
+    command = ["ctr", "--namespace", "k8s.io", "images", "list", "--quiet"]
+    return set(run(command, timeout_s=COMMAND_S).split())
+
+
 @dataclass(frozen=True)
 class Images:
     """The container images that kubeadm will need, so that no boot waits for a registry.
@@ -338,9 +387,7 @@ class Images:
 
     def problem(self) -> str | None:
         """Return which images containerd does not have, or None."""
-        command = ["ctr", "--namespace", "k8s.io", "images", "list", "--quiet"]
-        present = run(command, timeout_s=COMMAND_S).split()
-        missing = sorted(set(self.names) - set(present))
+        missing = sorted(set(self.names) - pulled_images())
         if not missing:
             return None
         return f"{', '.join(missing)} not pulled"
