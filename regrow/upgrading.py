@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any
 
@@ -11,9 +12,17 @@ from infra.deployment.errors import DeploymentError
 from infra.deployment.progress import Say
 from infra.deployment.version import is_older, own_version
 from infra.image.remote import ScriptError
+from infra.node.patch_etcd import PATCHED
 from infra.upgrade.control_planes import ControlPlanes
 from infra.upgrade.launch_templates import LaunchTemplates
-from infra.upgrade.versions import ControlPlane, Version, has_begun, refusal, remaining
+from infra.upgrade.versions import (
+    ControlPlane,
+    Version,
+    has_begun,
+    refusal,
+    remaining,
+    with_old_etcd,
+)
 from regrow.advice import follow_up
 from regrow.following import read_patiently
 from regrow.installation import Installation
@@ -62,6 +71,8 @@ class Upgrade:
         if not has_begun(target, found):
             self.say("taking a snapshot of etcd")
             self.say(f"the snapshot is {self.control_planes.take_snapshot(found[0].id)}")
+        while old := with_old_etcd(target, found):
+            found = self._patch_etcd(old[0], target, found)
         while left := remaining(target, found):
             found = self._upgrade(left[0], target, found)
         self.control_planes.delete_approval_binding(found[0].id)
@@ -95,10 +106,34 @@ class Upgrade:
         _refuse_pauses([pause for pause in overview["pauses"] if not self._is_own(pause)])
         return found
 
+    def _patch_etcd(
+        self, machine: ControlPlane, target: Version, found: Sequence[ControlPlane]
+    ) -> list[ControlPlane]:
+        with self._restarting(machine, target, found):
+            self.say(f"taking etcd on {machine.id} to {PATCHED}")
+            self.control_planes.patch_etcd(machine.id)
+        found = self.control_planes.read()
+        if any(one.id == machine.id for one in with_old_etcd(target, found)):
+            raise DeploymentError(f"{machine.id} reports success, but does not run etcd {PATCHED}")
+        return found
+
     def _upgrade(
         self, machine: ControlPlane, target: Version, found: Sequence[ControlPlane]
     ) -> list[ControlPlane]:
         """Upgrade one control plane, and return what all of them say afterwards."""
+        with self._restarting(machine, target, found):
+            self.say(f"upgrading {machine.id} from {machine.api} to {target}")
+            self.control_planes.upgrade(machine.id, target)
+        found = self.control_planes.read()
+        if any(one.id == machine.id for one in remaining(target, found)):
+            raise DeploymentError(f"{machine.id} reports success, but does not run {target}")
+        return found
+
+    @contextmanager
+    def _restarting(
+        self, machine: ControlPlane, target: Version, found: Sequence[ControlPlane]
+    ) -> Iterator[None]:
+        """Pause Regrow. If the block's job fails before kubeadm has begun, end the pause."""
         silent = [one.id for one in found if one.configured is None and one != machine]
         if silent and not machine.unfinished:
             raise DeploymentError(
@@ -106,18 +141,13 @@ class Upgrade:
                 "must not restart"
             )
         self._pause()
-        self.say(f"upgrading {machine.id} from {machine.api} to {target}")
         try:
-            self.control_planes.upgrade(machine.id, target)
+            yield
         except ScriptError as error:
             if has_begun(target, self.control_planes.read()):
                 raise
             self._resume()
             raise DeploymentError(f"{error}\nkubeadm has changed nothing yet.") from error
-        found = self.control_planes.read()
-        if any(one.id == machine.id for one in remaining(target, found)):
-            raise DeploymentError(f"{machine.id} reports success, but does not run {target}")
-        return found
 
     def _pause(self) -> None:
         # The table has one pause for the cluster, so this one would replace the operator's.
@@ -156,6 +186,8 @@ def _steps_in_place(target: Version, found: Sequence[ControlPlane]) -> Iterator[
         how = "Regrow is paused, and the API is away for a while. Pods keep running."
     if not has_begun(target, found):
         yield "Take a snapshot of etcd."
+    if old := ", ".join(one.id for one in with_old_etcd(target, found)):
+        yield f"Take etcd to {PATCHED} on {old}, because etcd 3.7 needs a newer 3.6 first."
     if left:
         yield f"Run kubeadm upgrade on {left}. This cannot be undone.\n   {how}"
     elif not target.is_exact:

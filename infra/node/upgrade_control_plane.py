@@ -30,6 +30,7 @@ from .rpm import RpmPackages
 API_MANIFEST = ETCD_MANIFEST.with_name("kube-apiserver.yaml")
 UNFINISHED = STATE_FOLDER / "unfinished-upgrade"
 """Has the version and kubeadm's subcommand, from kubeadm's first change until all is done."""
+LOCK = "upgrade.lock"
 OWN_API = [*KUBECTL, "--server=https://127.0.0.1:6443", "--tls-server-name=kubernetes"]
 READ_CONFIGURATION = [
     *(*OWN_API, "--request-timeout=10s", "--namespace=kube-system"),
@@ -65,7 +66,7 @@ class Upgrade:
     within_s: float = 300.0
 
     def carry_out(self) -> None:
-        with self.unfinished.with_name("upgrade.lock").open("w") as lock:
+        with self.unfinished.with_name(LOCK).open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             if subcommand := self._subcommand():
                 self._upgrade(subcommand)
@@ -96,7 +97,7 @@ class Upgrade:
         arguments = [f"v{version}", "--yes"] if subcommand == "apply" else []
         ignored = [f"--ignore-preflight-errors={one}" for one in self.image.ignore_preflight_errors]
         run_loudly([*kubeadm, "phase", "preflight", *arguments, *ignored], timeout_s=KUBEADM_S)
-        retry_until(self._require_all_members, self.within_s)
+        retry_until(lambda: require_all_members(self.etcd), self.within_s)
         replace_file(self.unfinished, f"{version} {subcommand}\n")
         skipped = f"--skip-phases={_SKIPPED[subcommand]}"
         run_loudly([*kubeadm, *arguments, skipped], timeout_s=KUBEADM_S)
@@ -113,25 +114,26 @@ class Upgrade:
         if (found := _kubeadm_version()) != wanted:
             raise NodeError(f"the package is installed, but the kubeadm on the PATH is {found}")
 
-    def _require_all_members(self) -> None:
-        """kubeadm restarts this member if a quorum is healthy, even if that quorum needs it."""
-        membership = self.etcd.members()
-        unfit = [
-            member.name or member.id
-            for member in membership.members
-            if member.learner or not membership.healthy(member)
-        ]
-        if unfit:
-            raise NodeError(
-                f"etcd must not restart here, because {', '.join(unfit)} is not a healthy voter"
-            )
-
     def _require_new_api(self) -> None:
         """kubeadm only waits until the pod runs."""
         run([*OWN_API, "get", "--raw=/readyz"], timeout_s=COMMAND_S)
         answer = json.loads(run([*OWN_API, "get", "--raw=/version"], timeout_s=COMMAND_S))
         if answer["gitVersion"] != f"v{self.wanted.kubernetes}":
             raise NodeError(f"the API server still has {answer['gitVersion']}")
+
+
+def require_all_members(etcd: Etcd) -> None:
+    """kubeadm restarts this member if a quorum is healthy, even if that quorum needs it."""
+    membership = etcd.members()
+    unfit = [
+        member.name or member.id
+        for member in membership.members
+        if member.learner or not membership.healthy(member)
+    ]
+    if unfit:
+        raise NodeError(
+            f"etcd must not restart here, because {', '.join(unfit)} is not a healthy voter"
+        )
 
 
 def kubeadm_alone(wanted: Versions, system: System) -> Iterator[Requirement]:

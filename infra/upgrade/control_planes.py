@@ -22,6 +22,8 @@ from infra.deployment.errors import DeploymentError
 from infra.deployment.progress import Say
 from infra.deployment.stack import outputs, standing
 from infra.image.remote import Job, Shell
+from infra.node.machine import ETCD_MANIFEST
+from infra.node.patch_etcd import PREVIOUS, etcd_version
 from infra.node.upgrade_control_plane import (
     API_MANIFEST,
     OWN_API,
@@ -37,6 +39,7 @@ APPROVAL_BINDING = "kubeadm:node-autoapprove-bootstrap"
 _READ = f"""echo "$(grep -m1 'image:' {API_MANIFEST})"
 echo "$({shlex.join(READ_CONFIGURATION)} | sed -n 's/^kubernetesVersion: *//p')"
 echo "$(cut -d' ' -f1 {UNFINISHED} 2>/dev/null)"
+echo "$(cat {PREVIOUS} {ETCD_MANIFEST} 2>/dev/null | grep -m1 '^[ -]*image:')"
 """
 _KUBELETS = "--output=jsonpath={.items[*].status.nodeInfo.kubeletVersion}"
 
@@ -66,7 +69,7 @@ class ControlPlanes:
         return ids
 
     def _read(self, instance_id: str) -> ControlPlane:
-        image, configured, unfinished = self._run(instance_id, _READ).split("\n")[:3]
+        image, configured, unfinished, etcd = self._run(instance_id, _READ).split("\n")[:4]
         if not api_version(image):
             raise DeploymentError(f"{instance_id} has no {API_MANIFEST} with a version's image")
         return ControlPlane(
@@ -74,6 +77,7 @@ class ControlPlanes:
             Version.parse(api_version(image), instance_id),
             Version.parse(configured, "the ConfigMap kubeadm-config") if configured else None,
             Version.parse(unfinished, instance_id) if unfinished else None,
+            etcd_version(etcd),
         )
 
     def take_snapshot(self, instance_id: str) -> str:
@@ -97,6 +101,11 @@ class ControlPlanes:
         store = StateStore(self.session.client("dynamodb"), table=f"regrow-{self.spec.name}")
         snapshot = read_snapshot(json.loads(answer))
         store.save_snapshot(with_saved_authorities(snapshot, store.stored_snapshot()), at=began)
+
+    def patch_etcd(self, instance_id: str) -> None:
+        """Raise the same errors as `upgrade`."""
+        job = Job.with_own_files("python3 -u -m node.patch_etcd")
+        self._shell(instance_id).run_job(job, "the patch of etcd")
 
     def upgrade(self, instance_id: str, version: Version) -> None:
         """Raise ScriptError if the program has failed. After other errors, it may still run."""

@@ -8,6 +8,9 @@ from dataclasses import dataclass
 
 from functions.domain.printable import quoted
 from infra.deployment.errors import DeploymentError
+from infra.node.patch_etcd import needs_patch
+
+_MINOR_WITH_ETCD_37 = 37
 
 
 @dataclass(frozen=True, order=True)
@@ -45,12 +48,14 @@ class ControlPlane:
     - `configured`: that in the ConfigMap kubeadm-config, from which new control planes take
       theirs. It is None if this machine's API server does not answer
     - `unfinished`: the version to which kubeadm has begun to take this machine
+    - `etcd`: the version of its etcd, which is the old one until a patch is known to run
     """
 
     id: str
     api: Version
     configured: Version | None
     unfinished: Version | None = None
+    etcd: tuple[int, ...] = ()
 
 
 def refusal(target: Version, control_planes: Sequence[ControlPlane]) -> str | None:
@@ -79,6 +84,13 @@ def remaining(target: Version, control_planes: Sequence[ControlPlane]) -> list[C
         or not target.covers(one.configured or one.api)
     ]
     return sorted(left, key=lambda one: (not one.unfinished, one.configured is not None, one.id))
+
+
+def with_old_etcd(target: Version, control_planes: Sequence[ControlPlane]) -> list[ControlPlane]:
+    """Return those whose etcd needs a patch first. Once kubeadm has begun, it must finish."""
+    if target.minor < _MINOR_WITH_ETCD_37 or has_begun(target, control_planes):
+        return []
+    return sorted((one for one in control_planes if needs_patch(one.etcd)), key=lambda one: one.id)
 
 
 def has_begun(target: Version, control_planes: Sequence[ControlPlane]) -> bool:

@@ -42,7 +42,7 @@ class Model:
     machines: dict[str, ControlPlane] = field(default_factory=dict)
     done: list[str] = field(default_factory=list)
     fails: tuple[str, str] = ("", "")
-    """A machine, and whether it fails in its `checks` or in `kubeadm`."""
+    """A machine, and whether it fails in its `etcd`, its `checks` or in `kubeadm`."""
     at_each_step: Callable[[], None] = lambda: None
 
     def __post_init__(self) -> None:
@@ -83,6 +83,18 @@ class Model:
     def take_snapshot(self, _: str) -> str:
         self._did("snapshot")
         return "s3://bucket/key"
+
+    def with_etcd(self, *patches: int) -> Model:
+        for one, patch in zip(self.read(), patches, strict=True):
+            self.machines[one.id] = replace(one, etcd=(3, 6, patch))
+        return self
+
+    def patch_etcd(self, name: str) -> None:
+        assert CLUSTER in self.world.pauses
+        if self.fails == (name, "etcd"):
+            raise ScriptError(f"the patch failed on {name}", "")
+        self.machines[name] = replace(self.machines[name], etcd=(3, 6, 16))
+        self._did(f"etcd of {name}")
 
     def upgrade(self, name: str, target: Version) -> None:
         assert CLUSTER in self.world.pauses
@@ -222,6 +234,23 @@ def test_control_planes_that_were_upgraded_by_hand_need_only_the_last_steps(mode
     assert model.done == ["binding", "templates", "resume", "renew"]
 
 
+def test_each_old_member_of_etcd_is_patched_before_kubeadm_runs_anywhere(model):
+    model.with_etcd(8, 11, 10).fails = ("i-c", "etcd")
+    assert "2. Take etcd to 3.6.16 on i-a, i-c," in model.steps().plan()
+    with pytest.raises(DeploymentError, match="patch failed on i-c"):
+        model.run()
+    assert (model.done, model.world.pauses) == (["snapshot", "etcd of i-a", "resume"], {})
+    model.fails = ("", "")
+    model.run()
+    assert model.done[3:] == ["snapshot", "etcd of i-c", *WHOLE[1:]]
+
+
+def test_an_upgrade_that_stays_with_etcd_36_does_not_patch_it(model):
+    model.with_etcd(8, 8, 8).target = version("1.36.9")
+    model.run()
+    assert model.done == WHOLE
+
+
 def interrupt_at(step: int) -> Callable[[], None]:
     steps = count()
 
@@ -234,14 +263,14 @@ def interrupt_at(step: int) -> Callable[[], None]:
 
 def test_another_computer_finishes_an_upgrade_that_was_interrupted_at_any_step(functions):
     for step in count():
-        model = Model(functions, at_each_step=interrupt_at(step))
+        model = Model(functions, at_each_step=interrupt_at(step)).with_etcd(16, 8, 16)
         try:
             model.run()
         except KeyboardInterrupt:
             model.run()
         else:
             break
-        assert list(dict.fromkeys(model.done)) == WHOLE, step
+        assert list(dict.fromkeys(model.done)) == ["snapshot", "etcd of i-b", *WHOLE[1:]], step
         assert [one for one in model.done if one.startswith("i-")] == ["i-a", "i-b", "i-c"], step
         assert "snapshot" not in model.done[model.done.index("i-a") :], step
         assert model.world.pauses == {}, step
