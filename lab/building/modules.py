@@ -1,7 +1,7 @@
 """Compile the Go modules in `lab/programs`, and keep their programs in the cache.
 
-- `machine`: etcd, containerd and small programs. Every cluster needs it. Its second list of
-  modules has the newer etcd.
+- `machine`: etcd, containerd and small programs. Every cluster needs it. Its other lists of
+  modules have newer versions of etcd.
 - `kubernetes`: versions of Kubernetes that conda-forge does not have.
 - `csi`: the storage driver, for drills with volumes.
 - `services`: flannel, CoreDNS and a web server, for drills with Services.
@@ -64,6 +64,8 @@ OTHER_ETCD = {
     "3.7": replace(MACHINE, packages=("./etcd", *_ETCD_TOOLS), variables=(), pins="etcd-3.7"),
 }
 """The programs that replace the etcd of MACHINE, by their minor version."""
+PATCHED_ETCD = replace(MACHINE, packages=("./etcd",), variables=(), pins="etcd-3.6")
+"""The etcd that `regrow upgrade` runs between kubeadm's 3.6 and 3.7."""
 AUTHENTICATOR = Target(
     "authenticator",
     ("sigs.k8s.io/aws-iam-authenticator/cmd/aws-iam-authenticator",),

@@ -384,6 +384,11 @@ class EtcdWitness:
         """Return the revision of the last write that this machine's etcd has applied."""
         return int(self._ask_alone(machine, _READ_REVISION)["header"]["revision"])
 
+    def versions(self, machine: str) -> dict[str, str]:
+        """Return the version of each member that answers this machine, by its client URL."""
+        answer = self._run(machine, f"{_ETCDCTL} endpoint status --cluster || true")
+        return {one["Endpoint"]: one["Status"]["version"] for one in json.loads(answer) or ()}
+
     def _ask_alone(self, machine: str, script: str) -> Any:
         """Return an answer that needs no quorum. After six attempts, raise the last error."""
         for _ in range(5):

@@ -14,16 +14,22 @@ import subprocess
 import sys
 import threading
 import time
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from lab.building import image
+from infra.node.patch_etcd import PATCHED
+from lab.building import image, modules
 from lab.building.services import build_with_services
 from lab.cluster import Cluster, description_file
+from lab.drills import control_plane
 from lab.drills.actions import invoke_drill
 from lab.drills.context import DrillContext, DrillResult
+from lab.drills.etcd_witness import judge_etcd, judge_voters
 from lab.drills.existing import ExistingDrill
 from lab.drills.findings import Finding, judge_none
 from lab.drills.observer import judge_budget, watch
+from lab.drills.outage import regrow
+from lab.drills.outage_findings import judge_kept
 from lab.drills.requests import counting
 from lab.machines import image_store, stock
 from lab.paths import PROGRAMS, WorldError
@@ -34,6 +40,8 @@ _VERSION = UPGRADED_TO.version.removeprefix("v")
 _MIRROR = "/opt/regrow/storage/mirror"
 """All machines see the world's storage here."""
 _KUBEADM_RESTARTS_PODS = "[upgrade/staticpods]"
+_WITHIN_S = 3000
+"""The client of the Service stops after an hour."""
 
 # The read-only PROGRAMS come first in the PATH, so installed programs would never run. The new etcd
 # tools only say their version, and the old ones do their work. The local `pause` cannot run the Job
@@ -76,8 +84,15 @@ def upgrade_kubernetes(drill: DrillContext) -> DrillResult:
     wanted = f'kubernetes = "{_VERSION}"'
     file.write_text(re.sub(r"^image = .*", wanted, file.read_text(), flags=re.MULTILINE))
     arguments = ("upgrade", str(file), "--yes")
+    shortened = regrow(drill, "settings", "set", "REGROW_RENEW_SETTLE_S", "30", "--yes")
+    versions: list[dict[str, str]] = []
 
-    with counting(drill) as requests:
+    with (
+        counting(drill) as requests,
+        control_plane.control_planes(drill, check_every_s=3.0, keeps_writes=True) as planes,
+    ):
+        etcd, writer = planes.etcd, planes.writer
+        etcd.react = lambda state: versions.append(etcd.versions(state.reported_by))
         watcher = watch(drill, control_planes[0])
         drill.timeline.begin()
         began = time.monotonic()
@@ -85,12 +100,26 @@ def upgrade_kubernetes(drill: DrillContext) -> DrillResult:
         ExistingDrill(cluster, drill.timeline).kill_after(_KUBEADM_RESTARTS_PODS, *arguments)
         exit_code = _regrow(drill, *arguments)
         took_s = time.monotonic() - began
+        machines, wanted_voters = cluster.members(cluster.control_plane_group)
+        whole = drill.until(
+            lambda: judge_etcd(
+                etcd.last, wanted=wanted_voters, machines=machines, nodes=drill.witness.nodes
+            ),
+            within_s=60,
+        )
+        writes, figures = planes.end_writing(None)
     kubelets = _kubelets(cluster)
     others = [name for name, version in kubelets.items() if version != UPGRADED_TO.version]
     pauses = [pause["reason"] for pause in invoke_drill(cluster, {"do": "explain"})["pauses"]]
     bindings = cluster.kubectl("get", "clusterrolebindings", "-o", "name").split()
     findings = (
         Finding("the second run finished the upgrade", exit_code == 0, f"exit code {exit_code}"),
+        shortened,
+        judge_etcd_versions(versions, members=len(control_planes)),
+        judge_voters(etcd.states, least=wanted_voters - 1),
+        *whole,
+        *writes,
+        judge_kept("each of them exists", writer.confirmed(), writer.found()),
         _judge_pods(cluster),
         judge_none(f"every kubelet has {_VERSION}", others, f"{len(kubelets)} Nodes"),
         judge_none("every machine was replaced", sorted(old & set(kubelets)), "no old one is left"),
@@ -103,7 +132,20 @@ def upgrade_kubernetes(drill: DrillContext) -> DrillResult:
         judge_budget(watcher.least_ready),
         requests.finding(),
     )
-    return DrillResult(control_planes[0], findings, {"upgraded_s": took_s, **requests.figures()})
+    figures |= {"upgraded_s": took_s, **requests.figures()}
+    return DrillResult(control_planes[0], findings, figures)
+
+
+def judge_etcd_versions(readings: Sequence[Mapping[str, str]], *, members: int) -> Finding:
+    """Each reading has the versions of the members that answered, by their addresses."""
+    promise = "all members of etcd ran 3.6.11 or later before the first ran 3.7"
+    before: dict[str, str] = {}
+    for reading in readings:
+        before |= {url: version for url, version in reading.items() if version.startswith("3.6.")}
+        if any(version.startswith("3.7.") for version in reading.values()):
+            patched = sum(int(version.split(".")[2]) >= 11 for version in before.values())
+            return Finding(promise, patched == members, ", ".join(before.values()))
+    return Finding(promise, False, "none ran 3.7")
 
 
 def _offer_new_version(drill: DrillContext, machines: set[str], control_planes: list[str]) -> None:
@@ -117,8 +159,11 @@ def _offer_new_version(drill: DrillContext, machines: set[str], control_planes: 
     names = " ".join(image.image_names(programs / "kubeadm", UPGRADED_TO.version))
     stock.write_etcd_release(mirror, re.findall(r"/etcd:([0-9.]+)", names)[0])
     static_pods, *add_ons = image_store.archives(programs)
+    etcd = modules.compiled(modules.PATCHED_ETCD, Progress(io.StringIO())) / "etcd"
+    patch = mirror / "etcd.tar"
+    image.write_image(patch, {f"{image.FOLDER}/etcd": etcd}, [f"registry.k8s.io/etcd:{PATCHED}-0"])
     for machine in machines:
-        for archive in [static_pods, *add_ons] if machine in control_planes else add_ons:
+        for archive in [static_pods, patch, *add_ons] if machine in control_planes else add_ons:
             _run(cluster, machine, "ctr --namespace k8s.io images import -", archive)
     for machine in control_planes:
         _run(cluster, machine, _LET_PACKAGES_COUNT)
@@ -134,7 +179,7 @@ def _regrow(drill: DrillContext, *arguments: str) -> int:
         stderr=subprocess.STDOUT,
         text=True,
     ) as process:
-        timer = threading.Timer(5 * drill.healed_within_s, process.kill)
+        timer = threading.Timer(_WITHIN_S, process.kill)
         timer.start()
         try:
             for line in process.stdout or ():
