@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 import subprocess
 import sys
 from hashlib import sha256
 from pathlib import Path
+from typing import Any
 
 from lab.building import session_manager
 from lab.building.cache import cache_root
@@ -94,6 +96,7 @@ def create_use_and_destroy(drill: ExistingDrill) -> None:
     states = list(drill.nodes().values())
     all_ready = states == ["Ready"] * wanted
     drill.findings.append(Finding("kubectl shows every Node as Ready", all_ready, f"{states}"))
+    drill.findings.extend(_judge_dns(cluster))
 
     with served.service(cluster):
         drill.findings.append(served.call_by_name(cluster))
@@ -135,6 +138,22 @@ def _type(drill: ExistingDrill, *arguments: str) -> str:
     if process.returncode:
         raise WorldError(f"`{typed}` ended with {process.returncode}.")
     return "".join(lines)
+
+
+def _judge_dns(cluster: Cluster) -> list[Finding]:
+    def listed(*what: str) -> Any:
+        return json.loads(cluster.kubectl("get", *what, "-n", "kube-system", "-o", "json"))["items"]
+
+    nodes = {
+        pod["spec"]["nodeName"]
+        for pod in listed("pods", "-l", "k8s-app=kube-dns")
+        if pod["status"]["phase"] == "Running" and "deletionTimestamp" not in pod["metadata"]
+    }
+    covered = [budget["status"]["expectedPods"] for budget in listed("poddisruptionbudgets")]
+    return [
+        Finding("CoreDNS runs on two machines", len(nodes) == 2, ", ".join(sorted(nodes))),
+        Finding("one disruption budget covers both its pods", covered == [2], f"{covered}"),
+    ]
 
 
 def _lose_a_worker(drill: ExistingDrill, nodes: int) -> None:
