@@ -206,11 +206,14 @@ class Applier:
         sha256 = manifest.sha256
         place = {"Bucket": bucket, "Key": f"{FOLDER}/{sha256}", "ExpectedBucketOwner": account}
         s3 = self._session.client("s3")
-        s3.put_object(**place, Body=manifest.content, Tagging=urlencode({"InstanceArn": arn}))
+        tags = urlencode({"InstanceArn": arn})
+        stored = s3.put_object(**place, Body=manifest.content, Tagging=tags)
+        # In a bucket with versions, a delete without the id would only hide the manifest.
+        version = {"VersionId": stored["VersionId"]} if "VersionId" in stored else {}
         try:
             yield {"position": str(manifest.source.position), "bucket": bucket, "sha256": sha256}
         finally:
-            s3.delete_object(**place)
+            s3.delete_object(**place, **version)
 
     @cached_property
     def _caller_arn(self) -> str:

@@ -72,10 +72,12 @@ class Account:
     def put_parameter(self, **call: Any) -> None:
         self.parameters[call["Name"]] = call["Value"]
 
-    def put_object(self, **call: Any) -> None:
+    def put_object(self, **call: Any) -> dict[str, str]:
         self.objects[call["Key"]] = call
+        return {"VersionId": "1"}
 
     def delete_object(self, **call: Any) -> None:
+        assert call["VersionId"] == "1"
         del self.objects[call["Key"]]
 
     def describe_auto_scaling_groups(self, **_: Any) -> dict[str, Any]:
