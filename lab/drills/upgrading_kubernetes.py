@@ -20,7 +20,7 @@ from pathlib import Path
 from infra.node.patch_etcd import PATCHED
 from lab.building import image, modules
 from lab.building.services import build_with_services
-from lab.cluster import Cluster, description_file
+from lab.cluster import Cluster, create, description_file
 from lab.drills import control_plane
 from lab.drills.actions import invoke_drill
 from lab.drills.context import DrillContext, DrillResult
@@ -28,7 +28,6 @@ from lab.drills.etcd_witness import judge_etcd, judge_voters
 from lab.drills.existing import ExistingDrill
 from lab.drills.findings import Finding, judge_none
 from lab.drills.observer import judge_budget, watch
-from lab.drills.outage import regrow
 from lab.drills.outage_findings import judge_kept
 from lab.drills.requests import counting
 from lab.machines import image_store, stock
@@ -40,6 +39,7 @@ _VERSION = UPGRADED_TO.version.removeprefix("v")
 _MIRROR = "/opt/regrow/storage/mirror"
 """All machines see the world's storage here."""
 _KUBEADM_RESTARTS_PODS = "[upgrade/staticpods]"
+_SHORT_RENEWAL = "settings = { REGROW_RENEW_SETTLE_S = 30 }"
 _WITHIN_S = 3000
 """The client of the Service stops after an hour."""
 
@@ -81,10 +81,10 @@ def upgrade_kubernetes(drill: DrillContext) -> DrillResult:
     control_planes = sorted(cluster.members(cluster.control_plane_group)[0])
     _offer_new_version(drill, old, control_planes)
     file = description_file(cluster)
+    create(cluster, f"{_SHORT_RENEWAL}\n{file.read_text()}", Progress(io.StringIO()))
     wanted = f'kubernetes = "{_VERSION}"'
     file.write_text(re.sub(r"^image = .*", wanted, file.read_text(), flags=re.MULTILINE))
     arguments = ("upgrade", str(file), "--yes")
-    shortened = regrow(drill, "settings", "set", "REGROW_RENEW_SETTLE_S", "30", "--yes")
     versions: list[dict[str, str]] = []
 
     with (
@@ -114,7 +114,6 @@ def upgrade_kubernetes(drill: DrillContext) -> DrillResult:
     bindings = cluster.kubectl("get", "clusterrolebindings", "-o", "name").split()
     findings = (
         Finding("the second run finished the upgrade", exit_code == 0, f"exit code {exit_code}"),
-        shortened,
         judge_etcd_versions(versions, members=len(control_planes)),
         judge_voters(etcd.states, least=wanted_voters - 1),
         *whole,
