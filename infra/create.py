@@ -40,7 +40,7 @@ from infra.deployment.stack import (
     stable_stack,
     standing,
 )
-from infra.image.for_cluster import images_of, with_images
+from infra.image.for_cluster import images_of, with_images, with_new_image
 
 # Released programs import these names.
 Description = ClusterSpec
@@ -368,6 +368,9 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     parser.add_argument(
         "--build-dir", type=Path, help="where the functions are staged (build/deploy/CLUSTER)"
     )
+    parser.add_argument(
+        "--new-image", action="store_true", help="build a current image for an existing cluster"
+    )
     parser.add_argument("--output", choices=("table", "json"), default="table")
     parser.add_argument(
         "--remove", action="store_true", help="delete the cluster and its resources in AWS"
@@ -384,6 +387,8 @@ def main(arguments: list[str] | None = None) -> int:
         if options.remove:
             remove(description.name, session=session, build=options.build_dir)
             return 0
+        if options.new_image:
+            description = with_new_image(description)
         created = create(description, session=session, build=options.build_dir)
     except (DeploymentError, ClientError, BotoCoreError) as problem:
         print(f"create: {problem}", file=sys.stderr)

@@ -24,6 +24,7 @@ from infra.cluster.cluster_spec import ClusterSpec, read_spec
 from infra.cluster.image_features import ADD_ONS, TAG, has_feature, tag_of
 from infra.cluster.instance_types import refuse_free_plan, refuse_unfit_types
 from infra.cluster.manifests import load, refuse_other_addresses
+from infra.cluster.network_pods import refuse_untolerated_taints
 from infra.cluster.zones import choose_zones, zones_of
 from infra.deployment import template_files
 from infra.deployment.account_rules import AccountRules
@@ -153,6 +154,7 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
             manifests.append(load(source, say))
             if description.pod_network and source == description.pod_network.source:
                 refuse_other_addresses(description.pod_network, manifests[-1])
+                refuse_untolerated_taints(manifests[-1], description.workers)
     problems.refuse()
     changes = planned_changes(description.name, manifests, session, new=new) if manifests else ()
     snapshots_stack = _stack_of(description, "snapshots", formation)

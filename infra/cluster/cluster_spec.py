@@ -29,7 +29,7 @@ from infra.deployment.hook_timeouts import Hook, too_long
 from infra.deployment.settings import read_settings
 from infra.deployment.template_files import CLUSTER, NETWORK, WORKERS, parameters, wrong_with
 from infra.deployment.typed_files import first_problems, read_toml
-from infra.image.spec import BuilderSpec, read_builder
+from infra.image.spec import BuilderSpec, ImageChoice, read_builder
 from infra.monitoring.limits import Limit, limits_with, read_limits
 
 HOOKS = {
@@ -125,6 +125,7 @@ class ClusterSpec:
     - `limits`: all limits that get an alarm, with the changes of the file
     - `rules`: the table `account`
     - `kubernetes`: a version such as 1.36.3 or 1.36, or empty. Without `ImageId`, Regrow builds it
+    - `image_choice`: comes from the command, not from the file
     """
 
     name: str
@@ -140,6 +141,7 @@ class ClusterSpec:
     builder: BuilderSpec = field(default_factory=BuilderSpec)
     pod_network: PodNetwork | None = None
     add_ons: tuple[Source, ...] = ()
+    image_choice: ImageChoice = ImageChoice.KEEP
 
     @property
     def manifests(self) -> tuple[Source, ...]:

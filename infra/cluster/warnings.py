@@ -5,6 +5,7 @@ from __future__ import annotations
 from math import ceil
 
 from functions.domain.zones import zone_warning
+from infra.cluster.add_ons import FLANNEL
 from infra.cluster.addresses import nodes_in
 from infra.cluster.checking import Checked, defaults
 from infra.cluster.cluster_spec import ClusterSpec
@@ -23,9 +24,14 @@ def warnings_about(spec: ClusterSpec, checked: Checked) -> list[str]:
 def _no_registry(spec: ClusterSpec) -> str | None:
     if not spec.pod_network or spec.network.get("WayOut") != "endpoints":
         return None
+    # Another network may have an operator, whose manifest does not name all images.
+    is_built = not any("ImageId" in group for group in (spec.cluster, *spec.workers.values()))
+    if is_built and spec.pod_network.name == FLANNEL and spec.builder.container_images is None:
+        return None
     return (
         'With way_out = "endpoints", machines reach no public registry. No Node becomes Ready '
-        "unless the machines' image has the container images of pod_network."
+        "unless the machines' image has the container images of pod_network: see "
+        "container_images in docs/images.md."
     )
 
 

@@ -22,6 +22,8 @@ from infra.image.remote import Job, wait_for
 from infra.image.spec import SYSTEMS, ImageSpec, stock_parameter
 
 FINGERPRINT_TAG = "regrow:image-fingerprint"
+OPTIONS_TAG = "regrow:image-options"
+"""Has `BuilderSpec.digest`. The images of released versions lack it."""
 _FAILED = ("failed", "error", "invalid")
 _AVAILABLE_WITHIN_S = 2400.0
 
@@ -63,7 +65,7 @@ def plan_image(spec: ImageSpec, session: Any) -> PlannedImage:
     ec2 = session.client("ec2")
     stock = _stock_image(spec, ec2, session.client("ssm"))
     job = Job.with_own_files(scripts.preparing(spec))
-    ingredients = "\0".join([stock["ImageId"], job.digest, scripts.POWER_OFF])
+    ingredients = "\0".join([stock["ImageId"], spec.builder.digest, job.digest, scripts.POWER_OFF])
     fingerprint = hashlib.sha256(ingredients.encode()).hexdigest()[:16]
     return PlannedImage(spec, stock, job, fingerprint, _own_image(fingerprint, ec2))
 
@@ -123,6 +125,7 @@ def _create_image(plan: PlannedImage, instance_id: str, version: str, ec2: Any) 
         "Name": name,
         VERSION_TAG: version,
         FINGERPRINT_TAG: plan.fingerprint,
+        OPTIONS_TAG: plan.spec.builder.digest,
     }
     ec2.create_image(
         InstanceId=instance_id,

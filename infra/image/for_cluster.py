@@ -12,18 +12,21 @@ from functions.domain.printable import command_line, printable
 from infra.cluster.checking import defaults, if_allowed
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.cluster.instance_types import refuse_free_plan
+from infra.cluster.manifests import load
+from infra.cluster.network_pods import container_images
 from infra.deployment import names, template_files
 from infra.deployment.errors import DeploymentError
 from infra.deployment.progress import Say
 from infra.deployment.stack import standing
 from infra.image.building import PlannedImage, carry_out, plan_image
-from infra.image.spec import ARCHITECTURES, ImageSpec
+from infra.image.deployed import DeployedImage, deployed_images
+from infra.image.spec import ARCHITECTURES, ImageChoice, ImageSpec
 
 _CONTROL_PLANES = ""
 """Stands for the control planes among the names of groups."""
 
 
-def planned_images(description: ClusterSpec, session: Any) -> list[PlannedImage]:
+def planned_images(description: ClusterSpec, session: Any) -> list[PlannedImage | DeployedImage]:
     """Return one plan for each architecture, and change nothing. `str` gives a plan's line."""
     return list(_plans(description, _architectures(description, session), session).values())
 
@@ -43,15 +46,27 @@ def with_images(description: ClusterSpec, session: Any, say: Say) -> ClusterSpec
     plans = _plans(description, architectures, session)
     # The checks of a cluster need its image, and this refusal must not wait for the build.
     for group, types in _instance_types(description).items():
-        if not (plan := plans[architectures[group]]).image_id:
+        plan = plans[architectures[group]]
+        if isinstance(plan, PlannedImage) and not plan.image_id:
             with if_allowed(say):
                 refuse_free_plan(plan.stock, types, session.client("ec2"))
     images = {}
     for architecture, plan in plans.items():
-        images[architecture] = carry_out(plan, session, say)
+        if isinstance(plan, DeployedImage):
+            say(str(plan))
+            images[architecture] = plan.image_id
+        else:
+            images[architecture] = carry_out(plan, session, say)
         used = {"Key": _used_by_tag(description.name), "Value": "yes"}
         session.client("ec2").create_tags(Resources=[images[architecture]], Tags=[used])
     return _filled(description, architectures, images)
+
+
+def with_new_image(description: ClusterSpec) -> ClusterSpec:
+    """Apply the option --new-image."""
+    if "ImageId" in description.cluster:
+        raise DeploymentError("--new-image needs a file that has kubernetes in place of image")
+    return replace(description, image_choice=ImageChoice.REBUILD)
 
 
 def images_of(cluster: str, session: Any) -> list[str]:
@@ -77,7 +92,7 @@ def _used_by_tag(cluster: str) -> str:
 
 def _plans(
     description: ClusterSpec, architectures: Mapping[str, str], session: Any
-) -> dict[str, PlannedImage]:
+) -> dict[str, PlannedImage | DeployedImage]:
     if not architectures:
         return {}
     stack = standing(names.stack(description.name, "cluster"), session.client("cloudformation"))
@@ -85,14 +100,23 @@ def _plans(
     builder = description.builder
     if description.subnets and not builder.subnet:
         builder = replace(builder, subnet=description.subnets[0])
+    if description.pod_network and builder.container_images is None:
+        manifest = load(description.pod_network.source, lambda _: None)
+        builder = replace(builder, container_images=container_images(manifest))
+    choice, version = description.image_choice, description.kubernetes
+    deployed = [] if choice is ImageChoice.UPGRADE else deployed_images(description, session)
+    # New machines run the container images of the cluster's patch, whatever their own image has.
+    if deployed and deployed[0].kubernetes.startswith(f"{version}."):
+        version = deployed[0].kubernetes
     of_given_type = None
     if builder.instance_type:
         of_given_type = _architecture("builder", [builder.instance_type], session)
     plans = {}
     for architecture in sorted(set(architectures.values())):
         fitting = builder if architecture == of_given_type else replace(builder, instance_type="")
-        spec = ImageSpec(description.kubernetes, architecture, fitting, rules)
-        plans[architecture] = plan_image(spec, session)
+        spec = ImageSpec(version, architecture, fitting, rules)
+        kept = (one for one in deployed if choice is ImageChoice.KEEP and one.fits(spec))
+        plans[architecture] = next(kept, None) or plan_image(spec, session)
     return plans
 
 

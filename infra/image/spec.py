@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import hashlib
+import json
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from enum import Enum, auto
 
 from functions.domain.printable import excerpt, quoted
 from infra.deployment.account_rules import AccountRules
@@ -23,6 +26,7 @@ ARCHITECTURES = {"x86_64": "amd64", "arm64": "arm64"}
 OWN_NETWORK = "new"
 """In place of a subnet, this gives the builder a VPC of its own."""
 
+CONTAINER_IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:/@-]{0,499}")
 _SOURCE = (r"[!-~][ -~]{0,499}", "a URL, or a line of sources.list without `deb`")
 _FORMS = {
     "system": (
@@ -37,9 +41,20 @@ _FORMS = {
 }
 
 
+class ImageChoice(Enum):
+    """Which image an existing cluster gets if its file names a version."""
+
+    KEEP = auto()
+    """Its own, unless the file asks for other content."""
+    REBUILD = auto()
+    """A current one, with the cluster's patch version."""
+    UPGRADE = auto()
+    """A current one, with the version as the file has it."""
+
+
 @dataclass(frozen=True)
 class BuilderSpec:
-    """An empty text means the default."""
+    """An empty text means the default. The default of `container_images` is the pod network's."""
 
     system: str = "ubuntu-24.04"
     instance_type: str = ""
@@ -47,6 +62,13 @@ class BuilderSpec:
     kubernetes_source: str = ""
     containerd_source: str = ""
     etcd_source: str = ""
+    container_images: tuple[str, ...] | None = None
+
+    @property
+    def digest(self) -> str:
+        """A digest of the fields that decide an image's content."""
+        content = [self.system, self.source_options, self.container_images or ()]
+        return hashlib.sha256(json.dumps(content).encode()).hexdigest()[:16]
 
     @property
     def source_options(self) -> list[str]:
@@ -83,9 +105,18 @@ class ImageSpec:
 def read_builder(table: Mapping[str, object], path: str = "builder.") -> BuilderSpec:
     """Raise a DeploymentError that names each wrong field, with `path` before its name."""
     given, wrong = {}, []
+    images = None
     for name, value in table.items():
-        if name not in _FORMS:
-            valid = ", ".join(_FORMS)
+        if name == "container_images":
+            listed = value if isinstance(value, (list, tuple)) else [value]
+            images = tuple(sorted(set(map(str, listed))))
+            wrong += [
+                f"{path}{name} has {quoted(one)}; it must be a name such as example.org/app:v1"
+                for one in listed
+                if not (isinstance(one, str) and CONTAINER_IMAGE.fullmatch(one))
+            ]
+        elif name not in _FORMS:
+            valid = ", ".join([*_FORMS, "container_images"])
             wrong.append(
                 f"{path}{excerpt(name)} is not a known field; the valid fields are {valid}"
             )
@@ -95,7 +126,7 @@ def read_builder(table: Mapping[str, object], path: str = "builder.") -> Builder
             wrong.append(f"{path}{name} is {quoted(value)}; it must be {_FORMS[name][1]}")
     if wrong:
         raise DeploymentError("\n  ".join(wrong))
-    return BuilderSpec(**given)
+    return BuilderSpec(**given, container_images=images)
 
 
 def stock_parameter(system: str, architecture: str) -> str:

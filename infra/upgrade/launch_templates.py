@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from functions.domain.printable import excerpt
@@ -17,6 +17,7 @@ from infra.deployment.errors import DeploymentError
 from infra.deployment.progress import Say
 from infra.deployment.stack import parameters_of, standing
 from infra.image.for_cluster import planned_images, with_existing_images, with_images
+from infra.image.spec import ImageChoice
 from infra.upgrade.versions import Version
 
 
@@ -27,6 +28,9 @@ class LaunchTemplates:
     spec: ClusterSpec
     session: Any
     say: Say
+
+    def __post_init__(self) -> None:
+        self.spec = replace(self.spec, image_choice=ImageChoice.UPGRADE)
 
     def plan(self) -> tuple[Version, list[str], list[str]]:
         """Check the file as `create` does. Return its version, images and changes to stacks."""
@@ -74,7 +78,7 @@ class LaunchTemplates:
 
 
 def other_version_note(spec: ClusterSpec, session: Any) -> str | None:
-    """Return a warning if `create` would give the groups another minor version of Kubernetes.
+    """Return a warning if `create` would give the groups another version of Kubernetes.
 
     An operator who upgrades by hand runs `create` with a new `image`. So only a file without
     `image` raises DeploymentError.
@@ -87,16 +91,16 @@ def other_version_note(spec: ClusterSpec, session: Any) -> str | None:
     except DeploymentError:
         # The old image may be gone, and `check` reports what is wrong with the new one.
         return None
-    if deployed.minor == wanted.minor:
+    if wanted.covers(deployed) or deployed.covers(wanted):
         return None
     finding = f"the file has Kubernetes {wanted}, and the groups of {spec.name} have {deployed}"
     if "ImageId" in spec.cluster:
-        return (
-            f"Warning: {finding}. No machine can join unless the control planes already run "
-            f"1.{wanted.minor}. `regrow upgrade FILE` upgrades them too."
-        )
+        harm = f"No machine can join unless the control planes already run 1.{wanted.minor}"
+        if deployed.minor == wanted.minor:
+            harm = f"New machines need a registry unless the control planes already run {wanted}"
+        return f"Warning: {finding}. {harm}. `regrow upgrade FILE` upgrades them too."
     way = "Run `regrow upgrade FILE`" if wanted > deployed else f"Name {deployed} in the file"
-    raise DeploymentError(f"{finding}. `create` does not change the minor version. {way}")
+    raise DeploymentError(f"{finding}. `create` does not change the version. {way}")
 
 
 def _deployed_image(spec: ClusterSpec, session: Any) -> str | None:

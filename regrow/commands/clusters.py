@@ -58,6 +58,11 @@ _build_dir = click.option(
     metavar="DURATION",
     help="End the wait with an error after this time without progress.",
 )
+@click.option(
+    "--new-image",
+    is_flag=True,
+    help="Build the image again, from the newest stock image and with this version of Regrow.",
+)
 @click.option("--remove", is_flag=True, hidden=True)
 @allow_downgrade
 @ask_first
@@ -71,6 +76,7 @@ def create(
     *,
     wait: bool | None,
     timeout: str,
+    new_image: bool,
     remove: bool,
     allow_downgrade: bool,
 ) -> None:
@@ -81,7 +87,9 @@ def create(
     from infra.deployment.previous import read_previous
     from infra.deployment.progress import Progress
     from infra.deployment.version import own_version
+    from infra.image.for_cluster import with_new_image
     from infra.upgrade.launch_templates import other_version_note
+    from regrow.creating.dns import protect_dns
     from regrow.creating.waiting import Waiter
 
     if remove:
@@ -90,6 +98,7 @@ def create(
     patience = timedelta(minutes=minutes_of(timeout))
     with deployment_errors() if confirmation.dry_run else _failing_with_one():
         spec = read_cluster_file(file, session_of_environment)
+        spec = with_new_image(spec) if new_image else spec
         session = session_of_environment()
         previous = read_previous(spec.name, session)
         if not allow_downgrade:
@@ -98,12 +107,12 @@ def create(
             click.echo(warning, err=True)
     notes = "\n".join(_notes_on_creating(spec, previous))
     if confirmation.dry_run:
-        planned = _checked(file)
+        planned = _checked(file, new_image=new_image)
         _show_differences(*planned, output)
         click.echo(f"\n{notes}\n\n{_cost(*planned)}", err=True)
         return
     if confirmation.asks_at_terminal:
-        planned = _checked(file)
+        planned = _checked(file, new_image=new_image)
         plan = [_as_text(_differences(*planned)), notes, _cost(*planned)]
         confirmation.about(account).ask("\n\n".join(filter(None, plan)))
     elif not previous.functions:
@@ -118,6 +127,7 @@ def create(
         )
         if waiter:
             waiter.wait(patience)
+            protect_dns(spec.name, session, progress.say)
             connect = follow_up("regrow", "connect", spec.name)
             progress.say(f"{spec.name} is ready, and heals itself. For kubectl: {connect}")
     click.echo(created.to_json() if output == "json" else clusters.table(created, is_ready=waits))
@@ -207,7 +217,7 @@ def _as_text(stacks: list[StackChange]) -> str:
     return "\n".join(lines)
 
 
-def _checked(file: Path) -> tuple[ClusterSpec, Checked]:
+def _checked(file: Path, *, new_image: bool = False) -> tuple[ClusterSpec, Checked]:
     """Run the checks of `create`, which report all problems at once.
 
     Return the description in the file, and what the checks found in the account. A problem raises
@@ -217,12 +227,13 @@ def _checked(file: Path) -> tuple[ClusterSpec, Checked]:
     from infra.cluster.checking import read_cluster_file
     from infra.create import with_as_many_control_planes
     from infra.deploy import reject_ended_runtime, session_of_environment
-    from infra.image.for_cluster import with_existing_images
+    from infra.image.for_cluster import with_existing_images, with_new_image
 
     with deployment_errors():
         session = session_of_environment()
         written_spec = read_cluster_file(file, session_of_environment)
         spec = with_as_many_control_planes(written_spec, session)
+        spec = with_new_image(spec) if new_image else spec
         python_version = sys.version_info[:2]
         reject_ended_runtime(session, python_version)
         say = partial(click.echo, err=True)

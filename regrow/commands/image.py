@@ -30,6 +30,13 @@ _MIRROR = "A mirror: a line of sources.list without `deb`, or a baseurl of dnf."
 @click.option("--kubernetes-source", metavar="SOURCE", help=_MIRROR)
 @click.option("--containerd-source", metavar="SOURCE", help=_MIRROR)
 @click.option("--etcd-source", metavar="URL", help="A mirror of etcd's releases.")
+@click.option(
+    "--container-image",
+    "container_images",
+    multiple=True,
+    metavar="NAME",
+    help="A further container image to include, such as one of the pod network.",
+)
 @click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table")
 @account_rules
 @ask_first
@@ -44,7 +51,7 @@ def image(
     boundary: str | None,
     role_path: str | None,
     tags: tuple[str, ...],
-    **builder: str | None,
+    **builder: object,
 ) -> None:
     """Build an image for the machines, unless it exists, and print its id.
 

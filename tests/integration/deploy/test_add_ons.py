@@ -19,6 +19,7 @@ from infra.deployment.errors import DeploymentError
 from regrow.cli import main
 from tests.integration.deploy.conftest import Site, World
 from tests.integration.deploy.test_create import described, stacks
+from tests.unit.deploy.test_network_pods import OF_FLANNEL, workload
 
 STOCK_IMAGE = "ami-12c6146b"
 """One of the images that moto has in every region."""
@@ -54,6 +55,11 @@ def test_the_file_of_init_passes_the_check(site: Site, monkeypatch: pytest.Monke
     file.write_text(f'{text}[builder]\nsystem = "{STOCK_IMAGE}"\n')
     done = CliRunner().invoke(main, ["check", "fresh.toml"], catch_exceptions=False)
     assert (done.exit_code, done.stdout) == (0, "fresh can be created.\n")
+
+    Path("network.yaml").write_text(workload(f"tolerations: [{OF_FLANNEL}]"))
+    file.write_text(f'{file.read_text()}[workers.gpu]\ntaints = ["a=b:NoExecute"]\n')
+    done = CliRunner().invoke(main, ["check", "fresh.toml"], catch_exceptions=False)
+    assert (done.exit_code, "workers.gpu.taints has a=b:NoExecute" in done.stderr) == (1, True)
 
 
 def test_the_image_must_know_add_ons_and_have_the_named_version(world: World) -> None:

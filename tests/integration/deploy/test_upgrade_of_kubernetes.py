@@ -36,11 +36,13 @@ def test_a_file_with_the_next_version_is_for_regrow_upgrade(world: World) -> Non
         templates(image=new).plan()
     make_stacks(file(image=old, control_planes={"count": 1}), session, lambda _: None)
 
-    assert other_version_note(file(image=patched), session) is None
+    assert "need a registry" in (other_version_note(file(image=patched), session) or "")
+    assert other_version_note(file(kubernetes="1.36.3"), session) is None
     assert other_version_note(file(kubernetes="1.36"), session) is None
     assert "`regrow upgrade FILE`" in (other_version_note(file(image=new), session) or "")
-    with pytest.raises(DeploymentError, match="Run `regrow upgrade FILE`"):
-        other_version_note(file(kubernetes="1.37"), session)
+    for newer in ("1.36.8", "1.37"):
+        with pytest.raises(DeploymentError, match="Run `regrow upgrade FILE`"):
+            other_version_note(file(kubernetes=newer), session)
     with pytest.raises(DeploymentError, match=r"workers\.worker has an image of Kubernetes 1\.36"):
         templates(image=new, workers={"worker": {"image": patched}}).plan()
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import tomllib
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -96,7 +97,9 @@ def test_a_subnet_that_the_groups_can_outgrow_gets_a_warning():
 @pytest.mark.parametrize(("way_out", "warnings"), [("nat", 0), ("endpoints", 1)])
 def test_a_network_whose_images_cannot_be_pulled_gets_a_warning(way_out, warnings):
     spec = parse_spec(SMALLEST | {"pod_network": FLANNEL, "network": {"way_out": way_out}})
-    assert len(warnings_about(spec, Checked(True, {}, {}, zones=("a", "b", "c")))) == warnings
+    checked = Checked(True, {}, {}, zones=("a", "b", "c"))
+    assert warnings_about(spec, checked) == []
+    assert len(warnings_about(replace(spec, cluster={"ImageId": "ami-1"}), checked)) == warnings
 
 
 def test_the_example_file_is_valid_with_all_its_examples_switched_on():

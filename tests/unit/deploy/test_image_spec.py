@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -10,7 +11,7 @@ from botocore.exceptions import ClientError, EndpointConnectionError
 
 from infra.deployment.errors import DeploymentError
 from infra.image.remote import wait_for
-from infra.image.scripts import preparing
+from infra.image.scripts import preparing, pulling
 from infra.image.spec import ImageSpec, read_builder
 from infra.node.failures import NodeError
 from infra.node.prepare_image import own_sources, parse
@@ -87,3 +88,20 @@ def test_a_wait_outlasts_an_outage_but_not_a_refusal() -> None:
     assert [line.startswith("no answer from AWS") for line in said] == [True] * 3
     with pytest.raises(DeploymentError, match="waiting for the answer"):
         wait_for("the answer", lambda: None, said.append, -1)
+
+
+@pytest.mark.parametrize("wrong", [5, ["a b"], [["a"]], "--all", ""])
+def test_container_images_must_be_names(wrong: object) -> None:
+    with pytest.raises(DeploymentError, match=r"builder\.container_images has"):
+        read_builder({"container_images": wrong})
+    assert read_builder({"container_images": "a/b:1"}).container_images == ("a/b:1",)
+
+
+@pytest.mark.parametrize(("images", "exit_code"), [([], 0), (["a", "b"], 0), (["gone", "z"], 1)])
+def test_a_build_fails_if_a_container_image_is_missing(images: list[str], exit_code: int) -> None:
+    builder = read_builder({"container_images": [*images, "present"]})
+    script = pulling(ImageSpec("1.36", builder=builder))
+    programs = 'crictl() { [ "$2" != gone ] && echo "$2" >&2; }; ctr() { echo present; }'
+    done = subprocess.run(["sh", "-ec", f"{programs}\n{script}"], capture_output=True, text=True)
+    assert (done.returncode, done.stderr.split()) == (exit_code, [] if exit_code else images)
+    assert ("cannot pull gone" in done.stdout) == bool(exit_code)

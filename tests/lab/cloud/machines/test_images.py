@@ -13,15 +13,29 @@ from moto.ec2.models import ec2_backends
 from infra.cluster.cluster_spec import ClusterSpec, parse_spec
 from infra.deployment.account_rules import AccountRules
 from infra.deployment.errors import DeploymentError
-from infra.deployment.stack import describe
+from infra.deployment.stack import describe, ensure_stack
 from infra.image.builder import LIFETIME, PREPARED_TAG, Builder, stack_name, stack_parameters
-from infra.image.building import FINGERPRINT_TAG, ensure_image, plan_image
-from infra.image.for_cluster import images_of, planned_images, with_existing_images, with_images
+from infra.image.building import (
+    FINGERPRINT_TAG,
+    OPTIONS_TAG,
+    PlannedImage,
+    ensure_image,
+    plan_image,
+)
+from infra.image.for_cluster import (
+    images_of,
+    planned_images,
+    with_existing_images,
+    with_images,
+    with_new_image,
+)
 from infra.image.remote import Job
 from infra.image.spec import ARCHITECTURES, SYSTEMS, BuilderSpec, ImageSpec
+from infra.upgrade.launch_templates import LaunchTemplates
 from lab.cloud.access.company import demanding
 from lab.cloud.extension import ACCOUNT, REGION
 from tests.lab.cloud.machines.rig import Aws, eventually
+from tests.unit.deploy.test_network_pods import workload
 
 SPEC = ImageSpec("1.36.3")
 
@@ -57,8 +71,14 @@ def cluster(**fields: Any) -> ClusterSpec:
     return parse_spec({"name": "mine", "kubernetes": "1.36.3", "workers": {"worker": {}}, **fields})
 
 
+def build_for(aws: Aws, **fields: Any) -> PlannedImage:
+    (plan,) = planned_images(cluster(**fields), aws)
+    assert isinstance(plan, PlannedImage)
+    return plan
+
+
 def test_each_ingredient_changes_the_fingerprint_and_the_builders_place_does_not(aws: Aws) -> None:
-    def fingerprint(spec: ImageSpec = SPEC, **builder: str) -> str:
+    def fingerprint(spec: ImageSpec = SPEC, **builder: Any) -> str:
         return plan_image(replace(spec, builder=BuilderSpec(**builder)), aws).fingerprint
 
     different = [
@@ -106,10 +126,61 @@ def test_each_group_gets_the_image_of_its_processor_and_destroy_can_name_them(aw
     assert images_of("other", aws) == []
 
 
+def deploy(aws: Aws, image_id: str) -> None:
+    """Make a stack that stands for that of the cluster."""
+    template = {
+        "Parameters": {"ImageId": {"Type": "String"}},
+        "Resources": {"Queue": {"Type": "AWS::SQS::Queue", "Properties": {"QueueName": "mine"}}},
+    }
+    formation = aws.client("cloudformation")
+    ensure_stack(
+        formation, "regrow-mine-cluster", json.dumps(template), {"ImageId": image_id}, print
+    )
+
+
+def test_a_cluster_keeps_its_image_and_only_an_upgrade_changes_its_patch(aws: Aws) -> None:
+    def planned(description: ClusterSpec) -> list[str]:
+        return [str(plan).split(",")[0] for plan in planned_images(description, aws)]
+
+    leave_prepared(aws)
+    image_id = ensure_image(SPEC, aws, print)
+    deploy(aws, image_id)
+    ec2 = aws.client("ec2")
+    # A new stock image or a new Regrow has this effect.
+    ec2.create_tags(Resources=[image_id], Tags=[{"Key": FINGERPRINT_TAG, "Value": "earlier"}])
+    file, build = cluster(kubernetes="1.36"), "build an image for Kubernetes"
+    assert with_images(file, aws, print).cluster["ImageId"] == image_id
+    with_arm = cluster(kubernetes="1.36", workers={"arm": {"instance_types": ["m6g.large"]}})
+    assert planned(with_arm) == [f"{build} 1.36.3 on arm64", f"keep the image {image_id}"]
+    for changed in (
+        with_new_image(file),
+        replace(file, builder=BuilderSpec(system="amazon-linux-2023")),
+        replace(file, builder=BuilderSpec(container_images=("flannel:2",))),
+    ):
+        assert planned(changed) == [f"{build} 1.36.3 on x86_64"]
+    assert planned(LaunchTemplates(file, aws, print).spec) == [f"{build} 1.36 on x86_64"]
+
+    ec2.delete_tags(Resources=[image_id], Tags=[{"Key": OPTIONS_TAG}])
+    (of_a_release,) = planned_images(changed, aws)
+    assert (of_a_release.image_id, "It lacks" in str(of_a_release)) == (image_id, True)
+    ec2.deregister_image(ImageId=image_id)
+    assert planned(file) == [f"{build} 1.36 on x86_64"]
+
+
+def test_the_builder_pulls_the_networks_images_unless_the_file_lists_others(aws, tmp_path):
+    (tmp_path / "network.yaml").write_text(workload("containers: [{image: example.org/net:1}]"))
+    network = {"name": "other", "path": str(tmp_path / "network.yaml")}
+    assert "example.org/net:1" in build_for(aws, pod_network=network).job.script
+    without = build_for(aws, pod_network=network, builder={"container_images": []})
+    assert without.fingerprint == plan_image(SPEC, aws).fingerprint
+
+
 def test_a_file_with_an_image_needs_no_build(aws: Aws) -> None:
     description = cluster(image="ami-0123456789abcdef0")
     assert planned_images(description, aws) == []
     assert with_images(description, aws, print) == description
+    with pytest.raises(DeploymentError, match="kubernetes in place of image"):
+        with_new_image(description)
 
 
 @pytest.mark.parametrize(
@@ -138,9 +209,9 @@ def test_a_base_image_must_exist_and_fit_the_processor(aws: Aws) -> None:
 
 def test_the_builder_runs_in_the_clusters_own_subnet_unless_the_file_says_new(aws: Aws) -> None:
     network = {"subnets": list(aws.subnets)}
-    (plan,) = planned_images(cluster(network=network), aws)
+    plan = build_for(aws, network=network)
     assert aws.instance(start(aws, plan.spec).instance_id)["SubnetId"] == aws.subnets[0]
-    (plan,) = planned_images(cluster(network=network, builder={"subnet": "new"}), aws)
+    plan = build_for(aws, network=network, builder={"subnet": "new"})
     assert aws.instance(start(aws, plan.spec).instance_id)["VpcId"] != aws.vpc
     with pytest.raises(DeploymentError, match="subnet subnet-00000000 does not exist"):
         start(aws, replace(SPEC, builder=BuilderSpec(subnet="subnet-00000000")))
@@ -152,7 +223,7 @@ def test_the_builder_follows_the_rules_of_a_companys_account(aws: Aws) -> None:
     policy = aws.client("iam").create_policy(PolicyName="boundary", PolicyDocument=document)
     boundary = policy["Policy"]["Arn"]
     account = {"permissions_boundary": boundary, "role_path": "/platform/", "tags": {"team": "a"}}
-    (plan,) = planned_images(cluster(account=account), aws)
+    plan = build_for(aws, account=account)
     assert plan.spec.rules == AccountRules(boundary, "/platform/", {"team": "a"})
     with demanding(boundary, "/platform/"):
         instance = aws.instance(start(aws, plan.spec).instance_id)

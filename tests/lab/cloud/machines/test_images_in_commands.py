@@ -7,7 +7,7 @@ from click.testing import CliRunner
 
 from infra.image.for_cluster import with_images
 from regrow.cli import main
-from tests.lab.cloud.machines.test_images import cluster, ec2_backend, leave_prepared
+from tests.lab.cloud.machines.test_images import cluster, deploy, ec2_backend, leave_prepared
 
 __all__ = ["ec2_backend"]
 FILE = 'name = "mine"\nkubernetes = "1.36.3"\n[workers.worker]\n'
@@ -37,3 +37,7 @@ def test_the_image_is_planned_used_again_and_named_as_staying(aws, tmp_path, mon
     image = with_images(cluster(), aws, print).cluster["ImageId"]
     assert f"use the image {image} again" in regrow("diff", exit_code=1)
     assert f"stays: the image {image}" in regrow("destroy", "--dry-run")
+
+    deploy(aws, image)
+    assert f"keep the image {image}" in regrow("create", "--dry-run")
+    assert f"use the image {image} again" in regrow("create", "--dry-run", "--new-image")
