@@ -19,6 +19,7 @@ from functions.domain.policy import RestoreMode
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceState
 from functions.domain.restore import AUTOMATIC_WAIT, Evidence, NoRemedy, Restore
+from functions.domain.upkeep import Upkeep
 from functions.reconcile.execute import PassResult
 from functions.reconcile.instance_pass import MAX_ATTEMPTS
 from functions.reconcile.notify import notify_if_lasting, notify_of
@@ -27,6 +28,10 @@ from functions.reconcile.ports import Ports
 from functions.reconcile.steps.etcd import snapshot_to_restore
 from functions.settings import Settings
 
+_RECOVER_FIRST = (
+    "Certificates have expired, and no restore helps with that. Run first: "
+    "regrow certificates --recover"
+)
 _HOUR = timedelta(hours=1)
 # While the quorum is lost, a pass sees this every few seconds.
 _QUORUM_BACK_AFTER = timedelta(minutes=2)
@@ -91,6 +96,9 @@ def alert_quorum_lost(
     else:
         return
     message = finding.message
+    upkeep = read_or_unknown(ports.store.upkeep)
+    if isinstance(upkeep, Upkeep) and (first := upkeep.ending_soon(now)) and first.not_after <= now:
+        message = replace(message, text=f"{_RECOVER_FIRST}\n{message.text}")
     is_new = notify_if_lasting(
         ports, message, now=now, lasting=finding.must_last, recurs_within=_QUORUM_BACK_AFTER
     )

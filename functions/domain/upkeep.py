@@ -87,3 +87,13 @@ class Upkeep:
     waits_for: str = ""
     problem: str = ""
     problem_since: datetime | None = None
+
+    def ending_soon(self, now: datetime) -> Certificate | None:
+        """Return the first to end of the certificates and authorities that deserve a warning."""
+        ending = []
+        for report in self.reports.values():
+            if report.certificate and report.certificate.warn_at <= now:
+                ending.append(report.certificate)
+            if report.authority and report.authority.not_after - now <= YEAR:
+                ending.append(report.authority)
+        return min(ending, key=lambda one: one.not_after, default=None)

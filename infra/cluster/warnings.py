@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from math import ceil
+from typing import Any
 
+from functions.clients.state_store import StateStore
+from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.zones import zone_warning
 from infra.cluster.add_ons import FLANNEL
 from infra.cluster.addresses import nodes_in
@@ -19,6 +23,16 @@ def warnings_about(spec: ClusterSpec, checked: Checked) -> list[str]:
     warning = zone_warning("One zone", ceil(count / zones), count)
     found = (warning, _too_few_addresses(spec, count), _no_registry(spec))
     return [text for text in found if text]
+
+
+def expiry_warnings(cluster: str, dynamodb: Any, now: datetime) -> list[str]:
+    """Read the dates that the functions of an existing cluster have stored."""
+    upkeep = read_or_unknown(StateStore(dynamodb, table=f"regrow-{cluster}").upkeep)
+    if isinstance(upkeep, Unknown):
+        return [f"The dates of the certificates were not read: {upkeep.reason}"]
+    if upkeep and (first := upkeep.ending_soon(now)):
+        return [f"A certificate ends on {first.not_after:%F}. For details: regrow certificates"]
+    return []
 
 
 def _no_registry(spec: ClusterSpec) -> str | None:

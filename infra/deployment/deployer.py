@@ -287,6 +287,6 @@ class Deployer:
             if untold := unconfirmed_reason(topic_arn, sns, slack=bool(self.listeners.slack)):
                 yield f"Note: {untold}"
         elif self.listeners == AlertTargets():
-            yield f"{NO_RECEIVER} To name one: --alarm-email ADDRESS"
+            yield f"{NO_RECEIVER} Name one in the cluster's file, or with --alarm-email ADDRESS"
         if not previous.functions:
             yield COST

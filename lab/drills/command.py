@@ -11,7 +11,7 @@ from lab import cluster as local_cluster
 from lab.building.build import build
 from lab.building.cache import cache_root
 from lab.building.checkouts import checkout_of
-from lab.building.modules import build_storage_driver
+from lab.building.modules import PATCHED_ETCD, build_storage_driver, compiled
 from lab.building.services import build_with_services
 from lab.cluster import Cluster
 from lab.drills import existing_kinds
@@ -57,6 +57,7 @@ def drill(
     if kind.upgrades_kubernetes:
         os.environ[VARIABLE] = UPGRADED_FROM.minor
         (build_with_services if kind.services else build)(progress, UPGRADED_TO)
+        compiled(PATCHED_ETCD, progress)
     cluster = _cluster(world, delays, kind, control_planes, progress)
     progress.say(_introduction(kind))
     try:

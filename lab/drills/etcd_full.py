@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 
 from lab.cluster import Cluster, wait_for
-from lab.drills.actions import await_whole
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import control_planes
 from lab.drills.findings import Finding
@@ -24,7 +23,7 @@ def fill_etcd(drill: DrillContext) -> DrillResult:
     cluster, pods, machines = drill.cluster, drill.witness.pods, members_of(drill.cluster)
     drill.show(f"giving etcd a quota of {_QUOTA_MIB} MiB")
     _set_quota(cluster)
-    await_whole(cluster, drill.witness)
+    wait_for("Ready Nodes", lambda: all(node.ready for node in drill.witness.nodes.values()))
 
     def asks_to_delete() -> bool:
         time.sleep(2)

@@ -9,7 +9,7 @@ import json
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -160,12 +160,12 @@ def _notes_on_creating(spec: ClusterSpec, previous: PreviousDeployment) -> Itera
 @_file
 @_output
 @in_an_account
-def check(_: Account, file: Path, output: str) -> None:
+def check(account: Account, file: Path, output: str) -> None:
     """Check FILE and the account as `create` does, and change nothing."""
     from infra.cluster.warnings import warnings_about
 
     spec, checked = _checked(file)
-    warnings = warnings_about(spec, checked)
+    warnings = warnings_about(spec, checked) + _expiry_warnings(account, spec, checked)
     result = {"cluster": spec.name, "new": checked.new, "zones": list(checked.zones)}
     action = "created" if checked.new else "updated"
     lines = [f"{spec.name} can be {action}.", *(f"Warning: {text}" for text in warnings)]
@@ -176,13 +176,24 @@ def check(_: Account, file: Path, output: str) -> None:
 @_file
 @_output
 @in_an_account
-def diff(_: Account, file: Path, output: str) -> None:
+def diff(account: Account, file: Path, output: str) -> None:
     """Show what `create` would change, and change nothing.
 
     Exit code: 0 nothing, 1 something.
     """
-    has_differences = _show_differences(*_checked(file), output)
+    spec, checked = _checked(file)
+    has_differences = _show_differences(spec, checked, output)
+    for warning in _expiry_warnings(account, spec, checked):
+        click.echo(f"Warning: {printable_lines(warning)}", err=True)
     sys.exit(1 if has_differences else 0)
+
+
+def _expiry_warnings(account: Account, spec: ClusterSpec, checked: Checked) -> list[str]:
+    from infra.cluster.warnings import expiry_warnings
+
+    if checked.new:
+        return []
+    return expiry_warnings(spec.name, account.client("dynamodb"), datetime.now(UTC))
 
 
 def _show_differences(spec: ClusterSpec, checked: Checked, output: str) -> bool:

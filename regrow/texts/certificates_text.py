@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 
 from rich.console import Group, RenderableType
 
-from functions.domain.alert_texts import named
+from functions.domain.printable import names
 from functions.domain.upkeep import YEAR
 from regrow.advice import follow_up
 from regrow.texts.output import table
@@ -76,12 +76,12 @@ def plan(answer: Answer, *, replaces: bool) -> str:
     if answer["renewed"]:
         heading = f"Cluster {answer['cluster']} has expired certificates."
         restart = "Their static pods and kubelets restart, and etcd keeps its data."
-        steps.insert(0, f"Issue new certificates on {named(answer['renewed'])}. {restart}")
+        steps.insert(0, f"Issue new certificates on {names(answer['renewed'])}. {restart}")
     notes = [f"{one} was not read: {why}" for one, why in answer["unreached"].items()]
     if (workers := answer["expired_workers"]) and replaces:
         steps.append(f"Terminate and replace these expired workers: {', '.join(workers)}.")
     elif workers:
-        notes.append(f"These workers have expired, and stay: {named(workers)}")
+        notes.append(f"These workers have expired, and stay: {names(workers)}")
     return "\n".join([heading, *(f"{n}. {step}" for n, step in enumerate(steps, 1)), *notes])
 
 
@@ -90,10 +90,10 @@ def result(answer: Answer) -> str:
     if answer["renewed"]:
         lines.append("Copies of admin.conf have expired too; see: regrow runbook certificates")
     if replaced := answer["replaced_workers"]:
-        lines.append(f"Regrow replaces {named(replaced)}.")
+        lines.append(f"Regrow replaces {names(replaced)}.")
     if left := [one for one in answer["expired_workers"] if one not in replaced]:
         again = follow_up("regrow", "certificates", "--recover", "--replace-workers")
-        lines.append(f"These workers have expired: {named(left)}. To replace them: {again}")
+        lines.append(f"These workers have expired: {names(left)}. To replace them: {again}")
     if answer["unreached"]:
-        lines.append(f"These machines may still have expired ones: {named(answer['unreached'])}")
+        lines.append(f"These machines may still have expired ones: {names(answer['unreached'])}")
     return "\n".join(lines)

@@ -171,6 +171,7 @@ def test_expired_certificates_are_named_and_cause_no_restore():
     come_back_after(cluster, DAY)
     cluster.run(6 * MINUTE)
     assert "regrow certificates --recover" in cluster.text_of("certificates-expire")
+    assert "regrow certificates --recover" in cluster.text_of("etcd-quorum-lost")
     assert "regrow certificates --recover" in status_lines(cluster)
     cluster.assert_untouched()
 

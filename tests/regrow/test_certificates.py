@@ -2,14 +2,19 @@
 
 from datetime import timedelta
 
+import boto3
 import pytest
 from click.testing import CliRunner
+from moto import mock_aws
 
-from functions.domain.upkeep import YEAR, Certificate, Report, Task
+from functions.clients.state_store import StateStore
+from functions.domain.upkeep import YEAR, Certificate, Report, Task, Upkeep
+from infra.cluster.warnings import expiry_warnings
+from infra.deployment.template_files import REMEDIATOR, resources
 from regrow.cli import main
 from regrow.recovering import Found
 from regrow.texts import certificates_text
-from tests.unit.functions.builders import NOW
+from tests.unit.functions.builders import NOW, ONE
 
 
 def left(days):
@@ -46,6 +51,19 @@ def test_expired_workers_are_terminated_only_on_request(replaces):
     assert ("Terminate" in certificates_text.plan(answer, replaces=replaces)) is replaces
     result = certificates_text.result(answer | {"replaced_workers": ["w"] * replaces})
     assert ("--replace-workers" in result) is not replaces
+
+
+@pytest.mark.parametrize(("leaf", "authority", "count"), [(61, 366, 0), (59, 366, 1), (99, 364, 1)])
+def test_check_and_diff_warn_of_what_ends_soon(leaf, authority, count):
+    with mock_aws():
+        dynamodb = boto3.client("dynamodb", region_name="us-east-1")
+        assert "not read" in expiry_warnings("prod", dynamodb, NOW)[0]
+        declared = resources(REMEDIATOR)["Table"]["Properties"]
+        keys = {name: declared[name] for name in ("KeySchema", "AttributeDefinitions")}
+        dynamodb.create_table(TableName="regrow-prod", BillingMode="PAY_PER_REQUEST", **keys)
+        upkeep = Upkeep(NOW, NOW, NOW, {ONE: Report(left(leaf), left(authority))})
+        StateStore(dynamodb, table="regrow-prod").save_upkeep(upkeep)
+        assert len(expiry_warnings("prod", dynamodb, NOW)) == count
 
 
 def test_workers_are_replaced_only_in_a_recovery():
