@@ -23,8 +23,7 @@ _WHAT = {
 def in_status(overview: Answer) -> Iterator[str]:
     """Name the next expiry, and that of the authorities in their last year."""
     upkeep = overview.get("upkeep")
-    expires = upkeep["expires"] if upkeep else []
-    if not expires:
+    if not upkeep or not (expires := upkeep["expires"]):
         return
     first = expires[0]
     yield ""

@@ -29,12 +29,13 @@ def test_nothing_expires_in_ten_years_and_the_authorities_are_announced(tmp_path
     while world.now + STEP < end:
         come_back_after(cluster, STEP)
         cluster.run_until(lambda: not world.later and not world.passes)
-        for member in world.etcd.values():
-            left = world.upkeep.certificate(world, member.name).not_after - world.now
+        for one in world.disks.of:
+            left = world.upkeep.certificate(world, one).not_after - world.now
             assert left > timedelta(days=120)
         assert world.now - world.snapshots[-1][0] < timedelta(hours=1)
         assert set(cluster.alerts) == ({"authorities-expire"} if end - world.now <= YEAR else set())
     status = "\n".join(certificates_text.in_status(command(cluster, do="explain")))
     assert f"the certificate authorities on {end:%F}, to be renewed by you" in status
+    assert world.lasting_snapshot
     assert cluster.lacks() is None
     cluster.assert_untouched()

@@ -3,6 +3,7 @@
 import os
 import shutil
 import time
+from itertools import count
 
 import pytest
 
@@ -117,11 +118,10 @@ def test_a_kubelet_that_starts_no_pod_costs_only_the_scheduler(machine, monkeypa
 
 
 def test_a_restore_that_freezes_during_a_renewal_thaws_with_matching_keys(machine, monkeypatch):
-    before, calls = with_kubeadm(machine), []
+    before, calls = with_kubeadm(machine), count(1)
 
     def lock():
-        calls.append(None)
-        if len(calls) == 2:
+        if next(calls) == 2:
             machine.pods.stop()
         return machine.restore.records.working()
 
