@@ -77,6 +77,15 @@ NETWORKD = """# Written by Regrow's prepare.py: an upgrade of systemd starts net
 ManageForeignRoutes=no
 ManageForeignRoutingPolicyRules=no
 """
+OPEN_FILES = """# Written by Regrow's prepare.py: the unit of containerd 2 sets no limit, so
+# containers would get systemd's soft limit of 1,024 open files (containerd/containerd#8924).
+[Service]
+LimitNOFILE=1048576
+"""
+NEEDRESTART = """# Written by Regrow's prepare.py: after an unattended upgrade of a library, Ubuntu
+# would restart these services on all machines in the same hour, without a drain.
+$nrconf{override_rc}{qr(^(containerd|kubelet|regrow-))} = 0;
+"""
 
 OLDEST = (1, 31)
 """The first version whose kubeadm reads the configuration of `configuration.py`.
@@ -231,6 +240,7 @@ def of_the_machine(image: Image) -> tuple[Requirement, ...]:
         File(Path("/etc/modules-load.d/regrow.conf"), modules),
         File(Path("/etc/sysctl.d/90-regrow.conf"), settings),
         File(Path("/etc/systemd/networkd.conf.d/regrow.conf"), NETWORKD),
+        File(Path("/etc/needrestart/conf.d/regrow.conf"), NEEDRESTART),
         *BRIDGED,
         SSM_AGENT,
         OwnFiles(own_source, OWN_FOLDER),
@@ -248,6 +258,11 @@ def decided_by(kubeadm: Kubeadm, wanted: Versions, system: System) -> tuple[Requ
     etcd_version = without_revision.lstrip("v")
     sandbox_image = kubeadm.image("pause")
     return (
+        File(
+            Path("/etc/systemd/system/containerd.service.d/10-regrow.conf"),
+            OPEN_FILES,
+            then=("sh", "-c", "systemctl daemon-reload && systemctl restart containerd"),
+        ),
         File(
             Path("/etc/containerd/config.toml"),
             CONTAINERD.format(sandbox=sandbox_image),
