@@ -96,6 +96,9 @@ def node_registration(machine: Machine) -> dict[str, Any]:
         "node-ip": machine.identity.address,
         "node-labels": ",".join(label_pairs),
     }
+    # This is a flag, because machines of all sizes share the cluster's KubeletConfiguration.
+    if not {"kubeReserved", "systemReserved"} & machine.image.kubelet_config.keys():
+        arguments["kube-reserved"] = f"memory={reserved_memory_mib(machine.memory_mib)}Mi"
     kubelet_arguments = [{"name": name, "value": value} for name, value in arguments.items()]
     registration: dict[str, Any] = {
         "name": machine.node_name,
@@ -109,6 +112,15 @@ def node_registration(machine: Machine) -> dict[str, Any]:
     if machine.image.ignore_preflight_errors:
         registration["ignorePreflightErrors"] = machine.image.ignore_preflight_errors
     return registration
+
+
+def reserved_memory_mib(total_mib: int) -> int:
+    """Return the memory that pods must leave to the system, the kubelet and containerd.
+
+    GKE on-prem also reserves 280 MiB and 5 % ("Resources available for Pods"). The two limits
+    keep the smallest instance types usable, and waste little on the largest.
+    """
+    return min(280 + total_mib // 20, total_mib // 4, 4096)
 
 
 def labels_of(identity: Identity) -> dict[str, str]:

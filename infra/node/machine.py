@@ -88,6 +88,7 @@ class Machine:
     labels: dict[str, str] = field(default_factory=dict)
     taints: tuple[Taint, ...] = ()
     pod_subnet: str = ""
+    memory_mib: int = 0
 
     @property
     def node_name(self) -> str:
@@ -219,6 +220,12 @@ def say(line: str, console: Path = CONSOLE) -> None:
     except OSError:
         # The console is missing or full, but the line was already printed.
         return
+
+
+def total_memory_mib() -> int:
+    """Return the memory that the kubelet reports as the Node's capacity."""
+    words = Path("/proc/meminfo").read_text().split()
+    return int(words[words.index("MemTotal:") + 1]) // 1024
 
 
 def seconds_since_boot() -> float:

@@ -20,6 +20,7 @@ from .machine import (
     remember_cluster,
     replace_file,
     run,
+    total_memory_mib,
     wait_for_runtime,
 )
 from .metadata import Metadata
@@ -109,6 +110,7 @@ def boot(options: argparse.Namespace) -> None:
         labels=labels,
         taints=taints,
         pod_subnet=options.pod_subnet,
+        memory_mib=total_memory_mib(),
     )
     log(
         f"{identity.instance_id} in {identity.zone} at {identity.address}: {options.role} of "

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from .aws import Api, endpoint_override
-from .machine import Machine, cluster_of_this_machine, read_image
+from .machine import Machine, cluster_of_this_machine, read_image, total_memory_mib
 from .metadata import Metadata
 
 METADATA_WAIT_S = 5.0
@@ -22,6 +22,11 @@ def on_this_machine(cluster: str = "") -> tuple[Machine, Api]:
     api = Api(identity.region, metadata.credentials, endpoint_url)
     cluster, endpoint, group = (cluster, "", "") if cluster else cluster_of_this_machine()
     machine = Machine(
-        identity=identity, image=image, cluster=cluster, endpoint=endpoint, group=group
+        identity=identity,
+        image=image,
+        cluster=cluster,
+        endpoint=endpoint,
+        group=group,
+        memory_mib=total_memory_mib(),
     )
     return machine, api

@@ -75,6 +75,25 @@ def test_a_node_registers_with_the_labels_and_taints_of_its_group() -> None:
     ]
 
 
+@pytest.mark.parametrize(
+    ("total_mib", "reserved"), [(420, "105Mi"), (4096, "484Mi"), (786_432, "4096Mi")]
+)
+def test_the_kubelet_reserves_memory_by_the_size_of_its_machine(total_mib, reserved):
+    machine = replace(MACHINE, memory_mib=total_mib)
+    init = documents(init_configuration(machine))["InitConfiguration"]
+    join = documents(join_configuration(machine, BUNDLE, FILE))["JoinConfiguration"]
+    for configuration in (init, join):
+        assert arguments(configuration)["kube-reserved"] == f"memory={reserved}"
+
+
+@pytest.mark.parametrize("setting", ["kubeReserved", "systemReserved"])
+def test_no_flag_overrides_the_reservation_of_an_image(setting):
+    image = Image(kubelet_config={setting: {"memory": "1Gi"}})
+    init = documents(init_configuration(replace(MACHINE, image=image, memory_mib=4096)))
+    assert "kube-reserved" not in arguments(init["InitConfiguration"])
+    assert init["KubeletConfiguration"][setting] == {"memory": "1Gi"}
+
+
 def test_kubeadm_waits_long_enough_for_the_load_balancer():
     timeouts = documents(init_configuration(MACHINE))["InitConfiguration"]["timeouts"]
     assert set(timeouts) == {"kubernetesAPICall", "controlPlaneComponentHealthCheck"}
