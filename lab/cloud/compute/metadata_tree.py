@@ -17,9 +17,12 @@ from lab.cloud.events.payloads import stamp
 
 Answer = str | bytes | None
 """The body for a path, or None if the instance has nothing at this path."""
+Leaf = Callable[[MachineInstance], Answer]
 ALIVE = ("pending", "running", "shutting-down", "stopping")
 """The states in which an instance gets answers from the metadata service."""
 PARTITION = "aws"
+DATED_VERSIONS = ("2009-04-04", "2021-03-23")
+"""The oldest and the newest version that cloud-init asks for. Here, both equal `latest`."""
 
 
 class MetadataTree:
@@ -27,7 +30,7 @@ class MetadataTree:
 
     def __init__(self) -> None:
         self._credentials = Credentials()
-        self._leaves: dict[str, Callable[[MachineInstance], Answer]] = {
+        self._leaves: dict[str, Leaf] = {
             "ami-id": attrgetter("image_id"),
             "hostname": attrgetter("private_dns_name"),
             "iam/info": self._iam_info,
@@ -68,13 +71,17 @@ class MetadataTree:
         """
         match [part for part in path.split("/") if part]:
             case []:
-                return "latest"
+                return "\n".join([*DATED_VERSIONS, "latest"])
+            case [version, *parts] if version in DATED_VERSIONS:
+                return self.get(instance, "/".join(["latest", *parts]))
             case ["latest"]:
                 return "dynamic\nmeta-data\nuser-data"
             case ["latest", "user-data"]:
                 if not instance.user_data:
                     return None
                 return base64.b64decode(str(instance.user_data))
+            case ["latest", "dynamic", "instance-identity"]:
+                return "document"
             case ["latest", "dynamic", "instance-identity", "document"]:
                 return _identity(instance)
             case ["latest", "meta-data", *parts]:
@@ -101,9 +108,18 @@ class MetadataTree:
         if name == "tags/instance" or name.startswith("tags/instance/"):
             tag_key = name.removeprefix("tags/instance").removeprefix("/")
             return _tags(instance, tag_key)
-        if name in self._leaves:
-            return self._leaves[name](instance)
+        if leaf := self._leaves_of(instance).get(name):
+            return leaf(instance)
         return self._listing(instance, name)
+
+    def _leaves_of(self, instance: MachineInstance) -> dict[str, Leaf]:
+        interface = f"network/interfaces/macs/{_mac_address(instance)}"
+        return self._leaves | {
+            f"{interface}/device-number": lambda _: "0",
+            f"{interface}/local-ipv4s": attrgetter("private_ip"),
+            f"{interface}/subnet-id": attrgetter("subnet_id"),
+            f"{interface}/vpc-id": attrgetter("vpc_id"),
+        }
 
     def _listing(self, instance: MachineInstance, name: str) -> Answer:
         """List the entries of a directory that have a value for this instance.
@@ -113,7 +129,7 @@ class MetadataTree:
         """
         prefix = f"{name}/" if name else ""
         entries = set()
-        for leaf, answer in self._leaves.items():
+        for leaf, answer in self._leaves_of(instance).items():
             if leaf.startswith(prefix) and answer(instance) is not None:
                 relative_path = leaf[len(prefix) :]
                 head, slash, _ = relative_path.partition("/")
@@ -137,7 +153,7 @@ class MetadataTree:
         )
 
 
-def _mac_address(instance: MachineInstance) -> Answer:
+def _mac_address(instance: MachineInstance) -> str | None:
     """Return the MAC address of the first network interface, or None if there is no interface."""
     if not instance.nics:
         return None

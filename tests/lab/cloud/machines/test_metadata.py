@@ -71,6 +71,17 @@ def caller(aws: Aws, instance_id: str) -> Iterator[Caller]:
     found.connection.close()
 
 
+def test_dated_versions_list_the_network_interface(
+    caller: Caller, instance_id: str, aws: Aws
+) -> None:
+    token = {TOKEN: caller.token()}
+    status, mac = caller.ask("/2021-03-23/meta-data/network/interfaces/macs/", **token)
+    assert (status, mac) == (200, f"{caller.read('meta-data/mac')}/")
+    path = f"meta-data/network/interfaces/macs/{mac}vpc-id"
+    assert caller.ask(f"/2021-03-23/{path}", **token) == (200, aws.instance(instance_id)["VpcId"])
+    assert caller.ask(f"/2021-03-24/{path}", **token)[0] == 404
+
+
 def test_a_machine_can_read_its_own_metadata(caller: Caller, instance_id: str, aws: Aws) -> None:
     expected = {
         "instance-id": instance_id,
