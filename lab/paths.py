@@ -35,6 +35,8 @@ another checkout of Regrow, and another directory with the programs of Kubernete
 """
 PLAIN_TAG = "regrow:local-plain"
 """A local image with this tag has none of Regrow's files, and no tools for etcd in its PATH."""
+SYSTEM_TAG = "regrow:local-system"
+"""A local image with this tag is a stock image that boots the value as `MachineSpec.system`."""
 
 
 class WorldError(Exception):

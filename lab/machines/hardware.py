@@ -6,6 +6,9 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from typing import Protocol
 
+POWERED_OFF = b"init: powered off\n"
+"""A machine's console ends with this if its system has shut down, and not if its host has died."""
+
 
 @dataclass(frozen=True)
 class MachineSpec:
@@ -31,6 +34,8 @@ class MachineSpec:
     """The directory with the files of the machine's image. Such a machine sees no checkout."""
     plain: bool = False
     """Whether its image has `PLAIN_TAG`."""
+    system: str = ""
+    """Directories that replace the host's root, as an overlay's `lowerdir`. They have systemd."""
 
 
 class Hardware(Protocol):

@@ -25,10 +25,10 @@ from pathlib import Path
 
 from lab.linux import namespaces
 from lab.linux.cgroups import Cgroup
-from lab.machines import image_store, stock
+from lab.machines import image_store, stock, systemd
 from lab.machines.exec import into_machine
 from lab.machines.files import IMAGE
-from lab.machines.hardware import MachineSpec
+from lab.machines.hardware import POWERED_OFF, MachineSpec
 from lab.network import bridge
 from lab.paths import ALL_PROGRAMS, CHECKOUT, PROGRAMS, MachinePaths, WorldPaths, take_lock
 from lab.versions import chosen
@@ -120,6 +120,8 @@ class Machines:
         process: subprocess.Popen[str] | None = None
         try:
             cgroup.create()
+            if spec.system:
+                systemd.limit_memory(cgroup)
             if store := self._store_of(spec):
                 paths.disk.mkdir(parents=True, exist_ok=True)
                 image_store.copy(store, paths.disk / "containerd")
@@ -146,13 +148,13 @@ class Machines:
     def shutdown(self, instance_id: str, grace_s: float) -> None:
         """Shut the machine down in order. Kill it if that takes longer than `grace_s` seconds.
 
-        The init process gets SIGTERM, and ends the services itself. It is not an error if the
+        The init process gets a signal, and ends the services itself. It is not an error if the
         machine does not run.
         """
         machine = self._find(instance_id)
         if machine is None:
             return
-        _signal(machine.pid, signal.SIGTERM)
+        _signal(machine.pid, systemd.POWER_OFF if machine.spec.system else signal.SIGTERM)
         with suppress(subprocess.TimeoutExpired):
             machine.process.wait(grace_s)
         self._switch_off(machine)
@@ -251,6 +253,9 @@ class Machines:
         """Clean up after a machine that has ended by itself, for example with `poweroff`."""
         machine = self._find(instance_id)
         if machine and machine.process.poll() is not None:
+            if machine.spec.system and machine.process.returncode == 0:
+                with self._world.machine(instance_id).console.open("ab") as console:
+                    console.write(POWERED_OFF)
             self._switch_off(machine)
 
     def _write_settings(self, paths: MachinePaths, spec: MachineSpec) -> None:
@@ -264,6 +269,8 @@ class Machines:
         shown |= _own_programs(spec)
         if spec.plain and PROGRAMS in shown:
             shown[ALL_PROGRAMS] = shown[PROGRAMS]
+        if spec.system:
+            shown = {ALL_PROGRAMS: shown[PROGRAMS]}
         kubernetes = spec.kubernetes or chosen().version
         settings = {
             "instance_id": spec.instance_id,
@@ -275,6 +282,7 @@ class Machines:
             "state": str(self._world.state),
             "shown": shown,
             "plain": spec.plain,
+            "system": spec.system,
         }
         text = json.dumps(settings, indent=1) + "\n"
         paths.settings.write_text(text)
@@ -421,7 +429,7 @@ def _own_programs(spec: MachineSpec) -> dict[str, str]:
     return own
 
 
-def _signal(pid: int | None, number: signal.Signals) -> None:
+def _signal(pid: int | None, number: int) -> None:
     """Send a signal. It is not an error if `pid` is None, or if the process has ended."""
     if pid is None:
         return

@@ -19,6 +19,7 @@ from pathlib import Path
 
 from lab.linux import cgroups, namespaces
 from lab.linux.namespaces import MS_NODEV, MS_NOEXEC, MS_NOSUID, bind, mount
+from lab.machines import systemd
 from lab.paths import MachinePaths
 
 # A kubelet requires these values and would otherwise write them to the kernel settings of the host.
@@ -91,7 +92,24 @@ def build(
     namespaces.share_mounts(Path("/"))
 
 
-def _mount_disk(paths: MachinePaths, root: Path) -> None:
+def build_for_systemd(paths: MachinePaths, system: str, shown: Mapping[str, Path]) -> None:
+    """Do the same as `build`, but on the layers `system` instead of the host's root."""
+    root = paths.root
+    _mount_disk(paths, root, system)
+    for target, source in shown.items():
+        _show(source, root / target.lstrip("/"))
+    _mount_system(root)
+    systemd.mount_hardware(root)
+    _fix_kernel_settings(root)
+    _mount_cgroups(root)
+    if not cgroups.hierarchies()[0].unified:
+        # systemd would mount further trees, in which the machine has no group of its own.
+        mount("none", root / "sys/fs/cgroup", "", namespaces.MS_REMOUNT | namespaces.MS_RDONLY)
+    namespaces.make_root(root)
+    namespaces.share_mounts(Path("/"))
+
+
+def _mount_disk(paths: MachinePaths, root: Path, system: str = "/") -> None:
     """Mount the overlay at `root`, and the directories that are kept outside the overlay.
 
     The machine's changes go to `paths.written`, so they outlast a stop. At the first boot, the
@@ -101,9 +119,9 @@ def _mount_disk(paths: MachinePaths, root: Path) -> None:
     work = paths.disk / "work"
     for directory in (paths.written, work, root, paths.log):
         directory.mkdir(parents=True, exist_ok=True)
-    layers = f"lowerdir=/,upperdir={paths.written},workdir={work}"
+    layers = f"lowerdir={system},upperdir={paths.written},workdir={work}"
     mount("overlay", root, "overlay", 0, layers)
-    if first_boot:
+    if first_boot and system == "/":
         _empty_hidden_directories(root)
     # These directories must not be on the machine's overlay. containerd makes overlays itself, and
     # the kernel does not allow their upper directory on another overlay. etcd needs a fast disk.

@@ -21,11 +21,19 @@ from pathlib import Path
 
 from lab.machines.files import agent_modules
 from lab.machines.root import HIDDEN
+from lab.paths import ALL_PROGRAMS
 from lab.versions import ETCD, OFFERED, PAUSE_IMAGE, UPGRADED_FROM, Kubernetes
 
 MIRROR = "/srv/mirror"
-Package = tuple[str, str, Mapping[str, str]]
-"""A name, a version, and the shell scripts in the package by their paths, such as `usr/bin/ctr`."""
+SOURCES = json.dumps(
+    {
+        "kubernetes_source": f"file:{MIRROR} ./",
+        "containerd_source": f"file:{MIRROR} ./",
+        "etcd_source": f"file://{MIRROR}",
+    }
+)
+Package = tuple[str, str, Mapping[str, str | Path]]
+"""A name, a version, and shell scripts or files to copy by their paths, such as `usr/bin/ctr`."""
 
 _PULLED = "/var/lib/pulled-images"
 _EMPTIED = (
@@ -38,13 +46,7 @@ _DIRECTORIES = (
 )
 _FILES = {
     "etc/apt/apt.conf.d/sandbox": 'APT::Sandbox::User "root";\n',
-    "etc/regrow/sources.json": json.dumps(
-        {
-            "kubernetes_source": f"file:{MIRROR} ./",
-            "containerd_source": f"file:{MIRROR} ./",
-            "etcd_source": f"file://{MIRROR}",
-        }
-    ),
+    "etc/regrow/sources.json": SOURCES,
     "etc/systemd/system/amazon-ssm-agent.service": "",
     "var/lib/dpkg/status": "",
 }
@@ -110,7 +112,11 @@ def write_repository(folder: Path, packages: Iterable[Package]) -> None:
             (root / "DEBIAN").mkdir(parents=True)
             (root / "DEBIAN/control").write_text(about)
             for path, script in scripts.items():
-                _write_script(root / path, script)
+                if isinstance(script, Path):
+                    (root / path).parent.mkdir(parents=True, exist_ok=True)
+                    shutil.copy(script, root / path)
+                else:
+                    _write_script(root / path, script)
             command = ["dpkg-deb", "-Znone", "--build", str(root), str(file)]
             subprocess.run(command, check=True, capture_output=True)
         content = file.read_bytes()
@@ -120,13 +126,16 @@ def write_repository(folder: Path, packages: Iterable[Package]) -> None:
 
 
 def write_etcd_release(folder: Path, version: str) -> None:
-    """Write a release of etcd whose tools only say their version."""
+    """Write a release of etcd whose tools say this version, and leave the rest to the host's."""
     stem = f"etcd-v{version}-linux-amd64"
     archive = folder / f"v{version}" / f"{stem}.tar.gz"
     archive.parent.mkdir(parents=True)
     with tarfile.open(archive, "w:gz") as members:
         for program in ("etcdctl", "etcdutl"):
-            script = f"#!/bin/sh\necho {program} version: {version}\n".encode()
+            script = (
+                f'#!/bin/sh\n[ "$1" = version ] || exec {ALL_PROGRAMS}/{program} "$@"\n'
+                f"echo {program} version: {version}\n"
+            ).encode()
             member = tarfile.TarInfo(f"{stem}/{program}")
             member.size = len(script)
             members.addfile(member, io.BytesIO(script))
@@ -140,7 +149,11 @@ def _packages() -> Iterator[Package]:
         "usr/bin/ctr": f"[ ! -e {_PULLED} ] || cat {_PULLED}",
     }
     yield "containerd.io", "2.2.9-1", runtime
-    yield "cri-tools", "1.34.0-1.1", {}
+    yield (
+        "cri-tools",
+        "1.34.0-1.1",
+        {"usr/bin/crictl": f'[ "$1" = pull ] && echo "$2" >> {_PULLED}'},
+    )
     yield "conntrack", "1:1.4.7-1", {}
     for kubernetes in (*OFFERED, UPGRADED_FROM):
         version = f"{kubernetes.version.removeprefix('v')}-1.1"

@@ -11,7 +11,7 @@ import logging
 import shutil
 import threading
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -27,7 +27,7 @@ from lab.cloud.compute.instances import MachineInstance
 from lab.cloud.services import Services
 from lab.machines import image_store, stock
 from lab.machines.files import POD_NETWORK_FILE
-from lab.paths import WorldError, WorldPaths, has_services
+from lab.paths import SYSTEM_TAG, WorldError, WorldPaths, has_services
 from lab.progress import Progress
 from lab.versions import VARIABLE, chosen
 
@@ -43,6 +43,7 @@ class Disk:
     path: str
     programs: str
     kubernetes: str = ""
+    system: str = ""
 
 
 class Images:
@@ -81,6 +82,8 @@ class Images:
         ssm.get_parameter = lambda name: public.get(name) or get_own(name)
 
     def disk_of(self, image_id: str) -> Disk | None:
+        if system := self._ec2.tags.get(image_id, {}).get(SYSTEM_TAG):
+            return Disk("", "", system=system)
         world = self._services.world
         if world is None or image_id not in self._stock:
             return self._made.get(image_id)
@@ -130,16 +133,18 @@ class Images:
                 tagged = image if specification["ResourceType"] == "image" else image.ebs_snapshot
                 tagged.add_tags({tag["Key"]: tag["Value"] for tag in specification["Tags"]})
             self._ec2.amis[image.id] = image
-        self._services.timers.after(0.0, self._finish, image, instance.id)
+        self._services.timers.after(0.0, self._finish, image, instance)
         return image
 
-    def _finish(self, image: Ami, instance_id: str) -> None:
+    def _finish(self, image: Ami, instance: MachineInstance) -> None:
         try:
             if world := self._services.world:
                 path = _folder(world, image.id)
-                stock.copy_disk(world.machine(instance_id).written, path)
+                stock.copy_disk(world.machine(instance.id).written, path)
                 (path / POD_NETWORK_FILE).unlink(missing_ok=True)
-                self._made[image.id] = _with_programs(world, path)
+                base = self.disk_of(instance.image_id)
+                system = base.system if base else ""
+                self._made[image.id] = replace(_with_programs(world, path), system=system)
         except Exception as error:
             log.exception("Image %s was not made", image.id)
             image.state_reason = {"Code": "Server.InternalError", "Message": str(error)}

@@ -17,15 +17,13 @@ from lab.cloud.compute.instances import MachineInstance
 from lab.cloud.events.payloads import Location, state_change
 from lab.cloud.services import Services
 from lab.machines.fake_machines import ON_PAPER_TAG
-from lab.machines.hardware import MachineSpec
+from lab.machines.hardware import POWERED_OFF, MachineSpec
 from lab.paths import CODE_TAG, PLAIN_TAG, PROGRAMS_TAG, VERSION_TAG
 
 log = logging.getLogger(__name__)
 
 RETRY_S = 5.0
 """Time until the next attempt if a machine does not end."""
-POWERED_OFF = b"init: powered off\n"
-"""A machine's console ends with this if its system has shut down, and not if its host has died."""
 
 
 class Power:
@@ -286,7 +284,13 @@ class Power:
             plain=PLAIN_TAG in image_tags,
         )
         if disk := self._ec2.images.disk_of(instance.image_id):
-            return replace(spec, disk=disk.path, programs=disk.programs, kubernetes=disk.kubernetes)
+            return replace(
+                spec,
+                disk=disk.path,
+                programs=disk.programs,
+                kubernetes=disk.kubernetes,
+                system=disk.system,
+            )
         return spec
 
     def _announce(self, instance: MachineInstance, state: str) -> None:
