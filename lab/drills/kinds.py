@@ -327,8 +327,10 @@ _ALL = (
         f"Kubernetes is upgraded from {UPGRADED_FROM.minor} to {UPGRADED_TO.minor} by `regrow "
         "upgrade`, which is killed once",
         "its second run finishes the upgrade, all machines are replaced by ones with the new "
-        "version, and no request to a Service fails",
+        "version, etcd's rule for upgrades is kept, no confirmed write is lost, and no request to "
+        "a Service fails",
         upgrade_kubernetes,
+        control_planes=3,
         upgrades_kubernetes=True,
         services=True,
     ),
