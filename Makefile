@@ -154,7 +154,7 @@ renewals:
 		drill-renew-window drill-renew-control-planes
 
 new_clusters:
-	@$(MAKE) $(IN_TURN) drill-from-nothing
+	@$(MAKE) $(IN_TURN) drill-from-nothing drill-real-boot
 
 # Each drill has its own world, so that the next one does not replace its logs.
 own_world = $(shell printf %.15s $(@:drill-%=%))

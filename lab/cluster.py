@@ -127,9 +127,13 @@ class Cluster:
         return has_services(self._settings["programs"])
 
     @property
+    def programs(self) -> Path:
+        return Path(self._settings["programs"])
+
+    @property
     def flannel_manifest(self) -> Path:
         """The manifest from flannel's source. It exists only in a world with Services."""
-        return Path(self._settings["programs"], FLANNEL_MANIFEST)
+        return self.programs / FLANNEL_MANIFEST
 
     @property
     def _settings(self) -> dict[str, Any]:

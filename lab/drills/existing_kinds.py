@@ -12,6 +12,7 @@ from lab.drills.own_control_planes import lose_control_planes
 from lab.drills.own_expired_token import refresh_three, renew_the_only_one
 from lab.drills.own_quorum_lost import lose_the_quorum
 from lab.drills.own_stale_survivor import restore_beside_a_newer_snapshot
+from lab.drills.real_boot import account_with_debian, create_and_strain
 from lab.drills.renewing_installed import renew_after_installing
 from lab.drills.securing import secure_the_joins
 from lab.drills.terraform import cluster_with_opentofu, install_with_opentofu
@@ -97,6 +98,13 @@ KINDS = {
             "a Service answers by its name, a worker heals, and destroy names all that stays",
             create_use_and_destroy,
             empty_account,
+        ),
+        ExistingKind(
+            "real-boot",
+            "`regrow create` builds an image of Debian, which boots with systemd and cloud-init",
+            "Regrow's units and settings run pods, and a Node outlasts a pod that takes all memory",
+            create_and_strain,
+            account_with_debian,
         ),
     )
 }

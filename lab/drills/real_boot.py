@@ -1,0 +1,215 @@
+"""The drill `real-boot`: `regrow create` on Debian, with the real systemd and cloud-init."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from pathlib import Path
+
+from kubernetes.utils import parse_quantity
+
+from infra.deployment import run_command
+from infra.node.configuration import reserved_memory_mib
+from infra.node.service_restarts import UNITS
+from lab.building import debian
+from lab.cluster import (
+    COMES_WITHIN_S,
+    FLANNEL_NETWORK,
+    Cluster,
+    description_file,
+    empty_world,
+    enter,
+    wait_for,
+)
+from lab.drills import served
+from lab.drills.existing import ExistingDrill
+from lab.drills.findings import Finding, judge_none
+from lab.machines import debian_stock
+from lab.paths import SYSTEM_TAG, WorldError
+from lab.progress import Progress
+
+_POD = Path(__file__).with_name("real_boot.yaml")
+_FILE = """name = "{name}"
+kubernetes = "{kubernetes}"
+builder = {{ system = "{image}" }}
+control_planes = {{ count = 1 }}
+workers.worker = {{ count = 1 }}
+pod_network = {{ name = "flannel", cidr = "{cidr}", path = {manifest} }}
+"""
+_UPGRADE = """for file in /usr/lib/*/libc.so.6 /usr/bin/containerd /usr/bin/kubelet; do
+    cp --preserve $file $file.new && mv $file.new $file
+done
+needrestart -l -r a"""
+
+
+def account_with_debian(name: str, *, delays: str, progress: Progress) -> Cluster:
+    """Start a world with Debian as a base image, and write a cluster's file that names it."""
+    root = debian.ensure(progress)
+    world = empty_world(name, delays=delays, services=True, progress=progress)
+    try:
+        cluster = enter(world)
+        layer = world.place.directory / "images/debian"
+        with progress.watching(lambda: "packing the programs for apt"):
+            debian_stock.write(layer, cluster.programs, cluster.kubernetes)
+        ec2 = cluster.client("ec2")
+        image = ec2.register_image(Name="debian-13", Architecture="x86_64")["ImageId"]
+        ec2.create_tags(Resources=[image], Tags=[{"Key": SYSTEM_TAG, "Value": f"{layer}:{root}"}])
+        text = _FILE.format(
+            name=name,
+            kubernetes=cluster.kubernetes.removeprefix("v"),
+            image=image,
+            cidr=FLANNEL_NETWORK,
+            manifest=json.dumps(str(cluster.flannel_manifest)),
+        )
+        description_file(cluster).write_text(text)
+    except BaseException:
+        world.down()
+        raise
+    return cluster
+
+
+def create_and_strain(drill: ExistingDrill) -> None:
+    cluster = drill.cluster
+    drill.timeline.note("regrow create builds the image and boots two machines")
+    drill.regrow("create", str(description_file(cluster)))
+    drill.timeline.note("the cluster is created", milestone="created")
+    drill.check("both Nodes are Ready", lambda: list(drill.nodes().values()) == ["Ready"] * 2)
+    (worker,), _ = cluster.members()
+    _run_a_pod(drill)
+    _restart_services(drill, worker)
+    _reboot_during_a_join(drill, worker)
+    with served.service(cluster):
+        drill.findings.append(served.call_by_name(cluster))
+    _take_all_memory(drill, worker)
+    _freeze_the_kubelet(drill, worker)
+    _check_systems(drill)
+    _upgrade_a_library(drill, worker)
+
+
+def _run_a_pod(drill: ExistingDrill) -> None:
+    kubectl = drill.cluster.kubectl
+    kubectl("apply", "-f", str(_POD))
+    kubectl("wait", "--for=condition=Ready", f"--timeout={COMES_WITHIN_S:.0f}s", "pod/greedy")
+    node, container = _pod(drill, "{.spec.nodeName} {..containerID}").split()
+    scope = f"cri-containerd-{container.rpartition('/')[2]}.scope"
+    parent = _property(drill, node, scope, "Slice")
+    files = int(kubectl("exec", "greedy", "--", "/busybox", "sh", "-c", "ulimit -Sn"))
+    drill.findings += [
+        Finding("a pod runs with the systemd cgroup driver", parent.startswith("kubepods"), parent),
+        Finding("a container may open more than 1,024 files", files > 1024, f"{files}"),
+    ]
+
+
+def _restart_services(drill: ExistingDrill, worker: str) -> None:
+    for action, unit in UNITS.items():
+        before = _property(drill, worker, unit, "MainPID")
+        _send(drill, "machine", worker, action=action)
+        after = _property(drill, worker, unit, "MainPID")
+        restarted = after not in (before, "0")
+        drill.findings.append(Finding(f"Regrow restarts {unit}", restarted, f"{before}, {after}"))
+
+
+def _freeze_the_kubelet(drill: ExistingDrill, worker: str) -> None:
+    """Only the real systemd applies the restrictions of the agent's unit."""
+    _shell(drill, worker, "systemctl kill --signal=STOP kubelet")
+    drill.check(
+        "the machine's agent restarts a frozen kubelet",
+        lambda: "kubelet was restarted" in _shell(drill, worker, "journalctl --unit regrow-watch"),
+    )
+
+
+def _reboot_during_a_join(drill: ExistingDrill, first: str) -> None:
+    cluster = drill.cluster
+    cluster.client("autoscaling").set_desired_capacity(
+        AutoScalingGroupName=cluster.worker_group, DesiredCapacity=2
+    )
+    wait_for("a second worker", lambda: len(cluster.members()[0]) == 2)
+    (worker,) = cluster.members()[0].keys() - {first}
+    console = cluster.world.place.machine(worker).console
+    wait_for(
+        "kubeadm to start the second worker's kubelet",
+        lambda: console.exists() and b"Starting the kubelet" in console.read_bytes(),
+        every_s=0.05,
+    )
+    cluster.client("ec2").reboot_instances(InstanceIds=[worker])
+    drill.timeline.note(f"{worker} reboots during its join", milestone="rebooted")
+    drill.check(
+        "a worker that reboots during its join still joins",
+        lambda: b"regrow: done" in console.read_bytes() and drill.nodes().get(worker) == "Ready",
+    )
+    boots = _send(drill, "boot-log", worker).count("worker of cluster")
+    drill.findings.append(Finding("boot-log has the journal of both boots", boots == 2, f"{boots}"))
+
+
+def _take_all_memory(drill: ExistingDrill, worker: str) -> None:
+    def node(path: str) -> str:
+        return drill.cluster.kubectl("get", "node", worker, "-o", f"jsonpath={{.status.{path}}}")
+
+    def readiness() -> str:
+        fields = ("status", "lastTransitionTime")
+        return " since ".join(node(f'conditions[?(@.type=="Ready")].{name}') for name in fields)
+
+    before = readiness()
+    capacity, allocatable = (
+        int(parse_quantity(node(f"{name}.memory"))) >> 20 for name in ("capacity", "allocatable")
+    )
+    drill.cluster.kubectl("exec", "greedy", "--", "/busybox", "touch", "/begin")
+    drill.check(
+        "a pod that takes all memory is evicted",
+        lambda: "low on resource: memory" in _pod(drill, "{.status.message}"),
+    )
+    after = readiness()
+    reserves = capacity - allocatable >= reserved_memory_mib(capacity)
+    drill.findings += [
+        Finding("its Node stays Ready", after == before and after.startswith("True"), after),
+        Finding("the Node reserves memory", reserves, f"pods get {allocatable} of {capacity} MiB"),
+    ]
+
+
+def _check_systems(drill: ExistingDrill) -> None:
+    machines = list(drill.nodes())
+    for promise, complaints in (
+        ("cloud-init reports no error", 's=$(cloud-init status --wait --long) || echo "$s"'),
+        ("no unit has failed", "systemctl --failed --plain --no-legend"),
+        (
+            "the agent runs, and has never ended",
+            "systemctl show -p SubState,NRestarts regrow-watch | sed '/=running$/d; /=0$/d'",
+        ),
+    ):
+        found = [f"{one}: {said}" for one in machines if (said := _shell(drill, one, complaints))]
+        drill.findings.append(judge_none(promise, found, f"on {len(machines)} machines"))
+    ids = {_shell(drill, one, "cat /etc/machine-id") for one in machines}
+    drill.findings.append(Finding("the machine ids differ", len(ids) == len(machines), f"{ids}"))
+
+
+def _upgrade_a_library(drill: ExistingDrill, worker: str) -> None:
+    units = ("containerd", "kubelet", "regrow-watch", "ssh")
+    before = {unit: _property(drill, worker, unit, "MainPID") for unit in units}
+    _shell(drill, worker, _UPGRADE)
+    new = [unit for unit in units if _property(drill, worker, unit, "MainPID") != before[unit]]
+    promise = "needrestart spares containerd, the kubelet and the agent"
+    drill.findings.append(Finding(promise, new == ["ssh"], f"restarted: {', '.join(new)}"))
+
+
+def _pod(drill: ExistingDrill, template: str) -> str:
+    return drill.cluster.kubectl("get", "pod", "greedy", "-o", f"jsonpath={template}")
+
+
+def _send(drill: ExistingDrill, document: str, machine: str, **values: str) -> str:
+    name = f"regrow-{drill.cluster.name}-{document}"
+    invocation = run_command.run(drill.cluster.client("ssm"), name, machine, values)
+    if invocation["Status"] != "Success":
+        raise WorldError(f"{name} failed on {run_command.failure_of(machine, invocation)}")
+    return str(invocation["StandardOutputContent"])
+
+
+def _property(drill: ExistingDrill, machine: str, unit: str, name: str) -> str:
+    return _shell(drill, machine, f"systemctl show --value --property={name} {unit}")
+
+
+def _shell(drill: ExistingDrill, machine: str, script: str) -> str:
+    command = drill.cluster.world.machine_command(machine, ["sh", "-ec", script])
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise WorldError(f"`{script}` failed on {machine}: {done.stderr.strip()}")
+    return done.stdout.strip()
