@@ -90,10 +90,13 @@ def _run_a_pod(drill: ExistingDrill) -> None:
     kubectl = drill.cluster.kubectl
     kubectl("apply", "-f", str(_POD))
     kubectl("wait", "--for=condition=Ready", f"--timeout={COMES_WITHIN_S:.0f}s", "pod/greedy")
-    node, container = _pod(drill, "{.spec.nodeName} {..containerID}").split()
+    node = _pod(drill, "{.spec.nodeName}")
+    container = _pod(drill, "{.status.containerStatuses[0].containerID}")
     scope = f"cri-containerd-{container.rpartition('/')[2]}.scope"
     parent = _property(drill, node, scope, "Slice")
-    files = int(kubectl("exec", "greedy", "--", "/busybox", "sh", "-c", "ulimit -Sn"))
+    ask = ("exec", "greedy", "--", "/busybox", "sh", "-c", "ulimit -Sn")
+    wait_for("the kubelet's certificate", lambda: bool(kubectl(*ask, check=False)), every_s=2)
+    files = int(kubectl(*ask))
     drill.findings += [
         Finding("a pod runs with the systemd cgroup driver", parent.startswith("kubepods"), parent),
         Finding("a container may open more than 1,024 files", files > 1024, f"{files}"),
@@ -139,6 +142,8 @@ def _reboot_during_a_join(drill: ExistingDrill, first: str) -> None:
     )
     boots = _send(drill, "boot-log", worker).count("worker of cluster")
     drill.findings.append(Finding("boot-log has the journal of both boots", boots == 2, f"{boots}"))
+    taints = ("get", "node", worker, "-o", "jsonpath={.spec.taints}")
+    wait_for("the new Node to accept pods", lambda: not cluster.kubectl(*taints), every_s=1)
 
 
 def _take_all_memory(drill: ExistingDrill, worker: str) -> None:

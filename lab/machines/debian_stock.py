@@ -40,6 +40,17 @@ growpart:
 resize_rootfs: false
 locale: false
 """
+# Without CAP_SYS_RESOURCE, containerd needs one setting in addition to those of prepare.py.
+_WITHOUT_SYS_RESOURCE = {
+    "etc/containerd/world.toml": (
+        # A pattern also lets containerd start before the file exists.
+        'version = 2\nimports = ["/etc/containerd/config.toml*"]\n'
+        '[plugins."io.containerd.grpc.v1.cri"]\nrestrict_oom_score_adj = true\n'
+    ),
+    "etc/systemd/system/containerd.service.d/world.conf": (
+        "[Service]\nExecStart=\nExecStart=/usr/bin/containerd --config /etc/containerd/world.toml\n"
+    ),
+}
 
 
 def write(layer: Path, programs: Path, kubernetes: str) -> None:
@@ -78,11 +89,7 @@ def _files(kubernetes: str) -> dict[str, str]:
         "opt/amazon/ssm/ssm_agent.py": (_HERE / "image_root/ssm_agent.py").read_text(),
         **agent_modules(),
     }
-    if not root.may_raise_limits():
-        files["etc/containerd/conf.d/world.toml"] = (
-            'version = 2\n[plugins."io.containerd.grpc.v1.cri"]\nrestrict_oom_score_adj = true\n'
-        )
-    return files
+    return files if root.may_raise_limits() else files | _WITHOUT_SYS_RESOURCE
 
 
 def _packages(programs: Path, version: str) -> Iterator[stock.Package]:
