@@ -6,9 +6,9 @@ import json
 import subprocess
 from pathlib import Path
 
+from botocore.exceptions import WaiterError
 from kubernetes.utils import parse_quantity
 
-from infra.deployment import run_command
 from infra.node.configuration import reserved_memory_mib
 from infra.node.service_restarts import UNITS
 from lab.building import debian
@@ -201,11 +201,18 @@ def _pod(drill: ExistingDrill, template: str) -> str:
 
 
 def _send(drill: ExistingDrill, document: str, machine: str, **values: str) -> str:
-    name = f"regrow-{drill.cluster.name}-{document}"
-    invocation = run_command.run(drill.cluster.client("ssm"), name, machine, values)
-    if invocation["Status"] != "Success":
-        raise WorldError(f"{name} failed on {run_command.failure_of(machine, invocation)}")
-    return str(invocation["StandardOutputContent"])
+    ssm = drill.cluster.client("ssm")
+    sent = ssm.send_command(
+        DocumentName=f"regrow-{drill.cluster.name}-{document}",
+        InstanceIds=[machine],
+        Parameters={name: [value] for name, value in values.items()},
+    )
+    command = {"CommandId": sent["Command"]["CommandId"], "InstanceId": machine}
+    try:
+        ssm.get_waiter("command_executed").wait(**command)
+    except WaiterError as error:
+        raise WorldError(f"{document} failed on {machine}: {error.last_response}") from error
+    return str(ssm.get_command_invocation(**command)["StandardOutputContent"])
 
 
 def _property(drill: ExistingDrill, machine: str, unit: str, name: str) -> str:
