@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import json
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from lab.building.image import image_names
 from lab.machines import root, stock
 from lab.machines.files import ENVIRONMENT, agent_modules, image_settings
 from lab.network.plan import AWS_ENDPOINT, METADATA
@@ -65,7 +65,9 @@ def write(layer: Path, programs: Path, kubernetes: str) -> None:
         link.symlink_to(target)
     mirror = layer / stock.MIRROR.lstrip("/")
     stock.write_repository(mirror, _packages(programs, f"{kubernetes.removeprefix('v')}-1.1"))
-    (etcd,) = (name for name in image_names(programs / "kubeadm", kubernetes) if "/etcd:" in name)
+    listing = ["config", "images", "list", f"--kubernetes-version={kubernetes}"]
+    images = subprocess.check_output([programs / "kubeadm", *listing], text=True).split()
+    (etcd,) = (name for name in images if "/etcd:" in name)
     stock.write_etcd_release(mirror, etcd.rpartition(":")[2].partition("-")[0].lstrip("v"))
 
 
