@@ -158,7 +158,7 @@ upkeep:
 	@$(MAKE) $(IN_TURN) drill-certificates drill-certificates-expired drill-etcd-full
 
 new_clusters:
-	@$(MAKE) $(IN_TURN) drill-from-nothing
+	@$(MAKE) $(IN_TURN) drill-from-nothing drill-real-boot
 
 # Each drill has its own world, so that the next one does not replace its logs.
 own_world = $(shell printf %.15s $(@:drill-%=%))
