@@ -20,8 +20,11 @@ from pathlib import Path
 
 TOP = "regrow"
 _FOR_KUBELETS = frozenset({"cpu", "cpuset", "hugetlb", "io", "memory", "pids"})
-LEAF = "init"
-"""The child group for a machine's own processes in version 2. Its pods have other child groups."""
+LEAF = "init.scope"
+"""The child group for a machine's own processes in version 2. Its pods have other child groups.
+
+With any other name, a machine's systemd would take this group as the root of its tree.
+"""
 
 
 class CgroupError(Exception):
