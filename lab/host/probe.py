@@ -17,6 +17,7 @@ from pathlib import Path
 from lab.building import build
 from lab.building.cache import cache_root
 from lab.host.requirements import GIB, Disk, HostFacts, problems
+from lab.linux import inotify
 from lab.paths import state_directory
 from lab.versions import chosen
 
@@ -75,7 +76,12 @@ def probe() -> HostFacts:
     missing_modules = tuple(name for name in MODULES if importlib.util.find_spec(name) is None)
     is_root = os.geteuid() == 0
     v2 = CONTROLLERS_FILE_V2.exists()
-    inotify_needed = INOTIFY_INSTANCES_V2 if v2 else INOTIFY_INSTANCES_V1
+    inotify_needed = INOTIFY_INSTANCES_V1
+    if not is_root:
+        # The limit is for each user, and a world runs as root.
+        inotify_needed = 0
+    elif v2:
+        inotify_needed = max(0, INOTIFY_INSTANCES_V2 - inotify.headroom())
     namespaces_trial = overlay_trial = network_trial = cgroup_trial = ""
     if is_root and not missing_tools and not missing_modules:
         namespaces_trial = _trial(["unshare", *NAMESPACES, "true"])

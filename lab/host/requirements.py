@@ -35,6 +35,7 @@ class HostFacts:
     - `glibc`: whether the host has glibc's dynamic loader
     - `…_trial`: the host's error, or an empty text if the trial worked or was skipped
     - `inotify_free`: the inotify instances that are left, counted up to `inotify_needed`
+    - `inotify_needed`: those that a world needs beyond what it gains by raising the limit
     """
 
     system: str

@@ -16,6 +16,7 @@ import time
 from contextlib import suppress
 from typing import NoReturn
 
+from lab.linux import inotify
 from lab.linux.cgroups import Cgroup, remove_top_if_empty
 from lab.network import bridge
 from lab.network.plan import AWS_ENDPOINT
@@ -131,6 +132,7 @@ def _end_everything(group: Cgroup) -> None:
     group.leave()
     group.remove()
     remove_top_if_empty()
+    inotify.restore_limit_if_unused()
 
 
 def _request_stop(*_: object) -> NoReturn:

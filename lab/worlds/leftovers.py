@@ -7,6 +7,7 @@ import shutil
 from contextlib import suppress
 from pathlib import Path
 
+from lab.linux import inotify
 from lab.linux.cgroups import Cgroup, groups_of_worlds, remove_top_if_empty
 from lab.paths import WORLD_NAME, WorldPaths, group_suffix, take_lock
 
@@ -28,6 +29,7 @@ def remove_dead_worlds(state: Path) -> list[str]:
             group.remove()
             removed.append(name)
     remove_top_if_empty()
+    inotify.restore_limit_if_unused()
     return removed
 
 

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from lab.building.cache import bytecode_folder
-from lab.linux import namespaces
+from lab.linux import inotify, namespaces
 from lab.linux.cgroups import Cgroup
 from lab.machines import image_store
 from lab.machines.exec import into_machine
@@ -108,12 +108,14 @@ class World:
                 world = cls._start(paths, lock, command, within_s)
         finally:
             os.close(lock)
-        if store:
-            try:
+        try:
+            if store:
                 unpacking.result()
-            except BaseException:
-                world.down()
-                raise
+            if inotify.raise_limit():
+                progress(f"raised {inotify.SETTING} to {inotify.RAISED} until the last world stops")
+        except BaseException:
+            world.down()
+            raise
         return world
 
     @classmethod
@@ -202,6 +204,7 @@ class World:
                     f"World {self.name!r} does not end; its first process is {self.pid}."
                 )
         leftovers.empty_cgroups(self.place)
+        inotify.restore_limit_if_unused()
         self.place.pid.unlink(missing_ok=True)
 
     def enter_network(self) -> None:
