@@ -1,6 +1,6 @@
 """Machines also work on a host with cgroup v2.
 
-The test runs on any host, because it mounts the v2 tree over the existing one in a separate mount
+On a host with cgroup v1, the test mounts the v2 tree over the existing one in a separate mount
 namespace. The controllers may still belong to v1. The test therefore covers placing, freezing and
 ending processes, but not their limits.
 """
@@ -10,6 +10,10 @@ from __future__ import annotations
 import subprocess
 import sys
 from pathlib import Path
+
+import pytest
+
+from lab.host.probe import CONTROLLERS_FILE_V2
 
 AS_VERSION_2 = """
 umount --lazy /sys/fs/cgroup
@@ -28,6 +32,8 @@ exit $code
 PROMISES = "killed or frozen or reboot or command_runs or start_that_fails or sees_itself"
 
 
+# Another mount would also reset the options of such a host's own mount, such as `nsdelegate`.
+@pytest.mark.skipif(CONTROLLERS_FILE_V2.exists(), reason="test_machines.py already runs on v2 here")
 def test_machines_also_work_with_cgroup_version_2() -> None:
     tests = [
         sys.executable,
