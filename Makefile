@@ -27,7 +27,7 @@ OF_ITS_OWN := tests/e2e/test_leftovers.py
 NEIGHBOURS := tests/e2e/test_neighbours.py
 
 .PHONY: help python drill test test-all programs lint unit clients released healing integration e2e e2e_control_planes drills \
-	integration_aws integration_kubernetes rare_faults rare_workers rare_control_planes large_clusters existing_clusters old_etcd renewals upkeep new_clusters upgrades mutation docs up status down clean shell create deploy bench
+	integration_aws integration_kubernetes rare_faults rare_workers rare_control_planes large_clusters existing_clusters old_etcd renewals upkeep new_clusters upgrades stock_linux debian_tools mutation docs up status down clean shell create deploy bench
 
 help: ## what there is to do
 	@grep -hE '^[a-z0-9_-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-18s %s\n", $$1, $$2}'
@@ -187,6 +187,15 @@ old_etcd: $(VENV)/complete
 # This drill builds its own Kubernetes versions, so it does not need `programs`.
 upgrades: $(VENV)/complete
 	$(LOCAL) drill upgrade-kubernetes --world drills-upgrade
+
+stock_linux: programs debian_tools
+	$(RUN) -m tests.stock_linux.guest
+
+drill-real-boot: debian_tools
+
+debian_tools:
+	@{ command -v qemu-system-x86_64 && command -v mmdebstrap && command -v mke2fs; } >/dev/null || \
+		{ apt-get update && apt-get install --yes --no-install-recommends qemu-system-x86 mmdebstrap debian-archive-keyring e2fsprogs; }
 
 $(MUTATION)/complete: requirements-mutation.txt $(VENV)/complete
 	@rm -rf $(MUTATION)

@@ -33,6 +33,7 @@ RUN_ONCE = (
     "rare_faults",
     "old_etcd",
     "upgrades",
+    "stock_linux",
 )
 RUN_ON_ONE_VERSION = (
     "rare_workers",

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from pathlib import Path
 
 from botocore.exceptions import WaiterError
@@ -24,6 +23,7 @@ from lab.cluster import (
 from lab.drills import served
 from lab.drills.existing import ExistingDrill
 from lab.drills.findings import Finding, judge_none
+from lab.drills.upkeep import shell
 from lab.machines import debian_stock
 from lab.paths import SYSTEM_TAG, WorldError
 from lab.progress import Progress
@@ -220,8 +220,4 @@ def _property(drill: ExistingDrill, machine: str, unit: str, name: str) -> str:
 
 
 def _shell(drill: ExistingDrill, machine: str, script: str) -> str:
-    command = drill.cluster.world.machine_command(machine, ["sh", "-ec", script])
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode:
-        raise WorldError(f"`{script}` failed on {machine}: {done.stderr.strip()}")
-    return done.stdout.strip()
+    return shell(drill.cluster, machine, script).strip()

@@ -100,7 +100,7 @@ def _read(
         if report.works_on:
             due.append(now + LATER)
             # The alert comes only if this lasts.
-            problem = problem or f"{machine} does not finish {report.works_on.value}"
+            problem = problem or f"{machine} still works on {report.works_on.value}"
         elif renewed := report.ended.get(Task.RENEW_CERTIFICATES):
             quiet_until = max(quiet_until, min(renewed.at, now) + _SETTLES_IN)
     return Upkeep(now, min(due), quiet_until, known, "", problem, before.problem_since), reports

@@ -182,7 +182,7 @@ def test_create_is_repeatable_and_an_upgrade_keeps_open_cases(
         for line in told.lines
         if line.endswith(" is up to date")
     }
-    assert fitting == set(stacks(site, "whole")) - {"remediator", "monitoring"}
+    assert fitting == set(stacks(site, "whole")) - {"remediator", "monitoring", "upkeep"}
     assert fitting > {"network", "snapshots", "cluster", "workers-worker"}
     assert NOTHING_TO_CHANGE in told.lines
     assert functions(site, "whole") == found
