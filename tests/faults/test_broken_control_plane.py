@@ -74,8 +74,9 @@ def test_the_machine_is_replaced_at_the_announced_time_after_a_snapshot(size: in
     run(world, 5)
     assert replaced(world) == [SECOND]
     announced = text.partition("does not answer at ")[2][:9]
-    assert f"{NOW + WAIT:%H:%M:%SZ}" < announced <= f"{times['start_snapshot']:%H:%M:%SZ}"
-    assert times["start_snapshot"] < times["terminate_for_replacement"] < due_at + MINUTE
+    snapshot_at, _ = world.snapshots[-1]
+    assert f"{NOW + WAIT:%H:%M:%SZ}" < announced <= f"{snapshot_at:%H:%M:%SZ}"
+    assert snapshot_at < times["terminate_for_replacement"] < due_at + MINUTE
     run(world, 20)
     assert_whole(world, size)
     assert len(replacements(world)) == 1

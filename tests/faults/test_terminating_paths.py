@@ -33,6 +33,8 @@ def by_command(change):
 
 def by_renewal(change):
     cluster = Cluster.of(3, ASK)
+    # The pass for the lasting snapshot would otherwise heal what `change` does.
+    cluster.run(1.5 * MINUTE)
     outdate_control_planes(cluster)
     command(cluster, do="renew", groups=[CONTROL_PLANES])
     change(cluster)

@@ -139,6 +139,9 @@ class Disks:
         disk = self.of[one]
         if not disk.joined and not disk.is_frozen and self._is_member(world, one):
             disk.data = disk.data or Data(self.cluster, revision_at(world.now), world.now)
+            if world.upkeep.is_away(world, one):
+                # It has waited for over a year, and gets its certificates only now.
+                world.upkeep.issued_at[one] = world.now
             disk.runs_etcd = True
             disk.joined = disk.runs_api = world.node_of(one) is not None
         return disk
@@ -287,6 +290,8 @@ class Disks:
                 )
             self.memberships[cluster] = {member.id: member}
             revision = self.began_with[cluster] = source.revision + BUMP * record.number
+            if not disk.joined:
+                world.upkeep.issued_at[one] = world.now
             disk.kept, disk.data = disk.data, Data(cluster, revision, world.now)
             disk.runs_etcd = True
         if record.phase == STARTING:

@@ -150,6 +150,7 @@ def seen(*members: EtcdMember, **changes: Any) -> ControlPlaneState:
         registered_targets=frozenset({TWO, THREE}),
         healthy_targets=frozenset({TWO, THREE}),
         snapshot=StoredSnapshot("key", NOW),
+        lasting_snapshot=StoredSnapshot("lasting", NOW),
     )
     return replace(whole, **changes)
 
