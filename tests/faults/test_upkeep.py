@@ -56,6 +56,15 @@ def test_certificates_are_renewed_four_months_early_and_the_leader_comes_last(si
     cluster.assert_untouched()
 
 
+def test_no_second_machine_begins_while_a_slow_one_still_looks_healthy():
+    cluster = expiring(Cluster.of(3, ASK), 100)
+    cluster.world.upkeep.takes = 5 * MINUTE
+    cluster.run(4 * MINUTE)
+    assert cluster.done(RENEW) == [SECOND]
+    cluster.run(4 * MINUTE)
+    assert cluster.done(RENEW) == [SECOND, THIRD]
+
+
 def pause_one(cluster):
     command(cluster, do="pause", of=THIRD, minutes=600, reason="a look at its disk")
     return lambda: command(cluster, do="resume", of=THIRD)

@@ -42,7 +42,9 @@ class Upkeeps:
 
     def is_away(self, world: World, one: InstanceId) -> bool:
         """Return whether its member of etcd answers nobody."""
-        is_stopped = one in self.working and self.working[one][0] in _STOP_THE_MEMBER
+        task, end = self.working.get(one, (None, world.now))
+        # The member stops in the last step of its task.
+        is_stopped = task in _STOP_THE_MEMBER and end - world.now < timedelta(seconds=30)
         return is_stopped or self.certificate(world, one).not_after <= world.now
 
     def fill(self, world: World, *, size: float, data: float, history: float = 0) -> None:
