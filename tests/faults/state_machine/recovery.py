@@ -92,6 +92,12 @@ def _help(cluster: Cluster) -> None:
     machine_faults.start(cluster)
     if world.restore and world.restore.is_open:
         return
+    is_full = any(member.alarms for member in world.etcd.values())
+    if is_full and world.disks.has_quorum and not all(map(cluster.exists, cluster.voters())):
+        cluster.tell("the operator frees etcd's space, because a voter is dead")
+        world.upkeep.sizes.clear()
+        for id_, member in world.etcd.items():
+            world.etcd[id_] = replace(member, alarms=())
     for one in filter(cluster.exists, cluster.members()):
         if _is_useless(cluster, one):
             cluster.tell(f"the operator terminates {one}")
