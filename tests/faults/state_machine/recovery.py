@@ -6,6 +6,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from functions.domain.resources import InstanceId, InstanceState, Transition
+from infra.node.restore_record import STARTING, Request
 from tests.faults.restores import MINUTE
 from tests.faults.state_machine import call_faults, etcd_faults, machine_faults, people
 from tests.faults.state_machine.cluster import Cluster
@@ -92,6 +93,13 @@ def _help(cluster: Cluster) -> None:
     machine_faults.start(cluster)
     if world.restore and world.restore.is_open:
         return
+    for one, disk in world.disks.of.items():
+        if disk.record and disk.record.phase == STARTING and cluster.runs(one):
+            advice = f"start {disk.record.number}"
+            if any(one in text and advice in text for _, text in world.alerts):
+                cluster.tell(f"the operator runs `{advice}` on {one}")
+                world.disks.request(world, one, Request(STARTING, disk.record.number))
+                return
     is_full = any(member.alarms for member in world.etcd.values())
     if is_full and world.disks.has_quorum and not all(map(cluster.exists, cluster.voters())):
         cluster.tell("the operator frees etcd's space, because a voter is dead")
