@@ -78,16 +78,17 @@ def workers_image(
     """Register a machine image with these tags, and deregister it at the end.
 
     The yielded function makes the workers' group use this image for new machines. The group keeps
-    its old image until this function is called. The end of the block does not change the group
-    back.
+    its old image until this function is called. At the end, the group gets its old image back.
     """
     ec2 = cluster.client("ec2")
+    (worker,) = instances(cluster, [min(cluster.members()[0])])
     image = ec2.register_image(Name=name)["ImageId"]
     image_tags = [{"Key": key, "Value": value} for key, value in tags.items()]
     ec2.create_tags(Resources=[image], Tags=image_tags)
     try:
         yield partial(change_template, cluster, {"ImageId": image})
     finally:
+        change_template(cluster, {"ImageId": worker["ImageId"]})
         ec2.deregister_image(ImageId=image)
 
 
