@@ -21,12 +21,12 @@ from .plain_pods import LOCKS, use_own_tools
 from .retrying import retry_until
 from .static_pods import CLIENTS, ETCD
 from .this_machine import on_this_machine
-from .upkeep import Upkeep
+from .upkeep import MachineUpkeep
 
 UP_WITHIN_S = 420.0
 
 
-def issue(upkeep: Upkeep) -> None:
+def issue(upkeep: MachineUpkeep) -> None:
     renewal = upkeep.renewal
     renewal.require_own_authorities()
     with upkeep.working(), renewal.unfrozen():
@@ -41,7 +41,7 @@ def issue(upkeep: Upkeep) -> None:
     service_restarts.restart(service_restarts.KUBELET, ledger=restarts)
 
 
-def finish(upkeep: Upkeep) -> None:
+def finish(upkeep: MachineUpkeep) -> None:
     """Tokens for Regrow's functions need the API, so this waits for the other control planes."""
     retry_until(upkeep.renewal.require_serving, UP_WITHIN_S)
     log("the API server is ready")
@@ -55,7 +55,7 @@ def finish(upkeep: Upkeep) -> None:
             log(line)
 
 
-def _issue_for_kubelet(upkeep: Upkeep) -> None:
+def _issue_for_kubelet(upkeep: MachineUpkeep) -> None:
     """kubeadm leaves this one out, and a kubelet cannot request one without a valid one."""
     current, now = upkeep.path(KUBELET_CLIENT), datetime.now(timezone.utc)
     valid = read_validity(current)
@@ -77,7 +77,7 @@ def _issue_for_kubelet(upkeep: Upkeep) -> None:
 def main(programs: Path, given: Sequence[str]) -> int:
     use_own_tools(programs)
     try:
-        {"issue": issue, "finish": finish}[given[0]](Upkeep(programs))
+        {"issue": issue, "finish": finish}[given[0]](MachineUpkeep(programs))
     except (NodeError, OSError) as problem:
         print(f"failed: {problem}", file=sys.stderr)
         return 1

@@ -20,7 +20,7 @@ def all_members(etcd: Etcd, *, may_be_full: bool = False) -> Membership:
         raise NodeError("no quorum confirms who etcd's members are")
     for member in membership.members:
         if member.learner or not member.answers:
-            raise NodeError(f"{member.name or member.id} is not a voter of etcd that answers")
+            raise NodeError(f"{member.name or member.id} is not a healthy voter of etcd")
     for _, alarm in membership.alarms:
         if alarm != "NOSPACE" or not may_be_full:
             raise NodeError(f"etcd has raised {alarm}")

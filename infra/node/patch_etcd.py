@@ -9,19 +9,20 @@ would also apply to replacements, whose machine image lacks it.
 
 from __future__ import annotations
 
-import fcntl
 import re
 import sys
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from .etcd_members import Etcd
+from .etcd_space import all_members
 from .failures import NodeError
 from .machine import ETCD_MANIFEST, STATE_FOLDER, replace_file, run
 from .packages import INSTALL_S, pulled_images
 from .requirements import COMMAND_S
 from .retrying import retry_until
-from .upgrade_control_plane import LOCK, OWN_API, require_all_members
+from .upgrade_control_plane import OWN_API
+from .upgrade_lock import upgrade_lock
 
 PATCHED = "3.6.16"
 PREVIOUS = STATE_FOLDER / "previous-etcd-image"
@@ -46,14 +47,13 @@ class Patch:
     within_s: float = 300.0
 
     def carry_out(self) -> None:
-        with self.previous.with_name(LOCK).open("w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
+        with upgrade_lock(self.previous.parent):
             image = _image_in(self.manifest)
             patched = re.sub(r"etcd:[^/]*$", f"etcd:{PATCHED}-0", image)
             if needs_patch(etcd_version(image)):
                 if patched not in pulled_images():
                     run(["crictl", "pull", patched], timeout_s=INSTALL_S)
-                retry_until(lambda: require_all_members(self.etcd), self.within_s)
+                retry_until(lambda: all_members(self.etcd), self.within_s)
                 replace_file(self.previous, f"image: {image}\n")
                 self._restart_with(patched)
             if self.previous.exists() and _image_in(self.manifest) == patched:

@@ -7,7 +7,6 @@ drained before a minor upgrade, and the machine is replaced afterwards anyway.
 
 from __future__ import annotations
 
-import fcntl
 import json
 import re
 import sys
@@ -18,19 +17,18 @@ from pathlib import Path
 from . import prepare_image
 from .backups import kubernetes_version
 from .etcd_members import Etcd
+from .etcd_space import all_members
 from .failures import NodeError
 from .init_cluster import KUBECTL
-from .machine import ETCD_MANIFEST, STATE_FOLDER, Image, read_image, replace_file, run, run_loudly
+from .machine import ETCD_MANIFEST, Image, read_image, replace_file, run, run_loudly
 from .packages import EtcdTools, Package, Packages
 from .prepare_image import System, Versions
 from .requirements import COMMAND_S, Requirement
 from .retrying import retry_until
 from .rpm import RpmPackages
+from .upgrade_lock import UNFINISHED, upgrade_lock
 
 API_MANIFEST = ETCD_MANIFEST.with_name("kube-apiserver.yaml")
-UNFINISHED = STATE_FOLDER / "unfinished-upgrade"
-"""Has the version and kubeadm's subcommand, from kubeadm's first change until all is done."""
-LOCK = "upgrade.lock"
 OWN_API = [*KUBECTL, "--server=https://127.0.0.1:6443", "--tls-server-name=kubernetes"]
 READ_CONFIGURATION = [
     *(*OWN_API, "--request-timeout=10s", "--namespace=kube-system"),
@@ -66,8 +64,7 @@ class Upgrade:
     within_s: float = 300.0
 
     def carry_out(self) -> None:
-        with self.unfinished.with_name(LOCK).open("w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
+        with upgrade_lock(self.unfinished.parent):
             if subcommand := self._subcommand():
                 self._upgrade(subcommand)
         print(f"this control plane runs Kubernetes {self.wanted.kubernetes}")
@@ -97,7 +94,8 @@ class Upgrade:
         arguments = [f"v{version}", "--yes"] if subcommand == "apply" else []
         ignored = [f"--ignore-preflight-errors={one}" for one in self.image.ignore_preflight_errors]
         run_loudly([*kubeadm, "phase", "preflight", *arguments, *ignored], timeout_s=KUBEADM_S)
-        retry_until(lambda: require_all_members(self.etcd), self.within_s)
+        # kubeadm restarts this member if a quorum is healthy, even if that quorum needs it.
+        retry_until(lambda: all_members(self.etcd), self.within_s)
         replace_file(self.unfinished, f"{version} {subcommand}\n")
         skipped = f"--skip-phases={_SKIPPED[subcommand]}"
         run_loudly([*kubeadm, *arguments, skipped], timeout_s=KUBEADM_S)
@@ -120,20 +118,6 @@ class Upgrade:
         answer = json.loads(run([*OWN_API, "get", "--raw=/version"], timeout_s=COMMAND_S))
         if answer["gitVersion"] != f"v{self.wanted.kubernetes}":
             raise NodeError(f"the API server still has {answer['gitVersion']}")
-
-
-def require_all_members(etcd: Etcd) -> None:
-    """kubeadm restarts this member if a quorum is healthy, even if that quorum needs it."""
-    membership = etcd.members()
-    unfit = [
-        member.name or member.id
-        for member in membership.members
-        if member.learner or not membership.healthy(member)
-    ]
-    if unfit:
-        raise NodeError(
-            f"etcd must not restart here, because {', '.join(unfit)} is not a healthy voter"
-        )
 
 
 def kubeadm_alone(wanted: Versions, system: System) -> Iterator[Requirement]:

@@ -11,7 +11,7 @@ import json
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from datetime import datetime, timezone
 from pathlib import Path
@@ -26,6 +26,7 @@ from .failures import NodeError
 from .machine import CLUSTER_FILE, KUBELET_CLIENT, SECRETS_FOLDER, STATE_FOLDER, replace_file, run
 from .plain_pods import LOCKS, STATE, PlainPods, use_own_tools
 from .restore_record import RecordFile
+from .upgrade_lock import UNFINISHED, upgrade_lock
 
 TASKS = ("renew-certificates", "compact", "defragment", "disarm")
 UNIT = "regrow-upkeep.service"
@@ -42,7 +43,7 @@ ExecStart={command}
 
 
 @dataclass(frozen=True)
-class Upkeep:
+class MachineUpkeep:
     """`programs` is the folder of this version; see `unpack.py`."""
 
     programs: Path
@@ -133,15 +134,11 @@ class Upkeep:
     def _run(self, task: str) -> None:
         space = EtcdSpace(self.pods, self.etcd)
         steps = dict(zip(TASKS, (self._renew, space.compact, space.defragment, space.disarm)))
-        with ExitStack() as held:
-            if self.is_created:
-                # `regrow upgrade` holds this lock, and restarts the same pods.
-                lock = held.enter_context(self.path(STATE_FOLDER / "upgrade.lock").open("w"))
-                fcntl.flock(lock, fcntl.LOCK_EX)
+        with upgrade_lock(self.path(STATE_FOLDER)) if self.is_created else nullcontext():
             steps[task]()
 
     def _renew(self) -> None:
-        if self.path(STATE_FOLDER / "unfinished-upgrade").exists():
+        if self.path(UNFINISHED).exists():
             raise NodeError("an upgrade of Kubernetes is unfinished on this machine")
         unit, link = self._unit_files
         replace_file(unit, _AFTER_REBOOT.format(command=" ".join(self._worker)))
@@ -180,7 +177,7 @@ class Upkeep:
 
 
 def main(programs: Path, given: Sequence[str]) -> int:
-    upkeep = Upkeep(programs)
+    upkeep = MachineUpkeep(programs)
     use_own_tools(programs)
     try:
         if given[0] == "work":

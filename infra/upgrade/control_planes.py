@@ -28,9 +28,9 @@ from infra.node.upgrade_control_plane import (
     API_MANIFEST,
     OWN_API,
     READ_CONFIGURATION,
-    UNFINISHED,
     api_version,
 )
+from infra.node.upgrade_lock import UNFINISHED
 from infra.upgrade.versions import ControlPlane, Version
 
 APPROVAL_BINDING = "kubeadm:node-autoapprove-bootstrap"

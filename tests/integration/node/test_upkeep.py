@@ -64,7 +64,7 @@ def test_a_renewal_restarts_all_four_pods_but_only_while_every_member_answers(th
     before, running = with_kubeadm(first), pids(first)
     second.power_off()
     assert error_of(first, Task.RENEW_CERTIFICATES)
-    assert "is not a voter of etcd that answers" in error_of(first, Task.DEFRAGMENT)
+    assert "is not a healthy voter" in error_of(first, Task.DEFRAGMENT)
     assert (files(first), pids(first)) == (before, running)
     second.run_pods()
     retry_until(second.etcd.confirmed, 60)
