@@ -135,6 +135,7 @@ def _upkeep(upkeep: Upkeep, overview: Overview) -> dict[str, Any]:
         "read_at": upkeep.read_at.isoformat(),
         "waits_for": upkeep.waits_for or None,
         "problem": upkeep.problem or None,
+        "working": upkeep.working or None,
         "expires": list(map(_expiry, expiries(upkeep, overview.cluster, overview.policy))),
     }
 

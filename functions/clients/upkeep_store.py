@@ -31,6 +31,7 @@ class UpkeepStore:
             waits_for=record["waits_for"],
             problem=record["problem"],
             problem_since=datetime.fromisoformat(since) if since else None,
+            working=record.get("working", ""),
         )
 
     def save_upkeep(self, upkeep: Upkeep) -> None:

@@ -78,6 +78,8 @@ class Upkeep:
     - `quiet_until`: no task begins earlier, because the last one may still take effect.
     - `reports`: the last whole answer of each machine.
     - `problem`: why a machine has not answered, or has not accepted its task.
+    - `working`: which machine works on which task.
+    - `problem_since`: since when there is a problem, or a machine is at work.
     """
 
     read_at: datetime
@@ -87,6 +89,7 @@ class Upkeep:
     waits_for: str = ""
     problem: str = ""
     problem_since: datetime | None = None
+    working: str = ""
 
     def ending_soon(self, now: datetime) -> Certificate | None:
         """Return the first to end of the certificates and authorities that deserve a warning."""

@@ -41,6 +41,8 @@ def listing(overview: Answer) -> RenderableType:
     for one in upkeep["expires"]:
         rows.add_row(one["machine"], _WHAT[one["what"]], one["at"][:10], _who(one, overview))
     lines = [f"Regrow last asked at {datetime.fromisoformat(upkeep['read_at']):%F %TZ}."]
+    if working := upkeep.get("working"):
+        lines.append(f"{working}.")
     if cause := upkeep["problem"] or upkeep["waits_for"]:
         lines.append(f"Regrow waits: {cause}")
     return Group(rows, "", *lines)

@@ -61,8 +61,23 @@ def test_no_second_machine_begins_while_a_slow_one_still_looks_healthy():
     cluster.world.upkeep.takes = 5 * MINUTE
     cluster.run(4 * MINUTE)
     assert cluster.done(RENEW) == [SECOND]
+    upkeep = command(cluster, do="explain")["upkeep"]
+    assert (upkeep["working"], upkeep["problem"], upkeep["waits_for"]) == (
+        f"{SECOND} works on {RENEW}",
+        None,
+        None,
+    )
     cluster.run(4 * MINUTE)
     assert cluster.done(RENEW) == [SECOND, THIRD]
+
+
+def test_a_task_that_takes_an_hour_causes_an_alert():
+    cluster = expiring(Cluster.of(3, ASK), 100)
+    cluster.world.upkeep.takes = DAY
+    cluster.run(4 * MINUTE)
+    assert cluster.alerts == []
+    come_back_after(cluster, 60 * MINUTE)
+    assert f"{SECOND} works on {RENEW} for an hour" in cluster.text_of("upkeep-failed")
 
 
 def pause_one(cluster):

@@ -62,7 +62,7 @@ def upkeep_findings(
     if (one := first.get("authorities")) and one.certificate.not_after - now <= authorities_ahead:
         yield Finding(_authorities_expire(one.certificate, now))
     if upkeep.problem_since and upkeep.read_at - upkeep.problem_since >= HOUR:
-        yield Finding(_unanswered(upkeep.problem, policy))
+        yield Finding(_unanswered(upkeep.problem or f"{upkeep.working} for an hour", policy))
     for machine, report in _reports(upkeep, cluster).items():
         is_due = {
             Task.RENEW_CERTIFICATES: report.certificate and report.certificate.renew_at <= now,
@@ -91,7 +91,7 @@ def _certificates_expire(
         subject = "The certificates of a control plane have expired"
         return AlertMessage("certificates-expire#expired", subject, text, DAY, CRITICAL)
     if expiry.renewed_by == "regrow":
-        cause = upkeep.problem or upkeep.waits_for or "its turn has not come"
+        cause = upkeep.problem or upkeep.working or upkeep.waits_for or "its turn has not come"
         advice = f"{sentence(f'Regrow has not renewed it: {cause}')}Remove that cause: {_RUNBOOK}"
     elif policy.renews_certificates:
         advice = f"Regrow renews it only while it heals the control planes: {_RUNBOOK}"

@@ -57,10 +57,7 @@ def needs_space(database: DatabaseSize | None) -> bool:
 def next_task(
     state: ControlPlaneState, reports: Mapping[InstanceId, Report], restrictions: Restrictions
 ) -> Start | Wait | None:
-    """`reports` must be from this pass. None means that nothing is due."""
-    for machine, report in reports.items():
-        if report.works_on:
-            return Wait(f"{machine} works on {report.works_on.value}")
+    """`reports` must be from this pass, and of idle machines. None means that nothing is due."""
     if state.unknown_reason or isinstance(state.etcd, Unknown):
         return Wait(f"the state of etcd is unknown: {state.unknown_reason}")
     members, policy = state.member_by_instance, restrictions.policy

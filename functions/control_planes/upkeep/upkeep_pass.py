@@ -56,7 +56,7 @@ def run_upkeep(
         upkeep, reports = _read(machines, stored, ports, now)
         pauses = ports.store.pauses()
         restrictions = restrictions_of(cluster, settings.cluster, settings.policy, pauses, now)
-        move = next_task(state, reports, restrictions)
+        move = None if upkeep.working else next_task(state, reports, restrictions)
         if isinstance(move, Start) and now >= upkeep.quiet_until:
             upkeep = _start(move, upkeep, ports, clock)
         elif isinstance(move, Start):
@@ -95,15 +95,15 @@ def _read(
     due = [now + _DUE_AFTER, *(date for date in dates if date > now)]
     if problem or not known:
         due.append(now + _patience(known.values(), now))
-    quiet_until = before.quiet_until
+    quiet_until, working = before.quiet_until, ""
     for machine, report in reports.items():
         if report.works_on:
             due.append(now + LATER)
-            # The alert comes only if this lasts.
-            problem = problem or f"{machine} still works on {report.works_on.value}"
+            working = f"{machine} works on {report.works_on.value}"
         elif renewed := report.ended.get(Task.RENEW_CERTIFICATES):
             quiet_until = max(quiet_until, min(renewed.at, now) + _SETTLES_IN)
-    return Upkeep(now, min(due), quiet_until, known, "", problem, before.problem_since), reports
+    upkeep = Upkeep(now, min(due), quiet_until, known, "", problem, before.problem_since, working)
+    return upkeep, reports
 
 
 def _start(start: Start, upkeep: Upkeep, ports: Ports, clock: Clock) -> Upkeep:
@@ -121,7 +121,7 @@ def _start(start: Start, upkeep: Upkeep, ports: Ports, clock: Clock) -> Upkeep:
 
 
 def _save(upkeep: Upkeep, ports: Ports) -> None:
-    since = (upkeep.problem_since or upkeep.read_at) if upkeep.problem else None
+    since = (upkeep.problem_since or upkeep.read_at) if upkeep.problem or upkeep.working else None
     ports.store.save_upkeep(replace(upkeep, problem_since=since))
 
 
