@@ -155,7 +155,7 @@ renewals:
 		drill-renew-window drill-renew-control-planes
 
 upkeep:
-	@$(MAKE) $(IN_TURN) drill-certificates drill-certificates-expired drill-etcd-full
+	@$(MAKE) $(IN_TURN) drill-certificates drill-certificates-expired drill-etcd-full drill-own-certificates
 
 new_clusters:
 	@$(MAKE) $(IN_TURN) drill-from-nothing drill-real-boot

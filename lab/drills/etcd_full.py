@@ -10,7 +10,7 @@ from lab.drills.control_plane import control_planes
 from lab.drills.findings import Finding
 from lab.drills.outage import regrow
 from lab.drills.outage_findings import judge_kept, judge_same_pods
-from lab.drills.upkeep import judge_new_deployment, judge_untouched, members_of, shell
+from lab.drills.upkeep import judge_new_deployment, judge_untouched, members_of
 from lab.paths import WorldError
 
 _QUOTA_MIB = 24
@@ -58,7 +58,7 @@ def _set_quota(cluster: Cluster) -> None:
     flag, machines = f"quota-backend-bytes={_QUOTA_MIB << 20}", cluster.world.control_planes()
     edit = f"sed '/quota-backend/d; /- --data-dir/a\\    - --{flag}' {_MANIFEST}"
     for machine in machines:
-        shell(cluster, machine, f"{edit} > /etc/etcd.yaml; mv /etc/etcd.yaml {_MANIFEST}")
+        cluster.world.shell(machine, f"{edit} > /etc/etcd.yaml; mv /etc/etcd.yaml {_MANIFEST}")
 
     def have_restarted() -> bool:
         pods = ("get", "pods", "-n=kube-system", "-l=tier=control-plane", "--output=json")

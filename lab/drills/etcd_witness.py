@@ -435,15 +435,4 @@ class EtcdWitness:
         self.react(state)
 
     def _run(self, machine: str, script: str) -> str:
-        """Run a shell script in the machine, and return its output.
-
-        Raise WorldError if the script fails, and subprocess.TimeoutExpired if it takes too long.
-        """
-        command = self.world.machine_command(machine, ["sh", "-ec", script])
-        done = subprocess.run(
-            command, capture_output=True, text=True, timeout=_WITHIN_S, check=False
-        )
-        if done.returncode:
-            error = done.stderr.strip()
-            raise WorldError(f"etcdctl in {machine}: {error}")
-        return done.stdout
+        return self.world.shell(machine, script, within_s=_WITHIN_S)

@@ -7,6 +7,7 @@ from functools import partial
 from lab.drills.existing import ExistingKind, heal_and_remove, reuse_the_address
 from lab.drills.from_nothing import create_use_and_destroy, empty_account
 from lab.drills.observing import observe_only
+from lab.drills.own_certificates import renew_when_allowed
 from lab.drills.own_cluster import one_control_plane, play_scenes, three_control_planes
 from lab.drills.own_control_planes import lose_control_planes
 from lab.drills.own_expired_token import refresh_three, renew_the_only_one
@@ -91,6 +92,13 @@ KINDS = {
             "`regrow restore` shows the age of both, and restores the snapshot",
             partial(play_scenes, scenes=restore_beside_a_newer_snapshot),
             three_control_planes,
+        ),
+        ExistingKind(
+            "own-certificates",
+            "a certificate of the only control plane of such a cluster has 50 days left",
+            "Regrow warns, and renews it in place only after the owner has allowed that",
+            partial(play_scenes, scenes=renew_when_allowed),
+            one_control_plane,
         ),
         ExistingKind(
             "from-nothing",

@@ -19,7 +19,7 @@ from lab.drills.control_plane import control_planes
 from lab.drills.findings import Finding
 from lab.drills.outage import regrow
 from lab.drills.outage_findings import judge_kept, judge_same_pods
-from lab.drills.upkeep import judge_new_deployment, judge_untouched, members_of, shell
+from lab.drills.upkeep import forget_dates, judge_new_deployment, judge_untouched, members_of
 from lab.drills.writer import LONGEST_GAP_S
 from lab.paths import WorldError
 
@@ -95,16 +95,14 @@ def let_certificates_expire(drill: DrillContext) -> DrillResult:
 
 
 def _shorten(drill: DrillContext, lifetime: timedelta) -> None:
-    """Regrow's record goes too, because it would ask the machines again only after an hour."""
     cluster = drill.cluster
     drill.show(f"giving the control planes certificates for {lifetime}")
     _set_lifetime(cluster, lifetime)
     for machine in cluster.world.control_planes():
-        shell(cluster, machine, "kubeadm certs renew all")
+        cluster.world.shell(machine, "kubeadm certs renew all")
         # These two would keep their long certificates in memory.
-        shell(cluster, machine, _KILL.format("kube-scheduler|kube-controller"))
-    key = {"pk": {"S": "control-plane"}, "sk": {"S": "upkeep"}}
-    cluster.client("dynamodb").delete_item(TableName=f"regrow-{cluster.name}", Key=key)
+        cluster.world.shell(machine, _KILL.format("kube-scheduler|kube-controller"))
+    forget_dates(cluster)
 
 
 def _set_lifetime(cluster: Cluster, lifetime: timedelta) -> None:
@@ -119,15 +117,15 @@ def _expire_the_rest(drill: DrillContext, machines: list[str], worker: str) -> N
     """kubeadm's setting shortens neither of these. Open connections would outlast the expiry."""
     drill.show("letting the kubelets' certificates and Regrow's identities expire too")
     cluster, ssm = drill.cluster, drill.cluster.client("ssm")
-    key = shell(cluster, machines[0], "cat /etc/kubernetes/pki/ca.key")
+    key = cluster.world.shell(machines[0], "cat /etc/kubernetes/pki/ca.key")
     for machine in machines:
-        shell(cluster, machine, _KILL.format("kube-|etcd$"))
+        cluster.world.shell(machine, _KILL.format("kube-|etcd$"))
     for machine in (*machines, worker):
-        pem = _expired(shell(cluster, machine, f"cat {_KUBELET}"), key)
-        shell(cluster, machine, f"echo '{pem}' > {_KUBELET}; systemctl restart kubelet")
+        pem = aged(cluster.world.shell(machine, f"cat {_KUBELET}"), key)
+        cluster.world.shell(machine, f"echo '{pem}' > {_KUBELET}; systemctl restart kubelet")
     now = datetime.now(UTC)
     for name, identity in _identities(cluster).items():
-        pem = _expired(base64.b64decode(identity["client_certificate_data"]).decode(), key)
+        pem = aged(base64.b64decode(identity["client_certificate_data"]).decode(), key)
         changes = {
             "client_certificate_data": base64.b64encode(pem.encode()).decode(),
             "issued_at": (now - timedelta(days=30)).isoformat(),
@@ -143,16 +141,16 @@ def _identities(cluster: Cluster) -> dict[str, dict[str, str]]:
     return {one["Name"]: json.loads(one["Value"]) for one in found["Parameters"]}
 
 
-def _expired(pem: str, authority_key: str) -> str:
-    """Sign the certificate again with other dates. A key behind it stays."""
-    old, now = x509.load_pem_x509_certificate(pem.encode()), datetime.now(UTC)
+def aged(pem: str, authority_key: str, left: timedelta = timedelta(0)) -> str:
+    """Sign the certificate again, for a year of which this is left. A key behind it stays."""
+    old, end = x509.load_pem_x509_certificate(pem.encode()), datetime.now(UTC) + left
     key = load_pem_private_key(authority_key.encode(), None)
     if not isinstance(key, RSAPrivateKey):
         raise WorldError("This drill needs an authority with kubeadm's default kind of key.")
     builder = x509.CertificateBuilder(old.issuer, old.subject, old.public_key(), old.serial_number)
     for extension in old.extensions:
         builder = builder.add_extension(extension.value, extension.critical)
-    new = builder.not_valid_before(now - _YEAR).not_valid_after(now).sign(key, SHA256())
+    new = builder.not_valid_before(end - _YEAR).not_valid_after(end).sign(key, SHA256())
     return new.public_bytes(Encoding.PEM).decode() + pem.partition("END CERTIFICATE-----\n")[2]
 
 
@@ -162,8 +160,8 @@ def _judge_valid(cluster: Cluster, when: str) -> Finding:
     ]
     ends = []
     for machine in cluster.world.control_planes():
-        pems.append(shell(cluster, machine, f"cat {_KUBELET}").encode())
-        listed = json.loads(shell(cluster, machine, "kubeadm certs check-expiration -o json"))
+        pems.append(cluster.world.shell(machine, f"cat {_KUBELET}").encode())
+        listed = json.loads(cluster.world.shell(machine, "kubeadm certs check-expiration -o json"))
         present = (one for one in listed["certificates"] if not one["missing"])
         ends += [datetime.fromisoformat(one["expirationDate"]) for one in present]
     ends += [x509.load_pem_x509_certificate(pem).not_valid_after_utc for pem in pems]

@@ -23,7 +23,6 @@ from lab.cluster import (
 from lab.drills import served
 from lab.drills.existing import ExistingDrill
 from lab.drills.findings import Finding, judge_none
-from lab.drills.upkeep import shell
 from lab.machines import debian_stock
 from lab.paths import SYSTEM_TAG, WorldError
 from lab.progress import Progress
@@ -220,4 +219,4 @@ def _property(drill: ExistingDrill, machine: str, unit: str, name: str) -> str:
 
 
 def _shell(drill: ExistingDrill, machine: str, script: str) -> str:
-    return shell(drill.cluster, machine, script).strip()
+    return drill.cluster.world.shell(machine, script).strip()

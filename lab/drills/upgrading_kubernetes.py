@@ -31,7 +31,7 @@ from lab.drills.observer import judge_budget, watch
 from lab.drills.outage_findings import judge_kept
 from lab.drills.requests import counting
 from lab.machines import image_store, stock
-from lab.paths import PROGRAMS, WorldError
+from lab.paths import PROGRAMS
 from lab.progress import Progress
 from lab.versions import UPGRADED_TO
 
@@ -163,9 +163,9 @@ def _offer_new_version(drill: DrillContext, machines: set[str], control_planes: 
     image.write_image(patch, {f"{image.FOLDER}/etcd": etcd}, [f"registry.k8s.io/etcd:{PATCHED}-0"])
     for machine in machines:
         for archive in [static_pods, patch, *add_ons] if machine in control_planes else add_ons:
-            _run(cluster, machine, "ctr --namespace k8s.io images import -", archive)
+            cluster.world.shell(machine, "ctr --namespace k8s.io images import -", stdin=archive)
     for machine in control_planes:
-        _run(cluster, machine, _LET_PACKAGES_COUNT)
+        cluster.world.shell(machine, _LET_PACKAGES_COUNT)
 
 
 def _regrow(drill: DrillContext, *arguments: str) -> int:
@@ -188,19 +188,6 @@ def _regrow(drill: DrillContext, *arguments: str) -> int:
         finally:
             timer.cancel()
             process.kill()
-
-
-def _run(cluster: Cluster, machine: str, script: str, file: Path = Path("/dev/null")) -> None:
-    """Run the script as root in the machine, with the file as its standard input.
-
-    The script stops at its first failing command. Then raise WorldError with the script's output.
-    """
-    command = cluster.world.machine_command(machine, ["sh", "-ec", script])
-    with file.open("rb") as stdin:
-        done = subprocess.run(command, stdin=stdin, capture_output=True, text=True, check=False)
-    if done.returncode:
-        output = (done.stderr or done.stdout).strip()
-        raise WorldError(f"`{script.strip()}` failed in {machine}: {output}")
 
 
 def _judge_pods(cluster: Cluster) -> Finding:

@@ -3,20 +3,16 @@
 from __future__ import annotations
 
 import json
-import subprocess
 
 from lab.cluster import Cluster
 from lab.drills.context import DrillContext
 from lab.drills.findings import Finding
-from lab.paths import WorldError
 
 
-def shell(cluster: Cluster, machine: str, script: str) -> str:
-    command = cluster.world.machine_command(machine, ["sh", "-ec", script])
-    done = subprocess.run(command, capture_output=True, text=True, timeout=300, check=False)
-    if done.returncode:
-        raise WorldError(f"A command has failed in {machine}: {done.stderr.strip()}")
-    return done.stdout
+def forget_dates(cluster: Cluster) -> None:
+    """Delete Regrow's record, because it would ask the machines again only after an hour."""
+    key = {"pk": {"S": "control-plane"}, "sk": {"S": "upkeep"}}
+    cluster.client("dynamodb").delete_item(TableName=f"regrow-{cluster.name}", Key=key)
 
 
 def members_of(cluster: Cluster) -> set[str]:

@@ -231,6 +231,28 @@ class World:
         machine_pid = int(machine.pid.read_text())
         return self.command(into_machine(group, machine_pid, argv))
 
+    def shell(
+        self,
+        instance_id: str,
+        script: str,
+        *,
+        stdin: Path = Path(os.devnull),
+        within_s: float = 300,
+    ) -> str:
+        """Run a script as root in a machine until its first failing command, and return its output.
+
+        Raises WorldError if it fails, and subprocess.TimeoutExpired if it takes too long.
+        """
+        command = self.machine_command(instance_id, ["sh", "-ec", script])
+        with stdin.open("rb") as given:
+            done = subprocess.run(
+                command, stdin=given, capture_output=True, text=True, timeout=within_s, check=False
+            )
+        if done.returncode:
+            said = (done.stderr or done.stdout).strip()
+            raise WorldError(f"A command has failed in {instance_id}: {said}")
+        return done.stdout
+
     def environment(self, cluster: str = "") -> dict[str, str]:
         """Return the environment variables for a command in the world.
 
