@@ -124,7 +124,8 @@ class ControlPlanes:
         return (
             judge_gone(before, state),
             *self.judge_whole(state),
-            *judge_course(self.etcd.states, wanted=self.wanted),
+            # The successor of the only voter must join before that leaves.
+            *judge_course(self.etcd.states, wanted=max(2, self.wanted)),
             drill.reached("member_removed", "its member was removed"),
             drill.reached("voting", "another one votes"),
             *drill.judge_join(),

@@ -49,7 +49,10 @@ def outlive_certificates(drill: DrillContext) -> DrillResult:
             judge_kept("each of them exists", planes.writer.confirmed(), planes.writer.found()),
             judge_same_pods(pods, drill.witness.pods),
             judge_untouched(cluster, machines),
-            regrow(drill, "certificates"),
+            # During a renewal, Regrow's record has the old dates, which end within minutes here.
+            *drill.until(
+                lambda: (regrow(drill, "certificates"),), within_s=drill.healed_within_s, every_s=30
+            ),
         )
         before = planes.replace(cluster.world.control_planes()[:1])
         findings += drill.until(

@@ -26,7 +26,6 @@ def renew_when_allowed(cluster: OwnCluster) -> None:
         return min(map(datetime.fromisoformat, ends)) - datetime.now(UTC)
 
     def renewer() -> str:
-
         return str(cluster.ask("certificates")["expires"][0]["renewed_by"])
 
     key = aws.world.shell(machine, f"cat {_PKI}/ca.key")
