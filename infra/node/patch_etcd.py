@@ -11,17 +11,17 @@ from __future__ import annotations
 
 import re
 import sys
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
 from .etcd_members import Etcd
-from .etcd_space import all_members
 from .failures import NodeError
 from .machine import ETCD_MANIFEST, STATE_FOLDER, replace_file, run
 from .packages import INSTALL_S, pulled_images
 from .requirements import COMMAND_S
 from .retrying import retry_until
-from .upgrade_control_plane import OWN_API
+from .upgrade_control_plane import OWN_API, end_api_server, prepare_etcd_restart
 from .upgrade_lock import upgrade_lock
 
 PATCHED = "3.6.16"
@@ -41,6 +41,7 @@ def needs_patch(version: tuple[int, ...]) -> bool:
 
 @dataclass(frozen=True)
 class Patch:
+    end_api_server: Callable[[], None]
     etcd: Etcd = field(default_factory=Etcd)
     manifest: Path = ETCD_MANIFEST
     previous: Path = PREVIOUS
@@ -53,7 +54,7 @@ class Patch:
             if needs_patch(etcd_version(image)):
                 if patched not in pulled_images():
                     run(["crictl", "pull", patched], timeout_s=INSTALL_S)
-                retry_until(lambda: all_members(self.etcd), self.within_s)
+                prepare_etcd_restart(self.etcd, self.end_api_server, self.within_s)
                 replace_file(self.previous, f"image: {image}\n")
                 self._restart_with(patched)
             if self.previous.exists() and _image_in(self.manifest) == patched:
@@ -101,7 +102,7 @@ def _image_in(file: Path) -> str:
 
 def main() -> int:
     try:
-        Patch().carry_out()
+        Patch(end_api_server).carry_out()
     except (NodeError, OSError) as problem:
         print(f"failed: {problem}", file=sys.stderr)
         return 1

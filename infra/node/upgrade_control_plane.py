@@ -10,11 +10,11 @@ from __future__ import annotations
 import json
 import re
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from . import prepare_image
+from . import prepare_image, processes
 from .backups import kubernetes_version
 from .etcd_members import Etcd
 from .etcd_space import all_members
@@ -26,6 +26,7 @@ from .prepare_image import System, Versions
 from .requirements import COMMAND_S, Requirement
 from .retrying import retry_until
 from .rpm import RpmPackages
+from .static_pods import API_SERVER, StaticPods
 from .upgrade_lock import UNFINISHED, upgrade_lock
 
 API_MANIFEST = ETCD_MANIFEST.with_name("kube-apiserver.yaml")
@@ -51,6 +52,25 @@ def api_version(manifest: str) -> str:
     return found[1] if found else ""
 
 
+def end_api_server() -> None:
+    """The kubelet starts it again. Without SIGKILL, it would wait a minute for its watches."""
+    processes.end(StaticPods().processes_of(API_SERVER).__contains__, grace_s=3.0)
+
+
+def prepare_etcd_restart(etcd: Etcd, end_api_server: Callable[[], None], within_s: float) -> None:
+    """Wait until etcd can spare this member, and send the API server's clients to the others.
+
+    Without its etcd, an API server keeps its connections but answers no request. The kubelets on
+    them would miss their Leases, and their pods would leave all Services.
+    """
+    if len(retry_until(lambda: all_members(etcd), within_s).members) == 1:
+        return
+    print("restarting the API server, so that its clients use the others", flush=True)
+    end_api_server()
+    retry_until(lambda: run([*OWN_API, "get", "--raw=/readyz"], timeout_s=COMMAND_S), within_s)
+    retry_until(lambda: all_members(etcd), within_s)
+
+
 @dataclass(frozen=True)
 class Upgrade:
     """`wanted.kubernetes` is a full version, such as 1.37.3."""
@@ -58,6 +78,7 @@ class Upgrade:
     wanted: Versions
     system: System
     image: Image
+    end_api_server: Callable[[], None]
     etcd: Etcd = field(default_factory=Etcd)
     manifest: Path = API_MANIFEST
     unfinished: Path = UNFINISHED
@@ -95,7 +116,7 @@ class Upgrade:
         ignored = [f"--ignore-preflight-errors={one}" for one in self.image.ignore_preflight_errors]
         run_loudly([*kubeadm, "phase", "preflight", *arguments, *ignored], timeout_s=KUBEADM_S)
         # kubeadm restarts this member if a quorum is healthy, even if that quorum needs it.
-        retry_until(lambda: all_members(self.etcd), self.within_s)
+        prepare_etcd_restart(self.etcd, self.end_api_server, self.within_s)
         replace_file(self.unfinished, f"{version} {subcommand}\n")
         skipped = f"--skip-phases={_SKIPPED[subcommand]}"
         run_loudly([*kubeadm, *arguments, skipped], timeout_s=KUBEADM_S)
@@ -155,7 +176,7 @@ def _numbers(version: str) -> list[int]:
 def main() -> int:
     wanted = prepare_image.wanted_by(prepare_image.parse())
     try:
-        Upgrade(wanted, prepare_image.this_system(), read_image()).carry_out()
+        Upgrade(wanted, prepare_image.this_system(), read_image(), end_api_server).carry_out()
     except (NodeError, OSError) as problem:
         print(f"failed: {problem}", file=sys.stderr)
         return 1

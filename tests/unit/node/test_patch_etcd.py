@@ -41,7 +41,8 @@ def patch(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Patch:
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
     (tmp_path / "pulled").touch()
     (tmp_path / "etcd.yaml").write_text(OLD)
-    return Patch(Members(folder=tmp_path), tmp_path / "etcd.yaml", tmp_path / "previous", 0)
+    files = (tmp_path / "etcd.yaml", tmp_path / "previous")
+    return Patch((tmp_path / "ended").touch, Members(folder=tmp_path), *files, 0)
 
 
 @pytest.mark.parametrize(
@@ -63,6 +64,7 @@ def test_a_failure_leaves_a_member_that_runs_and_a_second_run_finishes(
     (tmp_path / fault).unlink()
     patch.carry_out()
     assert (patch.manifest.read_text(), patch.previous.exists()) == (NEW, False)
+    assert (tmp_path / "ended").exists()
     assert (tmp_path / "pulled").read_text() == f"mirror.test:5000/etcd:{PATCHED}-0\n"
 
 

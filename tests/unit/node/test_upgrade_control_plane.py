@@ -32,7 +32,7 @@ config*) echo registry.k8s.io/etcd:3.7.0-0 registry.k8s.io/pause:3.10.2 ;;
 esac""",
     "kubectl": """case "$*" in
 *kubeadm-config*) echo "kubernetesVersion: v$(cat configured)" ;;
-*/readyz) [ "$(cat fails)" != readyz ] || { echo "readyz is broken"; exit 1; } ;;
+*/readyz) [ "$(cat fails)" != readyz ] || [ ! -s calls ] || { echo "readyz is broken"; exit 1; } ;;
 */version) printf '{"gitVersion": "%s"}' "$(sed 's/.*://' manifest)" ;;
 esac""",
     "etcdctl": "echo etcdctl version: 3.7.0",
@@ -60,7 +60,11 @@ def upgrade(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Upgrade:
     (tmp_path / "calls").touch()
     image = Image(ignore_preflight_errors=["SystemVerification"])
     files = (tmp_path / "manifest", tmp_path / "unfinished")
-    return Upgrade(Versions(NEW), UBUNTU, image, ListedEtcd(), *files, within_s=0)
+
+    def end_api_server():
+        (tmp_path / "ended").write_text((tmp_path / "manifest").read_text())
+
+    return Upgrade(Versions(NEW), UBUNTU, image, end_api_server, ListedEtcd(), *files, within_s=0)
 
 
 def subcommands(folder: Path) -> list[str]:
@@ -73,6 +77,20 @@ def test_the_first_control_plane_applies_without_the_approval_binding(upgrade, t
     assert call.startswith(f"upgrade apply v{NEW} --yes --skip-phases=")
     assert "bootstrap-token" in call
     assert "--ignore-preflight-errors=SystemVerification" in (tmp_path / "checks").read_text()
+
+
+def test_the_api_servers_clients_leave_before_etcd_restarts(upgrade, tmp_path):
+    upgrade.carry_out()
+    assert OLD in (tmp_path / "ended").read_text()
+
+
+def test_the_only_api_server_keeps_its_clients(upgrade, tmp_path):
+    class OneMember(Etcd):
+        def members(self, *, unasked=""):
+            return cluster(member("a0"))
+
+    replace(upgrade, etcd=OneMember()).carry_out()
+    assert (subcommands(tmp_path), (tmp_path / "ended").exists()) == (["apply"], False)
 
 
 def test_a_later_control_plane_follows_the_configuration_once(upgrade, tmp_path):
