@@ -43,6 +43,7 @@ from functions.clients.queues import QueuesClient
 from functions.clients.sns import AlertsClient
 from functions.clients.ssm_commands import SsmCommandsClient
 from functions.clients.state_store import StateStore
+from functions.clients.zonal_shifts import ZonalShiftsClient
 from functions.domain.requests import BATCH_SIZE, BATCHES_AT_ONCE, CORDON_FIELD, ReconcileRequest
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.ports import Ports
@@ -364,6 +365,7 @@ def _ports(log: Log, identity: str = "remediate") -> Ports:
         ),
         log=log,
         launch_templates=LaunchTemplatesClient(_client("ec2")),
+        zonal_shifts=ZonalShiftsClient(LazyClient("arc-zonal-shift"), _client("ec2")),
         backups=BackupsClient(
             LazyClient("ssm"),
             LazyClient("s3"),

@@ -18,6 +18,7 @@ from functions.domain.requests import (
     ALL_CONTROL_PLANES,
     ALL_LEASES,
     ALL_RENEWALS,
+    ALL_ZONES,
     ReconcileRequest,
     merge_requests,
 )
@@ -59,11 +60,18 @@ def _renewal_pass(
     run_renewal_pass(request, ports, settings, clock)
 
 
+def _zone_pass(request: ReconcileRequest, ports: Ports, settings: Settings, clock: Clock) -> None:
+    from functions.zones.zone_pass import run_zone_pass
+
+    run_zone_pass(request, ports, settings, clock)
+
+
 # These requests are about no single machine. They read for themselves and wait for no worker.
 _OWN_PASSES: dict[InstanceId, Pass] = {
     ALL_CONTROL_PLANES: _control_plane_pass,
     ALL_LEASES: run_lease_check,
     ALL_RENEWALS: _renewal_pass,
+    ALL_ZONES: _zone_pass,
 }
 
 
@@ -79,8 +87,9 @@ def run_batch(
     for request in merge_requests(requests):
         groups.setdefault(request.instance, []).append(request)
     machines = [group for group in groups if group not in _OWN_PASSES]
-    # A question to etcd may take longer than a hold, so these passes keep the queue's timeout.
-    slow = (ALL_CONTROL_PLANES, ALL_RENEWALS)
+    # A question to etcd or many probes may take longer than a hold. So these keep the
+    # queue's timeout.
+    slow = (ALL_CONTROL_PLANES, ALL_RENEWALS, ALL_ZONES)
     held = [group for group in groups if group not in slow and len(groups) > 1]
     hold = MessageHold(messages, ports.log, clock)
     hold.renew(held)

@@ -89,6 +89,7 @@ GROUP_TAGS = (
     Entry(HOLD_LAUNCHES_TAG, "", "the group must have the lifecycle hook regrow-launch"),
     Entry(resources.PAUSE_TAG, "", "pauses the group: a time in UTC, a space and a reason"),
     Entry(MOVE_PODS_TAG, "yes", "no keeps the pods on silent hosts of this group"),
+    Entry(resources.SURVIVE_ZONES_TAG, "", "yes allows zonal shifts and standby if a zone fails"),
     _overriding(repair_policy.IMPAIRED_AFTER_TAG, "IMPAIRED_AFTER_S"),
     _overriding(repair_policy.SILENT_AFTER_TAG, "SILENT_AFTER_S"),
     _overriding(repair_policy.REPAIR_IMPAIRED_TAG, "REPAIR_IMPAIRED"),

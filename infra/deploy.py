@@ -191,6 +191,8 @@ def remove(
             chalice_run.delete_function(drill, session.client("lambda"))
         remove_stack(formation, names.stack(cluster, "monitoring"), progress.say)
         remove_stack(formation, names.stack(cluster, "upkeep"), progress.say)
+        iam = session.client("iam")
+        remove_stack(formation, names.stack(cluster, "zones"), progress.say, iam=iam)
         chalice_run.remove(project, session, progress.say)
         if build is None:
             forget_stage(cluster, source)
@@ -198,7 +200,7 @@ def remove(
         remediator_stack = names.stack(cluster)
         if describe(formation, remediator_stack):
             await_interfaces_gone(cluster, previous.network, session, progress.say)
-        remove_stack(formation, remediator_stack, progress.say, iam=session.client("iam"))
+        remove_stack(formation, remediator_stack, progress.say, iam=iam)
 
 
 def refuse_existing_cluster(cluster: str, session: Any) -> None:

@@ -35,6 +35,10 @@ is needed. [calls.md](calls.md) has the reason for each call.
 
 The local AWS applies the same policies. So a missing permission fails a drill. A test fails if a
 function has a permission in AWS that it never uses.
+
+If a group has the tag `regrow:survive-zones`, `remediate` also gets the policy
+`regrow-CLUSTER-zones`. It allows `StartZonalShift`, `UpdateZonalShift` and `CancelZonalShift` for
+the ARNs of these groups, and of the API's load balancer.
 """
 _NARROWED = (
     "Admission policies narrow what minters and approvers may create and approve: "

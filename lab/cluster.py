@@ -37,6 +37,7 @@ WORKERS = 2
 """The number of workers in each worker group."""
 WORKER_GROUPS = 1
 CONTROL_PLANES = 1
+ZONES = 2
 READY_WITHIN_S = 300.0
 """Fail if a new cluster makes no progress for this long. Control planes join one after another."""
 COMES_WITHIN_S = 300.0
@@ -245,6 +246,7 @@ def up(
     worker_groups: int = WORKER_GROUPS,
     control_planes: int = CONTROL_PLANES,
     services: bool = False,
+    zones: int = ZONES,
     code: Path | None = None,
     progress: Progress,
 ) -> Cluster:
@@ -263,7 +265,11 @@ def up(
             ec2.create_tags(Resources=images, Tags=[{"Key": CODE_TAG, "Value": str(code)}])
         progress.say("a cluster and Regrow, by `python -m infra.create`")
         description = describe(
-            cluster, workers=workers, worker_groups=worker_groups, control_planes=control_planes
+            cluster,
+            workers=workers,
+            worker_groups=worker_groups,
+            control_planes=control_planes,
+            zones=zones,
         )
         create(cluster, description, progress)
         wait_until_ready(cluster, machines=machines, progress=progress)
@@ -321,31 +327,36 @@ def describe(
     worker_groups: int,
     control_planes: int,
     api_address: str = API_ADDRESS,
+    zones: int = ZONES,
 ) -> str:
     """Return the description of the cluster, which `infra.create` reads.
 
-    The first group of workers is called `worker`.
+    The first group of workers is called `worker`. With three `zones`, the cluster survives the loss
+    of one.
     """
     ec2 = cluster.client("ec2")
     own_images = ec2.describe_images(Owners=["self"])["Images"]
     image = own_images[0]["ImageId"]
-    of_world = {"Name": "tag:Name", "Values": ["regrow"]}
+    of_world = {"Name": "tag:Name", "Values": ["regrow", "regrow-third-zone"]}
     subnets = ec2.describe_subnets(Filters=[of_world])["Subnets"]
     subnets.sort(key=lambda subnet: str(subnet["CidrBlock"]))
-    subnet_ids = [subnet["SubnetId"] for subnet in subnets]
+    subnet_ids = [subnet["SubnetId"] for subnet in subnets[:zones]]
     further_groups = [f"worker{number}" for number in range(2, worker_groups + 1)]
     groups = ["worker", *further_groups]
     pods = f'pod_cidr = "{POD_NETWORK}"'
     if cluster.services:
         flannel = f'cidr = "{FLANNEL_NETWORK}", path = {json.dumps(str(cluster.flannel_manifest))}'
         pods = f'pod_network = {{ name = "flannel", {flannel} }}'
+    fixed_and_quick = [
+        f'api_address = "{api_address}"',
+        f"health_check_interval_s = {_HEALTH_CHECK_S}",
+    ]
     return "\n".join(
         [
             f'name = "{cluster.name}"',
             f'image = "{image}"',
-            f'api_address = "{api_address}"',
             pods,
-            f"health_check_interval_s = {_HEALTH_CHECK_S}",
+            *(["survive_zones = true"] if zones > ZONES else fixed_and_quick),
             f"network = {{ subnets = {subnet_ids} }}",
             f"control_planes = {{ count = {control_planes} }}",
             *(f"workers.{group} = {{ count = {workers} }}" for group in groups),

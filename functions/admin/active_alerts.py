@@ -43,6 +43,7 @@ from functions.sweep.findings import (
 from functions.sweep.group_checks import check_group
 from functions.sweep.sweep import failed_volume_checks, last_wait
 from functions.sweep.sweep_rules import find_work
+from functions.zones.findings import zone_findings
 
 # `status --watch` reads every 10 s. For further groups, the sweep's last check counts.
 _MAX_GROUPS_READ = 20
@@ -87,8 +88,9 @@ def _of_sweep(
     work = find_work(cluster, settings.cluster, settings.policy, now=now)
     if blocker:
         yield Finding(alert_texts.sweep_stopped(settings.cluster, blocker, unread=work.unread))
-    if work.open_breakers:
-        yield breaker_finding(work.open_breakers, settings.cluster)
+    yield from zone_findings(cluster, settings.policy, now)
+    if work.unexplained_breakers:
+        yield breaker_finding(work.unexplained_breakers, settings.cluster)
     yield from cluster_findings(cluster, failed_volume_checks(ports), settings, now=now)
     yield from stuck_findings(work.stuck, partial(last_wait, ports=ports))
     yield from upgrade_findings(read_or_unknown(ports.store.pauses), now)
@@ -142,7 +144,7 @@ def _of_decision(decision: Decision) -> Iterator[Finding]:
     group = verdict.group.name if verdict.group else ""
     if verdict.has_conflicting_data:
         yield Finding(alert_texts.conflicting_data(machine, group, verdict.reason), (machine,))
-    if refusal:
+    if refusal and refusal.needs_alert:
         yield Finding(refusal.alert(machine, verdict), (machine,))
     for step in decision.plan.steps:
         if isinstance(step, AlertUnrepairable):

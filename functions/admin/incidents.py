@@ -8,6 +8,7 @@ A history has entries of these shapes. Each has its time in `at`.
 - A pass: `verdict`, `reason`, `steps`, and in `then` what it waited for at its end.
 - An observation: like a pass without steps. `then` says what Regrow would have done.
 - A failed launch: `gave_up` and `boot_log`.
+- A call of the zone pass: `zone_step`, `group` and `reason`.
 - Open circuit breakers: `brakes`. Only the history of the cluster has these.
 """
 

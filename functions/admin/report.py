@@ -20,9 +20,12 @@ from functions.domain.policy import Policy
 from functions.domain.repair_policy import repair_policy_of
 from functions.domain.resources import Group, Node, Role, instance_id
 from functions.domain.upkeep import Upkeep
+from functions.domain.zones import majority_warnings
+from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.decision import Decision
 from functions.reconcile.plan import Requeue
 from functions.reconcile.ports import Ec2
+from functions.zones.findings import majority_risks
 
 _BODY_SHOWN = 1000
 
@@ -80,12 +83,14 @@ def overview_report(overview: Overview, ec2: Ec2, *, cluster: str, at: datetime)
     - `groups`: what Regrow does in each group.
     - `restore`: the open restore of etcd, or None.
     - `renewals`: the latest renewal of each group. It is None if the table could not be read.
+    - `zones`: an impaired zone, the zonal shifts, Regrow's standby workers, and risks.
     - `upkeep`: what expires on the control planes, the earliest first. None if it is not known.
     """
     snapshot = overview.cluster
     every_join = [join for joins in snapshot.joins.values() for join in joins]
     joins = [join for join in every_join if join.is_open]
     suspended = [group for group in snapshot.groups if group.suspended_processes]
+    planes = control_planes_report(snapshot, overview.control_plane, overview.policy, ec2)
     pauses = None
     if not isinstance(overview.pauses, Unknown):
         pauses = [_pause(pause) for pause in overview.pauses]
@@ -112,7 +117,7 @@ def overview_report(overview: Overview, ec2: Ec2, *, cluster: str, at: datetime)
         "missing_capacity": [
             missing_capacity(group) for group in snapshot.groups if group.missing_count
         ],
-        **control_planes_report(snapshot, overview.control_plane, overview.policy, ec2),
+        **planes,
         "other_nodes": [
             {"node": node.name, "ready": node.ready} for node in snapshot.others_workers
         ],
@@ -127,6 +132,31 @@ def overview_report(overview: Overview, ec2: Ec2, *, cluster: str, at: datetime)
         "restore": restore_report(overview.restore) if overview.restore else None,
         "renewals": renewals_report(overview.renewals),
         "upkeep": _upkeep(overview.upkeep, overview) if overview.upkeep else None,
+        "zones": _zones(snapshot, planes.get("control_planes"), at),
+    }
+
+
+def _zones(cluster: ClusterSnapshot, planes: Any, at: datetime) -> dict[str, Any]:
+    record, impairment = cluster.zones, cluster.zones.impairment
+    of_others = [one["zone"] or "" for one in planes["machines"]] if planes else []
+    warnings = majority_warnings(of_others) if len(of_others) > 1 else []
+    impaired = None
+    if impairment and impairment.is_confirmed:
+        impaired = {
+            "zone": impairment.zone,
+            "since": impairment.since.isoformat(),
+            "evidence": impairment.evidence,
+            "recovers_since": to_json_data(impairment.recovers_since),
+        }
+    return {
+        "impaired": impaired,
+        "shifts": [
+            {"resource": one.resource, "zone": one.zone, "kind": one.kind.value}
+            for one in record.shifts
+            if one.is_applied
+        ],
+        "standby": sorted(record.standby),
+        "warnings": majority_risks(cluster, at) or warnings,
     }
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from typing import Any
 
 from functions.admin.shown import to_json_data
@@ -21,7 +20,7 @@ from functions.domain.restore import (
     Restore,
 )
 from functions.domain.restore_texts import hook_warning, report
-from functions.domain.zones import zone_warning
+from functions.domain.zones import majority_warnings
 from functions.settings import Settings
 
 
@@ -108,16 +107,14 @@ def readiness_report(evidence: Evidence, settings: Settings) -> dict[str, Any]:
         against_survivor.append(f"the image of {names(old_images)} is too old")
     if evidence.desired == 1:
         against_survivor.append("a single control plane leaves no survivor")
-    zones = Counter(one.instance.zone for one in members if one.instance and one.instance.zone)
-    count = max(evidence.desired, len(members))
-    warnings = [zone_warning(zone, in_zone, count) for zone, in_zone in zones.items()]
+    zones = [one.instance.zone if one.instance else "" for one in members]
     return {
         "setting": settings.policy.restore.value,
         "saves_authorities": bool(settings.authorities_key),
         "old_images": old_images,
         "against_survivor": against_both + against_survivor,
         "against_snapshot": against_both + against_snapshot,
-        "warnings": [warning for warning in warnings if warning],
+        "warnings": majority_warnings(zones, evidence.desired),
     }
 
 

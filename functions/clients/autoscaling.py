@@ -20,6 +20,7 @@ from functions.domain.resources import (
     CLUSTER_TAG,
     LAUNCH_PROCESS,
     OWN_HOOK_PREFIX,
+    SURVIVE_ZONES_TAG,
     SUSPENDED_BECAUSE_TAG,
     SUSPENDED_UNTIL_TAG,
     WAIT_STATES,
@@ -104,11 +105,30 @@ class AutoScalingClient:
         """
         if "InService" not in self._lifecycle_states(instance, group):
             return False
+        self._terminate(instance, shrinks=False)
+        return True
+
+    def terminate(self, instance: InstanceId, group: str, *, shrinks: bool) -> None:
+        if self._lifecycle_states(instance, group) & {"InService", "Standby"}:
+            self._terminate(instance, shrinks=shrinks)
+
+    def _terminate(self, instance: InstanceId, *, shrinks: bool) -> None:
         with translate_errors("Auto Scaling", "TerminateInstanceInAutoScalingGroup"):
             self._client.terminate_instance_in_auto_scaling_group(
-                InstanceId=instance, ShouldDecrementDesiredCapacity=False
+                InstanceId=instance, ShouldDecrementDesiredCapacity=shrinks
             )
-        return True
+
+    def enter_standby(self, group: str, instances: Sequence[InstanceId]) -> None:
+        with translate_errors("Auto Scaling", "EnterStandby"):
+            self._client.enter_standby(
+                AutoScalingGroupName=group,
+                InstanceIds=list(instances),
+                ShouldDecrementDesiredCapacity=False,
+            )
+
+    def exit_standby(self, group: str, instance: InstanceId) -> None:
+        with translate_errors("Auto Scaling", "ExitStandby"):
+            self._client.exit_standby(AutoScalingGroupName=group, InstanceIds=[instance])
 
     def own_hooks(self, group: str) -> tuple[LifecycleHook, ...]:
         """Return the group's lifecycle hooks that Regrow completes."""
@@ -331,6 +351,7 @@ def _group(raw: dict[str, Any], cluster: str, warm_pool: list[dict[str, Any]]) -
     instances = [*raw["Instances"], *warm_pool]
     suspensions = raw.get("SuspendedProcesses", [])
     retention = raw.get("InstanceLifecyclePolicy", {}).get("RetentionTriggers", {})
+    allows_shift = raw.get("AvailabilityZoneImpairmentPolicy", {}).get("ZonalShiftEnabled", False)
     return Group(
         name=raw["AutoScalingGroupName"],
         cluster=cluster,
@@ -345,6 +366,11 @@ def _group(raw: dict[str, Any], cluster: str, warm_pool: list[dict[str, Any]]) -
         tags=tags,
         terminates_abandoned=retention.get("TerminateHookAbandon") == "terminate",
         max_size=raw.get("MaxSize", 0),
+        min_size=raw.get("MinSize", 0),
+        arn=raw.get("AutoScalingGroupARN", ""),
+        zones=tuple(raw.get("AvailabilityZones", ())),
+        allows_zonal_shift=allows_shift,
+        survives_zones=allows_shift and tags.get(SURVIVE_ZONES_TAG, "").strip().lower() == "yes",
         has_max_instance_lifetime=bool(raw.get("MaxInstanceLifetime")),
         launch_options=launch_options(raw),
         launch_configuration=raw.get("LaunchConfigurationName", ""),

@@ -39,6 +39,7 @@ from functions.domain.resources import (
     OUTDATED_TAINT,
     REBOOT_DRAIN_ANNOTATION,
     REGROW_ANNOTATIONS,
+    SHIFTED_ANNOTATION,
     UNREACHABLE_ANNOTATION,
     VOLUMES_FINALIZER,
     Node,
@@ -271,6 +272,9 @@ class KubernetesClient:
 
     def cordon_unreachable(self, node: Node, *, at: datetime) -> None:
         self._cordon(node, {UNREACHABLE_ANNOTATION: at.isoformat()}, excludes=False, at=at)
+
+    def cordon_for_shift(self, node: Node, *, at: datetime) -> None:
+        self._cordon(node, {SHIFTED_ANNOTATION: at.isoformat()}, excludes=False, at=at)
 
     def _cordon(self, node: Node, marks: dict[str, str], *, excludes: bool, at: datetime) -> None:
         annotations = _cordon_annotation(node, at) | marks

@@ -31,7 +31,8 @@ Its key is (`pk`, `sk`). These are the items:
     aside             KIND#MACHINE    an alert that waits to be sent together with others
     history#INSTANCE  TIME            what a pass did and why
 
-restore_store.py has the items of a restore, and renewal_store.py those of renewals.
+restore_store.py has the items of a restore, renewal_store.py those of renewals, and zone_store.py
+that of the zones.
 
 Only the function `mint` writes `join`. Only `approve` writes `approval` and `key`. Only the
 remediator writes both kinds of admission.
@@ -80,6 +81,7 @@ from functions.clients.table_items import (
     without_none,
 )
 from functions.clients.upkeep_store import UpkeepStore
+from functions.clients.zone_store import ZONES, ZoneStore, zone_record_of
 from functions.domain.alerts import AlertMessage, PendingAlert, Recurrence
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.etcd import RunningSnapshot, Snapshot, StoredSnapshot
@@ -99,6 +101,7 @@ from functions.domain.observation import Observation
 from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
 from functions.domain.repair_policy import RepairRecord
 from functions.domain.resources import InstanceId, Role
+from functions.domain.zones import ZoneRecord
 from functions.errors import ConflictError, RefusedError
 
 HISTORY_KEPT = timedelta(days=30)
@@ -117,7 +120,7 @@ _REPAIR = "repair-"
 _WAITS = "waits-"
 
 
-class StateStore(RestoreStore, RenewalStore, UpkeepStore):
+class StateStore(RestoreStore, RenewalStore, UpkeepStore, ZoneStore):
     """Reads and writes Regrow's records. `client` is a boto3 DynamoDB client."""
 
     def __init__(self, client: Any, *, table: str) -> None:
@@ -412,6 +415,7 @@ class StateStore(RestoreStore, RenewalStore, UpkeepStore):
             {
                 "pk": "abandoned",
                 "sk": f"{launch.group}#{launch.instance}",
+                "zone": launch.zone,
                 "expires_at": epoch_seconds(at + FAILED_LAUNCHES_KEPT),
             }
         )
@@ -754,10 +758,13 @@ class StateStore(RestoreStore, RenewalStore, UpkeepStore):
     def delete_repair_record(self, instance: InstanceId) -> None:
         self._table.delete("doubt", instance)
 
-    def breakers_and_renewing(self, *, now: datetime) -> tuple[tuple[CircuitBreaker, ...], bool]:
+    def breakers_and_work(
+        self, *, now: datetime
+    ) -> tuple[tuple[CircuitBreaker, ...], bool, ZoneRecord]:
         items = list(self._table.query("brake"))
         still_open = tuple(breaker for breaker in map(breaker_of, items) if breaker.until > now)
-        return still_open, any(map(says_renewing, items))
+        zones = zone_record_of(next((item for item in items if item["sk"] == ZONES), None))
+        return still_open, any(map(says_renewing, items)), zones
 
     def save_open_breaker(self, breaker: CircuitBreaker) -> None:
         """Store an open circuit breaker. It replaces an earlier one of the same scope."""

@@ -111,7 +111,7 @@ def failed_launch_of(item: Item) -> FailedLaunch:
     """Read a failed launch from its sort key, GROUP#INSTANCE."""
     # The name of a group may contain #, but an instance id never does.
     group, _, instance = item["sk"].rpartition("#")
-    return FailedLaunch(group, InstanceId(instance))
+    return FailedLaunch(group, InstanceId(instance), item.get("zone", ""))
 
 
 def repair_record_of(item: Item) -> RepairRecord:

@@ -66,7 +66,7 @@ def read_broken(
     wait = policy.replaces_broken_after
     running = [one.id for one in cluster.instances.values() if one.state is InstanceState.RUNNING]
     machine = broken.broken_control_plane(state, running)
-    if wait is None or machine is None:
+    if wait is None or machine is None or cluster.is_in_impaired_zone(machine):
         return None
     group = next(group for group in cluster.groups if group.member(machine))
     steps = repair_policy_of(group, policy.repair).silent

@@ -54,10 +54,14 @@ def not_serving(cluster: ClusterSnapshot, state: ControlPlaneState, name: str) -
         for instance in cluster.instances.values()
         if instance.state is InstanceState.RUNNING
     ]
-    if members := state.unhealthy_members(running):
+    # The alert about an impaired zone names its control planes.
+    away = {machine for machine in running if cluster.is_in_impaired_zone(machine)}
+    silent = [one for at, one in state.member_by_instance.items() if at in away and not one.alarms]
+    if members := tuple(one for one in state.unhealthy_members(running) if one not in silent):
         return _unhealthy_members(members, state, name)
     nodes = {machine: cluster.nodes[machine] for machine in running if machine in cluster.nodes}
     staying = [machine for machine, node in nodes.items() if not node.has_regrow_marks]
+    staying = [machine for machine in staying if machine not in away]
     if machines := state.instances_without_member(staying):
         return Finding(alert_texts.etcd_member_missing(machines), machines, MUST_LAST)
     ready = [machine for machine in staying if nodes[machine].ready]

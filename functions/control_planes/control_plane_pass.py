@@ -94,6 +94,7 @@ from functions.reconcile.plan import (
     FreeCleanupSlot,
     Plan,
     RecordFailedLaunch,
+    ShiftLaunches,
     Step,
     SuspendLaunches,
     TakeSnapshot,
@@ -107,7 +108,7 @@ from functions.settings import Settings
 _OTHERS_WAIT = PassResult((), SOON, "other control planes wait for their turn")
 _CHANGE_NOTHING_FOR_OTHERS = (
     WaitForDetach, FreeCleanupSlot, RecordFailedLaunch, DeleteNode, DeletePods, SuspendLaunches,
-    TakeSnapshot,
+    ShiftLaunches, TakeSnapshot,
 )  # fmt: skip
 
 

@@ -608,6 +608,18 @@ def launches_suspended(
     return AlertMessage(key, subject, text, duration, about)
 
 
+def launches_shifted(group: str, zone: str, reason: str, until: datetime) -> AlertMessage:
+    text = (
+        f"{sentence(reason)}All of them were in {zone}, so Regrow has shifted the group away from "
+        f"that zone until {until:%F %TZ}. If a launch fails elsewhere too, Regrow suspends the "
+        "launches. The alerts about these machines have their boot logs, which usually show the "
+        "cause."
+    )
+    about = AlertAttributes(AlertKind.FAILED, group=group)
+    subject = f"Launches of {group} avoid {zone}"
+    return AlertMessage(f"launches-shifted#{group}", subject, text, HOUR, about)
+
+
 # Alerts about control planes and etcd
 
 

@@ -84,7 +84,7 @@ class CircuitBreaker:
     """An open circuit breaker. Regrow repairs no machine in its scope.
 
     The scope is `cluster`, `kubelets`, `zone NAME` or `group NAME`. It stays open at least until
-    `until`.
+    `until`. The record of the zones gives the scopes `impaired ZONE` and `shifted ZONE GROUP`.
     """
 
     scope: str
@@ -94,15 +94,22 @@ class CircuitBreaker:
     @property
     def closes_when(self) -> str:
         """Return the end of a sentence such as "repairs continue when …"."""
+        if self.is_about_avoided_zone:
+            return "the zone is used again"
         condition = "fewer machines are unavailable"
         if self.scope == LEASES_SCOPE:
             condition = "the API server says again which kubelets are alive"
         return f"{condition}, at {self.until:%H:%M:%SZ} at the earliest"
 
+    @property
+    def is_about_avoided_zone(self) -> bool:
+        return self.scope.startswith(("impaired ", "shifted "))
+
     def applies_to(self, group: str | None, zone: str, at: datetime) -> bool:
         """Return whether the circuit breaker stops repairs in this group or zone at this time."""
         scopes = ("cluster", LEASES_SCOPE, f"zone {zone}", f"group {group}")
-        return at < self.until and self.scope in scopes
+        avoided = (f"impaired {zone}", f"shifted {zone} {group}")
+        return at < self.until and self.scope in (*scopes, *avoided)
 
 
 def leases_unreadable(at: datetime) -> CircuitBreaker:

@@ -7,7 +7,7 @@ for a dead machine.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from enum import Enum
 from functools import cached_property
@@ -145,6 +145,7 @@ class FailedLaunch:
 
     group: str
     instance: InstanceId
+    zone: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True)
@@ -283,6 +284,11 @@ class Facts:
     def stopped(self) -> bool:
         """Return whether EC2 reports the instance as stopped. This is False after a failed read."""
         return isinstance(self.instance, Instance) and self.instance.state is InstanceState.STOPPED
+
+    @property
+    def zone(self) -> str:
+        """Return the instance's zone, or an empty text if EC2 has not described it."""
+        return self.instance.zone if isinstance(self.instance, Instance) else ""
 
     @property
     def is_stopping(self) -> bool:

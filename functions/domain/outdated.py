@@ -1,14 +1,16 @@
-"""Decide whether a machine is outdated: by its launch template, its image or its age."""
+"""Decide whether a machine is outdated: by its launch template, its image, its age or its zone."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections import Counter
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from enum import Enum
 
 from functions.domain.durations import duration_text
 from functions.domain.facts import Unknown
+from functions.domain.quorum import quorum_size
 from functions.domain.renewal_tags import read_renewal_tags
 from functions.domain.resources import (
     Group,
@@ -16,6 +18,7 @@ from functions.domain.resources import (
     Instance,
     InstanceId,
     InstanceState,
+    Role,
     TemplateVersion,
 )
 
@@ -79,6 +82,7 @@ class OutdatedBy(Enum):
     LAUNCH_TEMPLATE = "launch-template"
     IMAGE = "image"
     AGE = "age"
+    ZONE = "zone"
 
 
 @dataclass(frozen=True)
@@ -88,7 +92,12 @@ class Outdated:
 
 
 def outdated_machines(
-    group: Group, instances: Iterable[Instance], launches: Launches | Unknown, now: datetime
+    group: Group,
+    instances: Iterable[Instance],
+    launches: Launches | Unknown,
+    now: datetime,
+    *,
+    by_zone: bool = True,
 ) -> dict[InstanceId, Outdated | Unknown]:
     """Return the group's machines that are outdated, or may be. The others are left out.
 
@@ -105,7 +114,31 @@ def outdated_machines(
             found[member.id] = Unknown("EC2 does not list the instance")
         elif why := why_outdated(member, instance, launches, max_age, now):
             found[member.id] = why
+    if by_zone and not found and (machine := misplaced_control_plane(group, by_id, now)):
+        reason = f"its zone {by_id[machine].zone} holds the majority of etcd"
+        found[machine] = Outdated(OutdatedBy.ZONE, reason)
     return found
+
+
+def misplaced_control_plane(
+    group: Group, instances: Mapping[InstanceId, Instance], launched_before: datetime
+) -> InstanceId | None:
+    """Return a control plane of the zone that holds the majority, if three zones are there.
+
+    Auto Scaling launches its successor in the emptiest zone.
+    """
+    if group.role is not Role.CONTROL_PLANE or min(len(group.zones), group.desired_machines) < 3:
+        return None
+    serving = [instances[one.id] for one in group.members if one.in_service and one.id in instances]
+    sizes = Counter(instance.zone for instance in serving if instance.state not in _ENDED)
+    crowded = [
+        instance
+        for instance in serving
+        if sizes[instance.zone] >= quorum_size(group.desired_machines)
+        if instance.launched_at < launched_before.replace(microsecond=0)
+    ]
+    newest = max(crowded, key=lambda instance: (instance.launched_at, instance.id), default=None)
+    return newest.id if newest else None
 
 
 def why_outdated(

@@ -36,6 +36,8 @@ ALL_LEASES = InstanceId("leases")
 """A request with this name asks for a check of all Leases, and not for a pass."""
 ALL_RENEWALS = InstanceId("renewals")
 """All groups share one renewal pass, because only one of them is renewed at a time."""
+ALL_ZONES = InstanceId("zones")
+"""One pass decides about all zones, because at most one of them counts as impaired."""
 
 
 @dataclass(frozen=True)
@@ -86,7 +88,7 @@ class ReconcileRequest:
         if not isinstance(content, dict):
             raise PermanentError(f"the message is not an object: {body[:200]!r}")
         name = content.get("machine")
-        is_shared = name in (ALL_CONTROL_PLANES, ALL_LEASES, ALL_RENEWALS)
+        is_shared = name in (ALL_CONTROL_PLANES, ALL_LEASES, ALL_RENEWALS, ALL_ZONES)
         machine = InstanceId(str(name)) if is_shared else instance_id(name)
         if machine is None:
             raise PermanentError(f"the message names no instance: {body[:200]!r}")

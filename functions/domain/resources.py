@@ -49,6 +49,8 @@ NOTICE_ANNOTATION = "regrow.dev/notice"
 REBOOT_DRAIN_ANNOTATION = "regrow.dev/draining-for-reboot-since"
 # Since then, the Node's Lease has not changed, and its machine has answered no connection.
 UNREACHABLE_ANNOTATION = "regrow.dev/unreachable-since"
+# Since then, the operator or AWS has shifted the Node's group away from its zone.
+SHIFTED_ANNOTATION = "regrow.dev/shifted-since"
 # AWS's cloud controller deletes the Node of a terminated instance. This keeps the Node for Regrow.
 VOLUMES_FINALIZER = "regrow.dev/detach-volumes"
 
@@ -56,12 +58,17 @@ VOLUMES_FINALIZER = "regrow.dev/detach-volumes"
 REGISTER_PROCESS = "AddToLoadBalancer"
 LAUNCH_PROCESS = "Launch"
 REFRESH_PROCESS = "InstanceRefresh"
+REBALANCE_PROCESS = "AZRebalance"
 # Regrow completes only lifecycle hooks with this prefix, because a group may have other hooks.
 OWN_HOOK_PREFIX = "regrow-"
 SUSPENDED_UNTIL_TAG = "regrow:launch-suspended-until"
 SUSPENDED_BECAUSE_TAG = "regrow:launch-suspended-because"
 # A group of control planes has the ARN of the API's target group in this tag.
 API_TARGET_GROUP_TAG = "regrow:api-target-group"
+# With this tag, the zonal shifts of a group of control planes include the API's load balancer.
+API_LOAD_BALANCER_TAG = "regrow:api-load-balancer"
+# With the value `yes`, Regrow may shift the group, and put its workers into standby.
+SURVIVE_ZONES_TAG = "regrow:survive-zones"
 # The operator sets this tag on a group or an instance.
 PAUSE_TAG = "regrow:pause-until"
 # Anyone who may change the Node can set this annotation, also root on its machine.
@@ -82,7 +89,7 @@ _TAINTED_WITHIN = timedelta(minutes=10)
 
 REGROW_ANNOTATIONS = frozenset({
     CORDONED_ANNOTATION, DRAINING_ANNOTATION, EXCLUDED_ANNOTATION, FENCED_ANNOTATION,
-    NOTICE_ANNOTATION, REBOOT_DRAIN_ANNOTATION, UNREACHABLE_ANNOTATION,
+    NOTICE_ANNOTATION, REBOOT_DRAIN_ANNOTATION, SHIFTED_ANNOTATION, UNREACHABLE_ANNOTATION,
 })  # fmt: skip
 
 
@@ -276,6 +283,10 @@ class GroupInstance:
     def in_service(self) -> bool:
         return self.lifecycle_state == "InService"
 
+    @property
+    def in_standby(self) -> bool:
+        return self.lifecycle_state in ("EnteringStandby", "Standby")
+
     def waits_in_hook(self, transition: Transition) -> bool:
         """Return whether a hook of this transition holds the instance."""
         if self.lifecycle_state == INTO_WARM_POOL:
@@ -320,12 +331,8 @@ class GroupInstance:
         """Return whether it is out of service on purpose, such as in standby or in a warm pool."""
         if self.terminating:
             return False
-        return self.in_warm_pool or self.lifecycle_state in (
-            "EnteringStandby",
-            "Standby",
-            "Detaching",
-            "Detached",
-        )
+        is_detached = self.lifecycle_state in ("Detaching", "Detached")
+        return self.in_warm_pool or self.in_standby or is_detached
 
 
 @dataclass(frozen=True)
@@ -352,6 +359,16 @@ class Group:
     terminates_abandoned: bool = False
     has_max_instance_lifetime: bool = False
     max_size: int = 0
+    min_size: int = 0
+    arn: str = ""
+    zones: tuple[str, ...] = ()
+    # Its setting ZonalShiftEnabled. `survives_zones` also needs SURVIVE_ZONES_TAG.
+    allows_zonal_shift: bool = False
+    survives_zones: bool = False
+
+    def may_avoid(self, zone: str) -> bool:
+        """Return whether Regrow may shift the group away from this zone."""
+        return self.survives_zones and zone in self.zones and len(self.zones) > 1
 
     @property
     def may_join_by_kubeadm_token(self) -> bool:
@@ -648,6 +665,12 @@ class Node:
     def has_regrow_marks(self) -> bool:
         """Return whether Regrow has marked the Node because its machine was dead or leaving."""
         return self.has_volumes_finalizer or not REGROW_ANNOTATIONS.isdisjoint(self.annotations)
+
+    @property
+    def is_only_shifted(self) -> bool:
+        """Return whether Regrow has cordoned the Node for a zonal shift, and for nothing else."""
+        marks = REGROW_ANNOTATIONS.intersection(self.annotations) - {CORDONED_ANNOTATION}
+        return marks == {SHIFTED_ANNOTATION} and not self.has_volumes_finalizer
 
     @property
     def may_be_deregistered(self) -> bool:

@@ -23,7 +23,7 @@ from datetime import UTC, timedelta
 from typing import Any
 
 from functions.domain.notice import REBALANCE_VALID_FOR, SPOT_NOTICE, Cause, Notice
-from functions.domain.requests import ReconcileRequest
+from functions.domain.requests import ALL_ZONES, ReconcileRequest
 from functions.domain.resources import InstanceId, Transition, instance_id
 from functions.domain.timestamps import parse_timestamp
 
@@ -135,6 +135,9 @@ def read_event(event: object) -> Outcome:
             return _health(event_id, time, detail)
         case "aws.cloudwatch", str() if kind == ALARM:
             return _alarm(event_id, detail)
+        case "aws.arc-zonal-shift", str():
+            request = ReconcileRequest(ALL_ZONES, f"AWS reports: {_printable(kind)}")
+            return (EventRequest(request, event_id),)
         case source, _:
             shown_kind = _printable(kind)
             shown_source = _printable(source)

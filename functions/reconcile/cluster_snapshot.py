@@ -16,6 +16,7 @@ from itertools import chain
 from typing import TypeVar
 
 from functions.domain.circuit_breaker import (
+    OPEN_FOR,
     CircuitBreaker,
     ClusterHealth,
     InstanceHealth,
@@ -41,7 +42,7 @@ from functions.domain.node_matching import match_nodes
 from functions.domain.notice import Cause, Notice, ScheduledEvent
 from functions.domain.pause_settings import pauses_of
 from functions.domain.policy import Policy
-from functions.domain.repair_policy import FailedStatusCheck, RepairRecord
+from functions.domain.repair_policy import FailedStatusCheck, RepairAction, RepairRecord
 from functions.domain.resources import (
     LAUNCH_PROCESS,
     PAUSE_ANNOTATION,
@@ -56,6 +57,7 @@ from functions.domain.resources import (
     Transition,
 )
 from functions.domain.restrictions import Restrictions
+from functions.domain.zones import ZoneRecord
 from functions.errors import RetryableError
 from functions.reconcile.ports import Ports
 
@@ -125,6 +127,42 @@ class ClusterSnapshot:
     is_complete: bool = True
     # The table has a renewal that needs a pass.
     is_renewing: bool = False
+    zones: ZoneRecord = field(default_factory=ZoneRecord)
+
+    def zone_of(self, machine: InstanceId) -> str | None:
+        return self.instances[machine].zone if machine in self.instances else None
+
+    @cached_property
+    def joined_zones(self) -> Mapping[InstanceId, str]:
+        """Return the zone of each running machine that has a Node."""
+        running = (one for one in self.instances.values() if one.state is InstanceState.RUNNING)
+        return {one.id: one.zone for one in running if one.id in self.nodes}
+
+    @cached_property
+    def rebooting(self) -> frozenset[InstanceId]:
+        """Return the machines whose silence a reboot by Regrow explains."""
+        return frozenset(
+            record.instance
+            for record in self.repair_records.values()
+            if not record.healthy_since
+            if any(attempt.action is RepairAction.REBOOT for attempt in record.attempts)
+        )
+
+    def is_in_impaired_zone(self, machine: InstanceId) -> bool:
+        """A zone that is only suspected counts too, because its second check comes in seconds."""
+        impairment = self.zones.impairment
+        return impairment is not None and self.zone_of(machine) == impairment.zone
+
+    def zone_breakers(self, now: datetime) -> tuple[CircuitBreaker, ...]:
+        """Return what stops repairs in a zone that is impaired, or that others avoid."""
+        reasons = {}
+        if impairment := self.zones.impairment:
+            reasons[f"impaired {impairment.zone}"] = f"the zone {impairment.zone} is impaired"
+        for group in self.groups:
+            if (shift := self.zones.applied_shift(group.arn)) and shift.reports_trouble:
+                reason = f"{group.name} is shifted away from {shift.zone}"
+                reasons[f"shifted {shift.zone} {group.name}"] = reason
+        return tuple(CircuitBreaker(scope, why, now + OPEN_FOR) for scope, why in reasons.items())
 
     @property
     def machines(self) -> tuple[InstanceId, ...]:
@@ -225,7 +263,7 @@ def read_cluster(ports: Ports, cluster: str, *, now: datetime) -> ClusterSnapsho
         reading_events = read(ec2.all_scheduled_events)
         reading_renewals = read(kubernetes.lease_renewals)
         reading_repairs = read(lambda: store.repair_records(now=now))
-        reading_breakers = read(lambda: store.breakers_and_renewing(now=now))
+        reading_breakers = read(lambda: store.breakers_and_work(now=now))
     instances = reading_instances.result()
     cases = reading_cases.result()
     records = reading_records.result()
@@ -234,7 +272,9 @@ def read_cluster(ports: Ports, cluster: str, *, now: datetime) -> ClusterSnapsho
     renewals = reading_renewals.result()
     repairs = reading_repairs.result()
     stored = reading_breakers.result()
-    breakers, is_renewing = (stored, False) if isinstance(stored, Unknown) else stored
+    breakers, is_renewing, zones = (
+        (stored, False, ZoneRecord()) if isinstance(stored, Unknown) else stored
+    )
     interruptions = reading_interruptions.result()
     events = reading_events.result()
     for announcements in (interruptions, events):
@@ -274,6 +314,7 @@ def read_cluster(ports: Ports, cluster: str, *, now: datetime) -> ClusterSnapsho
         repair_records=_by_instance(repairs),
         breakers=_or_empty(breakers),
         is_renewing=is_renewing,
+        zones=zones,
         static_pods=reading_static_pods.result(),
         read_error=next(iter(read_errors), None),
         is_complete=is_complete,
@@ -447,11 +488,10 @@ def _instance_health(facts: Facts, group: Group, member: GroupInstance) -> Insta
         and member.in_service
     )
     is_unhealthy = serves and find_problem(facts) is not None
-    zone = instance.zone if isinstance(instance, Instance) else ""
     return InstanceHealth(
         member.id,
         group.name,
-        zone,
+        facts.zone,
         is_unhealthy=is_unhealthy,
         is_unavailable=is_unhealthy or not serves,
     )
@@ -487,7 +527,7 @@ def cluster_health_of(
         refreshing = latest is not None and latest.is_active and latest.status != "Cancelling"
     opened = find_open_breakers(cluster.instance_health, limits, now)
     return ClusterHealth(
-        open_breakers=(*opened, *cluster.breakers),
+        open_breakers=(*cluster.zone_breakers(now), *opened, *cluster.breakers),
         repair_records=tuple(cluster.repair_records.values()),
         instance_refresh_running=refreshing,
         has_terminate_hook=group is None or has_terminate_hook(group, ports),

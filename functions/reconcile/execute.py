@@ -53,6 +53,7 @@ from functions.reconcile.plan import (
     RestartService,
     RevokeJoinToken,
     SendHeartbeat,
+    ShiftLaunches,
     Step,
     SuspendLaunches,
     TaintOutOfService,
@@ -229,6 +230,8 @@ def _run_step(
             return joining.report_failed_launch(step, ports, at=at)
         case RecordFailedLaunch():
             joining.record_failed_launch(step, ports, at=at)
+        case ShiftLaunches():
+            return joining.shift_launches(step, ports, at=at, suspension=settings.launch_suspension)
         case SuspendLaunches():
             return joining.suspend_launch(step, ports, at=at, lasting=settings.launch_suspension)
         case ResetFailedLaunches():

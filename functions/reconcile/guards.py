@@ -22,7 +22,7 @@ from functions.domain.repair_policy import (
     repair_policy_of,
 )
 from functions.domain.requests import ALL_CONTROL_PLANES
-from functions.domain.resources import Group, Instance, InstanceId, Role, Transition
+from functions.domain.resources import Group, InstanceId, Role, Transition
 from functions.domain.restrictions import Restriction, Restrictions
 from functions.reconcile.plan import LATER, Plan
 
@@ -39,7 +39,8 @@ class Refusal:
 
     The next pass comes after `requeue_after`. None leaves that to the sweep. `shared_cause` is set
     if other machines wait for the same thing. An `is_transient` refusal causes an alert only if it
-    lasts. `observed` means that Regrow only observes the group.
+    lasts. `observed` means that Regrow only observes the group. Without `needs_alert`, the alert
+    about the machine's zone stands for it.
     """
 
     reason: str
@@ -48,6 +49,7 @@ class Refusal:
     shared_cause: str | None = None
     is_transient: bool = False
     observed: bool = False
+    needs_alert: bool = True
 
     @classmethod
     def of(cls, restriction: Restriction) -> Refusal:
@@ -229,15 +231,15 @@ def _repair_blocker(
         return Refusal(reason, None, "they can be read", is_transient=True)
     group = verdict.group
     group_name = group.name if group else None
-    zone = facts.instance.zone if isinstance(facts.instance, Instance) else ""
     for breaker in health.open_breakers:
-        if breaker.applies_to(group_name, zone, facts.observed_at):
+        if breaker.applies_to(group_name, facts.zone, facts.observed_at):
             return Refusal(
                 breaker.reason,
                 None,
                 breaker.closes_when,
                 shared_cause=f"brake {breaker.scope}",
                 is_transient=breaker.scope == LEASES_SCOPE,
+                needs_alert=not breaker.is_about_avoided_zone,
             )
     if action is RepairAction.RESTART:
         return None

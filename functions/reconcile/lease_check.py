@@ -1,7 +1,8 @@
 """Check the Leases every ten seconds, and probe the hosts of silent kubelets.
 
 The check changes no machine. If two witnesses agree, it sets a flag in the table and requests a
-pass for that machine. `plans/unreachable.py` then moves the pods.
+pass for that machine. `plans/unreachable.py` then moves the pods. If a whole zone is silent, the
+check requests a zone pass.
 """
 
 from __future__ import annotations
@@ -20,8 +21,7 @@ from functions.domain.leases import (
     unreachable_key,
 )
 from functions.domain.policy import Mode, Policy
-from functions.domain.repair_policy import RepairAction
-from functions.domain.requests import ALL_LEASES, QueuedRequest, ReconcileRequest
+from functions.domain.requests import ALL_LEASES, ALL_ZONES, QueuedRequest, ReconcileRequest
 from functions.domain.resources import InstanceId
 from functions.domain.silent_hosts import (
     Probe,
@@ -32,6 +32,7 @@ from functions.domain.silent_hosts import (
     moves_pods,
     with_late_kubelets,
 )
+from functions.domain.zones import silent_zones
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes, read_cluster
 from functions.reconcile.notify import notify, notify_of
@@ -109,19 +110,17 @@ def _probe_hosts(
     cluster = read_cluster(ports, settings.cluster, now=clock())
     if cluster.read_error:
         raise RetryableError(cluster.read_error)
-    by_name = {one.lease.node_name: one for one in late}
-    late_of = {
-        machine: by_name[node.name]
-        for machine, node in cluster.nodes.items()
-        if node.name in by_name
-    }
+    late_of = late_machines(cluster, late)
+    if silent_zones(cluster.joined_zones, {one for one in late_of if late_of[one].is_silent}):
+        request = ReconcileRequest(ALL_ZONES, "the Leases of a zone are silent")
+        ports.queues.enqueue_now(QueuedRequest(request, f"zones-{clock().isoformat()}"))
     machines = with_late_kubelets(cluster.instance_health, late_of.keys())
-    watched = _watched_workers(cluster, settings.policy)
+    watched = watched_workers(cluster, settings.policy)
     silent = [
         machine
         for machine in machines
         if machine.is_unhealthy and machine.instance in watched & late_of.keys()
-        if late_of[machine.instance].is_silent
+        if late_of[machine.instance].is_silent and not cluster.is_in_impaired_zone(machine.instance)
     ]
     if not silent:
         return
@@ -134,28 +133,54 @@ def _probe_hosts(
         kept={machine: one.reason for machine, one in heard.items() if not one.is_unreachable},
     )
     now = clock()
-    for machine in unreachable:
-        key = unreachable_key(machine, late_of[machine].lease.renewed_at)
-        ports.store.set_flag(key, now=now, within=_FLAG_KEPT)
-        request = ReconcileRequest(machine, f"its Lease is silent, and {heard[machine].reason}")
-        ports.queues.enqueue_now(QueuedRequest(request, f"probe-{machine}-{now.isoformat()}"))
+    request_moves({one: heard[one].reason for one in unreachable}, late_of, ports, now=now)
     for machine, testimony in heard.items():
         # The alert waits until Kubernetes agrees that the kubelet is silent.
         if testimony.lacks_witness and machine in cluster.unhealthy:
             notify(ports, alert_texts.probe_unanswered(machine, cluster.group_of[machine]), now=now)
 
 
-def _watched_workers(cluster: ClusterSnapshot, policy: Policy) -> set[InstanceId]:
-    """Return the workers whose pods may move. A reboot by Regrow explains the silence of a host."""
+def late_machines(
+    cluster: ClusterSnapshot, late: Collection[LateLease]
+) -> dict[InstanceId, LateLease]:
+    by_name = {one.lease.node_name: one for one in late}
+    return {one: by_name[node.name] for one, node in cluster.nodes.items() if node.name in by_name}
+
+
+def request_moves(
+    reasons: Mapping[InstanceId, str],
+    late: Mapping[InstanceId, LateLease],
+    ports: Ports,
+    *,
+    now: datetime,
+) -> None:
+    """Store that both witnesses have found these machines silent, and request their passes."""
+
+    def request(machine: InstanceId) -> QueuedRequest:
+        key = unreachable_key(machine, late[machine].lease.renewed_at)
+        ports.store.set_flag(key, now=now, within=_FLAG_KEPT)
+        wanted = ReconcileRequest(machine, f"its Lease is silent, and {reasons[machine]}")
+        return QueuedRequest(wanted, f"probe-{machine}-{now.isoformat()}")
+
+    if reasons:
+        with ports.thread_pool(8) as pool:
+            ports.queues.enqueue_now(*pool.map(request, reasons))
+
+
+def watched_workers(cluster: ClusterSnapshot, policy: Policy) -> set[InstanceId]:
+    """Return the workers whose pods may move."""
     groups = [group for group in cluster.groups if policy.mode.acts_on(group) and moves_pods(group)]
-    rebooted = [
-        record.instance
-        for record in cluster.repair_records.values()
-        if not record.healthy_since
-        if any(attempt.action is RepairAction.REBOOT for attempt in record.attempts)
-    ]
     members = {member.id for group in groups for member in group.members}
-    return members.difference(rebooted, control_planes(cluster))
+    return members.difference(cluster.rebooting, control_planes(cluster))
+
+
+def probe_machines(
+    machines: Collection[InstanceId], cluster: ClusterSnapshot, ports: Ports
+) -> dict[InstanceId, Probe]:
+    """The addresses come from EC2, because a machine can write any address into its Node."""
+    addresses = {machine: cluster.instances[machine].address for machine in machines}
+    answers = ports.kubernetes.probe_kubelets([one for one in addresses.values() if one])
+    return {one: answers.get(address or "", Probe.FAILED) for one, address in addresses.items()}
 
 
 def _hear(
@@ -172,9 +197,5 @@ def _hear(
             heard[machine.instance] = Testimony(cause)
         else:
             controls[machine.instance] = controls_for(machine, machines)
-    # The addresses come from EC2, because a machine can write any address into its Node.
-    probed = sorted(set(controls).union(*controls.values()))
-    addresses = {machine: cluster.instances[machine].address for machine in probed}
-    answers = ports.kubernetes.probe_kubelets([one for one in addresses.values() if one])
-    probes = {one: answers.get(address or "", Probe.FAILED) for one, address in addresses.items()}
+    probes = probe_machines(sorted(set(controls).union(*controls.values())), cluster, ports)
     return heard | {one: hear_probes(one, others, probes) for one, others in controls.items()}

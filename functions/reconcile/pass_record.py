@@ -172,7 +172,7 @@ def _record(
     if outcome.is_waiting or outcome.failed:
         wait_key = _key_of_wait(request, outcome)
         ports.store.set_flag(wait_key, now=now, within=_WAIT_WRITTEN_EVERY)
-    if refusal is None:
+    if refusal is None or not refusal.needs_alert:
         return False
     message = refusal.alert(request.instance, verdict)
     if refusal.is_transient:

@@ -13,7 +13,7 @@ only the Node with that uid, never a newer one of that name.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import ClassVar, get_args
 
@@ -609,6 +609,24 @@ class RecordFailedLaunch(_Step):
     instance: InstanceId
     group: str
     reason: str
+    zone: str = field(default="", compare=False)
+
+
+@dataclass(frozen=True)
+class ShiftLaunches(_Step):
+    """Shift the group away from the zone in which its launches fail, and send an alert.
+
+    If AWS refuses the shift, take the step `otherwise`.
+    """
+
+    NAME = "ShiftLaunches"
+    WORDS = "keep launches of its group out of its zone"
+    JSON_FIELDS = "zone reason"
+
+    group_arn: str
+    zone: str
+    reason: str
+    otherwise: SuspendLaunches
 
 
 @dataclass(frozen=True)
@@ -820,6 +838,7 @@ Step = (
     | BlockedByEtcd
     | ExtendJoinDeadline
     | RecordFailedLaunch
+    | ShiftLaunches
     | SuspendLaunches
     | ResetFailedLaunches
     | FreeCleanupSlot

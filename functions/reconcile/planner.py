@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functions.domain.assess import Verdict, VerdictKind
 from functions.domain.facts import Absent, Facts, Phase, Unknown
+from functions.domain.health import find_problem
 from functions.domain.interruptions import is_last_schedulable
 from functions.domain.join_records import Admission, Invitation, JoinState
 from functions.domain.policy import Policy
@@ -63,7 +64,7 @@ def make_plan(verdict: Verdict, facts: Facts, policy: Policy) -> Plan:
         case VerdictKind.UNDECIDED:
             return Plan((*heartbeats(verdict, facts), *_plan_undecided(verdict, facts)))
         case VerdictKind.STANDBY:
-            steps = _plan_standby(verdict, facts)
+            steps = (*_plan_standby(verdict, facts), *plan_move(verdict, facts, policy))
         case VerdictKind.UNHEALTHY:
             steps = plan_move(verdict, facts, policy) or plan_repair(verdict, facts, policy)
         case VerdictKind.HEALTHY:
@@ -156,6 +157,8 @@ def _plan_standby(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
     if is_running and node and FENCED_ANNOTATION in node.annotations:
         reason = "the instance runs again, so Regrow undoes its marks"
         steps.append(RemoveMarks(node.name, node.uid, reason))
+    elif is_running and node and node.unreachable_since and node.ready and not find_problem(facts):
+        steps.append(RemoveMarks(node.name, node.uid, "its kubelet is back"))
     if facts.case:
         reason = f"you have taken it out of service: {verdict.reason}"
         steps.append(CloseCase(machine, reason))
@@ -179,7 +182,7 @@ def _plan_recovered(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
         if is_last_schedulable(facts):
             reason = "AWS only recommends to leave it, and no other worker accepts pods"
         steps += _register_again(verdict, node, facts, reason)
-        if node.has_regrow_marks:
+        if node.has_regrow_marks and not node.is_only_shifted:
             steps.append(RemoveMarks(node.name, node.uid, reason))
     is_pending = (
         isinstance(facts.instance, Instance) and facts.instance.state is InstanceState.PENDING

@@ -59,6 +59,7 @@ from functions.domain.resources import (
 from functions.domain.restore import Action, MachineState, OldImage, Restore, RestoreRequest
 from functions.domain.silent_hosts import Probe
 from functions.domain.upkeep import Report, Task, Upkeep
+from functions.domain.zones import ZonalShift, ZoneRecord
 
 
 @dataclass(frozen=True)
@@ -171,6 +172,15 @@ class AutoScaling(Protocol):
         Return False if the instance is not in service.
         """
 
+    def terminate(self, instance: InstanceId, group: str, *, shrinks: bool) -> None:
+        """Terminate an instance in service or in standby. `shrinks` lowers the desired capacity."""
+
+    def enter_standby(self, group: str, instances: Sequence[InstanceId]) -> None:
+        """The desired capacity stays, so the group launches replacements."""
+
+    def exit_standby(self, group: str, instance: InstanceId) -> None:
+        """This raises the desired capacity."""
+
     def own_hooks(self, group: str) -> tuple[LifecycleHook, ...]:
         """Return the group's lifecycle hooks that Regrow completes."""
 
@@ -203,6 +213,20 @@ class AutoScaling(Protocol):
 
     def resume_launch(self, group: str) -> None:
         """Resume the process Launch, then delete the tags of the suspension."""
+
+
+class ZonalShifts(Protocol):
+    """The Application Recovery Controller. `lasting` counts from now."""
+
+    def of(self, resources: Collection[str]) -> tuple[ZonalShift, ...]:
+        """Return the active shifts of these ARNs, whoever has started them."""
+
+    def start(self, shift: ZonalShift, *, lasting: timedelta) -> None: ...
+
+    def extend(self, shift: ZonalShift, *, lasting: timedelta) -> None: ...
+
+    def cancel(self, shift: ZonalShift) -> None:
+        """It is success if the shift has ended."""
 
 
 class Joining(Protocol):
@@ -322,6 +346,9 @@ class Kubernetes(Protocol):
 
     def cordon_unreachable(self, node: Node, *, at: datetime) -> None:
         """Cordon the Node, and record since when its host is unreachable."""
+
+    def cordon_for_shift(self, node: Node, *, at: datetime) -> None:
+        """Cordon the Node, and record since when its group avoids its zone."""
 
     def annotate_notice(self, node: Node, notice: Notice) -> None:
         """Record on the Node what AWS has announced. Change nothing else."""
@@ -653,8 +680,15 @@ class Table(Protocol):
 
     def delete_repair_record(self, instance: InstanceId) -> None: ...
 
-    def breakers_and_renewing(self, *, now: datetime) -> tuple[tuple[CircuitBreaker, ...], bool]:
-        """Return the open circuit breakers and the value of `set_renewing`, with one call."""
+    def breakers_and_work(
+        self, *, now: datetime
+    ) -> tuple[tuple[CircuitBreaker, ...], bool, ZoneRecord]:
+        """Return the open circuit breakers, `set_renewing` and `zone_record`, with one call."""
+
+    def zone_record(self) -> ZoneRecord: ...
+
+    def save_zone_record(self, record: ZoneRecord) -> None:
+        """Raises ConflictError unless the table has the version before, or none for version 1."""
 
     def set_renewing(self, is_renewing: bool) -> None:
         """Tell the sweep whether any renewal needs a pass."""
@@ -770,6 +804,7 @@ class Ports:
     log: Journal
     backups: Backups
     launch_templates: LaunchTemplates
+    zonal_shifts: ZonalShifts
     thread_pool: Callable[[int], Executor] = ThreadPoolExecutor
     """Makes a thread pool, so that a pass can make several calls at the same time."""
     sleep: Callable[[float], None] = time.sleep

@@ -77,8 +77,10 @@ class RenewalFacts:
         Their age counts at its beginning, so that it ends. The operator's protection from
         scale-in keeps a worker. Control planes always have that protection.
         """
+        instances = self.cluster.instances.values()
+        # If the empty zone has no capacity, each window would replace control planes in vain.
         found = outdated_machines(
-            self.group, self.cluster.instances.values(), self.launches, renewal.since
+            self.group, instances, self.launches, renewal.since, by_zone=renewal.by_command
         )
         if self.group.role is Role.CONTROL_PLANE:
             return found

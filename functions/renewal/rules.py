@@ -112,7 +112,9 @@ def overdue(renewal: Renewal, facts: RenewalFacts) -> Renewal | None:
 def result(renewal: Renewal, facts: RenewalFacts) -> str:
     """Return why a renewal without remaining machines is finished."""
     instances = facts.cluster.instances.values()
-    if kept := outdated_machines(facts.group, instances, facts.launches, renewal.since):
+    if kept := outdated_machines(
+        facts.group, instances, facts.launches, renewal.since, by_zone=False
+    ):
         return f"only outdated workers with protection from scale-in are left: {listed(kept)}"
     return "no machine is outdated"
 
@@ -148,6 +150,12 @@ def _interruptions(facts: RenewalFacts) -> Iterator[str]:
         yield restriction.reason
     if cluster.read_error:
         return
+    if impairment := cluster.zones.impairment:
+        yield f"the zone {impairment.zone} is impaired"
+    if shift := cluster.zones.applied_shift(group.arn):
+        yield f"{group.name} is shifted away from {shift.zone}"
+    if group.name in {swap.group for swap in cluster.zones.swaps}:
+        yield "workers return from standby"
     if cluster.unhealthy:
         yield f"repairs come first, and these machines are unhealthy: {listed(cluster.unhealthy)}"
     yield from (f"a circuit breaker is open: {breaker.reason}" for breaker in cluster.breakers)

@@ -54,6 +54,7 @@ from functions.sweep.metrics import publish_metrics
 from functions.sweep.snapshot_check import check_snapshot
 from functions.sweep.sweep_rules import SweepResult, find_work
 from functions.sweep.upkeep_check import check_upkeep
+from functions.sweep.zone_check import check_zones
 
 # If the sweep stops again within this time, the operator gets an alert. A circuit breaker that
 # opens because of the same failure is closed again by then.
@@ -101,7 +102,7 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
         ports.log.info("snapshot_unchecked", reason=failure.reason)
     if failure := read_or_unknown(partial(check_upkeep, cluster, ports, settings, now=now)):
         ports.log.info("upkeep_unchecked", reason=failure.reason)
-    _open_breakers(found.open_breakers, ports, settings, now=now)
+    _open_breakers(found, ports, settings, now=now)
     saved_count = _save_records(found.records, ports)
     if isinstance(cluster.lease_renewals, Unknown):
         # If the table does not answer, no machine is repaired anyway. So ignore the failure.
@@ -133,6 +134,8 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
     observes = mode is not Mode.HEAL or has_observed_group
     if observes and not found.stopped_reason:
         end_observations(found.workers_needing_pass, ports.store, now=now)
+    if failure := read_or_unknown(partial(check_zones, cluster, ports, settings, now=now)):
+        ports.log.info("zones_unchecked", reason=failure.reason)
     _check_groups(healed, ports, settings, now=now)
     send_pending_alerts(ports, now=now)
     ports.log.info(
@@ -187,21 +190,22 @@ def _alert_stopped(
     notify_or_raise(ports, message, now=now)
 
 
-def _open_breakers(
-    breakers: tuple[CircuitBreaker, ...], ports: Ports, settings: Settings, *, now: datetime
-) -> None:
+def _open_breakers(found: SweepResult, ports: Ports, settings: Settings, *, now: datetime) -> None:
     """Store the open circuit breakers, and send one alert for all machines that wait.
 
     The alert about each circuit breaker is repeated after ALERT_EVERY. If this fails, the next
     sweep repeats it.
     """
-    new: list[CircuitBreaker] = []
+    breakers = found.open_breakers
     try:
         for breaker in breakers:
             ports.log.count("brake")
             ports.store.save_open_breaker(breaker)
-            if ports.store.acquire_once(_key_of(breaker), now=now, within=PASS_TIMEOUT):
-                new.append(breaker)
+        new = [
+            breaker
+            for breaker in found.unexplained_breakers
+            if ports.store.acquire_once(_key_of(breaker), now=now, within=PASS_TIMEOUT)
+        ]
         if new:
             message = breaker_finding(new, settings.cluster).message
             ports.alerts.send(message.alert, message.subject, message.text, message.attributes)

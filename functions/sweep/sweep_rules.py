@@ -25,7 +25,7 @@ from functions.domain.interruptions import effective_notice
 from functions.domain.policy import Policy
 from functions.domain.renewal_tags import read_renewal_tags
 from functions.domain.requests import ALL_CONTROL_PLANES, ALL_RENEWALS, ReconcileRequest
-from functions.domain.resources import STANDALONE, Instance, InstanceId, Node, Role
+from functions.domain.resources import STANDALONE, InstanceId, Node, Role
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes, facts_of
 from functions.reconcile.planner import make_plan
 from functions.reconcile.plans.dead import needs_slot
@@ -52,6 +52,7 @@ class SweepResult:
     - `stopped_reason`: why the sweep has stopped early. It then has only urgent requests.
     - `unread`: the sweep has stopped because a service did not answer.
     - `open_breakers`: the circuit breakers that this snapshot opens, without the stored ones.
+    - `unexplained_breakers`: those that would also open without an impaired zone.
     - `stuck`: machines whose wait no further pass can end.
     - `workers_needing_pass`: all workers that need something, even if they must wait.
     """
@@ -62,6 +63,7 @@ class SweepResult:
     stopped_reason: str | None = None
     unread: bool = False
     open_breakers: tuple[CircuitBreaker, ...] = ()
+    unexplained_breakers: tuple[CircuitBreaker, ...] = ()
     stuck: tuple[Stuck, ...] = ()
     workers_needing_pass: frozenset[InstanceId] = frozenset()
 
@@ -85,7 +87,8 @@ def find_work(
     control_plane_ids = frozenset(control_planes(cluster))
     assessed = tuple(_assess_all(cluster, name, policy, control_plane_ids, now))
     opened = find_open_breakers(cluster.instance_health, policy.limits, now)
-    breakers = (*opened, *cluster.breakers)
+    breakers = (*cluster.zone_breakers(now), *opened, *cluster.breakers)
+    elsewhere = [m for m in cluster.instance_health if not cluster.is_in_impaired_zone(m.instance)]
     unblocked = [
         (facts, verdict)
         for facts, verdict in assessed
@@ -115,6 +118,7 @@ def find_work(
         (*requests, *_renewal_request(cluster, policy, now)),
         new_records,
         open_breakers=opened,
+        unexplained_breakers=find_open_breakers(elsewhere, policy.limits, now),
         stuck=find_stuck(assessed, nodes_ready, cluster),
         workers_needing_pass=frozenset(facts.instance_id for facts, _, _ in needing_pass),
     )
@@ -232,8 +236,7 @@ def _is_blocked(facts: Facts, verdict: Verdict, breakers: tuple[CircuitBreaker, 
     if verdict.kind is not VerdictKind.UNHEALTHY:
         return False
     group = verdict.group.name if verdict.group else None
-    zone = facts.instance.zone if isinstance(facts.instance, Instance) else ""
-    return any(breaker.applies_to(group, zone, facts.observed_at) for breaker in breakers)
+    return any(breaker.applies_to(group, facts.zone, facts.observed_at) for breaker in breakers)
 
 
 def _requests_for(

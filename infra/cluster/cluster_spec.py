@@ -46,6 +46,7 @@ CLUSTER_FIELDS = {
     "api_address": "ApiAddress",
     "pod_cidr": "PodCidr",
     "health_check_interval_s": "HealthCheckIntervalSeconds",
+    "survive_zones": "SurviveZones",
 }
 NETWORK_FIELDS = {"cidr": "Cidr", "zones": "Zones", "way_out": "WayOut"}
 CONTROL_PLANE_FIELDS = {

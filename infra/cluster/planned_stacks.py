@@ -11,6 +11,8 @@ from infra.cluster.checking import Checked, defaults
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.deployment import template_files
 
+_OF_ALL_STACKS = "SurviveZones"
+
 
 @dataclass(frozen=True)
 class PlannedStack:
@@ -65,5 +67,7 @@ def _planned(
     of the group's name, such as `control-plane`.
     """
     parameters = {**defaults(template), "ClusterName": description.name, **given}
+    if _OF_ALL_STACKS in parameters.keys() & description.cluster.keys():
+        parameters[_OF_ALL_STACKS] = description.cluster[_OF_ALL_STACKS]
     name = f"regrow-{description.name}-{group}" if group else ""
     return PlannedStack(part, template, parameters, name)

@@ -95,6 +95,11 @@ Parameters:
     Default: 10
     MinValue: 5
     MaxValue: 300
+  SurviveZones:
+    Type: String
+    Default: "false"
+    AllowedValues: ["true", "false"]
+    Description: Whether Regrow may shift the group and the load balancer away from an impaired zone.
   PermissionsBoundary:
     Type: String
     Default: ""
@@ -112,6 +117,7 @@ Conditions:
   HasRolePath: !Not [!Equals [!Ref RolePath, /]]
   HasRenewWindow: !Not [!Equals [!Ref RenewWindow, ""]]
   HasMaxAge: !Not [!Equals [!Ref MaxAge, ""]]
+  SurvivesZones: !Equals [!Ref SurviveZones, "true"]
   HasApiAddress: !Not [!Equals [!Ref ApiAddress, ""]]
   HasPodCidr: !Not [!Equals [!Ref PodCidr, ""]]
   HasPodSubnet: !Not [!Equals [!Ref PodSubnet, ""]]
@@ -834,6 +840,7 @@ Resources:
         - !Ref AWS::NoValue
       LoadBalancerAttributes:
         - {Key: load_balancing.cross_zone.enabled, Value: "true"}
+        - !If [SurvivesZones, {Key: zonal_shift.config.enabled, Value: "true"}, !Ref "AWS::NoValue"]
       Tags:
         - {Key: "regrow:cluster", Value: !Ref ClusterName}
 
@@ -924,6 +931,10 @@ Resources:
       MaxSize: !Ref ControlPlaneCount
       NewInstancesProtectedFromScaleIn: true
       HealthCheckType: EC2
+      AvailabilityZoneImpairmentPolicy: !If
+        - SurvivesZones
+        - {ZonalShiftEnabled: true, ImpairedZoneHealthCheckBehavior: IgnoreUnhealthy}
+        - !Ref AWS::NoValue
       # If a machine was not removed from etcd in time, it keeps running and the operator decides.
       # If it ended, etcd would keep a voter that never answers again.
       InstanceLifecyclePolicy: {RetentionTriggers: {TerminateHookAbandon: retain}}
@@ -932,6 +943,8 @@ Resources:
         - {Key: "regrow:role", Value: control-plane, PropagateAtLaunch: true}
         - {Key: "regrow:api-target-group", Value: !Ref ApiTargetGroup, PropagateAtLaunch: false}
         - {Key: Name, Value: !Sub "${ClusterName} control plane", PropagateAtLaunch: true}
+        - !If [SurvivesZones, {Key: "regrow:survive-zones", Value: "yes", PropagateAtLaunch: false}, !Ref "AWS::NoValue"]
+        - !If [SurvivesZones, {Key: "regrow:api-load-balancer", Value: !Ref ApiLoadBalancer, PropagateAtLaunch: false}, !Ref "AWS::NoValue"]
         - !If [HasRenewWindow, {Key: "regrow:renew-window", Value: !Ref RenewWindow, PropagateAtLaunch: false}, !Ref "AWS::NoValue"]
         - !If [HasMaxAge, {Key: "regrow:max-age", Value: !Ref MaxAge, PropagateAtLaunch: false}, !Ref "AWS::NoValue"]
       # The hook also holds the very first machine, which completes it after it has created the

@@ -20,7 +20,13 @@ def warnings_about(spec: ClusterSpec, checked: Checked) -> list[str]:
     """Auto Scaling spreads the control planes evenly. Each given subnet is in another zone."""
     count = int((defaults(template_files.CLUSTER) | spec.cluster)["ControlPlaneCount"])
     zones = len(spec.subnets or checked.zones)
+    address = spec.cluster.get("ApiAddress")
     warning = zone_warning("One zone", ceil(count / zones), count)
+    if address and count > 1:
+        warning = (
+            "With api_address, the API is reached through one zone, and the control planes use "
+            "only two. So the cluster does not survive the loss of each zone."
+        )
     found = (warning, _too_few_addresses(spec, count), _no_registry(spec))
     return [text for text in found if text]
 

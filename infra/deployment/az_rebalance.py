@@ -11,10 +11,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from functions.clients.aws import read_tags
-from functions.domain.resources import CLUSTER_TAG, JOINS_TAG, ROLE_TAG, Role
+from functions.domain.resources import CLUSTER_TAG, JOINS_TAG, REBALANCE_PROCESS, ROLE_TAG, Role
 from infra.deployment.changes import Action, Change
-
-PROCESS = "AZRebalance"
 
 
 def rebalancing_changes(cluster: str, autoscaling: Any) -> Iterator[Change]:
@@ -32,7 +30,10 @@ def rebalancing_changes(cluster: str, autoscaling: Any) -> Iterator[Change]:
         for group in page["AutoScalingGroups"]:
             processes = group.get("SuspendedProcesses", [])
             suspended = {process["ProcessName"] for process in processes}
-            if PROCESS not in suspended and read_tags(group).get(JOINS_TAG) != "by-itself":
+            if (
+                REBALANCE_PROCESS not in suspended
+                and read_tags(group).get(JOINS_TAG) != "by-itself"
+            ):
                 yield _suspension(group["AutoScalingGroupName"], autoscaling)
 
 
@@ -41,7 +42,7 @@ def _suspension(group: str, autoscaling: Any) -> Change:
         Action.UPDATE,
         f"group {group}",
         lambda _: autoscaling.suspend_processes(
-            AutoScalingGroupName=group, ScalingProcesses=[PROCESS]
+            AutoScalingGroupName=group, ScalingProcesses=[REBALANCE_PROCESS]
         ),
-        [f"{PROCESS}: active -> suspended, so that control planes stay where they are"],
+        [f"{REBALANCE_PROCESS}: active -> suspended, so that control planes stay where they are"],
     )

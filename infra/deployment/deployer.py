@@ -11,6 +11,7 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
+from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.printable import command_line
 from infra.deployment import chalice_run, names
 from infra.deployment.account_rules import AccountRules
@@ -54,6 +55,7 @@ from infra.deployment.stack_changes import stack_changes
 from infra.deployment.template_files import REMEDIATOR
 from infra.deployment.verify import Deployed, verify
 from infra.deployment.version import VERSION_VARIABLE, version_of
+from infra.deployment.zone_rights import zone_rights_changes
 from infra.monitoring.limits import Limit
 
 COST = (
@@ -135,6 +137,7 @@ class Deployer:
         formation = self._session.client("cloudformation")
         name = names.stack(previous.cluster)
         tags = self._rules.tags
+        groups = AutoScalingClient(self._session.client("autoscaling")).groups(previous.cluster)
         changes = [
             *stack_changes(
                 name, previous.stack, REMEDIATOR.read_text(), parameters, formation, tags
@@ -143,6 +146,7 @@ class Deployer:
             # On an existing cluster, the command applies the rights with the user's kubeconfig.
             *(() if is_existing else self._role_changes()),
             *(() if is_existing else self._upkeep_changes(formation)),
+            *zone_rights_changes(previous.cluster, groups, self._session, tags),
             *before_functions,
             *self._function_changes(),
             *extra_changes(previous),

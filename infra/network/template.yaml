@@ -32,6 +32,11 @@ Parameters:
     Description: >-
       nat: the internet, too, from where images of containers may come. endpoints: AWS alone, by interfaces of its own in
       each subnet; all images must be there or in ECR with endpoints of your own. It costs more than NAT.
+  SurviveZones:
+    Type: String
+    Default: "false"
+    AllowedValues: ["true", "false"]
+    Description: Whether Regrow may shift groups away from an impaired zone. That needs another endpoint.
 
 Conditions:
   HasZoneNames: !Not [!Equals [!Join ["", !Ref ZoneNames], ""]]
@@ -39,6 +44,7 @@ Conditions:
   HasNat: !Equals [!Ref WayOut, nat]
   HasNatInThirdZone: !And [{Condition: HasNat}, {Condition: HasThirdZone}]
   HasEndpoints: !Not [{Condition: HasNat}]
+  HasShiftEndpoint: !And [{Condition: HasEndpoints}, !Equals [!Ref SurviveZones, "true"]]
   # Regions of 2024 and later have no endpoint `ec2messages`. The SSM Agent uses `ssmmessages` there
   # (Systems Manager user guide, "Reference: ec2messages, ssmmessages, and other API operations").
   IsNewRegion: !Or
@@ -432,6 +438,17 @@ Resources:
       VpcEndpointType: Interface
       VpcId: !Ref Vpc
       ServiceName: !Sub com.amazonaws.${AWS::Region}.monitoring
+      PrivateDnsEnabled: true
+      SecurityGroupIds: [!Ref EndpointSecurityGroup]
+      SubnetIds: [!Ref FirstSubnet, !Ref SecondSubnet, !If [HasThirdZone, !Ref ThirdSubnet, !Ref "AWS::NoValue"]]
+
+  ToShifts:
+    Type: AWS::EC2::VPCEndpoint
+    Condition: HasShiftEndpoint
+    Properties:
+      VpcEndpointType: Interface
+      VpcId: !Ref Vpc
+      ServiceName: !Sub com.amazonaws.${AWS::Region}.arc-zonal-shift
       PrivateDnsEnabled: true
       SecurityGroupIds: [!Ref EndpointSecurityGroup]
       SubnetIds: [!Ref FirstSubnet, !Ref SecondSubnet, !If [HasThirdZone, !Ref ThirdSubnet, !Ref "AWS::NoValue"]]

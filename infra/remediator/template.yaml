@@ -148,8 +148,9 @@ Resources:
    Targets:
    - {Id: inbox, Arn: !GetAtt InboxQueue.Arn}
    EventPattern:
-    source: [aws.autoscaling, aws.ec2, aws.health, aws.cloudwatch]
+    source: [aws.autoscaling, aws.ec2, aws.health, aws.cloudwatch, aws.arc-zonal-shift]
     $or:
+    - source: [aws.arc-zonal-shift]
     - detail-type: [EC2 Instance-launch Lifecycle Action, EC2 Instance-terminate Lifecycle Action]
       detail:
        LifecycleTransition: ["autoscaling:EC2_INSTANCE_LAUNCHING", "autoscaling:EC2_INSTANCE_TERMINATING"]
@@ -353,6 +354,8 @@ Resources:
         - autoscaling:StartInstanceRefresh
         - autoscaling:CancelInstanceRefresh
         - autoscaling:SetInstanceProtection
+        - autoscaling:EnterStandby
+        - autoscaling:ExitStandby
         # The resource of this action is the group.
         - autoscaling:TerminateInstanceInAutoScalingGroup
         Resource: "*"
@@ -845,6 +848,8 @@ Resources:
       - autoscaling:CompleteLifecycleAction
       - autoscaling:CreateOrUpdateTags
       - autoscaling:DeleteTags
+      - autoscaling:EnterStandby
+      - autoscaling:ExitStandby
       - autoscaling:RecordLifecycleActionHeartbeat
       - autoscaling:ResumeProcesses
       - autoscaling:SetInstanceProtection
@@ -995,6 +1000,16 @@ Resources:
       - autoscaling:DescribeWarmPool
       - autoscaling:DescribeLifecycleHooks
       Resource: "*"
+
+ ReadShifts:
+  Type: AWS::IAM::Policy
+  Properties:
+   PolicyName: read-shifts
+   Roles: [!Ref RemediateRole, !Ref SweepRole]
+   PolicyDocument:
+    Version: "2012-10-17"
+    Statement:
+    - {Effect: Allow, Action: ["arc-zonal-shift:ListManagedResources", "ec2:DescribeAvailabilityZones"], Resource: "*"}
 
  # These functions read which load balancers a leaving machine still serves, whether its group is
  # being refreshed, and what that would launch. The sweep does not need this.

@@ -121,6 +121,11 @@ Parameters:
     Default: 600
     MinValue: 120
     MaxValue: 7200
+  SurviveZones:
+    Type: String
+    Default: "false"
+    AllowedValues: ["true", "false"]
+    Description: Whether Regrow may shift the group away from an impaired zone.
 
 # moto does not support `!Condition`, so the conditions below use the long form.
 Conditions:
@@ -138,6 +143,7 @@ Conditions:
   HasRenewWindow: !Not [!Equals [!Ref RenewWindow, ""]]
   HasMaxAge: !Not [!Equals [!Ref MaxAge, ""]]
   HasRenewPercent: !Not [!Equals [!Ref RenewPercent, ""]]
+  SurvivesZones: !Equals [!Ref SurviveZones, "true"]
   HasLabels: !Not [!Equals [!Ref NodeLabels, ""]]
   HasTaints: !Not [!Equals [!Ref NodeTaints, ""]]
 
@@ -205,10 +211,15 @@ Resources:
       MinSize: 0
       MaxSize: !Ref Maximum
       HealthCheckType: EC2
+      AvailabilityZoneImpairmentPolicy: !If
+        - SurvivesZones
+        - {ZonalShiftEnabled: true, ImpairedZoneHealthCheckBehavior: IgnoreUnhealthy}
+        - !Ref AWS::NoValue
       Tags:
         - {Key: "regrow:cluster", Value: !Ref ClusterName, PropagateAtLaunch: true}
         - {Key: "regrow:role", Value: worker, PropagateAtLaunch: true}
         - {Key: Name, Value: !Sub "${ClusterName} ${GroupName}", PropagateAtLaunch: true}
+        - !If [SurvivesZones, {Key: "regrow:survive-zones", Value: "yes", PropagateAtLaunch: false}, !Ref "AWS::NoValue"]
         - !If [HasRenewWindow, {Key: "regrow:renew-window", Value: !Ref RenewWindow, PropagateAtLaunch: false}, !Ref "AWS::NoValue"]
         - !If [HasMaxAge, {Key: "regrow:max-age", Value: !Ref MaxAge, PropagateAtLaunch: false}, !Ref "AWS::NoValue"]
         - !If [HasRenewPercent, {Key: "regrow:renew-percent", Value: !Ref RenewPercent, PropagateAtLaunch: false}, !Ref "AWS::NoValue"]

@@ -137,13 +137,12 @@ def claim(address: str) -> None:
 def make_network(endpoint: str) -> None:
     """Create the VPC of the cluster's bridge, with a subnet in each zone and a NAT gateway.
 
-    The VPC and its subnets have the tag Name=regrow.
+    The VPC and its subnets have the tag Name=regrow. Only drills about zones use the third one.
     """
     ec2 = _ec2(endpoint)
 
-    def tagged(kind: str) -> list[dict[str, object]]:
-        """Return the `TagSpecifications` that tag a resource of this type with Name=regrow."""
-        name_tag = {"Key": "Name", "Value": "regrow"}
+    def tagged(kind: str, name: str = "regrow") -> list[dict[str, object]]:
+        name_tag = {"Key": "Name", "Value": name}
         return [{"ResourceType": kind, "Tags": [name_tag]}]
 
     vpc = ec2.create_vpc(CidrBlock=str(VPC), TagSpecifications=tagged("vpc"))["Vpc"]
@@ -154,6 +153,12 @@ def make_network(endpoint: str) -> None:
             AvailabilityZone=f"{REGION}{zone}",
             TagSpecifications=tagged("subnet"),
         )["Subnet"]
+    ec2.create_subnet(
+        VpcId=vpc["VpcId"],
+        CidrBlock="10.77.3.0/24",
+        AvailabilityZone=f"{REGION}c",
+        TagSpecifications=tagged("subnet", "regrow-third-zone"),
+    )
     add_nat_gateway(ec2, vpc["VpcId"], subnet["SubnetId"])
     _open_default_group(ec2, vpc["VpcId"])
 

@@ -15,7 +15,7 @@ from moto.moto_server.werkzeug_app import (
 )
 from werkzeug.serving import BaseWSGIServer, make_server
 
-from lab.cloud import lookups, loop_detection, quotas, tables
+from lab.cloud import lookups, loop_detection, quotas, tables, zonal_shifts
 from lab.cloud.access.gate import Application, Gate
 from lab.cloud.balancing import classic
 from lab.cloud.commands import ssm_api
@@ -144,6 +144,7 @@ class Cloud:
         lookups.install()
         loop_detection.install()
         quotas.install()
+        zonal_shifts.install()
 
     def start(self, prepare: Callable[[str], None] = lambda _: None) -> None:
         """Start to serve requests.
@@ -152,7 +153,7 @@ class Cloud:
         returns.
         """
         moto_app = DomainDispatcherApplication(create_backend_app)
-        served = AgentApi(without_prices(moto_app))
+        served = AgentApi(zonal_shifts.with_zonal_shifts(without_prices(moto_app)))
         app = Readiness(Gate(served, self.services.delays.refill_second_s))
         self._server = make_server(*self._address, app, threaded=True, request_handler=QuietHandler)
         serve = self._server.serve_forever

@@ -64,7 +64,7 @@ def drill(
         record = run(cluster, kind, progress.say)
         _report(record)
     finally:
-        if kind.upgrades_kubernetes:
+        if kind.ends_world:
             cluster.world.down()
             progress.say(
                 f"world {world!r} is ended: the cluster cannot be restored after this drill"
@@ -124,6 +124,7 @@ def _cluster(
             workers=kind.workers,
             control_planes=needed,
             services=kind.services,
+            zones=kind.zones,
             code=checkout_of(RELEASED) if kind.released_image else None,
             progress=progress,
         )
@@ -134,6 +135,8 @@ def _cluster(
             f"World {name!r} has no Services, which this drill needs: end it first with "
             "`make down`, or name another one with WORLD=."
         )
+    if len(cluster.workers()["AvailabilityZones"]) < kind.zones:
+        raise WorldError(f"World {name!r} has too few zones: end it first with `make down`.")
     _, existing = cluster.members(cluster.control_plane_group)
     has_too_few = existing < kind.control_planes
     differs_from_request = control_planes and existing != control_planes

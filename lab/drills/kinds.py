@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
+from functools import partial
 
-from lab.cluster import CONTROL_PLANES, WORKERS, Cluster
-from lab.drills import expiring, false_alarms, member_dead, renewing, restoring
+from lab.cluster import CONTROL_PLANES, WORKERS, ZONES, Cluster
+from lab.drills import expiring, false_alarms, member_dead, renewing, restoring, zones
 from lab.drills.condition import report_a_condition
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import let_two_go, lose_one, lose_the_leader, lose_two_at_once
@@ -46,7 +47,8 @@ class Kind:
     `services` that it needs kube-proxy, CoreDNS and flannel.
     `upgrades_kubernetes` says that the world begins with an older version, and `deploys_released`
     that the drill deploys the released version of Regrow. With `released_image`, the machines of
-    a new world have the programs of that version.
+    a new world have the programs of that version. After a drill with `ends_world`, the cluster is
+    of no use for another.
     """
 
     name: str
@@ -61,9 +63,16 @@ class Kind:
     upgrades_kubernetes: bool = False
     deploys_released: bool = False
     released_image: bool = False
+    zones: int = ZONES
+    ends_world: bool = False
 
 
 _NO_HARM = "Regrow moves no pod and ends no machine"
+_SURVIVES = (
+    "its pods and then all workers run in other zones, no machine there is terminated, and no "
+    "confirmed write is lost"
+)
+_InThreeZones = partial(Kind, control_planes=3, workers=3, services=True, zones=3, ends_world=True)
 _ALL = (
     Kind(
         "worker",
@@ -358,6 +367,7 @@ _ALL = (
         upgrade_kubernetes,
         control_planes=3,
         upgrades_kubernetes=True,
+        ends_world=True,
         services=True,
     ),
     Kind(
@@ -459,6 +469,29 @@ _ALL = (
         with_lines(*member_dead.LINES),
         control_planes=3,
         workers=1,
+    ),
+    _InThreeZones(
+        "zone-dark", "the zone of etcd's leader loses its network", _SURVIVES, zones.lose_a_zone
+    ),
+    _InThreeZones(
+        "zone-half-dark",
+        "the same, but one of its three machines stays well",
+        _SURVIVES,
+        partial(zones.lose_a_zone, spared=1),
+        workers=6,
+    ),
+    _InThreeZones(
+        "zone-returns",
+        "the zone of etcd's leader loses its network, and gets it back",
+        f"{_SURVIVES}; afterwards the old workers serve again",
+        partial(zones.lose_a_zone, returns=True),
+        ends_world=False,
+    ),
+    _InThreeZones(
+        "zone-dark-alone",
+        "the drill zone-dark, while Regrow is paused",
+        "Kubernetes alone moves the pods too, but later",
+        zones.lose_a_zone_alone,
     ),
 )
 KINDS = {kind.name: kind for kind in _ALL}

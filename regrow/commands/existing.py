@@ -101,12 +101,15 @@ def protect(
     is_flag=True,
     help="Also keep new machines out of service until they are Ready, and replace failed ones.",
 )
+@click.option(
+    "--zones",
+    is_flag=True,
+    help="Also shift the group away from an impaired zone, and replace its workers elsewhere.",
+)
 @ask_first
 @of_a_cluster
 @with_context
-def heal(
-    target: Target, group: str, confirmation: Confirmation, *, repair: bool, hold_launches: bool
-) -> None:
+def heal(target: Target, group: str, confirmation: Confirmation, **parts: bool) -> None:
     """Let Regrow act on one group. It shows what it would have done there until now.
 
     Each option changes only its own part. Without an option, the command switches repair off.
@@ -116,7 +119,7 @@ def heal(
     """
     from regrow.existing import healing
 
-    healing.heal(target, group, confirmation, repair=repair, hold_launches=hold_launches)
+    healing.heal(target, group, confirmation, **parts)
 
 
 @click.command()

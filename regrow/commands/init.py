@@ -28,6 +28,8 @@ restore = "survivor"
 # Save the keys of the certificate authorities, without which no snapshot helps once all control
 # planes are gone. This adds a KMS key for about $1 a month.
 back_up_authorities = true
+# If a zone is impaired, shift away from it, and let other zones replace its workers.
+survive_zones = true
 
 # Without a receiver, nobody gets alerts. `slack` and `webhook` also work.
 [tell]

@@ -29,6 +29,7 @@ from functions.domain.resources import (
     MODE_TAG,
     OWN_HOOK_PREFIX,
     ROLE_TAG,
+    SURVIVE_ZONES_TAG,
     Group,
     Instance,
     InstanceId,
@@ -52,6 +53,7 @@ _OURS = (
     *NEWER_TAGS.values(),
     FAST_REPLACE_TAG,
     HOLD_LAUNCHES_TAG,
+    SURVIVE_ZONES_TAG,
 )
 _OF_INSTANCES = (CLUSTER_TAG, ROLE_TAG, MODE_TAG)
 
@@ -290,6 +292,20 @@ def _may_be_deleted() -> Iterator[None]:
     except ClientError as error:
         if error_code(error) not in ("TargetGroupNotFound", "LoadBalancerNotFound"):
             raise
+
+
+def shift_changes(group: Group, autoscaling: Any) -> Iterator[Change]:
+    """Yield what allows zonal shifts. A group that allows them keeps its own setting."""
+    policy = {"ZonalShiftEnabled": True, "ImpairedZoneHealthCheckBehavior": "IgnoreUnhealthy"}
+    if not group.allows_zonal_shift:
+        yield Change(
+            Action.UPDATE,
+            f"zonal shifts of {group.name}",
+            lambda _: autoscaling.update_auto_scaling_group(
+                AutoScalingGroupName=group.name, AvailabilityZoneImpairmentPolicy=policy
+            ),
+            ["they are allowed, and the group keeps the unhealthy instances of a shifted zone"],
+        )
 
 
 def hook_changes(group: Group, name: str, autoscaling: Any) -> Iterator[Change]:

@@ -16,13 +16,14 @@ from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG
 from functions.domain.policy import Mode, Protection
 from functions.domain.repair_policy import NEWER_TAGS, repair_policy_of
-from functions.domain.resources import MODE_TAG, Group, Role
+from functions.domain.resources import MODE_TAG, SURVIVE_ZONES_TAG, Group, Role
 from functions.settings import Settings
 from infra.deployment.changes import Change, Plan
 from infra.deployment.configuring import settings_changes
 from infra.deployment.hook_timeouts import Hook, reject_long_deadlines
 from infra.deployment.previous import Origin, PreviousDeployment, read_previous
 from infra.deployment.settings import API_SERVER, CONTROL_PLANES
+from infra.deployment.zone_rights import zone_rights_changes
 from regrow.advice import follow_up, in_code
 from regrow.asking import Confirmation, carry_out
 from regrow.errors import UserMustActError
@@ -35,6 +36,7 @@ from regrow.existing.group_tags import (
     TRANSITIONS,
     hook_changes,
     load_balancer_changes,
+    shift_changes,
     tag_changes,
     tag_deletions,
     tags_to_heal,
@@ -63,11 +65,22 @@ _SURVIVE_A_DEATH = 3
 
 
 def heal(
-    target: Target, name: str, confirmation: Confirmation, *, repair: bool, hold_launches: bool
+    target: Target,
+    name: str,
+    confirmation: Confirmation,
+    *,
+    repair: bool,
+    hold_launches: bool,
+    zones: bool = False,
 ) -> None:
     installation = target.installation()
     previous = read_previous(installation.cluster, target.account.session)
     if API_SERVER not in previous.settings:
+        if zones:
+            raise click.UsageError(
+                "--zones works only after `regrow install`. For a cluster with a file, write "
+                "survive_zones = true there."
+            )
         if repair or hold_launches:
             raise click.UsageError(
                 "--repair and --hold-launches work only after `regrow install`. "
@@ -77,14 +90,16 @@ def heal(
         return
     cluster = connect_cluster(target, previous)
     if names_control_planes(cluster, name):
-        plan = _plan_to_heal_control_planes(cluster, repair=repair, hold_launches=hold_launches)
+        plan = _plan_to_heal_control_planes(
+            cluster, repair=repair, hold_launches=hold_launches, zones=zones
+        )
         confirmation.about(target.account, cluster.place).approve(plan)
         carry_out(plan)
         undo = follow_up("regrow", "observe", name)
         click.echo(f"Regrow heals the control planes of {cluster.name}. To undo: {undo}")
         return
     group = cluster.installed_group(name)
-    plan = _plan_to_heal(cluster, group, repair=repair, hold_launches=hold_launches)
+    plan = _plan_to_heal(cluster, group, repair=repair, hold_launches=hold_launches, zones=zones)
     if name not in healed_groups(cluster):
         observations = installation.read({"do": "report"}).get("observed", ())
         of_group = [observation for observation in observations if observation["group"] == name]
@@ -107,7 +122,7 @@ class _Healing:
 
 
 def _healing(
-    cluster: ConnectedCluster, group: Group, *, repair: bool, hold_launches: bool
+    cluster: ConnectedCluster, group: Group, *, repair: bool, hold_launches: bool, zones: bool
 ) -> _Healing:
     account = cluster.account
     holds = hold_launches or group.role is Role.CONTROL_PLANE
@@ -124,16 +139,30 @@ def _healing(
     tags = tags_to_heal(repair=repair, hold_launches=holds)
     # Older functions know only the older names of these tags, and the newer names would win.
     outdated = list(NEWER_TAGS.values())
-    if hold_launches and not repair:
+    if (hold_launches or zones) and not repair:
         tags, outdated = _without_repair_tags(tags, group), []
+    if zones:
+        tags = tags | {SURVIVE_ZONES_TAG: "yes"}
     changes = [
         *hooks[TERMINATE_HOOK],
+        *(shift_changes(group, autoscaling) if zones else ()),
         *load_balancer_changes(group, account),
         *tag_changes(group, tags, account),
         *(change for key in outdated for change in tag_deletions(group, key, account)),
     ]
     kept = {key: value for key, value in group.tags.items() if key not in outdated}
-    return _Healing(replace(group, tags=kept | tags), changes, hooks.get(LAUNCH_HOOK, ()))
+    healed = replace(group, tags=kept | tags)
+    if zones:
+        healed = replace(healed, allows_zonal_shift=True, survives_zones=True)
+    return _Healing(healed, changes, hooks.get(LAUNCH_HOOK, ()))
+
+
+def _rights_to_shift(cluster: ConnectedCluster, healings: Sequence[_Healing]) -> Iterator[Change]:
+    if any(healing.group.survives_zones for healing in healings):
+        session = cluster.account.session
+        present = AutoScalingClient(session.client("autoscaling")).groups(cluster.name)
+        groups = [*present, *(healing.group for healing in healings)]
+        yield from zone_rights_changes(cluster.name, groups, session)
 
 
 def _rights_to_heal(cluster: ConnectedCluster) -> Iterator[Change]:
@@ -141,11 +170,16 @@ def _rights_to_heal(cluster: ConnectedCluster) -> Iterator[Change]:
 
 
 def _plan_to_heal(
-    cluster: ConnectedCluster, group: Group, *, repair: bool, hold_launches: bool
+    cluster: ConnectedCluster, group: Group, *, repair: bool, hold_launches: bool, zones: bool
 ) -> Plan:
     cluster.previous.refuse_files()
-    healing = _healing(cluster, group, repair=repair, hold_launches=hold_launches)
-    changes = [*_rights_to_heal(cluster), *healing.changes, *healing.launch_hook]
+    healing = _healing(cluster, group, repair=repair, hold_launches=hold_launches, zones=zones)
+    changes = [
+        *_rights_to_heal(cluster),
+        *_rights_to_shift(cluster, [healing]),
+        *healing.changes,
+        *healing.launch_hook,
+    ]
     notes = [
         *_notes_on_repair(cluster, group, healing.group),
         *_notes_on_rights(cluster, group),
@@ -155,7 +189,7 @@ def _plan_to_heal(
 
 
 def _plan_to_heal_control_planes(
-    cluster: ConnectedCluster, *, repair: bool, hold_launches: bool
+    cluster: ConnectedCluster, *, repair: bool, hold_launches: bool, zones: bool
 ) -> Plan:
     """Regrow heals all control planes or none, because they share one etcd."""
     require_protected(cluster)
@@ -163,11 +197,13 @@ def _plan_to_heal_control_planes(
     if repair and not groups:
         raise click.UsageError("Regrow repairs no control plane outside a group.")
     healings = [
-        _healing(cluster, one, repair=repair, hold_launches=hold_launches) for one in groups
+        _healing(cluster, one, repair=repair, hold_launches=hold_launches, zones=zones)
+        for one in groups
     ]
     changes = [
         *document_changes(cluster, Protection.HEAL),
         *_rights_to_heal(cluster),
+        *_rights_to_shift(cluster, healings),
         *(change for healing in healings for change in healing.changes),
         *settings_changes(previous, {CONTROL_PLANES: Protection.HEAL.value}),
         *(change for healing in healings for change in healing.launch_hook),
@@ -230,6 +266,8 @@ def _what_regrow_will_do(group: Group, previous: PreviousDeployment) -> str:
         *(_repairs(group, previous) or [_ONLY_REPORTS]),
         launches,
     ]
+    if group.survives_zones:
+        lines.append("shift away from an impaired zone, and let other zones replace its workers")
     return "\n  ".join(lines)
 
 

@@ -38,6 +38,7 @@ from functions.domain.resources import (
     Node,
     Role,
 )
+from functions.domain.zones import ZoneRecord
 from functions.errors import RetryableError
 from functions.reconcile.decision import Decision, apply_guards, decide
 from functions.reconcile.ports import Ports
@@ -379,6 +380,7 @@ def _ports(
         queues=nothing,
         alerts=nothing,
         backups=nothing,
+        zonal_shifts=nothing,
         launch_templates=templates,
         log=_NoLog(),
     )
@@ -422,8 +424,8 @@ class _NoRecords:
         """Return a method that finds nothing if `name` is a known read. Refuse all other names."""
         if name in ("admission", "invitation"):
             return lambda *_: Absent()
-        if name == "breakers_and_renewing":
-            return lambda **_: ((), False)
+        if name == "breakers_and_work":
+            return lambda **_: ((), False, ZoneRecord())
         if name in ("history", "first_seen"):
             return lambda *_, **__: {}
         if name in (

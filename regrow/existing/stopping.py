@@ -17,6 +17,8 @@ from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
 from functions.clients.kubernetes import KubernetesClient
 from functions.clients.load_balancing import LoadBalancingClient
+from functions.clients.state_store import StateStore
+from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.policy import Mode
 from functions.domain.resources import (
     CLUSTER_TAG,
@@ -95,6 +97,19 @@ def refuse_if_control_plane_is_held(group: Group, instances: Iterable[Instance])
             )
 
 
+def _refuse_if_workers_are_in_standby(group: Group, cluster: ConnectedCluster) -> None:
+    if not group.survives_zones:
+        return
+    store = StateStore(cluster.account.client("dynamodb"), table=f"regrow-{cluster.name}")
+    record = read_or_unknown(store.zone_record)
+    # Without its table, Regrow brings no worker back anyway.
+    if not isinstance(record, Unknown) and (kept := list(filter(group.member, record.standby))):
+        raise UserMustActError(
+            f"Regrow has put {', '.join(kept)} into standby, because their zone was impaired. "
+            "Nobody else would bring them back. Wait for their return, or terminate them."
+        )
+
+
 def _stop_the_renewal(group: str) -> str:
     stop = follow_up("regrow", "renew", group, "--stop", "--wait")
     return (
@@ -169,6 +184,7 @@ def stop_changes(
     The records of `installation` name further Nodes of the group, whose machines may be gone.
     """
     refuse_if_control_plane_is_held(group, cluster.instances)
+    _refuse_if_workers_are_in_standby(group, cluster)
     account = cluster.account
     autoscaling = account.client("autoscaling")
     kubernetes = as_user(cluster.kubernetes_api)

@@ -89,6 +89,8 @@ def summary(overview: Answer) -> str:
     an alert, or machines that join or leave.
     """
     is_etcd_away = overview.get("restore") or overview.get("quorum_lost_since")
+    if (zone := _impaired_zone(overview)) and not is_etcd_away:
+        return str(zone["subject"])
     in_trouble = 0 if overview["held"] or is_etcd_away else _count_in_trouble(overview)
     if in_trouble == 1:
         return "1 machine needs something"
@@ -113,6 +115,10 @@ def _alerts(overview: Answer) -> list[Answer]:
     """Return the active alerts that the other lines of the status do not repeat."""
     said = {"sweep-stopped", "etcd-status-unknown"} if _unread(overview) else {"sweep-stopped"}
     return [alert for alert in alerts_to_print(overview) if alert["alert"] not in said]
+
+
+def _impaired_zone(overview: Answer) -> Answer | None:
+    return next((one for one in _alerts(overview) if one["alert"] == "zone-impaired"), None)
 
 
 def _cluster_problems(overview: Answer) -> list[str]:
@@ -192,12 +198,15 @@ def status(overview: Answer, *, region: str, installed: bool) -> RenderableType:
 def _status(overview: Answer, region: str, installed: bool) -> Iterator[RenderableType]:
     """Yield the parts of `regrow status` from top to bottom. An empty text is a blank line.
 
-    The order is: heading, groups, control planes, problems of the cluster, single machines,
-    outdated ones, alerts, pauses, and suspended processes.
+    The order is: heading, an impaired zone, groups, control planes, problems of the cluster, single
+    machines, outdated ones, alerts, pauses, and suspended processes.
     """
     yield _title(overview, region)
     if not installed:
         yield f"{NOT_INSTALLED} Nothing was changed."
+    if zone := _impaired_zone(overview):
+        yield ""
+        yield indented(zone["text"])
     # If a part of the cluster cannot be read, nothing is known about single machines.
     knows_machines = not overview["held"]
     if knows_machines:
@@ -215,7 +224,10 @@ def _status(overview: Answer, region: str, installed: bool) -> Iterator[Renderab
         yield from _machines_and_nodes(overview, installed)
         yield from renewal_text.in_status(overview, installed=installed)
     yield from certificates_text.in_status(overview)
-    for alert in _alerts(overview):
+    for warning in overview.get("zones", {}).get("warnings", ()):
+        yield ""
+        yield f"Warning: {warning}"
+    for alert in (one for one in _alerts(overview) if one is not zone):
         yield ""
         yield Text(f"Alert: {alert['subject']}", style="bold")
         yield indented(alert["text"])
@@ -258,7 +270,10 @@ def _machines_and_nodes(overview: Answer, installed: bool) -> Iterator[Renderabl
     Machines that are in trouble, join or leave come first. Control planes that Regrow does not
     manage and Nodes without a machine follow, if they are not Ready.
     """
+    in_zone = (_impaired_zone(overview) or {}).get("machines", ())
     for machine in _machines_to_show(overview):
+        if machine["machine"] in in_zone and machine["verdict"] == "doubtful":
+            continue
         yield ""
         yield _heading(machine)
         for line in _details(machine, installed=installed):

@@ -13,6 +13,15 @@ from regrow.texts.words import STEP_WORDS, VERDICTS, Answer
 
 _REPORTS = frozenset({"Release", "TellDoubt", "TellUnreplaced", "SuspendLaunch"})
 """Steps whose words say too little without their reason."""
+_ZONE_STEPS = {
+    "Cordon": "cordon its Node",
+    "Uncordon": "uncordon its Node",
+    "AbandonLaunch": "abandon its launch",
+    "EnterStandby": "put it into standby",
+    "ExitStandby": "end its standby",
+    "Terminate": "have its group terminate it",
+    "TerminateAndShrink": "have its group terminate it without a replacement",
+}
 _BOOT_LOG_LINES = 10
 # `Installation` has replaced the line breaks of an answer by escapes.
 _LINE_BREAK = re.compile(r"(?:\\r)*\\n")
@@ -98,5 +107,7 @@ def _changes(entry: Answer) -> Iterator[Line]:
         end = tuple(line for line in log if line.strip())[-_BOOT_LOG_LINES:]
         text = f"give up its launch: {entry['gave_up']}"
         yield Line(at, at, f"{text}. Its boot log ends with:" if end else text, quoted=end)
+    if name := entry.get("zone_step"):
+        yield Line(at, at, f"{_ZONE_STEPS.get(name, name)}: {entry['reason']}")
     for scope, reason in entry.get("brakes", {}).items():
         yield Line(at, at, f"stop repairs in {scope}: {reason}")

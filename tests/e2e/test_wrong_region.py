@@ -23,6 +23,7 @@ from functions.clients.queues import QueuesClient
 from functions.clients.sns import AlertsClient
 from functions.clients.ssm_commands import SsmCommandsClient
 from functions.clients.state_store import StateStore
+from functions.clients.zonal_shifts import ZonalShiftsClient
 from functions.domain.assess import VerdictKind
 from functions.domain.facts import InstanceRecord
 from functions.domain.requests import ReconcileRequest
@@ -80,6 +81,7 @@ def ports(scene: Scene, settings: Settings) -> Ports:
     return Ports(
         ec2=Ec2Client(client("ec2")),
         launch_templates=LaunchTemplatesClient(client("ec2")),
+        zonal_shifts=ZonalShiftsClient(client("arc-zonal-shift"), client("ec2")),
         autoscaling=AutoScalingClient(client("autoscaling")),
         load_balancing=LoadBalancingClient(client("elbv2"), client("elb")),
         kubernetes=KubernetesClient(

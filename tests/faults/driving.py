@@ -15,6 +15,7 @@ from functions.domain.requests import (
     ALL_CONTROL_PLANES,
     ALL_LEASES,
     ALL_RENEWALS,
+    ALL_ZONES,
     BATCH_SIZE,
     ReconcileRequest,
 )
@@ -27,6 +28,7 @@ from functions.reconcile.ports import Ports
 from functions.renewal.renewal_pass import run_renewal_pass
 from functions.settings import Settings
 from functions.sweep.sweep import run_sweep
+from functions.zones.zone_pass import run_zone_pass
 from tests.unit.functions.builders import NOW, SETTINGS
 from tests.unit.functions.fake_world import Call, Crash, World
 from tests.unit.functions.fakes import FakeMessages, outside_of
@@ -55,6 +57,9 @@ class Story:
 def one_pass(world: World, request: ReconcileRequest, settings: Settings = SETTINGS) -> None:
     if request.instance == ALL_RENEWALS:
         run_renewal_pass(request, outside_of(world), settings, lambda: world.now)
+        return
+    if request.instance == ALL_ZONES:
+        run_zone_pass(request, outside_of(world), settings, lambda: world.now)
         return
     if request.instance == ALL_LEASES:
         run_lease_check(request, outside_of(world), settings, lambda: world.now)

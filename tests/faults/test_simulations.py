@@ -26,11 +26,11 @@ def dark() -> dict[str, Any]:
     return zone_falls_silent(100, 50)
 
 
-def test_nothing_is_done_while_a_whole_zone_is_silent_and_one_alert_says_so_within_a_minute(
+def test_a_silent_zone_is_replaced_elsewhere_without_a_termination_and_with_one_alert(
     dark: dict[str, Any],
 ) -> None:
     assert dark["silent"] == 50
-    assert dark["acts"] == {}
+    assert dark["acts"] == {"cordon": 50, "complete hook": 50}
     assert dark["alerts"] == 1
     assert dark["alert_after_threshold_s"] <= 60
 
@@ -38,7 +38,7 @@ def test_nothing_is_done_while_a_whole_zone_is_silent_and_one_alert_says_so_with
 def test_a_machine_that_stays_silent_after_its_zone_is_back_is_replaced(
     dark: dict[str, Any],
 ) -> None:
-    assert dark["acts_after"]["replace"] == 1
+    assert (dark["acts_after"]["restore"], dark["acts_after"]["replace"]) == (49, 50)
     assert dark["left_over_is_gone_after_s"] <= 15 * 60
     assert (dark["whole"], dark["violations"]) == (True, 0)
 

@@ -123,7 +123,9 @@ def test_no_path_counts_on_a_voter_that_is_terminating(path):
         # A stopped instance keeps its volume.
         ("stop_without_shutdown", ["_start_instances", "_terminate"]),
         # `without_loss` checks each plan. The dead launches are terminated already.
-        ("complete_hooks", ["complete", "_abandon_dead_launches"]),
+        ("complete_hooks", ["complete", "_abandon_dead_launches", "_call"]),
+        # The zone pass ends only workers, and instances that EC2 has terminated.
+        ("terminate", ["_call"]),
     ],
 )
 def test_a_new_way_to_end_an_instance_must_join_these_tests(call, callers):

@@ -151,7 +151,7 @@ def _give_up(
     because = "it has not joined in time"
     steps: list[Step] = [
         AlertLaunchFailed(machine, group.name, missing),
-        RecordFailedLaunch(machine, group.name, missing),
+        RecordFailedLaunch(machine, group.name, missing, facts.zone),
     ]
     if member and member.is_learner:
         steps += remove_member(member, state, because, snapshot_every, subject=machine, dead=False)

@@ -9,6 +9,7 @@ from functions.reconcile.plan import (
     CompleteLifecycleAction,
     RecordFailedLaunch,
     SendHeartbeat,
+    ShiftLaunches,
     Step,
     SuspendLaunches,
 )
@@ -44,6 +45,7 @@ def heartbeats(verdict: Verdict, facts: Facts) -> tuple[SendHeartbeat, ...]:
 def abandon_launch(verdict: Verdict, facts: Facts, because: str) -> tuple[Step, ...]:
     """Abandon a launch. After several failures in a row, suspend the launches of the group.
 
+    If all have failed in one zone, shift the group away from it instead.
     If the operator has suspended the launches already, that suspension stays as it is. There are no
     steps if no launch hook holds the machine.
     """
@@ -51,15 +53,19 @@ def abandon_launch(verdict: Verdict, facts: Facts, because: str) -> tuple[Step, 
     group = verdict.group
     if group is None or not verdict.waits_in_hook(Transition.LAUNCHING):
         return ()
-    failed = {launch.instance for launch in facts.failed_launches if launch.group == group.name}
-    failures = len(failed | {machine})
+    zone_of = {one.instance: one.zone for one in facts.failed_launches if one.group == group.name}
+    zone_of[machine] = facts.zone
+    failures = len(zone_of)
     suspended_by_operator = (
         LAUNCH_PROCESS in group.suspended_processes and group.launch_suspended_until is None
     )
-    steps: list[Step] = [RecordFailedLaunch(machine, group.name, because)]
+    steps: list[Step] = [RecordFailedLaunch(machine, group.name, because, facts.zone)]
     if failures >= MAX_FAILED_LAUNCHES and not suspended_by_operator:
         reason = f"{failures} launches in a row failed, most recently {machine}: {because}"
-        steps.append(SuspendLaunches(machine, group.name, reason))
+        suspension = SuspendLaunches(machine, group.name, reason)
+        blames_zone = set(zone_of.values()) == {facts.zone} and group.may_avoid(facts.zone)
+        shift = ShiftLaunches(group.arn, facts.zone, reason, suspension)
+        steps.append(shift if blames_zone else suspension)
     steps.append(
         CompleteLifecycleAction(machine, group.name, Transition.LAUNCHING, because, abandon=True)
     )

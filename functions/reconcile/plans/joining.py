@@ -184,7 +184,7 @@ def _wait_for_other_failures(
     wait = Requeue(SOON, f"other launches of {group.name} may fail too")
     if is_counted:
         return (wait,)
-    return (RecordFailedLaunch(facts.instance_id, group.name, because), wait)
+    return (RecordFailedLaunch(facts.instance_id, group.name, because, facts.zone), wait)
 
 
 def plan_failed_launch(verdict: Verdict, facts: Facts, because: str) -> tuple[Step, ...]:

@@ -5,8 +5,9 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 
 from functions.domain import alert_texts
-from functions.domain.facts import FailedLaunch
+from functions.domain.facts import FailedLaunch, read_or_unknown
 from functions.domain.resources import STANDALONE, InstanceId, Role, Transition
+from functions.domain.zones import ShiftKind, ZonalShift
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import suspension_key
 from functions.reconcile.notify import FAILING_FOR, notify, notify_if_lasting
@@ -19,12 +20,14 @@ from functions.reconcile.plan import (
     IssueJoinToken,
     RecordFailedLaunch,
     RevokeJoinToken,
+    ShiftLaunches,
     SuspendLaunches,
 )
 from functions.reconcile.ports import Ports
 from functions.reconcile.steps.results import MustWait, Unchanged
 
 _DAY = timedelta(days=1)
+_SHIFT_LASTS = timedelta(hours=1)
 # Characters from the end of the boot log. An item of the table holds at most 400 kB.
 _STORED_LOG_LENGTH = 16_000
 # Characters in the alert.
@@ -144,7 +147,7 @@ def _boot_log(instance: InstanceId, ports: Ports) -> str:
 
 
 def record_failed_launch(step: RecordFailedLaunch, ports: Ports, *, at: datetime) -> None:
-    launch = FailedLaunch(step.group, step.instance)
+    launch = FailedLaunch(step.group, step.instance, step.zone)
     ports.store.record_failed_launch(launch, at=at)
 
 
@@ -163,6 +166,31 @@ def suspend_launch(
     message = alert_texts.launches_suspended(step.group, step.reason, until, lasting)
     notify(ports, message, now=at)
     return None
+
+
+def shift_launches(
+    step: ShiftLaunches, ports: Ports, *, at: datetime, suspension: timedelta
+) -> Unchanged | None:
+    """Launches fail together, so another pass may start the same shift at this moment."""
+    group, shifts = step.otherwise.group, ports.zonal_shifts
+    if not ports.autoscaling.holds(step.otherwise.instance, group, Transition.LAUNCHING):
+        return Unchanged()
+
+    def avoided() -> set[str]:
+        found = shifts.of([step.group_arn])
+        return {one.zone for one in found if one.kind is not ShiftKind.PRACTICE_RUN}
+
+    shift = ZonalShift(step.group_arn, step.zone, ShiftKind.FAILED_LAUNCHES)
+    if read_or_unknown(avoided) == set():
+        failure = read_or_unknown(lambda: shifts.start(shift, lasting=_SHIFT_LASTS))
+        if failure is None:
+            message = alert_texts.launches_shifted(group, step.zone, step.reason, at + _SHIFT_LASTS)
+            notify(ports, message, now=at)
+            return None
+        ports.log.info("zone_call_failed", reason=failure.reason)
+    if read_or_unknown(avoided) != {step.zone}:
+        suspend_launch(step.otherwise, ports, at=at, lasting=suspension)
+    return Unchanged()
 
 
 def remember_suspension(group: str, until: datetime, ports: Ports, *, now: datetime) -> None:

@@ -309,7 +309,8 @@ class Balancer:
             return None
         ((group_arn, _),) = random.choices(groups, weights)  # noqa: S311
         now = time.monotonic()
-        in_group = self._members(group_arn)
+        avoided = self._plan.avoided.get(endpoint, ())
+        in_group = [key for key in self._members(group_arn) if key.target_id not in avoided]
         registered = [key for key in in_group if self._served_from.get(key, now) <= now]
         running = [key for key in registered if self._health.get(key) != STOPPED]
         healthy = [key for key in running if self._state(key) == "healthy"]

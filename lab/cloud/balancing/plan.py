@@ -5,7 +5,8 @@ This module uses no network.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Iterable
+from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from moto.ec2.models import ec2_backends
@@ -14,6 +15,7 @@ from moto.elbv2.models import ELBv2Backend, FakeAction, FakeListener, elbv2_back
 from lab.cloud.balancing.balancer_api import AddressedLoadBalancer, ProbedTargetGroup
 from lab.cloud.balancing.targets import HealthCheck
 from lab.cloud.extension import ACCOUNT, REGION
+from lab.cloud.zonal_shifts import avoided_zone
 
 Endpoint = tuple[str, int]
 """An address and a port where a load balancer listens."""
@@ -64,11 +66,13 @@ class Plan:
     - `listeners` has the target groups to which each endpoint forwards.
     - `targets` has the registered targets of these groups. A draining target is not among them.
     - `groups` has the settings of these groups, by their ARN.
+    - `avoided` has the instances to which an endpoint sends nothing, because of a zonal shift.
     """
 
     listeners: dict[Endpoint, WeightedGroups]
     targets: dict[TargetKey, Target]
     groups: dict[str, Group]
+    avoided: dict[Endpoint, frozenset[str]] = field(default_factory=dict)
 
 
 def current(second_s: float) -> Plan:
@@ -97,7 +101,18 @@ def current(second_s: float) -> Plan:
             port = int(target["Port"])
             targets[key] = Target(address, port, check)
         groups[group.arn] = _settings(group)
-    return Plan(listeners, targets, groups)
+    return Plan(listeners, targets, groups, _avoided(elbv2, listeners))
+
+
+def _avoided(elbv2: ELBv2Backend, endpoints: Iterable[Endpoint]) -> dict[Endpoint, frozenset[str]]:
+    avoided: dict[Endpoint, frozenset[str]] = {}
+    for balancer in list(elbv2.load_balancers.values()):
+        if isinstance(balancer, AddressedLoadBalancer) and (zone := avoided_zone(balancer.arn)):
+            instances = ec2_backends[ACCOUNT][REGION].all_instances()
+            there = frozenset(one.id for one in instances if one.placement.zone == zone)
+            own = (one for one in endpoints if one[0] in balancer.private_addresses.values())
+            avoided |= dict.fromkeys(own, there)
+    return avoided
 
 
 def _listeners(elbv2: ELBv2Backend) -> dict[Endpoint, WeightedGroups]:

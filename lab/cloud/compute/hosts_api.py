@@ -9,6 +9,8 @@ POST /hosts takes JSON {"do": ..., "instance": ID} and answers {}:
 - "mend" restores the network, and boots a machine that had died.
 - "slow-end", with "seconds", keeps the instance `stopping` or `shutting-down` that long later.
 
+With "zone" instead of "instance", "darken" cuts each machine that starts there, until "lighten".
+
 EC2 still reports `running`, until its status checks fail.
 """
 
@@ -42,6 +44,10 @@ def answer(request: Any, _url: str, _headers: Any) -> tuple[int, dict[str, str],
     }
     try:
         params = json.loads(request.get_data())
+        if "zone" in params:
+            dark = ec2.power.dark_zones
+            {"darken": dark.add, "lighten": dark.discard}[params["do"]](params["zone"])
+            return 200, {"Content-Type": "application/json"}, "{}"
         action = actions[params["do"]]
         instance = ec2.machine(params["instance"])
         if instance.state != "running":

@@ -42,6 +42,7 @@ class Power:
         # One lock for each instance, so that only one action at a time changes its machine.
         self._machine_locks: defaultdict[str, threading.Lock] = defaultdict(threading.Lock)
         self._rebooting: set[str] = set()
+        self.dark_zones: set[str] = set()
         self._slow_ends_s: dict[str, float] = {}
 
     def launch(self, instance: MachineInstance) -> None:
@@ -152,6 +153,8 @@ class Power:
                 return
             try:
                 self._services.hardware.start(self._spec(instance))
+                if instance.placement.zone in self.dark_zones:
+                    self._services.hardware.cut(instance.id)
             except Exception:
                 log.exception("Machine %s did not start", instance.id)
                 self._fail_launch(instance)

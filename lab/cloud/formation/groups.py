@@ -15,6 +15,7 @@ from moto.core.common_models import CloudFormationModel
 from lab.cloud.groups.autoscaling import GroupsBackend
 from lab.cloud.groups.group import Group
 
+_IMPAIRMENT_POLICY = "AvailabilityZoneImpairmentPolicy"
 _DELETED_WITHIN_S = 50.0
 """The request waits for the deletion, and boto3 waits a minute for its answer."""
 
@@ -67,6 +68,7 @@ class GroupResource(CloudFormationModel):
             group = cast(Group, created)
             group.stack_tags = frozenset(tag["Key"] for tag in group.tags)
             group.put_lifecycle_policy(properties.get("InstanceLifecyclePolicy"))
+            group.availability_zone_impairment_policy = properties.get(_IMPAIRMENT_POLICY)
             _put_notifications(backend, group, properties)
             return group
 
@@ -112,6 +114,7 @@ class GroupResource(CloudFormationModel):
             group.tags = [*tags, *other_tags]
             group.stack_tags = keys
             group.put_lifecycle_policy(properties.get("InstanceLifecyclePolicy", {}))
+            group.availability_zone_impairment_policy = properties.get(_IMPAIRMENT_POLICY)
             for hook in properties.get("LifecycleHookSpecificationList", []):
                 backend.put_lifecycle_hook(group.name, hook)
             _put_notifications(backend, group, properties)

@@ -267,14 +267,14 @@ class GroupsBackend(HookCalls):
         """Put members back into service, and return the description of an activity for each.
 
         The desired capacity rises by their number. Raise ValidationError unless all these members
-        are in standby.
+        are in standby, and the group's maximum size has room for them.
         """
         with self.lock:
             group = self.group(group_name)
             members = group.require(instance_ids)
             for member in members:
                 _require_state(member, "Standby", "InService")
-            group.desired_capacity = (group.desired_capacity or 0) + len(members)
+            group.resize((group.desired_capacity or 0) + len(members))
             return [self.controller.exit_standby(member) for member in members]
 
     def suspend_processes(self, group_name: str, scaling_processes: list[str]) -> None:

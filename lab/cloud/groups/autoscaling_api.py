@@ -49,6 +49,8 @@ class GroupsResponse(AutoScalingResponse):
     def _put_what_moto_ignores(self) -> None:
         group = self._group()
         group.put_lifecycle_policy(self._get_param("InstanceLifecyclePolicy"))
+        if policy := self._get_param("AvailabilityZoneImpairmentPolicy"):
+            group.availability_zone_impairment_policy = policy
         if (warmup_s := self._get_param("DefaultInstanceWarmup")) is not None:
             group.default_instance_warmup = None if warmup_s == -1 else warmup_s
 

@@ -17,6 +17,7 @@ from moto.ssm.models import ssm_backends
 
 from lab.cloud.groups.hooks import LifecycleHook
 from lab.cloud.groups.members import Member
+from lab.cloud.zonal_shifts import avoided_zone
 
 _FROM_PARAMETER = "resolve:ssm:"
 
@@ -38,6 +39,7 @@ class Group(FakeAutoScalingGroup):
         self.members: list[Member] = []
         self.instance_lifecycle_policy: dict[str, Any] | None = None
         """The policy as it was given, or None if there never was one."""
+        self.availability_zone_impairment_policy: dict[str, Any] | None = None
         self.status: str | None = None
         """`Delete in progress` while the group is being deleted, otherwise None."""
         self.no_launch_before = 0.0
@@ -69,6 +71,15 @@ class Group(FakeAutoScalingGroup):
         policy = self.instance_lifecycle_policy or {}
         triggers = policy.get("RetentionTriggers", {})
         return bool(triggers.get("TerminateHookAbandon") == "retain")
+
+    @property
+    def allows_zonal_shift(self) -> bool:
+        return bool((self.availability_zone_impairment_policy or {}).get("ZonalShiftEnabled"))
+
+    def ignores_health_of(self, member: Member) -> bool:
+        policy = self.availability_zone_impairment_policy or {}
+        ignores = policy.get("ImpairedZoneHealthCheckBehavior") == "IgnoreUnhealthy"
+        return ignores and member.availability_zone == avoided_zone(self.arn)
 
     def put_lifecycle_policy(self, given: dict[str, Any] | None) -> None:
         """Change the lifecycle policy. Keep the current policy if the request has none.
@@ -228,16 +239,23 @@ class Group(FakeAutoScalingGroup):
 
         The result is `(subnet id, None)` if the group has subnets, and otherwise `(None, zone)`.
         Choose the subnet or zone with the fewest machines. Among equals, choose the first in the
-        list.
+        list. Leave out the zone from which the group is shifted away.
         """
         counted = [member for member in self.members if member.counts]
+        avoided = avoided_zone(self.arn)
         if self.vpc_zone_identifier:
             population = Counter(member.subnet_id for member in counted)
             subnets = self.vpc_zone_identifier.split(",")
+            if avoided:
+                subnet_of = self.autoscaling_backend.ec2_backend.get_subnet
+                others = [one for one in subnets if subnet_of(one).availability_zone != avoided]
+                subnets = others or subnets
             emptiest_subnet = min(subnets, key=lambda subnet: population[subnet])
             return emptiest_subnet, None
         population = Counter(member.availability_zone for member in counted)
-        emptiest_zone = min(self.availability_zones, key=lambda zone: population[zone])
+        emptiest_zone = min(
+            self.availability_zones, key=lambda zone: (zone == avoided, population[zone])
+        )
         return None, emptiest_zone
 
     def surplus(self) -> list[Member]:

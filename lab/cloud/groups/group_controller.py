@@ -21,6 +21,7 @@ from lab.cloud.groups.refresher import Refresher
 from lab.cloud.services import Services
 
 GROUP_TAG = "aws:autoscaling:groupName"
+_SHIFT_CHECKED_EVERY_S = 10.0
 
 
 class Groups(Protocol):
@@ -106,10 +107,11 @@ class GroupController:
         return activity.described()
 
     def exit_standby(self, member: Member) -> dict[str, object]:
-        """Put the machine back into service, and return the finished activity's description."""
+        """Send the machine through the launch hooks, and return the activity's description."""
         description = f"Moving EC2 instance out of Standby: {member.instance_id}"
         activity = self._begin_activity(member, description, "was moved out of standby")
-        self._lifecycle.enter_service(member)
+        member.lifecycle_state = "Pending"
+        self._lifecycle.machine_runs(member)
         activity.end()
         # The machine may have been stopped during standby, when the group did not check it.
         self._check_later(member.instance_id)
@@ -217,7 +219,13 @@ class GroupController:
                 return
             if not member.counts or member.lifecycle_state == "Pending":
                 return
-            if member.instance.state not in ("pending", "running") or self._stays_impaired(member):
+            is_unhealthy = member.instance.state not in (
+                "pending",
+                "running",
+            ) or self._stays_impaired(member)
+            if is_unhealthy and member.auto_scaling_group.ignores_health_of(member):
+                self._services.timers.after(_SHIFT_CHECKED_EVERY_S, self._check, instance_id)
+            elif is_unhealthy:
                 member.health_status = "Unhealthy"
                 self.wake(member.auto_scaling_group_name)
 

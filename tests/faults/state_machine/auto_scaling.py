@@ -136,6 +136,9 @@ class AutoScaling:
         if group.suspended_processes & {"HealthCheck", "ReplaceUnhealthy", "Terminate"}:
             return
         for one in group.members:
+            # That is the setting IgnoreUnhealthy.
+            if world.instances[one.id].zone == world.zones.avoided(group.arn, world.now):
+                continue
             is_dead = one.in_service and world.instances[one.id].state is InstanceState.TERMINATED
             if is_dead and world.now - self._dead_since.setdefault(one.id, world.now) >= MINUTE:
                 listed_as(world, one.id, "Terminating:Wait")

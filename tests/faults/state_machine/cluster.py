@@ -21,6 +21,7 @@ from tests.faults.state_machine.auto_scaling import AutoScaling
 from tests.faults.state_machine.data_rules import DataRules
 from tests.faults.state_machine.rules import ENDS_WITHIN, Rules
 from tests.faults.state_machine.skipping import SkippingDrive
+from tests.faults.zones import Outage
 from tests.unit.functions.builders import NOW, WORKERS, machine
 from tests.unit.functions.fake_world import Call, World
 from tests.unit.functions.worlds import (
@@ -65,6 +66,7 @@ class Cluster:
         self._told_effects = self._told_alerts = 0
 
         self.world = world = a_cluster(0, control_planes=self.pick([1, 3, 3, 5], "control planes"))
+        self.outage = Outage(world)
         self._add_workers()
         limits = {"REGROW_MAX_IN_FLIGHT": "2"} if self.flip("limited") else {}
         self.script = None
@@ -100,13 +102,18 @@ class Cluster:
     def _add_workers(self) -> None:
         world = self.world
         count = self.pick(range(1, 7 if self.spares_quorum else 4), "workers")
-        zones, groups = self.pick([1, 2, 3], "zones"), self.pick([1, 2][:count], "groups")
+        zones, groups = self.pick([1, 2, 3, 3], "zones"), self.pick([1, 2][:count], "groups")
         if groups == 2:
             add_group(world, OTHERS, 0)
         for number in range(count):
             name = (WORKERS, OTHERS)[number % groups]
             add_worker(world, machine(1 + number), group_name=name, zone=ZONES[number % zones])
             world.groups[name] = replace(world.groups[name], desired=1 + number // groups)
+        for number, one in enumerate(self.control_planes()):
+            world.instances[one] = replace(world.instances[one], zone=ZONES[number % zones])
+        if self.flip("groups of a release"):
+            for name, group in world.groups.items():
+                world.groups[name] = replace(group, allows_zonal_shift=False, survives_zones=False)
         usual = a_cluster(count)
         world.attachments = usual.attachments
         for pod, where in usual.pods.items():
@@ -226,8 +233,10 @@ class Cluster:
 
     def settle(self, world: World) -> None:
         self.data_rules.note_hindrances()
+        self.outage.settle()
         settle_workers(world)
         self.auto_scaling.settle()
+        self.outage.settle()
         world.mend()
         self._fail_joins()
         if self.script:

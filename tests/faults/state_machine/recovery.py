@@ -8,7 +8,7 @@ from datetime import timedelta
 from functions.domain.resources import InstanceId, InstanceState, Transition
 from infra.node.restore_record import STARTING, Request
 from tests.faults.restores import MINUTE
-from tests.faults.state_machine import call_faults, etcd_faults, machine_faults, people
+from tests.faults.state_machine import call_faults, etcd_faults, machine_faults, people, zone_faults
 from tests.faults.state_machine.cluster import Cluster
 from tests.faults.state_machine.rules import ENDS_WITHIN, require
 from tests.unit.functions.builders import TARGET_GROUP
@@ -66,6 +66,7 @@ def _end_troubles(cluster: Cluster) -> None:
     world.scheduled.clear()
     world.disks.failing.clear()
     call_faults.all_answer_again(cluster)
+    zone_faults.end_troubles(cluster)
     machine_faults.mend_hosts(cluster)
     etcd_faults.mend_members(cluster)
     people.resume_processes(cluster)
@@ -191,6 +192,7 @@ def _lack(cluster: Cluster) -> str | None:
             of.suspended_processes or of.launch_suspended_until for of in groups
         ),
         "a finished refresh": not cluster.auto_scaling.refresh,
+        "zones at rest": not world.zones.record.needs_pass,
         "closed cases": not (world.cases or world.places),
         "closed admissions": not (world.admission or world.certificates_for),
         "closed joins": not any(join.is_open for join in world.joins.values()),

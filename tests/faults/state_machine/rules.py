@@ -102,7 +102,8 @@ class Rules:
         for refusal in refused:
             # This breaker closes three minutes after the API is back, and has no alert.
             is_brief = "could not say which kubelets are alive" in str(refusal)
-            require(said or is_brief, "nobody was told of a refusal", refusal)
+            is_zonal = re.search("is impaired|is shifted away", str(refusal))
+            require(said or is_brief or is_zonal, "nobody was told of a refusal", refusal)
             kept = ((one, entry.get("then")) for one, entry in reversed(world.history))
             require(refusal in kept, "a refusal is not in the history", refusal)
 
@@ -141,6 +142,7 @@ class Rules:
             for process in sorted(group.suspended_processes):
                 # A refresh gets one alert, however often it is suspended.
                 is_told = process == "InstanceRefresh" and self.was_alerted("^refresh-suspended")
+                is_told |= process == "AZRebalance" and self.was_alerted("^zone-impaired")
                 if (name, process) not in cluster.suspended and not is_told:
                     yield f"the suspension of {process}", name, "suspend"
         # The alerts about the whole cluster name no machine.

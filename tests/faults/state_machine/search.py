@@ -16,7 +16,14 @@ from datetime import timedelta
 from random import Random
 
 from tests.faults.restores import MINUTE
-from tests.faults.state_machine import ageing, call_faults, etcd_faults, machine_faults, people
+from tests.faults.state_machine import (
+    ageing,
+    call_faults,
+    etcd_faults,
+    machine_faults,
+    people,
+    zone_faults,
+)
 from tests.faults.state_machine.cluster import Cluster, NoChoiceError
 from tests.faults.state_machine.recovery import leave_alone, recover
 from tests.faults.state_machine.rules import BrokenRule
@@ -25,7 +32,11 @@ Step = Callable[[Cluster], object]
 COMMAND = "python -m tests.faults.state_machine"
 STEPS = 12
 """The most steps of a story. Time may pass after each."""
-_SPARING: list[Sequence[Step]] = [machine_faults.STEPS, call_faults.STEPS + people.PAUSES]
+_SPARING: list[Sequence[Step]] = [
+    machine_faults.STEPS,
+    call_faults.STEPS + people.PAUSES,
+    zone_faults.STEPS,
+]
 _FAMILIES: list[Sequence[Step]] = [
     machine_faults.STEPS,
     call_faults.STEPS,
@@ -33,6 +44,7 @@ _FAMILIES: list[Sequence[Step]] = [
     people.REPLACEMENTS,
     people.SWITCHES,
     ageing.STEPS,
+    zone_faults.STEPS,
 ]
 _WAITS_S = (0, 0, 0, 1, 1, 5, 5, 20, 60, 130, 300, 600, 1800, 4200)
 

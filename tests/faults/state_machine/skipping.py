@@ -39,12 +39,18 @@ class SkippingDrive(Drive):
             list(world.groups.values()),
             world.restore and world.restore.stage,
             world.restore_request,
+            world.zones.record.impairment,
         )
         if state != self._state:
             self._state, self.changed_at = state, began
         super()._wait()
         ends = [self.skips_until, began + _GROWTH * (began - self.changed_at)]
         ends += [notice.until for notice in world.interrupted.values()]
+        ends += [
+            shift.until - 10 * MINUTE
+            for shift in world.zones.shifts
+            if shift.until and shift.until > began and world.zones.record.impairment
+        ]
         extended = []
         for hold in self.holds():
             if began - hold.heartbeat_at <= _LATELY:

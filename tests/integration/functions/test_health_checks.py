@@ -456,12 +456,12 @@ def test_a_circuit_breaker_stays_open_until_its_end_and_a_later_one_replaces_it(
     other = CircuitBreaker(f"group {WORKERS}", "2 of 5 are not well", NOW + timedelta(minutes=1))
     for breaker in (first, other):
         table.save_open_breaker(breaker)
-    assert set(table.breakers_and_renewing(now=NOW)[0]) == {first, other}
-    assert table.breakers_and_renewing(now=NOW + timedelta(minutes=1))[0] == (first,)
+    assert set(table.breakers_and_work(now=NOW)[0]) == {first, other}
+    assert table.breakers_and_work(now=NOW + timedelta(minutes=1))[0] == (first,)
     later = replace(first, until=NOW + timedelta(minutes=4))
     table.save_open_breaker(later)
-    assert table.breakers_and_renewing(now=NOW + timedelta(minutes=3))[0] == (later,)
-    assert table.breakers_and_renewing(now=NOW + timedelta(minutes=4))[0] == ()
+    assert table.breakers_and_work(now=NOW + timedelta(minutes=3))[0] == (later,)
+    assert table.breakers_and_work(now=NOW + timedelta(minutes=4))[0] == ()
 
 
 @pytest.mark.parametrize("boot_id", ["b1", ""])

@@ -77,10 +77,10 @@ def test_the_first_count_of_evicted_pods_stays(table: StateStore) -> None:
 def test_the_flag_for_the_sweep_reads_as_a_closed_circuit_breaker(table: StateStore) -> None:
     breaker = CircuitBreaker("zone us-east-1a", "a test", LATER)
     table.save_open_breaker(breaker)
-    assert table.breakers_and_renewing(now=NOW) == ((breaker,), False)
+    assert table.breakers_and_work(now=NOW)[:2] == ((breaker,), False)
     for is_renewing in (True, False):
         table.set_renewing(is_renewing)
-        assert table.breakers_and_renewing(now=NOW) == ((breaker,), is_renewing)
+        assert table.breakers_and_work(now=NOW)[:2] == ((breaker,), is_renewing)
 
 
 def pod_json(

@@ -43,6 +43,7 @@ from functions.domain.restore import Restore, RestoreRequest
 from tests.unit.functions.builders import NOW, SETTINGS
 from tests.unit.functions.fake_disks import Disks
 from tests.unit.functions.fake_upkeep import Upkeeps
+from tests.unit.functions.fake_zones import Zones
 
 _ENDED = frozenset({InstanceState.TERMINATED, InstanceState.STOPPED})
 _RUNS = frozenset({InstanceState.PENDING, InstanceState.RUNNING})
@@ -128,6 +129,7 @@ class World:
     # What the table knows about each snapshot besides its time. Older versions stored nothing.
     snapshot_details: dict[str, Snapshot] = field(default_factory=dict)
     upkeep: Upkeeps = field(default_factory=Upkeeps)
+    zones: Zones = field(default_factory=Zones)
     disks: Disks = field(default_factory=Disks)
     restore: Restore | None = None
     restore_request: RestoreRequest | None = None
@@ -315,6 +317,11 @@ class World:
 
     def group_of(self, one: InstanceId) -> Group:
         return next(group for group in self.groups.values() if group.member(one))
+
+    def zones_of(self, group: Group) -> tuple[str, ...]:
+        """Unless a test names them, these are the zones in which the group has had machines."""
+        found = {one.zone for one in self.instances.values() if one.group == group.name}
+        return group.zones or tuple(sorted(found))
 
     def member(self, one: InstanceId) -> GroupInstance | None:
         return next((there for group in self.groups.values() if (there := group.member(one))), None)

@@ -72,8 +72,10 @@ from functions.domain.resources import (
     INTO_WARM_POOL,
     NOTICE_ANNOTATION,
     OUTDATED_TAINT,
+    REBALANCE_PROCESS,
     REBOOT_DRAIN_ANNOTATION,
     REGROW_ANNOTATIONS,
+    SHIFTED_ANNOTATION,
     STANDALONE,
     UNREACHABLE_ANNOTATION,
     VERSION_TAG,
@@ -93,6 +95,7 @@ from functions.domain.resources import (
 )
 from functions.domain.restore import Action, MachineState, OldImage, Restore, RestoreRequest
 from functions.domain.silent_hosts import Probe
+from functions.domain.zones import ZonalShift, ZoneRecord
 from functions.errors import (
     KUBERNETES_SILENT,
     ConflictError,
@@ -144,6 +147,7 @@ def outside_of(world: World) -> Ports:
         sleep=sleep,
         backups=FakeBackups(world, "backups"),
         launch_templates=FakeLaunchTemplates(world, "ec2"),
+        zonal_shifts=FakeZonalShifts(world, "zonal_shifts"),
     )
 
 
@@ -335,7 +339,8 @@ class FakeLaunchTemplates(_Edge):
 class FakeAutoScaling(_Edge):
     def groups(self, cluster: str) -> tuple[Group, ...]:
         with self.call("groups") as world:
-            return tuple(group for group in world.groups.values() if group.cluster == cluster)
+            own = (group for group in world.groups.values() if group.cluster == cluster)
+            return tuple(replace(group, zones=world.zones_of(group)) for group in own)
 
     def complete_hooks(
         self, instance: InstanceId, group: str, transition: Transition, *, abandon: bool = False
@@ -447,6 +452,57 @@ class FakeAutoScaling(_Edge):
             )
             return True
 
+    def terminate(self, instance: InstanceId, group: str, *, shrinks: bool) -> None:
+        with self.call("terminate") as world:
+            found = world.groups[group]
+            there = found.member(instance)
+            if there is None or not (there.in_service or there.lifecycle_state == "Standby"):
+                return
+            if shrinks and found.desired <= found.min_size:
+                raise RetryableError("TerminateInstanceInAutoScalingGroup: ValidationError")
+            if world.instances[instance].state is not InstanceState.TERMINATED:
+                if found.role is not Role.WORKER:
+                    world.violations.append(f"the control plane {instance} was terminated")
+                if world.instances[instance].zone == world.zones.record.impaired_zone:
+                    world.violations.append(f"{instance} was terminated in an impaired zone")
+            world.did("replace", instance, machine=None)
+            world.hooks_end[instance, Transition.TERMINATING] = world.now + HOOK_TIMEOUT
+            self._move(group, [instance], "Terminating:Wait", desired=found.desired - shrinks)
+            world.passes.append(ReconcileRequest(instance, "its group terminates it"))
+
+    def enter_standby(self, group: str, instances: Sequence[InstanceId]) -> None:
+        with self.call("enter_standby") as world:
+            found = world.groups[group]
+            members = [found.member(one) for one in instances]
+            if len(members) > 20 or not all(one and one.in_service for one in members):
+                raise RetryableError("EnterStandby: ValidationError")
+            for one in instances:
+                if world.instances[one].state in _RUNS and world.answers_probes(one):
+                    world.violations.append(f"{one} was put into standby, but it answers")
+                world.did("enter standby", one, machine=None)
+                world.targets -= {(one, of) for of in found.target_groups}
+            self._move(group, instances, "Standby", desired=found.desired)
+
+    def exit_standby(self, group: str, instance: InstanceId) -> None:
+        with self.call("exit_standby") as world:
+            found = world.groups[group]
+            there = found.member(instance)
+            if not (there and there.in_standby) or found.desired >= found.max_size:
+                raise RetryableError("ExitStandby: ValidationError")
+            world.did("exit standby", instance, machine=None)
+            world.hooks_end[instance, Transition.LAUNCHING] = world.now + HOOK_TIMEOUT
+            world.targets |= {(instance, of) for of in found.target_groups}
+            self._move(group, [instance], "Pending:Wait", desired=found.desired + 1)
+            world.passes.append(ReconcileRequest(instance, f"{group} launches it"))
+
+    def _move(self, group: str, machines: Sequence[str], state: str, *, desired: int) -> None:
+        found = self.world.groups[group]
+        members = (
+            replace(one, lifecycle_state=state) if one.id in machines else one
+            for one in found.members
+        )
+        self.world.groups[group] = replace(found, members=tuple(members), desired=desired)
+
     def _judge_renewal(self, instance: InstanceId) -> None:
         world = self.world
         serving = [
@@ -552,6 +608,38 @@ class FakeAutoScaling(_Edge):
                 launch_suspended_until=None,
             )
             world.effects.append(("resume launch", group))
+
+
+class FakeZonalShifts(_Edge):
+    def of(self, resources: Collection[str]) -> tuple[ZonalShift, ...]:
+        with self.call("of") as world:
+            return tuple(one for one in world.zones.active(world.now) if one.resource in resources)
+
+    def start(self, shift: ZonalShift, *, lasting: timedelta) -> None:
+        with self.call("start") as world:
+            new = replace(shift, id=f"shift-{len(world.calls)}", until=world.now + lasting)
+            world.zones.start(new, world.now)
+            world.effects.append(("start shift", shift.resource))
+
+    def extend(self, shift: ZonalShift, *, lasting: timedelta) -> None:
+        with self.call("extend") as world:
+            self._remove(shift)
+            world.zones.shifts.append(replace(shift, until=world.now + lasting))
+
+    def cancel(self, shift: ZonalShift) -> None:
+        with self.call("cancel") as world:
+            self._remove(shift)
+            world.effects.append(("cancel shift", shift.resource))
+            for group in (one for one in world.groups.values() if one.arn == shift.resource):
+                rebalances = REBALANCE_PROCESS not in group.suspended_processes
+                if rebalances and any(one.in_standby for one in group.members):
+                    world.violations.append(f"AZRebalance terminates workers of {group.name}")
+
+    def _remove(self, shift: ZonalShift) -> None:
+        zones = self.world.zones
+        if not shift.is_own:
+            self.world.violations.append(f"Regrow has changed the shift of another: {shift.kind}")
+        zones.shifts = [one for one in zones.shifts if one.id != shift.id]
 
 
 class FakeJoining(_Edge):
@@ -888,6 +976,12 @@ class FakeKubernetes(_Edge):
                 if world.now - world.heard_at(one) < SILENT_AFTER or world.answers_probes(one):
                     world.violations.append(f"{node.name} was cordoned, but it is not unreachable")
 
+    def cordon_for_shift(self, node: Node, *, at: datetime) -> None:
+        with self.call("cordon") as world:
+            annotations = _cordoned(node, at) | {SHIFTED_ANNOTATION: at.isoformat()}
+            if self._write(node, unschedulable=True, annotations=annotations):
+                world.did("cordon", node.uid, machine=None)
+
     def annotate_notice(self, node: Node, notice: Notice) -> None:
         with self.call("annotate_notice"):
             self._write(node, annotations=node.annotations | {NOTICE_ANNOTATION: notice.to_json()})
@@ -1199,10 +1293,22 @@ class FakeTable(_Edge):
         with self.call("delete_repair_record") as world:
             world.repair_records.pop(instance, None)
 
-    def breakers_and_renewing(self, *, now: datetime) -> tuple[tuple[CircuitBreaker, ...], bool]:
+    def breakers_and_work(
+        self, *, now: datetime
+    ) -> tuple[tuple[CircuitBreaker, ...], bool, ZoneRecord]:
         with self.call("breakers") as world:
             still_open = (breaker for breaker in world.breakers.values() if breaker.until > now)
-            return tuple(still_open), world.is_renewing
+            return tuple(still_open), world.is_renewing, world.zones.record
+
+    def zone_record(self) -> ZoneRecord:
+        with self.call("zone_record") as world:
+            return world.zones.record
+
+    def save_zone_record(self, record: ZoneRecord) -> None:
+        with self.call("save_zone_record") as world:
+            if record.version != world.zones.record.version + 1:
+                raise ConflictError("another pass has changed the record of the zones")
+            world.zones.record = record
 
     def set_renewing(self, is_renewing: bool) -> None:
         with self.call("set_renewing") as world:

@@ -69,6 +69,7 @@ from functions.reconcile.plan import (
     RestartService,
     RevokeJoinToken,
     SendHeartbeat,
+    ShiftLaunches,
     Step,
     SuspendLaunches,
     TaintOutOfService,
@@ -1279,6 +1280,8 @@ def test_every_step_names_only_the_machine_of_the_pass(seen: Facts) -> None:
             assert step.node_name == seen.node.name
         elif isinstance(step, SuspendLaunches | ResetFailedLaunches):
             assert step.group == getattr(assess(seen).group, "name", None)
+        elif isinstance(step, ShiftLaunches):
+            assert (step.zone, step.otherwise.instance) == (seen.zone, seen.instance_id)
         elif isinstance(step, RecordUnhealthy | RestartService | RebootInstance | ReplaceInstance):
             assert step.record.instance == seen.instance_id
         elif isinstance(step, ExtendJoinDeadline):

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from dataclasses import replace
 from datetime import datetime
+from typing import Any
 
 from functions.domain.etcd import StoredSnapshot
 from functions.domain.notice import REBALANCE_VALID_FOR, SPOT_NOTICE, Cause, Notice, ScheduledEvent
@@ -57,8 +58,8 @@ def a_cluster(
     Each worker has pods and, if `volumes` is true, a volume.
     """
     world = World()
-    world.groups[CONTROL_PLANES] = group(
-        name=CONTROL_PLANES,
+    world.groups[CONTROL_PLANES] = _created_group(
+        CONTROL_PLANES,
         role=Role.CONTROL_PLANE,
         desired=control_planes,
         target_groups=(),
@@ -69,7 +70,7 @@ def a_cluster(
     world.snapshots.append((world.now, "etcd/the-first.db"))
     world.lasting_snapshot = StoredSnapshot("etcd/lasting/first/a.db", world.now)
     world.disks.initialised_by = CONTROL_PLANE
-    world.groups[WORKERS] = group(desired=workers)
+    add_group(world, WORKERS, workers)
     for number in range(1, workers + 1):
         add_worker(world, machine(number))
         for count in range(pods_each):
@@ -161,7 +162,8 @@ def settle_workers(world: World) -> None:
         for of in world.groups.values()
         if of.role is Role.WORKER and "Launch" not in of.suspended_processes
     ]:
-        for _ in range(0 if world.sold_out else workers.desired - len(workers.members)):
+        counted = sum(not one.in_standby for one in workers.members)
+        for _ in range(0 if world.sold_out else workers.desired - counted):
             launch(world, _unused(world, _FIRST_REPLACEMENT), group_name=workers.name)
     _join_by_themselves(world)
 
@@ -366,16 +368,18 @@ def listed_as(world: World, one: InstanceId, lifecycle_state: str) -> None:
 
 
 def launch(world: World, new: InstanceId, *, group_name: str = WORKERS) -> None:
-    """Launch a machine in the zone where the group has the fewest machines.
+    """Launch a machine in the zone where the group has the fewest, unless it is shifted away.
 
     The launch hook holds the machine, and an event reports the launch.
     """
     ours = world.groups[group_name]
-    there = Counter({one.zone: 0 for one in world.instances.values() if one.group == ours.name})
-    there.update(
-        world.instances[member.id].zone for member in ours.members if member.id in world.instances
+    there = Counter(
+        world.instances[one.id].zone
+        for one in ours.members
+        if one.id in world.instances and not one.in_standby
     )
-    zone = min(there, key=lambda zone: (there[zone], zone), default=ZONE)
+    zones = set(world.zones_of(ours)) - {world.zones.avoided(ours.arn, world.now)}
+    zone = min(zones, key=lambda zone: (there[zone], zone), default=ZONE)
     world.instances[new] = instance(new, launched_at=world.now, tags=_tags(ours), zone=zone)
     world.groups[group_name] = replace(ours, members=(*ours.members, member(new, "Pending:Wait")))
     world.passes.append(ReconcileRequest(new, f"{group_name} launches it"))
@@ -407,7 +411,13 @@ def _reschedule(world: World) -> None:
 
 def add_group(world: World, name: str, desired: int) -> None:
     """Add an empty group of workers."""
-    world.groups[name] = group(name=name, desired=desired)
+    world.groups[name] = replace(_created_group(name, desired=desired), max_size=10_000)
+
+
+def _created_group(name: str, **changes: Any) -> Group:
+    """The file that `regrow init` writes has `survive_zones`."""
+    plain = group(name=name, **changes)
+    return replace(plain, arn=f"arn-of-{name}", allows_zonal_shift=True, survives_zones=True)
 
 
 def add_worker(

@@ -26,6 +26,7 @@ from lab.cloud.access.services import (
     parameters,
     queues,
     rules,
+    shifts,
     storage,
 )
 
@@ -33,6 +34,7 @@ Derivation = Callable[[Call], Iterable[Access]]
 """Returns the accesses that a call needs. It only lists them, and `Authority` decides."""
 
 _SERVICES: Mapping[str, Mapping[str, Derivation]] = {
+    "arc-zonal-shift": shifts.OPERATIONS,
     "autoscaling": autoscaling.OPERATIONS,
     "cloudwatch": observability.METRICS,
     "dynamodb": dynamodb.OPERATIONS,

@@ -1,0 +1,91 @@
+"""Decide when a zone is impaired, and when that ends. Pure.
+
+Leases and probes must agree, and all other zones must answer both. Otherwise the fault may be a
+partition of Regrow or of the API. The Leases come from a consistent read, so etcd has a quorum.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Set
+from dataclasses import dataclass, replace
+from datetime import datetime, timedelta
+
+from functions.domain.leases import CHECK_EVERY
+from functions.domain.resources import InstanceId
+from functions.domain.silent_hosts import Probe
+from functions.domain.zones import Impairment, silent_zones
+from functions.reconcile.cluster_snapshot import ClusterSnapshot
+
+RECOVERED_FOR = timedelta(minutes=10)
+# Without a machine, only a launch can show whether the zone works again.
+EMPTY_FOR = timedelta(minutes=30)
+_WITNESSES = 5
+
+
+@dataclass(frozen=True)
+class Evidence:
+    """`zone` is None if no single zone is to blame. `unreachable` has its silent machines."""
+
+    reason: str
+    zone: str | None = None
+    unreachable: frozenset[InstanceId] = frozenset()
+
+
+def machines_to_probe(cluster: ClusterSnapshot, silent: Set[InstanceId]) -> list[InstanceId]:
+    """Return the silent machines of suspicious zones, and some witnesses in each other zone."""
+    zone_of = cluster.joined_zones
+    suspicious = silent_zones(zone_of, silent)
+    if not suspicious:
+        return []
+    probed = [one for one, zone in zone_of.items() if zone in suspicious and one in silent]
+    groups = {cluster.group_of.get(one) for one in probed if not cluster.nodes[one].control_plane}
+    for zone in sorted(set(zone_of.values()).difference(suspicious)):
+        there = [one for one in zone_of if zone_of[one] == zone]
+        # Machines of the same groups have the same security groups.
+        alike = [one for one in there if cluster.group_of.get(one) in groups]
+        probed += sorted(alike or there, key=lambda one: (one in silent, one))[:_WITNESSES]
+    return probed
+
+
+def weigh(
+    zone_of: Mapping[InstanceId, str], silent: Set[InstanceId], probes: Mapping[InstanceId, Probe]
+) -> Evidence:
+    """A kubelet may hang for 45 s on a lost API server. So one changed Lease a zone is enough."""
+    unreachable = {one for one in silent if probes.get(one) is Probe.SILENT}
+    zones = silent_zones(zone_of, unreachable)
+    if len(zones) != 1:
+        return Evidence(f"{' and '.join(zones)} are silent" if zones else "no zone is silent")
+    (zone,) = zones
+    others = sorted(set(zone_of.values()) - {zone})
+    if not others:
+        return Evidence("the cluster has no other zone to compare with")
+    for other in others:
+        there = [one for one in zone_of if zone_of[one] == other]
+        answers = [probes[one] is Probe.ANSWERED for one in there if one in probes]
+        if 2 * sum(answers) <= len(answers):
+            return Evidence(f"most machines in {other} answer no probe either")
+        if silent >= set(there):
+            return Evidence(f"no Lease in {other} changes either")
+    machines = [one for one in zone_of if zone_of[one] == zone]
+    lost = frozenset(unreachable.intersection(machines))
+    reason = (
+        f"{len(lost)} of its {len(machines)} machines have a silent Lease and answer no probe, "
+        f"while machines in {' and '.join(others)} do both"
+    )
+    return Evidence(reason, zone, lost)
+
+
+def next_impairment(
+    before: Impairment | None, evidence: Evidence, ready: Collection[bool], now: datetime
+) -> Impairment | None:
+    """`ready` says of each machine that runs in the zone of `before` whether its Node is Ready."""
+    if before and before.zone == evidence.zone:
+        is_confirmed = before.is_confirmed or now - before.since >= CHECK_EVERY
+        return Impairment(before.zone, before.since, evidence.reason, is_confirmed)
+    if before is None or not before.is_confirmed:
+        return Impairment(evidence.zone, now, evidence.reason) if evidence.zone else None
+    if 2 * sum(ready) < len(ready):
+        return replace(before, recovers_since=None)
+    since = before.recovers_since or now
+    is_over = now - since >= (RECOVERED_FOR if ready else EMPTY_FOR)
+    return None if is_over else replace(before, recovers_since=since)

@@ -1,0 +1,161 @@
+"""The alerts about zones. The sweep and the zone pass send them, and `regrow status` shows them."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from datetime import datetime, timedelta
+
+from functions.domain.alert_texts import DAY, named, sentence
+from functions.domain.alerts import (
+    THE_CLUSTER,
+    AlertAttributes,
+    AlertKind,
+    AlertMessage,
+    Finding,
+    Recurrence,
+)
+from functions.domain.outdated import misplaced_control_plane
+from functions.domain.policy import Policy
+from functions.domain.printable import command_line, printable
+from functions.domain.resources import Group, InstanceId, Role
+from functions.domain.zones import Impairment, ShiftKind, majority_warnings
+from functions.reconcile.cluster_snapshot import ClusterSnapshot
+from functions.zones.evidence import EMPTY_FOR, RECOVERED_FOR
+
+_REPEATED_AFTER = timedelta(hours=6)
+_RETURNS_WITHIN = timedelta(hours=1)
+# A renewal that moves the control plane needs some minutes.
+_MAJORITY_FOR = timedelta(minutes=10)
+
+
+def zone_findings(cluster: ClusterSnapshot, policy: Policy, now: datetime) -> Iterator[Finding]:
+    record = cluster.zones
+    if record.impairment and record.impairment.is_confirmed:
+        yield _impaired(record.impairment, cluster, policy)
+    shifted = defaultdict(list)
+    for group in cluster.groups:
+        shift = record.applied_shift(group.arn)
+        if shift and shift.reports_trouble and shift.zone != record.impaired_zone:
+            shifted[shift.zone, shift.kind].append(group.name)
+    for (zone, kind), groups in shifted.items():
+        yield Finding(_shifted(zone, kind, groups))
+    is_overdue = record.ended_at is not None and now - record.ended_at >= _RETURNS_WITHIN
+    if is_overdue and not record.impairment and (record.standby or record.swaps):
+        machines = sorted({*record.standby, *(swap.worker for swap in record.swaps)})
+        yield Finding(_return_stalled(machines), tuple(machines))
+
+
+def _impaired(impairment: Impairment, cluster: ClusterSnapshot, policy: Policy) -> Finding:
+    zone = impairment.zone
+    groups = [group for group in cluster.groups if zone in map(cluster.zone_of, _ids(group))]
+    machines = [one for one in cluster.nodes if cluster.zone_of(one) == zone]
+    voters = [one for one in machines if cluster.nodes[one].control_plane]
+    lines = [
+        f"Since {impairment.since:%F %TZ}, {sentence(impairment.evidence).rstrip()}",
+        "Regrow moves their stateless pods in the groups that it heals. It repairs no machine "
+        "there and moves no volume, because the machines may still run.",
+        *(f"{printable(group.name)}: {_done_in(group, zone, cluster, policy)}" for group in groups),
+    ]
+    if voters:
+        lines.append(f"etcd has to do without {', '.join(voters)}, so end no other control plane.")
+    if since := impairment.recovers_since:
+        is_empty = zone not in cluster.joined_zones.values()
+        until = since + (EMPTY_FOR if is_empty else RECOVERED_FOR)
+        state = "No machine runs there" if is_empty else "The zone answers again"
+        lines.append(f"{state}. If that lasts, Regrow uses it again from {until:%TZ}.")
+    lines.append(
+        "Check the AWS Health Dashboard. If the zone is well, check its subnets. Pods with EBS "
+        "volumes wait for the zone, or until you terminate their instances."
+    )
+    about = AlertAttributes(critical=bool(voters))
+    key = f"zone-impaired#{zone}#{impairment.since:%FT%T}"
+    subject = f"The zone {zone} is impaired"
+    message = AlertMessage(key, subject, "\n".join(lines), _REPEATED_AFTER, about)
+    return Finding(message, tuple(machines))
+
+
+def _ids(group: Group) -> list[InstanceId]:
+    return [member.id for member in group.members]
+
+
+def _done_in(group: Group, zone: str, cluster: ClusterSnapshot, policy: Policy) -> str:
+    shift = cluster.zones.applied_shift(group.arn)
+    if not policy.heals(group, cluster.groups):
+        return "Regrow only observes it."
+    if shift and shift.reports_trouble and shift.zone != zone:
+        return f"it stays shifted away from {shift.zone}, so it gets no replacements."
+    if not group.survives_zones:
+        return "Regrow may not shift it, so it gets no replacements."
+    if not group.may_avoid(zone):
+        return "it has no other zone."
+    if group.role is Role.CONTROL_PLANE:
+        return "Regrow shifts it and the API's load balancer away from the zone."
+    count = len(cluster.zones.standby.keys() & _ids(group))
+    return (
+        "Regrow shifts it, and puts silent workers into standby, so that other zones replace "
+        f"them ({count} so far)."
+    )
+
+
+def _shifted(zone: str, kind: ShiftKind, groups: list[str]) -> AlertMessage:
+    who = "AWS has started an autoshift" if kind is ShiftKind.AUTOSHIFT else "There is a shift"
+    text = (
+        f"{who} away from {zone}, for these groups:\n{named(groups)}\nUntil it ends, Regrow "
+        "cordons their workers there, repairs none of them, and renews no machine. It moves no "
+        "pod because of a shift. Check that the other zones have room for new pods."
+    )
+    subject = f"Groups are shifted away from {zone}"
+    return AlertMessage(f"zone-shifted#{zone}", subject, text, _REPEATED_AFTER)
+
+
+def _return_stalled(machines: list[InstanceId]) -> AlertMessage:
+    text = (
+        f"Their zone has been back for an hour, but these workers are not:\n{named(machines)}\n"
+        "Regrow keeps trying, and keeps AZRebalance suspended. It waits for pauses, shifts and "
+        "incomplete groups. It terminates no worker that is protected from scale-in, and silent "
+        "ones only within the limits of repairs. Remove the obstacle, or terminate these workers."
+    )
+    return AlertMessage("zone-return-stalled", "Workers stay in standby", text, DAY)
+
+
+def call_failed(error: str) -> AlertMessage:
+    text = (
+        f"{sentence(error)}Regrow keeps trying. Until then, it may not follow zonal shifts or "
+        "replace the workers of an impaired zone. Check the permission that the error names. "
+        "Without a NAT gateway, the functions need the VPC endpoint arc-zonal-shift."
+    )
+    about = AlertAttributes(AlertKind.FAILED)
+    subject = "A call about zones keeps failing"
+    return AlertMessage("zone-call-failed", subject, text, DAY, about, Recurrence(THE_CLUSTER))
+
+
+def majority_risks(cluster: ClusterSnapshot, now: datetime) -> list[str]:
+    """Return a line if one zone holds the majority of several control planes."""
+    groups = [group for group in cluster.groups if group.role is Role.CONTROL_PLANE]
+    serving = [one.id for group in groups for one in group.members if one.in_service]
+    zones = [cluster.zone_of(one) or "" for one in serving]
+    wanted = sum(group.desired_machines for group in groups)
+    warnings = majority_warnings(zones, wanted) if wanted > 1 else []
+    if name := _correctable_group(cluster, now):
+        renew = command_line("regrow", "renew", name)
+        return [f"{warning} To move one, run: {renew}" for warning in warnings]
+    return warnings
+
+
+def majority_findings(cluster: ClusterSnapshot, now: datetime) -> Iterator[Finding]:
+    """With fewer than three zones, the operator has chosen this risk. So that is no alert."""
+    if name := _correctable_group(cluster, now):
+        for risk in majority_risks(cluster, now):
+            about = AlertAttributes(group=name)
+            subject = "One zone holds the majority of etcd"
+            message = AlertMessage("zone-majority", subject, risk, 7 * DAY, about)
+            yield Finding(message, must_last=_MAJORITY_FOR)
+
+
+def _correctable_group(cluster: ClusterSnapshot, now: datetime) -> str | None:
+    for group in cluster.groups:
+        is_calm = not (cluster.zones.impairment or cluster.zones.applied_shift(group.arn))
+        if is_calm and misplaced_control_plane(group, cluster.instances, now):
+            return group.name
+    return None
