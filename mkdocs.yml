@@ -73,6 +73,7 @@ nav:
       - docs/how-it-works/dead-workers.md
       - docs/how-it-works/draining.md
       - docs/how-it-works/silent-hosts.md
+      - docs/how-it-works/zones.md
       - docs/how-it-works/unhealthy-machines.md
       - docs/how-it-works/joining.md
       - docs/how-it-works/control-planes.md

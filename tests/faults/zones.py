@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 
@@ -61,7 +62,9 @@ def end_shifts_of_others(world: World) -> None:
 class ZonalCluster(Cluster):
     """Each worker has a stateless pod and a volume."""
 
-    def __init__(self, workers=6, control_planes=ZONES, settings: Settings = SETTINGS) -> None:
+    def __init__(
+        self, workers: int = 6, control_planes: Sequence[str] = ZONES, settings: Settings = SETTINGS
+    ) -> None:
         world = a_cluster(0, control_planes=len(control_planes))
         planes = world.groups[CONTROL_PLANES]
         world.groups[CONTROL_PLANES] = replace(planes, zones=ZONES)
@@ -99,7 +102,7 @@ class ZonalCluster(Cluster):
         self.outage.settle()
         return there[spared:]
 
-    def time_until(self, has_happened) -> timedelta:
+    def time_until(self, has_happened: Callable[[], object]) -> timedelta:
         began = self.world.now
         self.run_until(has_happened)
         return self.world.now - began
@@ -113,11 +116,11 @@ class ZonalCluster(Cluster):
     def spread(self, group: str = WORKERS) -> Counter[str]:
         return Counter(self.world.instances[one].zone for one in self.serving(group))
 
-    def pods_on(self, machines) -> list[Pod]:
+    def pods_on(self, machines: Collection[InstanceId]) -> list[Pod]:
         pods = self.world.pods.items()
         return [pod for pod, where in pods if where in machines and not pod.is_terminating]
 
-    def all_run(self, machines) -> bool:
+    def all_run(self, machines: Collection[InstanceId]) -> bool:
         return all(self.world.instances[one].state is InstanceState.RUNNING for one in machines)
 
     @property

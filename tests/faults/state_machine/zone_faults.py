@@ -40,7 +40,9 @@ def shift(cluster: Cluster) -> None:
     world = cluster.world
     # AWS refuses a second manual shift of one group.
     with suppress(RetryableError):
-        shift_of_another(world, *map(cluster.pick, (world.groups, ZONES, _OF_OTHERS)))
+        shift_of_another(
+            world, cluster.pick(world.groups), cluster.pick(ZONES), cluster.pick(_OF_OTHERS)
+        )
 
 
 def end_shifts(cluster: Cluster) -> None:
