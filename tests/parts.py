@@ -42,6 +42,7 @@ RUN_ON_ONE_VERSION = (
     "existing_clusters",
     "renewals",
     "upkeep",
+    "zones",
 )
 RUN_ON_EACH_VERSION = (
     "integration_kubernetes",

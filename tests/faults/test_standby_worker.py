@@ -74,9 +74,11 @@ def test_a_machine_that_was_rebooted_in_standby_is_waited_for_when_it_comes_back
     # Regrow records the machine while it is healthy.
     run_for(world, timedelta(minutes=1))
     listed_as(world, ONE, "Standby")
+    world.groups[WORKERS] = replace(world.groups[WORKERS], desired=2)
     ready(world, is_so=False)
     run_for(world, FEW)
     listed_as(world, ONE, state)
+    world.groups[WORKERS] = replace(world.groups[WORKERS], desired=3)
     a_look(world)
     run_for(world, timedelta(minutes=1))
     assert (world.effects, world.alerts) == ([], [])

@@ -62,7 +62,7 @@ def test_status_begins_with_the_zone_its_evidence_and_what_regrow_does():
     (alert,) = overview["alerts"]
     assert "3 of its 3 machines have a silent Lease and answer no probe" in alert["text"]
     assert "so that other zones replace them (2 so far)" in alert["text"]
-    history = command(cluster, do="explain", machine=dark[0])["history"]
+    history = command(cluster, do="report", machine=dark[0])["history"]
     assert f"put it into standby: it is silent, and {A} is impaired" in [
         line.text for line in timeline(history)
     ]
@@ -95,6 +95,21 @@ def test_a_worker_that_stays_silent_is_terminated_only_after_its_zone_is_back():
     cluster.run_until(lambda: cluster.is_at_rest)
     assert back in cluster.serving()
     assert not cluster.all_run([lost])
+
+
+def test_a_return_that_a_protection_holds_up_is_reported_after_an_hour():
+    cluster, (lost, _) = replaced_elsewhere()
+    members = cluster.world.groups[WORKERS].members
+    protected = tuple(replace(one, scale_in_protected=one.id == lost) for one in members)
+    change_group(cluster, WORKERS, members=protected)
+    cluster.outage.dark.remove(lost)
+    cluster.outage.end()
+    cluster.drive.checks_leases = False
+    cluster.run(65 * MINUTE)
+    assert alerts_in_status(cluster) == []
+    cluster.run(10 * MINUTE)
+    assert alerts_in_status(cluster) == cluster.alerts[1:] == ["zone-return-stalled"]
+    assert cluster.all_run([lost])
 
 
 def test_a_worker_that_ec2_terminates_in_standby_is_cleaned_up_at_once():
@@ -188,6 +203,7 @@ def test_no_worker_goes_into_standby_while_aws_refuses_the_shift():
     cluster.run(6 * MINUTE)
     assert (cluster.pods_on(dark), cluster.done("enter standby")) == ([], [])
     assert cluster.alerts == ["zone-impaired", "zone-call-failed"]
+    assert set(alerts_in_status(cluster)) == set(cluster.alerts)
     cluster.world.zones.refuses_shifts = False
     assert cluster.time_until(lambda: len(cluster.serving()) == 6) <= 2 * MINUTE
 
@@ -256,7 +272,7 @@ def test_a_majority_in_one_zone_causes_an_alert_and_a_renewal_corrects_it(zones,
 
     cluster.drive.settles = cluster.drive.weather = with_templates
     cluster.run(12 * MINUTE)
-    assert cluster.alerts == (["zone-majority"] if is_at_risk else [])
+    assert cluster.alerts == alerts_in_status(cluster) == (["zone-majority"] if is_at_risk else [])
     assert bool(command(cluster, do="explain")["zones"]["warnings"]) == is_at_risk
     command(cluster, do="renew", groups=[CONTROL_PLANES])
     cluster.run(20 * MINUTE)

@@ -89,7 +89,7 @@ def test_each_part_has_the_price_of_its_region(pricing):
 @pytest.mark.usefixtures("pricing")
 def test_only_the_network_that_regrow_makes_is_priced():
     with_endpoints = cost(network={"way_out": "endpoints", "zones": 2})
-    assert "146.00 up to 10 VPC endpoints in 2 zones" in with_endpoints
+    assert "160.60 up to 11 VPC endpoints in 2 zones" in with_endpoints
     with_subnets = cost(network={"subnets": ["subnet-0123456789abcdef0", "subnet-0abcdef1"]})
     assert not re.search("NAT|KMS", str(with_endpoints))
     assert not re.search("NAT|endpoints", str(with_subnets))

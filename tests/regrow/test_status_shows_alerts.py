@@ -33,6 +33,7 @@ PAST_EVENTS = {
     "drain-started",
     "drain-timed-out",
     "launch-failed",
+    "launches-shifted",
     "not-replaced",
     "rebooting",
     "replacing",
@@ -58,6 +59,11 @@ PAST_EVENTS = {
     "renewal-stuck",
     "snapshot-overdue",
     "upgrade-unfinished",
+    "zone-call-failed",
+    "zone-impaired",
+    "zone-majority",
+    "zone-return-stalled",
+    "zone-shifted",
 }
 
 

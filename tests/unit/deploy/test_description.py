@@ -70,7 +70,7 @@ def test_values_that_the_example_does_not_mark_as_examples_are_the_defaults() ->
         (NETWORK, found.network),
         (WORKERS, found.workers["worker"]),
     ):
-        own = given.keys() - {"ClusterName", "GroupName", "ImageId"}
+        own = given.keys() - {"ClusterName", "GroupName", "ImageId", "SurviveZones"}
         assert {name: given[name] for name in own} == {
             name: defaults(template).get(name) for name in own
         }

@@ -25,6 +25,7 @@ KNOW_NO_RESOURCE = re.compile(
     # Source: the Service Authorization Reference of each service.
     r"(ec2|autoscaling|elasticloadbalancing):Describe\w+"
     r"|ec2:\w+(NetworkInterface|PrivateIpAddresses)|ssm:GetCommandInvocation"
+    r"|arc-zonal-shift:ListManagedResources"
     r"|(ssmmessages|ec2messages):\w+|ssm:(Describe|Get|List|Update)\w*(Association|Document|InstanceInformation)\w*"
 )
 """These actions may have `*` as their resource.
