@@ -12,7 +12,7 @@ from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
 
 from lab import plain
-from lab.bench import Figures, Say, request_outage, volume_outage
+from lab.bench import Figures, Say, request_outage, volume_outage, zone_outage
 from lab.bench.measure import medians
 from lab.cluster import WORKERS, Cluster, wait_for
 from lab.drills.actions import REPLICAS, before_kill
@@ -50,7 +50,7 @@ OUTAGES = {
     "dead-host-repair": Outage(host_dies, (*_HEAL, "--repair")),
     "dead-host-alone": Outage(host_dies, ("observe", plain.GROUP)),
 }
-NAMES = (*OUTAGES, *volume_outage.NAMES, *request_outage.NAMES)
+NAMES = (*OUTAGES, *volume_outage.NAMES, *request_outage.NAMES, *zone_outage.NAMES)
 
 
 def take(names: Sequence[str], *, delays: str = "aws", rounds: int = 1) -> Figures:
@@ -60,6 +60,7 @@ def take(names: Sequence[str], *, delays: str = "aws", rounds: int = 1) -> Figur
         (_in_new_world, OUTAGES),
         (volume_outage.take, volume_outage.NAMES),
         (request_outage.take, request_outage.NAMES),
+        (zone_outage.take, zone_outage.NAMES),
     ):
         if wanted := [name for name in known if name in names]:
             with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:

@@ -22,8 +22,13 @@ _PART = re.compile(r"(<!-- figures: (\S+) -->\n).*?(<!-- end -->)", re.DOTALL)
 _ALONE = "Kubernetes alone"
 _PEER = "Node Termination Handler"
 _TERMINATED = "an instance is terminated: its pods are Ready elsewhere"
+_ZONE = "a zone goes dark: its pods are Ready elsewhere"
 _COMPARED = ("silent-host", "volume", "burst", "scale-in", "scale-in-quiet", "hook")
-_IN_CHART = (_TERMINATED, *(ROWS[name].title for name in ("silent-host", "burst", "scale-in")))
+_IN_CHART = (
+    _TERMINATED,
+    *(ROWS[name].title for name in ("silent-host", "burst", "scale-in")),
+    _ZONE,
+)
 
 _Table = dict[str, dict[str, Figures]]
 """The figures of each contender, by the title of the row."""
@@ -68,6 +73,8 @@ def _compared(figures: Figures) -> _Table:
             table[ROWS[name].title] = {REGROW: row[Contender.REGROW]}
             if Contender.PEER in row:
                 table[ROWS[name].title][_PEER] = row[Contender.PEER]
+    if zone := figures.get("outages", {}).get("zone-returns"):
+        table[_ZONE] = {REGROW: {"median": zone["pods_ready_s"]}}
     for title, alone_s in _alone_s(figures).items():
         if title in table and alone_s is not None:
             table[title][_ALONE] = {"median": alone_s}
@@ -80,7 +87,12 @@ def _alone_s(figures: Figures) -> dict[str, float | None]:
     after_kill_s = figures.get("instant", {}).get("kubernetes_alone_s")
     pods_s = outages.get("dead-host-alone", {}).get("pods_ready_s", after_kill_s)
     volume_s = outages.get("dead-host-volume-alone", {}).get("impaired_to_attached_elsewhere_s")
-    return {_TERMINATED: pods_s, ROWS["silent-host"].title: pods_s, ROWS["volume"].title: volume_s}
+    return {
+        _TERMINATED: pods_s,
+        ROWS["silent-host"].title: pods_s,
+        ROWS["volume"].title: volume_s,
+        _ZONE: outages.get("zone-dark-alone", {}).get("pods_ready_s"),
+    }
 
 
 def _of_regrow(rows: Figures, names: Iterable[str]) -> list[str]:

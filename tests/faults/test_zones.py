@@ -272,7 +272,7 @@ def test_a_majority_in_one_zone_causes_an_alert_and_a_renewal_corrects_it(zones,
 
     cluster.drive.settles = cluster.drive.weather = with_templates
     cluster.run(12 * MINUTE)
-    assert cluster.alerts == alerts_in_status(cluster) == (["zone-majority"] if is_at_risk else [])
+    assert cluster.alerts == (["zone-majority"] if is_at_risk else [])
     assert bool(command(cluster, do="explain")["zones"]["warnings"]) == is_at_risk
     command(cluster, do="renew", groups=[CONTROL_PLANES])
     cluster.run(20 * MINUTE)

@@ -23,6 +23,7 @@ _EXACT = frozenset(
         "ec2:SourceInstanceARN",
         "ec2:RoleDelivery",
         "lambda:SourceFunctionArn",
+        "arc-zonal-shift:ResourceIdentifier",
         "cloudwatch:namespace",
         "dynamodb:Attributes",
         "dynamodb:EnclosingOperation",

@@ -22,6 +22,7 @@ from functions.clients.parameters import read_credentials, read_first_control_pl
 from functions.clients.queues import QueuesClient
 from functions.clients.sns import AlertsClient
 from functions.clients.state_store import StateStore
+from functions.clients.zonal_shifts import ZonalShiftsClient
 from functions.domain.alerts import AlertAttributes, PendingAlert
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.etcd import StoredSnapshot
@@ -117,6 +118,11 @@ class Edges:
         return AlertsClient(
             self.client("sns"), topic_arn=self.account.outputs["TopicArn"], cluster=CLUSTER
         )
+
+    def read_shifts(self) -> None:
+        ZonalShiftsClient(self.client("arc-zonal-shift"), self.client("ec2")).of(())
+        # The client needs this only for the zone of a shift.
+        self.client("ec2").describe_availability_zones()
 
     def a_refresh(self) -> None:
         self.autoscaling.start_refresh(WORKERS, extra_percent=0, skips_matching=True)
@@ -302,6 +308,7 @@ CALLS: dict[str, tuple[set[str], Call]] = {
         {"remediate"},
         lambda edges: edges.autoscaling.suspend_launch(MASTERS, "a test", until=NOW),
     ),
+    "read zonal shifts": ({"remediate", "sweep"}, Edges.read_shifts),
     "suspend a refresh": (
         {"remediate"},
         lambda edges: edges.autoscaling.suspend_process(MASTERS, "InstanceRefresh"),

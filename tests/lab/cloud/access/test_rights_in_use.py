@@ -101,6 +101,9 @@ def of_a_pass(edges: Edges) -> Iterator[Callable[[], Any]]:
     machine, autoscaling = edges.machine, edges.autoscaling
     yield lambda: autoscaling.heartbeat(machine, WORKERS, Transition.LAUNCHING)
     yield lambda: autoscaling.complete_hooks(machine, WORKERS, Transition.LAUNCHING)
+    yield lambda: autoscaling.enter_standby(WORKERS, [machine])
+    yield lambda: autoscaling.exit_standby(WORKERS, machine)
+    yield lambda: autoscaling.complete_hooks(machine, WORKERS, Transition.LAUNCHING)
     yield lambda: commands(edges, machine).restart(machine, "kubelet")
     yield lambda: edges.load_balancing.targets(machine, (CLASSIC,))
     yield lambda: edges.load_balancing.register(machine, CLASSIC)
