@@ -50,7 +50,10 @@ def test_regrow_may_shift_only_the_groups_that_are_switched_on(account):
     (started,) = shifts.of([workers.arn])
     assert replace(started, id="", until=None) == wanted
     shifts.extend(started, lasting=2 * HOUR)
-    assert shifts.of([workers.arn])[0].until >= started.until + HOUR
+    (extended,) = shifts.of([workers.arn])
+    assert started.until
+    assert extended.until
+    assert extended.until >= started.until + HOUR
     for _ in range(2):
         shifts.cancel(started)
         assert shifts.of([workers.arn]) == ()
