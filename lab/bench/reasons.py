@@ -71,6 +71,7 @@ _REASONS: Mapping[str, Mapping[str, str]] = {
         "patch nodes": "cordon or taint the Node, or undo that",
     },
     "sweep": {
+        "arc-zonal-shift:ListManagedResources": "read the zonal shifts of groups that allow them",
         "autoscaling:DescribeAutoScalingGroups": "read all groups with their instances",
         "dynamodb:GetItem": "read earlier Lease readings, and what was reported",
         "dynamodb:PutItem": "write a Lease reading, its own time, and first records",

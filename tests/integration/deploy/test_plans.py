@@ -107,6 +107,13 @@ def test_holding_launches_leaves_the_users_repair_as_it_is(user: User) -> None:
     assert user.world.group_tags() == before | {"regrow:hold-launches": "yes"}
 
 
+def test_surviving_zones_adds_its_rights_and_leaves_the_repair_as_it_is(user: User) -> None:
+    before = user.world.group_tags()
+    plan = user.runs_as_planned("heal web --zones")
+    assert "stack regrow-released-zones" in plan
+    assert user.world.group_tags() == before | {"regrow:survive-zones": "yes"}
+
+
 def test_a_bare_heal_says_that_it_switches_repair_off(user: User) -> None:
     plan = user.runs_as_planned("heal web")
     assert "regrow:repair-silent: restart=60 -> not set" in plan

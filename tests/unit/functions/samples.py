@@ -7,6 +7,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+from functions.domain.requests import ALL_ZONES
+
 EVENTS = Path(__file__).parents[3] / "events"
 ONE, TWO, THREE = (f"i-0123456789abcdef{number}" for number in range(3))
 REBOOT, RETIREMENT = (
@@ -69,6 +71,7 @@ LOOKED_AT: dict[str, list[Followed]] = {
     "health-scheduled-page": health(RETIREMENT, "upcoming", THREE, ONE),
     "health-cancelled": health(REBOOT, "closed", ONE),
     "health-completed": health("SYSTEM_MAINTENANCE_EVENT", "closed", ONE),
+    "zonal-autoshift": [request("AWS reports: Autoshift In Progress", ALL_ZONES)],
     "alarm-status-check": [
         request("the alarm drill-status-check is in state ALARM: StatusCheckFailed")
     ],
