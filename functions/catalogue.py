@@ -42,6 +42,8 @@ SETTINGS = (
     _setting("EKS_CLUSTER", "", "the cluster's name in EKS"),
     _setting("CONTROL_PLANES", "off", "control planes that join by your script: off, save or heal"),
     _setting("SNAPSHOT_EVERY_S", "3600", "how often Regrow takes a snapshot of etcd"),
+    _setting("FREQUENT_SNAPSHOT_S", "", "how often the control planes take one in between"),
+    _setting("RESTORE_WAIT_S", "120", "the wait before an automatic restore"),
     _setting("RESTORE", "ask", "what Regrow restores by itself: ask, survivor or snapshot"),
     _setting("AUTHORITIES_KEY", "", "the KMS key with which certificate authorities are saved"),
     _setting("REPLACE_BROKEN_AFTER_S", "900", "the wait before a broken control plane is replaced"),

@@ -38,6 +38,8 @@ OLDER_NAMES = {
 }
 """Both names of each pair work. If both are set, their values must agree."""
 
+FREQUENT_SNAPSHOTS = "REGROW_FREQUENT_SNAPSHOT_S"
+
 _LABEL = "[A-Za-z0-9](?:[-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?"
 _DOMAIN = r"[a-z0-9](?:[-a-z0-9]*[a-z0-9])?(?:\.[a-z0-9](?:[-a-z0-9]*[a-z0-9])?)*"
 LABEL_PAIR = re.compile(
@@ -89,8 +91,7 @@ class Settings:
     - `max_in_flight`: how many slots there are for repairs, and how many for clean-ups.
     - `detach_deadline`: after this time, the operator gets an alert about attached volumes.
     - `launch_suspension`: how long a group launches nothing after three failed launches.
-    - `snapshot_every`: the time between two snapshots of etcd. It is also how old the last snapshot
-      may be when an etcd member is removed.
+    - `snapshot_every`: the time between two regular snapshots of etcd.
     - `authorities_key`: the KMS key for the saved certificate authorities. Without it, none are
       saved.
     - `broken_wait`: the chosen value for `Policy.replaces_broken_after`, also if that is off.
@@ -263,6 +264,8 @@ class Settings:
                 moves_pods=reader.choice("REGROW_MOVE_PODS", _Switch.YES) is _Switch.YES,
                 limits_cleanups=max_in_flight is not None,
                 restore=restore,
+                restore_wait=reader.seconds("REGROW_RESTORE_WAIT_S", 120, 10, 3600),
+                frequent_snapshot_every=_frequent_snapshot_every(reader),
                 renews_certificates=renews,
                 defragments=reader.choice("REGROW_DEFRAGMENT", upkeep) is _Switch.YES,
                 protection=protection,
@@ -279,6 +282,13 @@ class Settings:
                 ),
             ),
         )
+
+
+def _frequent_snapshot_every(reader: _Reader) -> timedelta | None:
+    every_s = reader.optional_number(FREQUENT_SNAPSHOTS, 60, 1800)
+    if every_s and reader.environment.get("REGROW_API_SERVER", "").strip():
+        reader.errors.append(f"{FREQUENT_SNAPSHOTS} works only in a cluster from `regrow create`")
+    return timedelta(seconds=every_s) if every_s else None
 
 
 def _repair_policy(reader: _Reader) -> RepairPolicy:

@@ -22,7 +22,14 @@ from functions.domain.resources import Transition
 from infra import deploy as functions
 from infra.cluster.applying import apply_add_ons, apply_pod_network
 from infra.cluster.backups import authorities_path, what_stays
-from infra.cluster.checking import Checked, check, defaults, read_cluster_file, vpc_of
+from infra.cluster.checking import (
+    Checked,
+    affordable_settings,
+    check,
+    defaults,
+    read_cluster_file,
+    vpc_of,
+)
 from infra.cluster.cluster_spec import ClusterSpec, read_spec
 from infra.cluster.group_sizes import allow_fewer, ensure_size
 from infra.cluster.launches import resume_launches
@@ -123,7 +130,7 @@ def create(
             build=build,
             listeners=description.listeners,
             limits=description.limits,
-            settings=description.settings,
+            settings=affordable_settings(description, session.client("ec2"), progress.say),
             rules=description.rules,
             progress=progress,
         )

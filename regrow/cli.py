@@ -33,6 +33,7 @@ SECTIONS = {
         reading.explain,
         history.history,
         reading.etcd,
+        restoring.snapshots,
         certificates,
         reading.runbook,
     ),

@@ -76,6 +76,12 @@ class Upgrade:
         while left := remaining(target, found):
             found = self._upgrade(left[0], target, found)
         self.control_planes.delete_approval_binding(found[0].id)
+        try:
+            self.say(
+                f"the new version's snapshot is {self.control_planes.take_snapshot(found[0].id)}"
+            )
+        except DeploymentError as error:
+            self.say(f"the new version has no snapshot yet, so Regrow takes one later: {error}")
         self.say(f"all control planes run {target}; updating the launch templates")
         self.templates.update()
         self._resume()

@@ -13,6 +13,7 @@ from functools import partial
 from functions.control_planes import control_plane_findings
 from functions.control_planes.broken_control_plane import read_broken
 from functions.control_planes.plans.control_plane import plan_snapshot
+from functions.control_planes.stored_snapshots import newest_snapshots
 from functions.domain import alert_texts, quorum
 from functions.domain.alerts import (
     ANY_CONTROL_PLANE,
@@ -31,7 +32,6 @@ from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
 from functions.reconcile.decision import Decision
 from functions.reconcile.plan import AlertUnrepairable
 from functions.reconcile.ports import Ports
-from functions.reconcile.steps.etcd import snapshot_to_restore
 from functions.settings import Settings
 from functions.sweep.findings import (
     breaker_finding,
@@ -125,7 +125,7 @@ def _of_control_planes(
     if state is None:
         return
     if isinstance(state.etcd, Etcd) and quorum.is_lost(state.etcd):
-        newest = read_or_unknown(lambda: snapshot_to_restore(ports, state.at))
+        newest = read_or_unknown(lambda: newest_snapshots(ports.store, state.at)[0])
         yield control_plane_findings.quorum_lost(state.etcd, newest, settings)
     elif not cluster.read_error:
         if state.unknown_reason:

@@ -19,6 +19,8 @@ The functions `drill` and `read` get these requests. They are the same in AWS an
 {"do": "restore", "dry_run": true}                 etcd's evidence, the remedy and what it loses
 {"do": "restore", "accept": {…}}                   ask for the remedy that the dry run has shown
 {"do": "restore", "stop": true}                    end the open restore; also as a dry run
+{"do": "restore", "at": TIME, …}                   use the last snapshot up to this time
+{"do": "snapshots"}, also with "at"                the last snapshots
 {"do": "restore-progress"}                         the steps of the latest restore
 {"do": "renew", "groups": ["web"]}                 replace outdated machines; no groups means all
 {"do": "renew", "stop": true}                      end the open renewals; both also as a dry run
@@ -45,6 +47,7 @@ from functions.admin.report import (
     overview_report,
 )
 from functions.admin.restoring import (
+    list_snapshots,
     preview_restore,
     request_restore,
     restore_progress,
@@ -73,7 +76,7 @@ from functions.settings import Settings
 
 _Verb = Literal[
     "drill", "replace", "report", "explain", "dead-letters", "put-back", "pause", "resume", "admit",
-    "restore", "restore-progress", "renew",
+    "restore", "restore-progress", "snapshots", "renew",
 ]  # fmt: skip
 _FIELDS: Mapping[_Verb, set[str]] = {
     "drill": {"dry_run", "machine"},
@@ -85,11 +88,12 @@ _FIELDS: Mapping[_Verb, set[str]] = {
     "pause": {"dry_run", "of", "minutes", "reason"},
     "resume": {"dry_run", "of"},
     "admit": {"dry_run", "machine"},
-    "restore": {"dry_run", "accept", "stop"},
+    "restore": {"dry_run", "accept", "stop", "at"},
+    "snapshots": {"at"},
     "restore-progress": set(),
     "renew": {"dry_run", "groups", "stop"},
 }
-_READ_ONLY = frozenset({"explain", "report", "restore-progress"})
+_READ_ONLY = frozenset({"explain", "report", "restore-progress", "snapshots"})
 LONGEST_REASON = 500
 """The reason of a pause is repeated in alerts, in histories and in `regrow status`."""
 
@@ -160,8 +164,12 @@ def handle(
             return stop_restore(admin, dry_run=dry_run, now=now)
         case "restore":
             if dry_run:
-                return preview_restore(admin, settings, now=now)
-            return request_restore(request.get("accept"), admin, settings, now=now)
+                return preview_restore(admin, settings, at=request.get("at"), now=now)
+            return request_restore(
+                request.get("accept"), admin, settings, at=request.get("at"), now=now
+            )
+        case "snapshots":
+            return list_snapshots(admin, at=request.get("at"), now=now)
         case "restore-progress":
             return restore_progress(admin, now=now)
         case "renew":

@@ -85,7 +85,9 @@ def restore_report(restore: Restore) -> dict[str, Any]:
     }
 
 
-def readiness_report(evidence: Evidence, settings: Settings) -> dict[str, Any]:
+def readiness_report(
+    evidence: Evidence, settings: Settings, chosen: StoredSnapshot | None = None
+) -> dict[str, Any]:
     """Say what would stop a restore if the quorum were lost now.
 
     `against_survivor` and `against_snapshot` are empty if nothing would stop that remedy.
@@ -97,7 +99,7 @@ def readiness_report(evidence: Evidence, settings: Settings) -> dict[str, Any]:
         against_snapshot = ["only by hand, if no control plane is left"]
     else:
         against_both = _against_both(evidence, settings)
-        against_snapshot = _against_snapshot(evidence.snapshot, members)
+        against_snapshot = _against_snapshot(chosen or evidence.snapshot, members)
     against_survivor = [
         f"{machine.id} would block it, because {silence(machine)}"
         for machine in members
@@ -133,7 +135,10 @@ def _against_snapshot(snapshot: StoredSnapshot | None, members: list[ControlPlan
         return [blocker]
     answering = [machine for machine in members if machine.is_survivor]
     if snapshot and answering and not any(can_open(machine, snapshot) for machine in answering):
-        return [f"the snapshot needs {snapshot.versions}, which no control plane has any more"]
+        image = ", and an image that reads it compressed" if snapshot.is_compressed else ""
+        return [
+            f"the snapshot needs {snapshot.versions}{image}, which no control plane has any more"
+        ]
     return []
 
 
@@ -167,10 +172,14 @@ def _machine(machine: ControlPlane, evidence: Evidence) -> dict[str, Any]:
 
 
 def _snapshot(snapshot: StoredSnapshot | None) -> dict[str, Any] | None:
-    if snapshot is None:
-        return None
+    return snapshot_report(snapshot) if snapshot else None
+
+
+def snapshot_report(snapshot: StoredSnapshot) -> dict[str, Any]:
     return {
         "key": snapshot.key,
         "at": snapshot.at.isoformat(),
+        "revision": snapshot.revision,
+        "kubernetes": snapshot.versions.kubernetes if snapshot.versions else None,
         "authorities_saved": snapshot.authorities_saved,
     }

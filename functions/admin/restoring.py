@@ -5,6 +5,7 @@ The pass over the control planes carries the request out. Nothing here calls Kub
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -15,18 +16,24 @@ from functions.admin.restore_report import (
     refusal_report,
     remedy_report,
     restore_report,
+    snapshot_report,
 )
 from functions.admin.shown import to_json_data
 from functions.control_planes.restore.observe_restore import read_evidence
 from functions.control_planes.restore.restore_decision import choose_remedy
+from functions.control_planes.stored_snapshots import snapshots_until
+from functions.domain.etcd import StoredSnapshot
 from functions.domain.facts import Unknown
+from functions.domain.frequent_snapshots import is_current
 from functions.domain.printable import quoted
 from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
 from functions.domain.resources import InstanceId
 from functions.domain.restore import NoRemedy, Obstacle, RemedyKind, Restore, RestoreRequest, Stage
+from functions.domain.timestamps import parse_timestamp
 from functions.errors import PermanentError, RefusedError
 from functions.settings import Settings
 
+_LISTED = 20
 _NOT_CREATED = NoRemedy(
     Obstacle.NOT_CREATED,
     "this cluster is from `regrow install`, and `regrow protect` has not run here. That command "
@@ -34,12 +41,15 @@ _NOT_CREATED = NoRemedy(
 )
 
 
-def preview_restore(admin: AdminPorts, settings: Settings, *, now: datetime) -> dict[str, Any]:
+def preview_restore(
+    admin: AdminPorts, settings: Settings, *, at: object = None, now: datetime
+) -> dict[str, Any]:
     """Return the evidence, and the remedy or why there is none.
 
     `accept` is what a request for this remedy must contain. `restore` is the latest restore. While
     it is under way, the machines are not asked, and all other fields are None. `protected` means
-    that the control planes join by the operator's own script.
+    that the control planes join by the operator's own script. With `at`, `chosen` is the last
+    snapshot up to that time, and `readiness` is about that one.
     """
     last = admin.table.restore()
     answer: dict[str, Any] = {"cluster": settings.cluster, "at": now.isoformat()}
@@ -50,11 +60,14 @@ def preview_restore(admin: AdminPorts, settings: Settings, *, now: datetime) -> 
         return answer | {"refused": refusal_report(_NOT_CREATED)}
     if _is_under_way(last):
         return answer
+    if chosen := _chosen(at, admin, now):
+        answer["chosen"] = {**snapshot_report(chosen), "bucket": settings.snapshot_bucket}
     evidence = read_evidence(admin.ports, settings, now=now)
     if not isinstance(evidence, Unknown):
         answer["evidence"] = evidence_report(evidence)
-        answer["readiness"] = readiness_report(evidence, settings)
-    remedy = choose_remedy(evidence, settings.policy)
+        answer["readiness"] = readiness_report(evidence, settings, chosen)
+        answer["intervals"] = _intervals(admin, settings, now)
+    remedy = choose_remedy(evidence, settings.policy, chosen)
     if isinstance(remedy, NoRemedy):
         return answer | {"refused": refusal_report(remedy)}
     consent = _consent_of(RestoreRequest.of(remedy, now))
@@ -62,20 +75,22 @@ def preview_restore(admin: AdminPorts, settings: Settings, *, now: datetime) -> 
 
 
 def request_restore(
-    accept: object, admin: AdminPorts, settings: Settings, *, now: datetime
+    accept: object, admin: AdminPorts, settings: Settings, *, at: object = None, now: datetime
 ) -> dict[str, Any]:
     """Store the request, and order a pass. `accept` is the field of the preview.
 
     Raises RefusedError if the remedy has become worse since the preview. The pass checks that
     again. `after` in the answer is the number of the last restore that does not answer the request.
     """
-    request = _request_of(accept, now)
+    request = replace(_request_of(accept, now), chosen=_chosen(at, admin, now))
     if _is_unprotected(settings):
         raise RefusedError(_NOT_CREATED.reason)
     last = admin.table.restore()
     if _is_under_way(last):
         raise RefusedError("A restore has begun meanwhile. To follow it: regrow restore")
-    remedy = choose_remedy(read_evidence(admin.ports, settings, now=now), settings.policy)
+    remedy = choose_remedy(
+        read_evidence(admin.ports, settings, now=now), settings.policy, request.chosen
+    )
     again = "Nothing was requested. To see the evidence again: regrow restore"
     if isinstance(remedy, NoRemedy):
         raise RefusedError(f"The remedy no longer applies: {remedy.reason}. {again}")
@@ -107,6 +122,42 @@ def stop_restore(admin: AdminPorts, *, dry_run: bool, now: datetime) -> dict[str
 def restore_progress(admin: AdminPorts, *, now: datetime) -> dict[str, Any]:
     last = admin.table.restore()
     return {"at": now.isoformat(), "restore": restore_report(last) if last else None}
+
+
+def list_snapshots(admin: AdminPorts, *, at: object, now: datetime) -> dict[str, Any]:
+    until = now if at is None else _past_time(at, now)
+    found = snapshots_until(admin.ports.store, until, count=_LISTED, now=now)
+    return {"at": now.isoformat(), "snapshots": [snapshot_report(one) for one in found]}
+
+
+def _chosen(at: object, admin: AdminPorts, now: datetime) -> StoredSnapshot | None:
+    if at is None:
+        return None
+    until = _past_time(at, now)
+    if found := snapshots_until(admin.ports.store, until, count=1, now=now):
+        return found[0]
+    raise RefusedError(
+        f"Regrow knows no snapshot from {until:%FT%TZ} or earlier. To list them: regrow snapshots"
+    )
+
+
+def _past_time(at: object, now: datetime) -> datetime:
+    """A time in the future is most likely a local time, and would choose the newest snapshot."""
+    time = parse_timestamp(at)
+    if time is None or time > now:
+        raise PermanentError(f"'at' is {quoted(at)}; it must be a time up to {now:%FT%TZ}")
+    return time.astimezone(UTC)
+
+
+def _intervals(admin: AdminPorts, settings: Settings, now: datetime) -> dict[str, Any]:
+    """`frequent_s` is the true interval of frequent snapshots, or None if none are taken."""
+    wanted = settings.policy.frequent_snapshot_every
+    newest = admin.ports.store.frequent_snapshots(until=now, count=1)
+    return {
+        "regular_s": settings.snapshot_every.total_seconds(),
+        "wanted_s": wanted and wanted.total_seconds(),
+        "frequent_s": next((one.every_s for one in newest if is_current(one, now)), None),
+    }
 
 
 def _is_unprotected(settings: Settings) -> bool:

@@ -69,6 +69,7 @@ class RestoreStore:
             broken_hosts=tuple(record["broken_hosts"]),
             snapshot_at=_time_or_none(record["snapshot_at"]),
             data_not_older_than=_time_or_none(record.get("data_not_older_than")),
+            chosen=_snapshot_of(record.get("chosen")),
         )
 
     def save_restore_request(self, request: RestoreRequest) -> None:
@@ -126,6 +127,7 @@ def _restore_of(record: dict[str, Any]) -> Restore:
             keeps_instances=remedy.get("keeps_instances", False),
             data_not_older_than=_time_or_none(remedy.get("data_not_older_than")),
             floor=_snapshot_of(remedy.get("floor")),
+            is_chosen=remedy.get("is_chosen", False),
             ending=tuple(remedy.get("ending", ())),
         ),
         lost_since=datetime.fromisoformat(record["lost_since"]),
@@ -168,6 +170,7 @@ def _snapshot_of(record: dict[str, Any] | None) -> StoredSnapshot | None:
         versions=Versions(versions["kubernetes"], versions["etcd"]) if versions else None,
         authorities=tuple(record["authorities"]),
         authorities_saved=record["authorities_saved"],
+        every_s=record.get("every_s", 0),
     )
 
 

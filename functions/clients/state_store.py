@@ -15,9 +15,6 @@ Its key is (`pk`, `sk`). These are the items:
     control-plane     admission       the machine that may join as a control plane now
     control-plane     lease           the lock on changes of etcd's membership
     control-plane     seen            the start of the last pass that covered all control planes
-    control-plane     snapshot-begun  an etcd snapshot whose result is not known yet
-    control-plane     snapshot        the last etcd snapshot that was verified and stored
-    control-plane     lasting         the last good etcd snapshot that never expires
     abandoned         GROUP#INSTANCE  a failed launch since the last successful one of the group
     invitation        INSTANCE        the operator's permission to join without a group
     pause             SUBJECT         the operator's pause of a cluster, a group or a machine
@@ -31,8 +28,8 @@ Its key is (`pk`, `sk`). These are the items:
     aside             KIND#MACHINE    an alert that waits to be sent together with others
     history#INSTANCE  TIME            what a pass did and why
 
-restore_store.py has the items of a restore, renewal_store.py those of renewals, and zone_store.py
-that of the zones.
+restore_store.py has the items of a restore, renewal_store.py those of renewals, snapshot_store.py
+those of snapshots, and zone_store.py that of the zones.
 
 Only the function `mint` writes `join`. Only `approve` writes `approval` and `key`. Only the
 remediator writes both kinds of admission.
@@ -53,7 +50,8 @@ from typing import Any
 
 from functions.clients.renewal_store import RenewalStore, says_renewing
 from functions.clients.restore_store import RestoreStore
-from functions.clients.table import Condition, Item, Table, to_item
+from functions.clients.snapshot_store import SnapshotStore
+from functions.clients.table import Item, Table, to_item
 from functions.clients.table_items import (
     active_alert_of,
     admission_attributes,
@@ -76,15 +74,12 @@ from functions.clients.table_items import (
     pending_alert_of,
     repair_record_attributes,
     repair_record_of,
-    snapshot_attributes,
-    stored_snapshot_of,
     without_none,
 )
 from functions.clients.upkeep_store import UpkeepStore
 from functions.clients.zone_store import ZONES, ZoneStore, zone_record_of
 from functions.domain.alerts import AlertMessage, PendingAlert, Recurrence
 from functions.domain.circuit_breaker import CircuitBreaker
-from functions.domain.etcd import RunningSnapshot, Snapshot, StoredSnapshot
 from functions.domain.facts import (
     Absent,
     Case,
@@ -120,7 +115,7 @@ _REPAIR = "repair-"
 _WAITS = "waits-"
 
 
-class StateStore(RestoreStore, RenewalStore, UpkeepStore, ZoneStore):
+class StateStore(RestoreStore, RenewalStore, SnapshotStore, UpkeepStore, ZoneStore):
     """Reads and writes Regrow's records. `client` is a boto3 DynamoDB client."""
 
     def __init__(self, client: Any, *, table: str) -> None:
@@ -296,65 +291,6 @@ class StateStore(RestoreStore, RenewalStore, UpkeepStore, ZoneStore):
     def set_last_control_plane_pass(self, at: datetime) -> None:
         """Store when a complete pass over all control planes began."""
         self._table.put({"pk": _CONTROL_PLANE, "sk": "seen", "at": at.isoformat()})
-
-    def stored_snapshot(self) -> StoredSnapshot | None:
-        """Return the last snapshot of etcd that was verified and stored, or None."""
-        item = self._table.get(_CONTROL_PLANE, "snapshot")
-        return stored_snapshot_of(item) if item else None
-
-    def save_snapshot(self, snapshot: Snapshot, *, at: datetime) -> None:
-        """Record a verified snapshot of etcd. It replaces the record of the previous one."""
-        item = {"pk": _CONTROL_PLANE, "sk": "snapshot", **snapshot_attributes(snapshot, at)}
-        self._table.put(without_none(item))
-
-    def lasting_snapshot(self) -> StoredSnapshot | None:
-        item = self._table.get(_CONTROL_PLANE, "lasting")
-        return stored_snapshot_of(item) if item else None
-
-    def save_lasting_snapshot(self, snapshot: Snapshot, *, at: datetime) -> None:
-        item = {"pk": _CONTROL_PLANE, "sk": "lasting", **snapshot_attributes(snapshot, at)}
-        self._table.put(without_none(item))
-
-    def snapshot_begun(self) -> RunningSnapshot | Absent:
-        """Return the snapshot that has begun and has no result yet.
-
-        The caller must check its age, because the record may have expired. Its `command` is empty
-        until the second call of `begin_snapshot`.
-        """
-        item = self._table.get(_CONTROL_PLANE, "snapshot-begun")
-        if item is None:
-            return Absent()
-        return RunningSnapshot(
-            instance=InstanceId(item["machine"]),
-            key=item["stored_as"],
-            at=datetime.fromisoformat(item["at"]),
-            command=item.get("command", ""),
-        )
-
-    def begin_snapshot(self, snapshot: RunningSnapshot, *, now: datetime, until: datetime) -> bool:
-        """Record that a snapshot begins. Return False if another one may still be running.
-
-        The second call for the same snapshot adds the id of its command.
-        """
-        item: Item = {
-            "pk": _CONTROL_PLANE,
-            "sk": "snapshot-begun",
-            "machine": snapshot.instance,
-            "stored_as": snapshot.key,
-            "at": snapshot.at.isoformat(),
-            "until_s": epoch_seconds(until),
-            "expires_at": epoch_seconds(until),
-        }
-        condition: Condition = ("until_s <= :now", {":now": epoch_seconds(now)})
-        if snapshot.command:
-            item["command"] = snapshot.command
-            condition = ("stored_as = :key", {":key": snapshot.key})
-        return self._table.put(item, condition=condition)
-
-    def end_snapshot(self, snapshot: RunningSnapshot) -> None:
-        """Delete the record that this snapshot has begun. Keep the record of another snapshot."""
-        same = ("stored_as = :key", {":key": snapshot.key})
-        self._table.delete(_CONTROL_PLANE, "snapshot-begun", condition=same)
 
     def approvals_of(self, instance: InstanceId) -> tuple[Approval, ...]:
         """Return the approvals of all launches of an instance, the latest last."""

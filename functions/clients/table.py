@@ -79,6 +79,21 @@ class Table:
             for page in pages:
                 yield from map(_from_item, page["Items"])
 
+    def last(self, pk: str, until: str, count: int, prefix: str = "") -> list[Item]:
+        """Return the items with the highest `sk` up to `prefix + until`, the highest first."""
+        with translate_errors("DynamoDB", "Query"):
+            answer = self._client.query(
+                TableName=self._name,
+                KeyConditionExpression="pk = :pk AND sk BETWEEN :first AND :last",
+                ExpressionAttributeValues=to_item(
+                    {":pk": pk, ":first": f"{prefix}0", ":last": prefix + until}
+                ),
+                ConsistentRead=True,
+                ScanIndexForward=False,
+                Limit=count,
+            )
+        return [_from_item(item) for item in answer["Items"]]
+
     def put(
         self, item: Item, *, condition: Condition | None = None, expected: Item | None = None
     ) -> bool:

@@ -108,17 +108,21 @@ def _withdraw(machine: InstanceId, ports: Ports, now: datetime) -> None:
         read_or_unknown(lambda: ports.store.clear_flag(key))
 
 
-def plan_replacement(machine: BrokenMachine, state: ControlPlaneState, blocker: str | None) -> Plan:
+def plan_replacement(
+    machine: BrokenMachine, state: ControlPlaneState, blocker: str | None, policy: Policy
+) -> Plan:
     """Take a snapshot on another machine, and replace this one in a later pass. Pure.
 
-    `blocker` says why etcd or the API cannot do without the machine now.
+    `blocker` says why etcd or the API cannot do without the machine now. With frequent snapshots,
+    the replacement waits for none.
     """
     instance = machine.instance
     if blocker:
         text = f"{instance} is broken, but cannot be replaced now: {blocker}"
         return Plan((BlockedByEtcd(instance, text),))
     snapshot_at = state.snapshot_at
-    if not isinstance(snapshot_at, datetime) or state.at - snapshot_at > _SNAPSHOT_AT_MOST:
+    is_saved = isinstance(snapshot_at, datetime) and state.at - snapshot_at <= _SNAPSHOT_AT_MOST
+    if not is_saved and not policy.frequent_snapshot_every:
         executor = min(state.member_by_instance.keys() - {instance})
         reason = f"{instance} will be replaced"
         snapshot = TakeSnapshot(executor, reason, overdue=True, wait_for_result=True)

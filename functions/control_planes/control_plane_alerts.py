@@ -10,6 +10,7 @@ from functions.control_planes.control_plane_findings import (
     quorum_lost,
     status_unknown,
 )
+from functions.control_planes.stored_snapshots import newest_snapshots
 from functions.domain import quorum, restore_texts
 from functions.domain.alerts import MUST_LAST, Finding
 from functions.domain.control_plane import ControlPlaneState
@@ -25,7 +26,6 @@ from functions.reconcile.instance_pass import MAX_ATTEMPTS
 from functions.reconcile.notify import notify_if_lasting, notify_of
 from functions.reconcile.plan import LATER
 from functions.reconcile.ports import Ports
-from functions.reconcile.steps.etcd import snapshot_to_restore
 from functions.settings import Settings
 
 _RECOVER_FIRST = (
@@ -81,7 +81,7 @@ def alert_quorum_lost(
     outlook = restore_texts.outlook(decision)
     if isinstance(etcd, Etcd):
         status = answering_voters(etcd)
-        newest = read_or_unknown(lambda: snapshot_to_restore(ports, now))
+        newest = read_or_unknown(lambda: newest_snapshots(ports.store, now)[0])
         finding = quorum_lost(etcd, newest, settings)
         facts, _, commands = finding.message.text.partition("\n")
         if not quorum.is_lost(etcd):

@@ -383,7 +383,7 @@ def decide_control_plane(
         case VerdictKind.HEALTHY | VerdictKind.UNHEALTHY if (
             broken and broken.instance == facts.instance_id and broken.is_due(state.at)
         ):
-            plan = plan_replacement(broken, state, downtime_blocker(facts, state))
+            plan = plan_replacement(broken, state, downtime_blocker(facts, state), settings.policy)
         case VerdictKind.UNDECIDED:
             plan = make_plan(verdict, facts, settings.policy)
         case VerdictKind.HEALTHY | VerdictKind.STANDBY | VerdictKind.UNMANAGED:

@@ -153,6 +153,7 @@ def control_plane_state(
         registered_targets=_targets(probe.registered, lambda state: state != "draining"),
         healthy_targets=_targets(probe.registered, lambda state: state == "healthy"),
         snapshot=snapshot,
+        snapshot_begun=read_or_unknown(ports.store.snapshot_begun),
         lasting_snapshot=read_or_unknown(ports.store.lasting_snapshot),
         admission=read_or_unknown(lambda: _admission(ports)),
     )

@@ -14,10 +14,11 @@ from functions.domain.etcd import (
     Etcd,
     EtcdMember,
     MemberLink,
+    RunningSnapshot,
     StaticPod,
     StoredSnapshot,
 )
-from functions.domain.facts import Unknown
+from functions.domain.facts import Absent, Unknown
 from functions.domain.join_records import Admission
 from functions.domain.resources import InstanceId
 
@@ -55,6 +56,7 @@ class ControlPlaneState:
     registered_targets: frozenset[InstanceId] | Unknown = frozenset()
     healthy_targets: frozenset[InstanceId] | Unknown = frozenset()
     snapshot: StoredSnapshot | Unknown | None = None
+    snapshot_begun: RunningSnapshot | Absent | Unknown | None = None
     lasting_snapshot: StoredSnapshot | Unknown | None = None
     admission: Admission | Unknown | None = None
     is_protected: bool = False

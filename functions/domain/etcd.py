@@ -174,7 +174,10 @@ class Snapshot:
 
 @dataclass(frozen=True)
 class StoredSnapshot:
-    """The last snapshot in the bucket, and when it was taken; see `Snapshot`."""
+    """A snapshot in the bucket, and when it began; see `Snapshot`.
+
+    Only a frequent snapshot has `every_s`, the time from its beginning until the next one is due.
+    """
 
     key: str
     at: datetime
@@ -182,6 +185,11 @@ class StoredSnapshot:
     versions: Versions | None = None
     authorities: tuple[str, ...] = ()
     authorities_saved: bool = False
+    every_s: int = 0
+
+    @property
+    def is_compressed(self) -> bool:
+        return self.key.endswith(".gz")
 
 
 @dataclass(frozen=True)

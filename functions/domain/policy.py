@@ -86,6 +86,9 @@ class Policy:
     # The time from the alert about a broken control plane until its replacement. None is never.
     replaces_broken_after: timedelta | None = None
     restore: RestoreMode = RestoreMode.ASK
+    # The wait before an automatic restore. `restore_opening.py` says when a short one applies.
+    restore_wait: timedelta = timedelta(minutes=2)
+    frequent_snapshot_every: timedelta | None = None
     # A new control plane serves this long before the next one is renewed.
     renew_settle: timedelta = timedelta(minutes=5)
     protection: Protection = Protection.OFF

@@ -94,6 +94,7 @@ class MachineState:
     refused: str = ""
     data: MemberData | None = None
     guards_served_data: bool = True
+    reads_gzip: bool = False
 
 
 @dataclass(frozen=True)
@@ -208,6 +209,7 @@ class Remedy:
     - `floor`: a snapshot whose revision the data must reach, even if it may not be restored.
     - `ending`: survivors that Auto Scaling terminates when their hook times out.
     - `keeps_instances`: Regrow terminates none of the others, but leaves that to the operator.
+    - `is_chosen`: the operator wants this snapshot, although there may be newer ones.
     """
 
     kind: RemedyKind
@@ -221,6 +223,7 @@ class Remedy:
     data_not_older_than: datetime | None = None
     floor: StoredSnapshot | None = None
     ending: tuple[InstanceId, ...] = ()
+    is_chosen: bool = False
 
     def keeps_writes_until(self, bound: datetime | None) -> bool:
         own = self.data_not_older_than
@@ -237,6 +240,7 @@ class Obstacle(Enum):
     SILENT = "silent-machine"
     OLD_IMAGE = "old-image"
     MAJORITY = "majority-has-data"
+    HAS_DATA = "machine-has-data"
     NO_SNAPSHOT = "no-usable-snapshot"
     NO_HOST = "no-machine-for-the-snapshot"
     # Only an automatic restore meets the following ones.
@@ -267,12 +271,16 @@ class RestoreRequest:
     broken_hosts: tuple[InstanceId, ...] = ()
     snapshot_at: datetime | None = None
     data_not_older_than: datetime | None = None
+    chosen: StoredSnapshot | None = None
 
     @classmethod
     def of(cls, remedy: Remedy, at: datetime) -> RestoreRequest:
         snapshot_at = remedy.snapshot.at if remedy.snapshot else None
         bound = remedy.data_not_older_than
-        return cls(at, remedy.kind, remedy.survivors, remedy.broken_hosts, snapshot_at, bound)
+        chosen = remedy.snapshot if remedy.is_chosen else None
+        return cls(
+            at, remedy.kind, remedy.survivors, remedy.broken_hosts, snapshot_at, bound, chosen
+        )
 
     def covers(self, remedy: Remedy) -> bool:
         """Return whether the remedy does and loses no more than the one that the operator saw."""
@@ -411,6 +419,8 @@ class Evidence:
     - `members`: those that a survivor lists now. It is empty if none does.
     - `elsewhere`: members that may run where Regrow can neither ask nor freeze them.
     - `outside_groups`: how many protected control planes there should be beside the groups.
+    - `regular`: an older snapshot for machines that cannot open the frequent `snapshot`.
+    - `is_majority_terminated`: EC2 reports most of the stored voters as terminated.
     """
 
     at: datetime
@@ -426,6 +436,8 @@ class Evidence:
     members: tuple[Member, ...] = ()
     elsewhere: tuple[Member, ...] = ()
     outside_groups: int = 0
+    regular: StoredSnapshot | None = None
+    is_majority_terminated: bool = False
 
     @property
     def desired(self) -> int:

@@ -147,7 +147,8 @@ def _result(restore: Restore) -> list[str]:
         lines.append(
             f"Every write after this revision is lost. The snapshot began at "
             f"{source.written_at:%FT%TZ}. Jobs may run again, and volumes that were created since "
-            "then have no PersistentVolume."
+            "then have no PersistentVolume. A volume that has moved since then stays where it is, "
+            "and its pod waits for you: regrow runbook etcd"
         )
     else:
         lines.append(

@@ -10,6 +10,8 @@ from functions.domain.durations import duration_text
 from functions.domain.etcd import API_SERVER, ETCD, Snapshot, StaticPod, StoredSnapshot
 from functions.domain.facts import Unknown
 
+# SSM delivers the command within 30 s. Its document stops the command after two minutes.
+SNAPSHOT_ENDS_WITHIN = timedelta(minutes=3)
 # kubeadm's configuration may name another version than the one that runs, and no snapshot fits.
 _UNFIT_AGAIN_AFTER = timedelta(minutes=2)
 

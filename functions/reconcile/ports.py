@@ -642,6 +642,18 @@ class Table(Protocol):
     def save_snapshot(self, snapshot: Snapshot, *, at: datetime) -> None:
         """Record a verified snapshot of etcd. `at` is when it began."""
 
+    def regular_snapshots(self, *, until: datetime, count: int) -> tuple[StoredSnapshot, ...]:
+        """Return the last ones up to this second, the newest first. They may have expired."""
+
+    def frequent_snapshots(self, *, until: datetime, count: int) -> tuple[StoredSnapshot, ...]:
+        """The same for those of the machines' timers. They never have `authorities_saved`."""
+
+    def schedule_snapshots(self, every: timedelta, bucket: str, *, until: datetime) -> None:
+        """Let the control planes take frequent snapshots."""
+
+    def frequent_snapshot_error(self) -> str:
+        """Return the machine and the error of the last attempt, if that has failed."""
+
     def lasting_snapshot(self) -> StoredSnapshot | None:
         """Return the last good snapshot that never expires."""
 

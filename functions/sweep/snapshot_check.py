@@ -13,6 +13,7 @@ from functions.domain.alerts import (
     Finding,
     Recurrence,
 )
+from functions.domain.frequent_snapshots import is_current
 from functions.domain.lasting_snapshots import lasting_due
 from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
 from functions.domain.resources import Role
@@ -25,6 +26,7 @@ from functions.sweep.sweep_rules import sweep_blocker
 
 # Each attempt loads etcd, also one that fails.
 _TRIED_EVERY = timedelta(minutes=10)
+_SCHEDULED_FOR = timedelta(hours=1)
 
 
 def check_snapshot(
@@ -49,6 +51,38 @@ def check_snapshot(
         ports.queues.enqueue_now(QueuedRequest(request, f"snapshot-due-{now.isoformat()}"))
     wait = max(FAILING_FOR, 2 * every - (due.age or timedelta(0)))
     notify_of(ports, Finding(_overdue(settings.cluster, due), must_last=wait), now=now)
+
+
+def check_frequent_snapshots(
+    cluster: ClusterSnapshot, ports: Ports, settings: Settings, *, now: datetime
+) -> None:
+    """The schedule expires, so a cluster without the setting needs no call to end it."""
+    every = settings.policy.frequent_snapshot_every
+    if every is None or not settings.policy.heals_control_planes(cluster.groups):
+        return
+    ports.store.schedule_snapshots(every, settings.snapshot_bucket, until=now + _SCHEDULED_FOR)
+    newest = ports.store.frequent_snapshots(until=now, count=1)
+    if cluster.kubernetes_unreadable or (newest and is_current(newest[0], now)):
+        return
+    message = _stopped(settings.cluster, ports.store.frequent_snapshot_error())
+    notify_of(ports, Finding(message, must_last=every + FAILING_FOR), now=now)
+
+
+def _stopped(cluster: str, error: str) -> AlertMessage:
+    cause = sentence(f"The last attempt has failed on {error}")
+    if not error:
+        cause = (
+            "None reports an error. If their image is too old for this, run `regrow create FILE "
+            "--new-image` and `regrow renew`. "
+        )
+    text = (
+        f"The control planes store no frequent snapshots. {cause}Regrow goes on with the regular "
+        "snapshots, so a restore would lose more.\n"
+        "To see more, run on a control plane: journalctl -u regrow-snapshots"
+    )
+    subject = f"etcd of {cluster} gets no frequent snapshots"
+    recurrence = Recurrence(THE_CLUSTER, FAILING_FOR)
+    return AlertMessage("frequent-snapshots-stopped", subject, text, DAY, WARNING, recurrence)
 
 
 def _overdue(cluster: str, due: SnapshotDue) -> AlertMessage:

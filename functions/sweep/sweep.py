@@ -51,7 +51,7 @@ from functions.sweep.findings import (
 from functions.sweep.group_checks import check_group
 from functions.sweep.group_setup import groups_to_check
 from functions.sweep.metrics import publish_metrics
-from functions.sweep.snapshot_check import check_snapshot
+from functions.sweep.snapshot_check import check_frequent_snapshots, check_snapshot
 from functions.sweep.sweep_rules import SweepResult, find_work
 from functions.sweep.upkeep_check import check_upkeep
 from functions.sweep.zone_check import check_zones
@@ -98,8 +98,9 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
             for request in found.requests
         ]
         ports.queues.enqueue_now(*queued)
-    if failure := read_or_unknown(partial(check_snapshot, cluster, ports, settings, now=now)):
-        ports.log.info("snapshot_unchecked", reason=failure.reason)
+    for check in (check_snapshot, check_frequent_snapshots):
+        if failure := read_or_unknown(partial(check, cluster, ports, settings, now=now)):
+            ports.log.info("snapshot_unchecked", reason=failure.reason)
     if failure := read_or_unknown(partial(check_upkeep, cluster, ports, settings, now=now)):
         ports.log.info("upkeep_unchecked", reason=failure.reason)
     _open_breakers(found, ports, settings, now=now)

@@ -17,6 +17,7 @@ from botocore.exceptions import ClientError
 
 from functions.domain.printable import excerpt, quoted
 from functions.domain.resources import VERSION_TAG
+from functions.settings import FREQUENT_SNAPSHOTS
 from infra.cluster.addresses import SERVICES, wrong_addresses
 from infra.cluster.applying import planned_changes
 from infra.cluster.backups import is_protected
@@ -30,7 +31,7 @@ from infra.deployment import template_files
 from infra.deployment.account_rules import AccountRules
 from infra.deployment.errors import DeploymentError
 from infra.deployment.stack import outputs, parameters_of, standing
-from infra.deployment.way_out import refuse_closed_subnets
+from infra.deployment.way_out import lack_s3_endpoint, refuse_closed_subnets
 
 Say = Callable[[str], None]
 """Shows one line of progress to the user."""
@@ -209,6 +210,21 @@ def check_subnets(
     with if_allowed(say):
         refuse_closed_subnets(description.subnets, vpc["VpcId"], ec2)
     return vpc
+
+
+def affordable_settings(description: ClusterSpec, ec2: Any, warn: Say) -> dict[str, str]:
+    """Leave out frequent snapshots if their traffic would cost far more than their storage."""
+    settings, subnets = dict(description.settings), description.subnets
+    if subnets and FREQUENT_SNAPSHOTS in settings:
+        with if_allowed(warn):
+            if lack_s3_endpoint(subnets, vpc_of(subnets, ec2)["VpcId"], ec2):
+                del settings[FREQUENT_SNAPSHOTS]
+                warn(
+                    f"Regrow ignores {FREQUENT_SNAPSHOTS} and takes only the regular snapshots, "
+                    "because network.subnets lack a gateway endpoint for S3. Add one, which is "
+                    "free, and run `regrow create` again."
+                )
+    return settings
 
 
 @contextmanager

@@ -349,6 +349,16 @@ Resources:
                   StringEquals:
                     aws:ResourceAccount: !Ref AWS::AccountId
                     s3:ExistingObjectTag/InstanceArn: "${ec2:SourceInstanceARN}"
+        # The control planes take turns with the frequent snapshots, and list each one.
+        - PolicyName: snapshot-timer
+          PolicyDocument:
+            Version: "2012-10-17"
+            Statement:
+              - Effect: Allow
+                Action: [dynamodb:Query, dynamodb:PutItem]
+                Resource: !Sub arn:${AWS::Partition}:dynamodb:${AWS::Region}:${AWS::AccountId}:table/regrow-${ClusterName}
+                Condition:
+                  ForAllValues:StringEquals: {"dynamodb:LeadingKeys": [snapshot-timer, frequent-snapshot]}
         # Each key pair is written once, and only `remediate` chooses who reads it.
         - PolicyName: authorities
           PolicyDocument:

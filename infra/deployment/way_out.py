@@ -28,10 +28,11 @@ def refuse_closed_subnets(subnets: Sequence[str], vpc: str, ec2: Any) -> None:
     So a subnet needs a route out, or its VPC needs an endpoint for each service in
     CALLED_BY_FUNCTIONS. A VPC of another account is accepted, because its endpoints are hidden.
     """
-    closed = _without_way_out(subnets, vpc, ec2)
+    tables = _route_tables(subnets, vpc, ec2)
+    closed = [subnet for subnet, table in tables.items() if _has_no_way_out(table)]
     if not closed:
         return
-    with_endpoint = _endpoints(vpc, ec2)
+    with_endpoint = {one["ServiceName"].rpartition(".")[2] for one in _endpoints(vpc, ec2)}
     missing = CALLED_BY_FUNCTIONS - with_endpoint
     if missing and not _is_of_another_account(vpc, ec2):
         subnet_ids = ", ".join(closed)
@@ -43,26 +44,30 @@ def refuse_closed_subnets(subnets: Sequence[str], vpc: str, ec2: Any) -> None:
         )
 
 
-def _without_way_out(subnets: Sequence[str], vpc: str, ec2: Any) -> list[str]:
-    """Return the subnets that functions cannot leave.
+def lack_s3_endpoint(subnets: Sequence[str], vpc: str, ec2: Any) -> bool:
+    """Return whether a subnet lacks a gateway endpoint, which is the only free way to S3."""
+    served = {
+        table
+        for endpoint in _endpoints(vpc, ec2)
+        if endpoint["ServiceName"].endswith(".s3")
+        for table in endpoint.get("RouteTableIds", ())
+    }
+    return any(
+        one["RouteTableId"] not in served for one in _route_tables(subnets, vpc, ec2).values()
+    )
 
-    A subnet without its own route table uses the main route table of its VPC.
-    """
+
+def _route_tables(subnets: Sequence[str], vpc: str, ec2: Any) -> dict[str, Mapping[str, Any]]:
+    """A subnet without its own route table uses the main route table of its VPC."""
     of_vpc = [{"Name": "vpc-id", "Values": [vpc]}]
     pages = ec2.get_paginator("describe_route_tables").paginate(Filters=of_vpc)
-    closed_by_subnet: dict[str, bool] = {}
-    main_is_closed = False
-    route_tables = []
-    for page in pages:
-        route_tables.extend(page["RouteTables"])
-    for table in route_tables:
-        is_closed = _has_no_way_out(table)
-        for association in table["Associations"]:
-            if association.get("Main"):
-                main_is_closed = is_closed
-            elif subnet := association.get("SubnetId"):
-                closed_by_subnet[subnet] = is_closed
-    return [subnet for subnet in subnets if closed_by_subnet.get(subnet, main_is_closed)]
+    tables = {
+        "main" if association.get("Main") else association.get("SubnetId"): table
+        for page in pages
+        for table in page["RouteTables"]
+        for association in table["Associations"]
+    }
+    return {one: table for one in subnets if (table := tables.get(one, tables.get("main")))}
 
 
 def _has_no_way_out(route_table: Mapping[str, Any]) -> bool:
@@ -108,14 +113,7 @@ def _is_of_another_account(vpc: str, ec2: Any) -> bool:
     return not answer["SecurityGroups"]
 
 
-def _endpoints(vpc: str, ec2: Any) -> set[str]:
-    """Return the services with an endpoint in the VPC, by the last part of their names: `sqs`."""
+def _endpoints(vpc: str, ec2: Any) -> list[Mapping[str, Any]]:
     of_vpc = [{"Name": "vpc-id", "Values": [vpc]}]
     pages = ec2.get_paginator("describe_vpc_endpoints").paginate(Filters=of_vpc)
-    services = set()
-    for page in pages:
-        for endpoint in page["VpcEndpoints"]:
-            full_name = endpoint["ServiceName"]
-            short_name = full_name.rpartition(".")[2]
-            services.add(short_name)
-    return services
+    return [endpoint for page in pages for endpoint in page["VpcEndpoints"]]

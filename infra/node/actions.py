@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from functools import partial
+from pathlib import Path
 
 from .action_calls import (
     INSTANCE_ARN,
@@ -16,6 +17,7 @@ from .backups import Authorities, configurations
 from .certificates import Certificates
 from .configuration import API_PORT
 from .etcd_members import Etcd
+from .machine import STATE_FOLDER
 from .machine_services import MachineServices
 from .replacement import Replacement
 from .restore import Restore
@@ -25,7 +27,7 @@ from .static_pods import StaticPods
 from .this_machine import on_this_machine
 
 
-def snapshot(bucket: str, key: str) -> Result:
+def snapshot(bucket: str, key: str, folder: Path = STATE_FOLDER) -> Result:
     """Store a verified snapshot of this machine's etcd member in S3.
 
     The result has `bucket`, `key` and the size as `bytes`. It also has the snapshot's `hash`, its
@@ -34,7 +36,7 @@ def snapshot(bucket: str, key: str) -> Result:
     It also has what `Snapshots.describe` returns.
     """
     machine, api = on_this_machine()
-    snapshots = Snapshots(Etcd(), api)
+    snapshots = Snapshots(Etcd(), api, folder)
     taken = snapshots.take(bucket, key)
     read = partial(configurations, f"https://{machine.identity.address}:{API_PORT}")
     return {**taken, **snapshots.describe(taken, machine, Authorities(), read)}

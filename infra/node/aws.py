@@ -43,6 +43,7 @@ CONNECT_AND_READ_S = 10.0
 PAUSES_S = (0.5, 1.0, 2.0, 4.0)
 _DOMAINS = {"cn": "amazonaws.com.cn", "eusc": "amazonaws.eu"}
 """The domains of AWS by the first word of the region. All other regions use amazonaws.com."""
+_JSON_SERVICES = {"ssm": ("1.1", "AmazonSSM"), "dynamodb": ("1.0", "DynamoDB_20120810")}
 _Read = Callable[[http.client.HTTPResponse], bytes]
 
 
@@ -82,7 +83,7 @@ class Api:
         """Return the decrypted value of a parameter, or None if it does not exist."""
         try:
             request = {"Name": name, "WithDecryption": True}
-            answer = self._ssm("GetParameter", request)
+            answer = self._json("ssm", "GetParameter", request)
         except AwsError as refusal:
             if refusal.code == PARAMETER_NOT_FOUND:
                 return None
@@ -106,7 +107,7 @@ class Api:
         else:
             parameter["Type"] = "String"
         try:
-            self._ssm("PutParameter", parameter)
+            self._json("ssm", "PutParameter", parameter)
         except AwsError as refusal:
             if refusal.code == PARAMETER_ALREADY_EXISTS:
                 # If the answer to an earlier attempt was lost, the value is already this machine's
@@ -129,20 +130,20 @@ class Api:
             "Tags": [{"Key": "InstanceArn", "Value": instance_arn}],
         }
         try:
-            self._ssm("PutParameter", secret)
+            self._json("ssm", "PutParameter", secret)
         except AwsError as refusal:
             # An earlier attempt may have written this parameter, but its answer was lost. This
             # machine has no right to read the parameter, so write it again.
             if refusal.code != PARAMETER_ALREADY_EXISTS:
                 raise
             self.delete_parameter(name)
-            self._ssm("PutParameter", secret)
+            self._json("ssm", "PutParameter", secret)
 
     def keep_secret(self, name: str, value: str, kms_key: str) -> None:
         """Write a secret under this KMS key, unless a parameter of this name exists."""
         secret = {"Name": name, "Value": value, "Type": "SecureString", "KeyId": kms_key}
         try:
-            self._ssm("PutParameter", {**secret, "Tier": "Intelligent-Tiering"})
+            self._json("ssm", "PutParameter", {**secret, "Tier": "Intelligent-Tiering"})
         except AwsError as refusal:
             if refusal.code != PARAMETER_ALREADY_EXISTS:
                 raise
@@ -150,7 +151,7 @@ class Api:
     def delete_parameter(self, name: str) -> None:
         """Delete a parameter. It is not an error if it does not exist."""
         try:
-            self._ssm("DeleteParameter", {"Name": name})
+            self._json("ssm", "DeleteParameter", {"Name": name})
         except AwsError as refusal:
             if refusal.code != PARAMETER_NOT_FOUND:
                 raise
@@ -218,6 +219,35 @@ class Api:
                 query[f"{dimension}.Value"] = dimension_value
         self._query("monitoring", query)
 
+    def items(self, table: str, pk: str) -> list[dict[str, Any]]:
+        """Read a small partition of a DynamoDB table. Values are strings and whole numbers."""
+        query = {
+            "TableName": table,
+            "KeyConditionExpression": "pk = :pk",
+            "ExpressionAttributeValues": _typed({":pk": pk}),
+            "ConsistentRead": True,
+        }
+        return [
+            {name: int(value["N"]) if "N" in value else value["S"] for name, value in item.items()}
+            for item in self._json("dynamodb", "Query", query)["Items"]
+        ]
+
+    def put_item(
+        self, table: str, item: Mapping[str, Any], expected: tuple[str, int] | None = None
+    ) -> bool:
+        """Return False if the item exists, and its `expected` attribute has another value."""
+        request: dict[str, Any] = {"TableName": table, "Item": _typed(item)}
+        if expected:
+            request["ConditionExpression"] = f"attribute_not_exists(pk) OR {expected[0]} = :seen"
+            request["ExpressionAttributeValues"] = _typed({":seen": expected[1]})
+        try:
+            self._json("dynamodb", "PutItem", request)
+        except AwsError as refusal:
+            if refusal.code != "ConditionalCheckFailedException":
+                raise
+            return False
+        return True
+
     def url(self, service: str) -> str:
         """Return the address of a service."""
         regional_url = f"https://{service}.{self._region}.{self._domain}"
@@ -281,14 +311,14 @@ class Api:
             return url, f"/{bucket}/{key}"
         return url.replace("://", f"://{bucket}.", 1), f"/{key}"
 
-    def _ssm(self, action: str, arguments: dict[str, Any]) -> dict[str, Any]:
-        """Call an action of Systems Manager, and return its parsed JSON answer."""
+    def _json(self, service: str, action: str, arguments: dict[str, Any]) -> dict[str, Any]:
+        version, target = _JSON_SERVICES[service]
         headers = {
-            "Content-Type": "application/x-amz-json-1.1",
-            "X-Amz-Target": f"AmazonSSM.{action}",
+            "Content-Type": f"application/x-amz-json-{version}",
+            "X-Amz-Target": f"{target}.{action}",
         }
         body = json.dumps(arguments).encode()
-        text = self._post("ssm", action, headers, body, _json_refusal)
+        text = self._post(service, action, headers, body, _json_refusal)
         answer: dict[str, Any] = json.loads(text)
         return answer
 
@@ -385,6 +415,10 @@ def _send(request: urllib.request.Request, read: _Read) -> tuple[int, bytes]:
             return answer.status, read(answer)
     except urllib.error.HTTPError as refused:
         return refused.code, refused.read()
+
+
+def _typed(item: Mapping[str, Any]) -> dict[str, dict[str, str]]:
+    return {name: {"N" if isinstance(one, int) else "S": str(one)} for name, one in item.items()}
 
 
 def _sha256(content: BinaryIO) -> str:

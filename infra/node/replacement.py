@@ -88,7 +88,7 @@ class Replacement:
         _init("--skip-token-print", timeout_s=init_cluster.INIT_S)
         if machine.group:
             retry_until(lambda: init_cluster.go_into_service(machine, api, machine.group), AWS_S)
-        roles.begin_watching()
+        roles.start_services(is_control_plane=True)
         CONFIGURATION.unlink()
 
     def _reset(self, machine: Machine) -> None:

@@ -35,7 +35,7 @@ from .restore_record import (
     after,
 )
 from .retrying import retry_until
-from .snapshots import DatabaseStatus, status_of
+from .snapshots import DatabaseStatus, status_of, unpacked
 from .static_pods import API_SERVER, ETCD, StaticPods
 
 ANSWER_WITHIN_S = 6.0
@@ -108,6 +108,7 @@ class Restore:
             "joined": self.replacement.has_joined(),
             "etcd_runs": self.pods.runs(ETCD),
             "versions": self.services.versions(),
+            "reads_gzip": True,
             "restore": record.document() if record else None,
         }
 
@@ -261,7 +262,7 @@ class Restore:
         retry_until(
             lambda: api.fetch(bucket, key, file, has_room), self.replacement.tagged_within_s
         )
-        return file
+        return unpacked(file)
 
     def _description(self, snapshot: str, content: DatabaseStatus) -> Description:
         description = Description.parse(self._download(f"{snapshot}.json").read_text())

@@ -30,6 +30,7 @@ EACH_BOOT = Path("/var/lib/cloud/scripts/per-boot/regrow-boot")
 """cloud-init runs this file at each start, but user data only once ("Module reference")."""
 BOOT = Path(__file__).with_name("boot.py")
 WATCH_UNIT = Path(__file__).with_name("regrow-watch.service")
+SNAPSHOT_UNIT = Path(__file__).with_name("regrow-snapshots.service")
 SYSTEMD_S = 30.0
 AS_UNIT = (
     "systemd-run", "--no-block", "--collect", "--unit=regrow-boot",
@@ -129,7 +130,7 @@ def boot(options: argparse.Namespace) -> None:
         init_cluster.init_cluster(machine, api, options.target_group, options.group)
     else:
         join.control_plane(machine, api)
-    begin_watching()
+    start_services(is_control_plane=options.role == "control-plane")
     log("done")
 
 
@@ -146,16 +147,17 @@ def go_on_at_next_start(arguments: Sequence[str], script: Path = EACH_BOOT) -> N
     replace_file(script, f"#!/bin/sh\nexec {as_unit} {command}\n", 0o700)
 
 
-def begin_watching() -> None:
-    """Start the agent now and at each start of the machine.
+def start_services(*, is_control_plane: bool) -> None:
+    """Start the agent and the timer for snapshots, now and at each start of the machine.
 
-    A failure is only logged, because the machine is also a Node without the agent.
+    A failure is only logged, because the machine is also a Node without them.
     """
-    try:
-        run(["systemctl", "enable", str(WATCH_UNIT)], timeout_s=SYSTEMD_S)
-        run(["systemctl", "start", WATCH_UNIT.name], timeout_s=SYSTEMD_S)
-    except NodeError as problem:
-        log(f"the agent does not monitor this machine: {problem}")
+    for unit in (WATCH_UNIT, SNAPSHOT_UNIT) if is_control_plane else (WATCH_UNIT,):
+        try:
+            run(["systemctl", "enable", str(unit)], timeout_s=SYSTEMD_S)
+            run(["systemctl", "start", unit.name], timeout_s=SYSTEMD_S)
+        except NodeError as problem:
+            log(f"{unit.name} does not run: {problem}")
 
 
 def _split(text: str) -> list[str]:

@@ -5,19 +5,22 @@ No snapshot stays on the machine.
 
 from __future__ import annotations
 
+import gzip
 import json
 import shutil
+import zlib
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from .aws import Api
+from .aws import CHUNK_BYTES, Api
 from .backups import Authorities, Description, kubernetes_version
-from .etcd_members import Etcd
+from .etcd_members import Etcd, require_space
 from .failures import NodeError
 from .machine import STATE_FOLDER, Machine, run
 
+COMPRESSED = ".gz"
 SAVE_S = 60.0
 VERIFY_S = 60.0
 LARGEST_BYTES = 5 * 1024**3
@@ -33,7 +36,7 @@ class Snapshots:
     folder: Path = STATE_FOLDER
 
     def take(self, bucket: str, key: str) -> dict[str, Any]:
-        """Take a snapshot and store it in the bucket.
+        """Take a snapshot and store it in the bucket. A key that ends in .gz gets it compressed.
 
         The result has `bucket`, `key`, the size as `bytes`, and the values of `verified`.
 
@@ -49,6 +52,8 @@ class Snapshots:
             file = folder / "etcd.db"
             self.etcd.save(file, timeout_s=SAVE_S)
             content = verified(file)
+            if key.endswith(COMPRESSED):
+                file = _compressed(file)
             size_bytes = file.stat().st_size
             if size_bytes > LARGEST_BYTES:
                 raise NodeError(
@@ -93,6 +98,31 @@ class Snapshots:
         finally:
             file.unlink(missing_ok=True)
         return {"versions": description.versions, "authorities": description.authorities}
+
+
+def _compressed(file: Path) -> Path:
+    """Higher levels cost more in processor time than they save in storage."""
+    packed = file.with_suffix(COMPRESSED)
+    require_space("the compressed snapshot", file.stat().st_size, file.parent)
+    with file.open("rb") as source, gzip.open(packed, "wb", compresslevel=1) as target:
+        shutil.copyfileobj(source, target, CHUNK_BYTES)
+    return packed
+
+
+def unpacked(file: Path) -> Path:
+    """Replace a compressed snapshot with its content. Any other stays as it is."""
+    if file.suffix != COMPRESSED:
+        return file
+    plain = file.with_suffix("")
+    try:
+        with gzip.open(file) as source, plain.open("wb") as target:
+            while chunk := source.read(CHUNK_BYTES):
+                require_space(f"the rest of {plain.name}", len(chunk), file.parent)
+                target.write(chunk)
+    except (EOFError, gzip.BadGzipFile, zlib.error) as problem:
+        raise NodeError(f"{file.name} is damaged: {problem}") from problem
+    file.unlink()
+    return plain
 
 
 @dataclass(frozen=True)

@@ -460,7 +460,7 @@ Resources:
         Action: dynamodb:PutItem
         Resource: !GetAtt Table.Arn
         Condition:
-         ForAllValues:StringEquals: {"dynamodb:LeadingKeys": [machine, said, aside, brake, observed, "history#cluster"]}
+         ForAllValues:StringEquals: {"dynamodb:LeadingKeys": [machine, said, aside, brake, observed, snapshot-timer, "history#cluster"]}
       - Effect: Allow
         Action: dynamodb:DeleteItem
         Resource: !GetAtt Table.Arn

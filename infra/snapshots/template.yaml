@@ -75,6 +75,11 @@ Resources:
             Prefix: etcd/2
             ExpirationInDays: 30
             NoncurrentVersionExpiration: {NoncurrentDays: 1}
+          - Id: frequent
+            Status: Enabled
+            Prefix: etcd/frequent/
+            ExpirationInDays: 1
+            NoncurrentVersionExpiration: {NoncurrentDays: 1}
           - Id: manifests
             Status: Enabled
             Prefix: manifests/

@@ -105,7 +105,7 @@ def create(
             previous.refuse_downgrade(own_version())
         if warning := other_version_note(spec, session):
             click.echo(warning, err=True)
-    notes = "\n".join(_notes_on_creating(spec, previous))
+        notes = "\n".join(_notes_on_creating(spec, previous, session.client("ec2")))
     if confirmation.dry_run:
         planned = _checked(file, new_image=new_image)
         _show_differences(*planned, output)
@@ -141,8 +141,11 @@ def _cost(spec: ClusterSpec, checked: Checked | None = None) -> str:
     return printable_lines(monthly_cost(spec, PriceList(session_of_environment()), checked))
 
 
-def _notes_on_creating(spec: ClusterSpec, previous: PreviousDeployment) -> Iterator[str]:
+def _notes_on_creating(
+    spec: ClusterSpec, previous: PreviousDeployment, ec2: object
+) -> Iterator[str]:
     """Yield what the file changes beside the stacks."""
+    from infra.cluster.checking import affordable_settings
     from infra.deployment.alert_targets import AlertTargets
     from infra.deployment.changes import old_and_new
     from infra.deployment.configuring import changed_limits
@@ -150,7 +153,9 @@ def _notes_on_creating(spec: ClusterSpec, previous: PreviousDeployment) -> Itera
     from infra.deployment.version import own_version
 
     yield from old_and_new({"version": previous.version}, {"version": own_version()})
-    yield from old_and_new(previous.settings, spec.settings)
+    warnings: list[str] = []
+    yield from old_and_new(previous.settings, affordable_settings(spec, ec2, warnings.append))
+    yield from warnings
     yield from changed_limits(previous, spec.limits)
     if spec.listeners == AlertTargets():
         yield NO_RECEIVER
@@ -162,10 +167,13 @@ def _notes_on_creating(spec: ClusterSpec, previous: PreviousDeployment) -> Itera
 @in_an_account
 def check(account: Account, file: Path, output: str) -> None:
     """Check FILE and the account as `create` does, and change nothing."""
+    from infra.cluster.checking import affordable_settings
     from infra.cluster.warnings import warnings_about
 
     spec, checked = _checked(file)
     warnings = warnings_about(spec, checked) + _expiry_warnings(account, spec, checked)
+    with deployment_errors():
+        affordable_settings(spec, account.client("ec2"), warnings.append)
     result = {"cluster": spec.name, "new": checked.new, "zones": list(checked.zones)}
     action = "created" if checked.new else "updated"
     lines = [f"{spec.name} can be {action}.", *(f"Warning: {text}" for text in warnings)]

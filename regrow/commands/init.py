@@ -22,9 +22,9 @@ name = "{name}"
 # Regrow builds the machines' image for this version, or uses one that it has built before.
 kubernetes = "{kubernetes}"
 
-# If etcd loses its quorum, restore it from a control plane that has survived.
-# With "ask", Regrow waits for `regrow restore`.
-restore = "survivor"
+# If etcd loses its quorum, restore it from a control plane that has survived, or else from the
+# newest snapshot. With "survivor", a snapshot needs `regrow restore`. With "ask", both do.
+restore = "snapshot"
 # Save the keys of the certificate authorities, without which no snapshot helps once all control
 # planes are gone. This adds a KMS key for about $1 a month.
 back_up_authorities = true
@@ -59,6 +59,10 @@ sha256 = "{sha256}"
 [settings]
 # Replace a worker at once if it answers nothing and fails EC2's status checks.
 REGROW_FAST_REPLACE = "yes"
+# Take a snapshot of etcd each minute. A large database lengthens this interval.
+REGROW_FREQUENT_SNAPSHOT_S = "60"
+# If EC2 has terminated most control planes and the data is fresh, restore after this many seconds.
+REGROW_RESTORE_WAIT_S = "10"
 """
 
 

@@ -1,14 +1,15 @@
-"""The command `regrow restore`. It talks only to Regrow's functions, never to Kubernetes."""
+"""The commands `regrow restore` and `regrow snapshots`. They never talk to Kubernetes."""
 
 from __future__ import annotations
 
 import sys
 import time
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from functions.domain.printable import quoted
 from regrow.advice import follow_up
 from regrow.asking import Confirmation, ask_first
 from regrow.commands.options import of_a_cluster
@@ -18,16 +19,53 @@ from regrow.installation import Installation, Target
 if TYPE_CHECKING:
     from regrow.texts.words import Answer
 
+_GOING_BACK = "The next steps are in 'Go back after a bad change': regrow runbook etcd"
 _READ_EVERY_S = 1.0
 _UNANSWERED_AFTER = timedelta(minutes=3)
 """A request is valid for two minutes, and a pass that has accepted it may still be running."""
 
 
+def _as_field(
+    _context: click.Context, _option: click.Parameter, typed: str | None
+) -> dict[str, str]:
+    """Return the field `at` of a request. Older functions refuse it, so it may be missing."""
+    if typed is None:
+        return {}
+    try:
+        at = datetime.fromisoformat(typed.upper().strip().removesuffix("UTC").strip())
+    except ValueError as error:
+        raise click.BadParameter(
+            f"{quoted(typed)} is not a time such as '2027-03-01 14:30'."
+        ) from error
+    return {"at": at.replace(tzinfo=at.tzinfo or UTC).isoformat()}
+
+
+_at = click.option(
+    "--at",
+    metavar="TIME",
+    callback=_as_field,
+    help="Use no snapshot after this time, such as '2027-03-01 14:30'. Without an offset: UTC.",
+)
+
+
 @click.command()
+@_at
+@of_a_cluster
+def snapshots(target: Target, at: dict[str, str]) -> None:
+    """List the last 20 snapshots of etcd. This also works without a quorum."""
+    from regrow.texts import restore_text
+    from regrow.texts.output import show
+
+    answer = target.installation().read({"do": "snapshots", **at})
+    show(answer, restore_text.snapshots(answer), target.output)
+
+
+@click.command()
+@_at
 @click.option("--stop", is_flag=True, help="End the open restore, and undo it if that is safe.")
 @ask_first
 @of_a_cluster
-def restore(target: Target, confirmation: Confirmation, *, stop: bool) -> None:
+def restore(target: Target, confirmation: Confirmation, at: dict[str, str], *, stop: bool) -> None:
     """Bring etcd back after it has lost its quorum.
 
     Shows the evidence, the remedy and what will be lost, and asks. Regrow goes ahead only if the
@@ -36,16 +74,23 @@ def restore(target: Target, confirmation: Confirmation, *, stop: bool) -> None:
 
     It needs no kubeconfig. `regrow etcd` says in advance whether a restore would be possible.
 
+    --at needs a cluster in which no control plane has data. With --dry-run, it verifies that
+    snapshot, also while the cluster runs. `regrow runbook etcd` has the steps for going back.
+
     Exit code: 0 restored, stopped or nothing to restore, 1 refused or failed, 3 not read.
     """
     from regrow.texts import restore_text
     from regrow.texts.output import show
 
+    if stop and at:
+        raise click.UsageError("--stop and --at do not go together.")
     if stop:
         _stop(target, confirmation)
         return
     installation = target.installation()
-    preview = _preview(installation)
+    preview = _preview(installation, at)
+    if at and _ends_with_choice(preview, target, dry_run=confirmation.dry_run):
+        return
     if preview["refused"]:
         _show_refusal(preview, target.output)
         return
@@ -56,7 +101,7 @@ def restore(target: Target, confirmation: Confirmation, *, stop: bool) -> None:
         return
     if preview["remedy"]:
         confirmation.about(target.account).ask(restore_text.plan(preview))
-        request = installation.act({"do": "restore", "accept": preview["accept"]})
+        request = installation.act({"do": "restore", "accept": preview["accept"], **at})
         click.echo("Regrow has your request.", err=True)
         after, since = request["after"], request["at"]
     else:
@@ -93,11 +138,42 @@ def _stop(target: Target, confirmation: Confirmation) -> None:
         show({**answer, "restore": closed}, restore_text.report(closed), target.output)
 
 
-def _preview(installation: Installation) -> dict[str, Any]:
+def _ends_with_choice(preview: Answer, target: Target, *, dry_run: bool) -> bool:
+    """Verify the chosen snapshot in a dry run. Return True if there is nothing more to show."""
+    from regrow.snapshot_check import why_unusable
+    from regrow.texts import restore_text
+    from regrow.texts.output import show
+
+    refused = preview["refused"]
+    if not refused and not preview["remedy"]:
+        follow = follow_up("regrow", "restore")
+        raise click.ClickException(
+            f"A restore is under way, so --at is too late. To follow it: {follow}"
+        )
+    runs = bool(refused) and refused["obstacle"] == "has-quorum"
+    if runs and not dry_run:
+        raise click.ClickException(f"The control planes still have etcd's data. {_GOING_BACK}")
+    if not dry_run or not preview["readiness"]:
+        return False
+    chosen = preview["chosen"]
+    click.echo(f"Verifying {chosen['key']} …", err=True)
+    obstacles = "; ".join(preview["readiness"]["against_snapshot"])
+    if reason := obstacles or why_unusable(chosen, preview["cluster"], target.account):
+        raise click.ClickException(f"Regrow could not restore {chosen['key']}: {reason}.")
+    if runs:
+        show(preview, f"{restore_text.verified(preview)}\n{_GOING_BACK}", target.output)
+    else:
+        click.echo(restore_text.verified(preview), err=True)
+    return runs
+
+
+def _preview(installation: Installation, at: dict[str, str]) -> dict[str, Any]:
     click.echo(f"Asking the control planes of {installation.cluster} …", err=True)
     try:
-        return installation.read({"do": "restore", "dry_run": True})
+        return installation.read({"do": "restore", "dry_run": True, **at})
     except OlderFunctionsError as error:
+        if at:
+            raise
         raise click.ClickException(
             f"Regrow in {installation.cluster} is older than this command, and cannot restore "
             "etcd. To restore it by hand: regrow runbook etcd"

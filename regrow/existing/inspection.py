@@ -422,7 +422,7 @@ class _NoRecords:
 
     def __getattr__(self, name: str) -> Any:
         """Return a method that finds nothing if `name` is a known read. Refuse all other names."""
-        if name in ("admission", "invitation"):
+        if name in ("admission", "invitation", "snapshot_begun"):
             return lambda *_: Absent()
         if name == "breakers_and_work":
             return lambda **_: ((), False, ZoneRecord())

@@ -18,6 +18,7 @@ from functions.domain.renewal_tags import read_renewal_tags
 from functions.domain.repair_policy import RepairPolicy, repair_policy_of
 from functions.domain.resources import JOINS_TAG, MODE_TAG, Group
 from functions.domain.silent_hosts import MOVE_PODS_TAG
+from functions.settings import FREQUENT_SNAPSHOTS
 from infra.deployment.changes import Plan
 from infra.deployment.configuring import limits_changes, settings_changes
 from infra.deployment.deployed_limits import as_changes
@@ -37,11 +38,13 @@ from regrow.installation import Account
 from regrow.settings.listing import NO_ALARM, Kind, chosen, find, names_of, read_groups
 
 _RESTORE = "REGROW_RESTORE"
-_OF_RESTORES = (_RESTORE, "REGROW_REPLACE_BROKEN_AFTER_S")
+_OF_RESTORES = (_RESTORE, "REGROW_RESTORE_WAIT_S", "REGROW_REPLACE_BROKEN_AFTER_S")
 _HEAL_OR_OBSERVE = "`regrow heal` or `regrow observe`"
 _SET_ELSEWHERE = {
     **dict.fromkeys((API_SERVER, API_CA, EKS_CLUSTER), "`regrow install`"),
     AUTHORITIES_KEY: "back_up_authorities in the cluster's file, or `regrow protect`",
+    # That command also checks the way to S3, and adds the machines' rights and the bucket's rule.
+    FREQUENT_SNAPSHOTS: "the cluster's file and `regrow create`",
     CONTROL_PLANES: "`regrow protect`, `regrow heal` or `regrow observe`",
     MODE_TAG: _HEAL_OR_OBSERVE,
     JOINS_TAG: "`regrow secure-joins`",

@@ -89,7 +89,7 @@ def _last_snapshot(control_plane: Answer) -> str:
     snapshot = control_plane["snapshot_at"] or "none"
     if isinstance(snapshot, Mapping):
         snapshot = f"unknown ({snapshot['reason']})"
-    return f"last snapshot: {snapshot}"
+    return f"last regular snapshot: {snapshot}"
 
 
 def _state(member: Answer) -> RenderableType:

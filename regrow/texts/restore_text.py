@@ -6,7 +6,7 @@ A `preview` is the answer to a dry run of `restore`; `functions.admin.restoring`
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 from functions.domain.alert_texts import sentence
 from functions.domain.durations import duration_text
@@ -168,6 +168,8 @@ def readiness(preview: Answer) -> str:
         ),
         ("authorities' keys saved", keys),
     ]
+    if intervals := preview.get("intervals"):
+        rows.insert(3, ("time between snapshots", _interval(intervals)))
     by_itself = _BY_ITSELF[ready["setting"]]
     if preview.get("protected"):
         rows.append(("restore by itself", by_itself))
@@ -175,6 +177,33 @@ def readiness(preview: Answer) -> str:
         rows.append(("too old an image", ", ".join(ready["old_images"]) or "none"))
         rows.append((f'restore = "{ready["setting"]}"', f"by itself: {by_itself}"))
     return "\n".join([*_columns(rows), *(f"Warning: {warning}" for warning in ready["warnings"])])
+
+
+def _interval(intervals: Answer) -> str:
+    true_s, wanted_s = intervals["frequent_s"], intervals["wanted_s"]
+    if not true_s:
+        regular = duration_text(timedelta(seconds=intervals["regular_s"]))
+        return f"{regular}; the control planes store no frequent ones" if wanted_s else regular
+    if wanted_s and true_s > wanted_s:
+        return f"{true_s} s instead of {wanted_s:.0f} s, so that saving takes a tenth of the time"
+    return f"{true_s} s"
+
+
+def snapshots(answer: Answer) -> str:
+    rows = [
+        (_time(one["at"]), _age(one["at"], answer["at"]), str(one["revision"]), one["key"])
+        for one in answer["snapshots"]
+    ]
+    if not rows:
+        return "Regrow knows no such snapshot."
+    return "\n".join(_columns([("BEGAN", "AGE", "REVISION", "KEY"), *rows]))
+
+
+def verified(preview: Answer) -> str:
+    return (
+        f"The snapshot of {_snapshot(preview['chosen'], preview['at'])}, is intact, and its "
+        "authorities are saved. Going back to it loses every later write."
+    )
 
 
 def readiness_unknown(reason: str) -> str:

@@ -35,6 +35,7 @@ def settings_with(restore: str, **others: str) -> Settings:
 
 
 ASK, SURVIVOR, SNAPSHOT = map(settings_with, ("ask", "survivor", "snapshot"))
+OF_INIT = {"REGROW_FREQUENT_SNAPSHOT_S": "60", "REGROW_RESTORE_WAIT_S": "10"}
 
 
 @dataclass

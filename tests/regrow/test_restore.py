@@ -24,10 +24,12 @@ from tests.faults.restores import (
     FIFTH,
     FIRST,
     FOURTH,
+    OF_INIT,
     SECOND,
     SURVIVOR,
     THIRD,
     Cluster,
+    settings_with,
 )
 from tests.integration.functions.answering import Server, answer_json
 from tests.regrow.installed import failure, invoked, run, serve
@@ -287,10 +289,11 @@ def test_etcd_says_that_both_restores_are_possible(functions):
     place(served(functions, SURVIVOR), "a", "b", "c")
     result = run("etcd")
     assert result.exit_code == 0, result.output
-    assert rows(result.stdout)[-6:] == [
+    assert rows(result.stdout)[-7:] == [
         "restore from a survivor possible",
         "restore from a snapshot possible",
         "age of the last verified snapshot 2 min",
+        "time between snapshots 1 h",
         "authorities' keys saved yes",
         "too old an image none",
         'restore = "survivor" by itself: start instances, and restore from a survivor',
@@ -339,3 +342,23 @@ def test_stop_asks_and_follows_the_restore_to_its_end(functions):
     assert result.exit_code == 0, result.output
     assert "you have stopped the restore" in result.stdout
     assert cluster.world.disks.of[FIRST].runs_etcd
+
+
+@pytest.mark.parametrize("form", ["%F %T", "%FT%TZ", "%F %T utc", " %F %T+00:00 "])
+def test_a_listed_time_chooses_its_snapshot_once_no_machine_has_data(functions, form):
+    cluster = served(functions, settings_with("ask", **OF_INIT))
+    cluster.run(timedelta(minutes=10))
+    chosen = cluster.world.disks.frequent[-5]
+    at = ("--at", chosen.at.strftime(form))
+    assert "time between snapshots 60 s" in rows(run("etcd").stdout)
+    assert (
+        json.loads(run("snapshots", *at, "-o", "json").stdout)["snapshots"][0]["key"] == chosen.key
+    )
+    assert "is not a time such as" in run("restore", "--at", "noon").stderr
+    early = run("restore", *at, "--yes")
+    assert early.exit_code == 1
+    assert "still have etcd's data" in early.stderr
+    cluster.lose(FIRST, SECOND, THIRD)
+    cluster.run(timedelta(minutes=2))
+    assert run("restore", *at, "--yes").exit_code == 0
+    cluster.assert_restored_from(cluster.world.disks.bucket[chosen.key].data)

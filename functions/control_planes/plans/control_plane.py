@@ -18,6 +18,7 @@ from functions.control_planes.plans.etcd_changes import (
     due_lasting_snapshot,
     due_snapshot,
     remove_member,
+    unfinished_snapshot,
 )
 from functions.domain import quorum
 from functions.domain.assess import Verdict, VerdictKind
@@ -94,9 +95,6 @@ def plan_control_plane(
     """Return the steps for one control plane, none if it is healthy.
 
     If the state of etcd is unknown, a dead, leaving or joining machine only gets heartbeats.
-
-    `snapshot_every` is the interval of etcd's snapshots. Before a member is removed, the plan takes
-    a snapshot if one is due.
     """
     changes_members = verdict.kind in (
         VerdictKind.DEAD,
@@ -720,7 +718,11 @@ def plan_snapshot(state: ControlPlaneState, snapshot_every: timedelta) -> Plan:
 
     Unlike the snapshot before a removal, this step orders further passes until its result is known.
     """
-    due = due_snapshot(state, snapshot_every) or due_lasting_snapshot(state, snapshot_every)
+    due = (
+        due_snapshot(state, snapshot_every)
+        or unfinished_snapshot(state)
+        or due_lasting_snapshot(state, snapshot_every)
+    )
     if due is None:
         return Plan()
     awaited = replace(due, wait_for_result=True)

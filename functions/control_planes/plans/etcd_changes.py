@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 
 from functions.domain import quorum
 from functions.domain.control_plane import ControlPlaneState
-from functions.domain.etcd import Etcd, EtcdMember
+from functions.domain.etcd import Etcd, EtcdMember, RunningSnapshot
 from functions.domain.facts import Unknown
-from functions.domain.lasting_snapshots import has_good_data, lasting_due
+from functions.domain.lasting_snapshots import LASTING_PREFIX, has_good_data, lasting_due
 from functions.domain.resources import InstanceId
-from functions.domain.snapshots import snapshot_due
+from functions.domain.snapshots import SNAPSHOT_ENDS_WITHIN, snapshot_due
 from functions.reconcile.plan import (
     BlockedByEtcd,
     MoveEtcdLeader,
@@ -25,6 +26,7 @@ _SWEEP_JITTER = timedelta(minutes=1)
 # After its leader has died, etcd elects a new one within this time. Its own timeouts are only a few
 # seconds.
 _ELECTION_TAKES = timedelta(minutes=1)
+_JUST_NOW = timedelta(minutes=1)
 
 
 def remove_member(
@@ -39,8 +41,9 @@ def remove_member(
 ) -> tuple[Step, ...]:
     """Return the steps that remove a member, or a step that reports why it has to stay.
 
-    A snapshot comes first if one is due. A living leader then hands over to another member. A
-    member that does not answer counts as dead, even if `dead` is false.
+    A snapshot begins first, and the removal of a dead member never waits for it. A living leader
+    then hands over to another member. A member that does not answer counts as dead, even if `dead`
+    is false.
 
     `subject` names the machine or the member in the alert. `since` is when the clean-up began.
     Until an election is over, a missing leader causes no alert.
@@ -56,8 +59,17 @@ def remove_member(
         is_electing = is_new and quorum.leader_blocker(etcd, besides=member) is not None
         return (BlockedByEtcd(subject, blocker, sends_alert=not is_electing),)
     steps: list[Step] = []
-    if snapshot := due_snapshot(state, snapshot_every, "an etcd member will be removed"):
-        steps.append(snapshot)
+    reason = "an etcd member will be removed"
+    snapshot = due_snapshot(state, snapshot_every, reason)
+    saved_at = state.snapshot_at
+    if (
+        member.voter
+        and isinstance(saved_at, datetime)
+        and saved_at < (since or state.at - _JUST_NOW)
+    ):
+        snapshot = snapshot or TakeSnapshot(executor, reason)
+    if snapshot:
+        steps.append(replace(snapshot, executor=executor, only_starts=is_dead))
     if member.is_leader and not is_dead:
         new_leader = quorum.best_new_leader(etcd, member)
         if new_leader:
@@ -120,6 +132,16 @@ def due_snapshot(
         return None
     is_overdue = due.age is None or due.age >= 2 * every
     return TakeSnapshot(state.queried_instance, reason or due.reason, is_overdue)
+
+
+def unfinished_snapshot(state: ControlPlaneState) -> TakeSnapshot | None:
+    """Return the step that records a snapshot for which a removal or a restore has not waited."""
+    begun, executor = state.snapshot_begun, state.queried_instance
+    if executor is None or not isinstance(begun, RunningSnapshot):
+        return None
+    if begun.key.startswith(LASTING_PREFIX) or state.at - begun.at >= SNAPSHOT_ENDS_WITHIN:
+        return None
+    return TakeSnapshot(executor, "a snapshot has begun")
 
 
 def due_lasting_snapshot(state: ControlPlaneState, every: timedelta) -> TakeSnapshot | None:

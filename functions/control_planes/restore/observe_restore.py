@@ -12,7 +12,12 @@ from functools import partial
 
 from functions.control_planes.membership import locate
 from functions.control_planes.observe_etcd import ControlPlaneProbe, probe_without_kubernetes
-from functions.control_planes.restore.restore_members import identified, listed_by_survivors
+from functions.control_planes.restore.restore_members import (
+    identified,
+    is_majority_terminated,
+    listed_by_survivors,
+)
+from functions.control_planes.stored_snapshots import newest_snapshots
 from functions.domain import quorum
 from functions.domain.assess import MIN_RECORD_AGE
 from functions.domain.ending import Hold
@@ -31,7 +36,6 @@ from functions.domain.restore import ControlPlane, Evidence, Restore
 from functions.errors import RetryableError
 from functions.reconcile.observe import read_restrictions
 from functions.reconcile.ports import Ports
-from functions.reconcile.steps.etcd import snapshot_to_restore
 from functions.settings import Settings
 
 # The time of this flag is when a pass first saw the present loss.
@@ -73,6 +77,7 @@ def evidence_of(
     members = on_disks or live
     has_quorum = isinstance(probe.etcd, Etcd) and not quorum.is_lost(probe.etcd)
     without_api = {machine.id for machine in machines if machine.unstarted_restore}
+    snapshot, regular = newest_snapshots(ports.store, now)
     return Evidence(
         at=now,
         groups=probe.groups,
@@ -80,7 +85,9 @@ def evidence_of(
         is_initialised=is_protected or first is not None,
         has_quorum=has_quorum and probe.queried_instance not in without_api,
         lost_since=ports.store.flag_set_at(LOST_SINCE, now=now) or now,
-        snapshot=snapshot_to_restore(ports, now),
+        snapshot=snapshot,
+        regular=regular,
+        is_majority_terminated=is_majority_terminated(stored, probe.fleet),
         pause=pause_of(probe.groups, machines, ports, settings, now=now),
         last=last,
         membership=stored,

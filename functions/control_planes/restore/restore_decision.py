@@ -43,13 +43,18 @@ _USUAL_LAG = timedelta(seconds=10)
 _RECORDED_EVERY = timedelta(minutes=30)
 _YOU_ASK = "you run: regrow restore"
 _BY_HAND = "you restore by hand: regrow runbook etcd"
+_NEWEST_UNFIT = ", and no machine can open the newest snapshot"
 _HAS_QUORUM = NoRemedy(Obstacle.HAS_QUORUM, "etcd has a quorum")
 
 
-def choose_remedy(evidence: Evidence | Unknown, policy: Policy) -> Remedy | NoRemedy:
+def choose_remedy(
+    evidence: Evidence | Unknown, policy: Policy, chosen: StoredSnapshot | None = None
+) -> Remedy | NoRemedy:
     """Return what Regrow does if the operator asks. Neither a pause nor a wait stops that."""
     if isinstance(evidence, Unknown):
         return NoRemedy(Obstacle.UNKNOWN, evidence.reason, "Regrow can read this")
+    if chosen:
+        return _only_from(chosen, evidence, policy)
     if policy.is_protected:
         return _protected_remedy(evidence)
     return (
@@ -57,6 +62,20 @@ def choose_remedy(evidence: Evidence | Unknown, policy: Policy) -> Remedy | NoRe
         or _start_instances(evidence, by_itself=False)
         or _restore(evidence)
     )
+
+
+def _only_from(chosen: StoredSnapshot, evidence: Evidence, policy: Policy) -> Remedy | NoRemedy:
+    """The operator's choice overrules newer snapshots, but never the data on a machine."""
+    remedy = choose_remedy(replace(evidence, snapshot=chosen, regular=None), policy)
+    if isinstance(remedy, NoRemedy):
+        return remedy
+    if remedy.survivors or remedy.kind is not RemedyKind.SNAPSHOT:
+        reason = f"etcd's data may be left on {names(remedy.survivors or remedy.machines)}"
+        lifted_by = (
+            "you leave out --at, or follow 'Go back after a bad change': regrow runbook etcd"
+        )
+        return NoRemedy(Obstacle.HAS_DATA, reason, lifted_by)
+    return replace(remedy, is_chosen=True)
 
 
 def automatic_remedy(
@@ -122,6 +141,8 @@ def _needs_operator(remedy: Remedy, evidence: Evidence) -> NoRemedy | None:
 def _too_old(remedy: Remedy, evidence: Evidence, snapshot_every: timedelta) -> NoRemedy | None:
     age = evidence.lost_since - (remedy.data_not_older_than or NEVER)
     if remedy.kind is RemedyKind.SNAPSHOT:
+        if remedy.snapshot != evidence.snapshot:
+            return NoRemedy(Obstacle.OLD_SNAPSHOT, remedy.reason, _YOU_ASK)
         reason = f"the newest snapshot was {duration_text(age)} old when the quorum was lost"
         is_old = age > 2 * snapshot_every
         return NoRemedy(Obstacle.OLD_SNAPSHOT, reason, _YOU_ASK) if is_old else None
@@ -153,6 +174,8 @@ def can_open(machine: ControlPlane, snapshot: StoredSnapshot) -> bool:
     if not isinstance(state, MachineState) or state.versions is None or machine.is_retired:
         return False
     if snapshot.versions and not snapshot.versions.has_minors_of(state.versions):
+        return False
+    if snapshot.is_compressed and not state.reads_gzip:
         return False
     is_blank = not state.has_data and not machine.joins_by_itself
     return state.joined or (is_blank and snapshot_blocker(snapshot) is None)
@@ -266,7 +289,12 @@ def _restore(evidence: Evidence) -> Remedy | NoRemedy:
     reason = "no control plane with etcd's data is left"
     if with_data:
         reason = f"etcd's database is damaged on {names(with_data)}"
-    return _from_snapshot(evidence, to_freeze, reason)
+    remedy = _from_snapshot(evidence, to_freeze, reason)
+    if isinstance(remedy, NoRemedy) and evidence.regular:
+        older = replace(evidence, snapshot=evidence.regular)
+        instead = _from_snapshot(older, to_freeze, reason + _NEWEST_UNFIT)
+        return instead if isinstance(instead, Remedy) else remedy
+    return remedy
 
 
 def _from_freshest(
@@ -274,7 +302,8 @@ def _from_freshest(
 ) -> Remedy:
     """The revisions decide again after the freeze, when older images report them too."""
     snapshot = evidence.snapshot
-    usable = snapshot if snapshot and any(can_open(one, snapshot) for one in to_freeze) else None
+    stored = filter(None, (snapshot, evidence.regular))
+    usable = next((one for one in stored if any(can_open(host, one) for host in to_freeze)), None)
     kind = RemedyKind.SURVIVOR
     current_at = max(machine.current_at for machine in survivors)
     # A snapshot of an older version of Regrow may have no revision, so it proves no age.
@@ -282,8 +311,9 @@ def _from_freshest(
     bound = max(current_at - _USUAL_LAG, floor.at if floor else NEVER)
     if _is_fresher(snapshot, survivors):
         reason += ", and the snapshot is newer"
-        if floor:
+        if floor and _is_fresher(floor, survivors):
             kind, bound = RemedyKind.SNAPSHOT, floor.at
+            reason += "" if floor == snapshot else _NEWEST_UNFIT
         else:
             reason += ", but does not fit the versions or the programs there"
     return Remedy(
@@ -384,6 +414,8 @@ def _no_host(pending: list[ControlPlane], snapshot: StoredSnapshot, reason: str)
     elif pending:
         reason += f", and no new control plane answers that has {snapshot.versions}"
         lifted_by = "the group launches a machine whose image has these minor versions"
+        if snapshot.is_compressed:
+            lifted_by += ", and is new enough to read compressed snapshots"
     else:
         reason += ", and no new control plane waits to join"
         lifted_by = "the group launches one. Its scaling activities say why it does not"

@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from functions.domain.membership import NEVER, Member, Membership
+from functions.domain.quorum import quorum_size
+from functions.domain.resources import Instance, InstanceState
 from functions.domain.restore import ControlPlane, Evidence, MemberData, Restore
 
 
@@ -53,6 +55,12 @@ def count_voters(evidence: Evidence) -> tuple[int, int]:
     expected = len(stored.members) if stored else evidence.desired
     left = sum(stored is None or machine.recorded is not None for machine in survivors)
     return left, max(expected, left + len(terminated))
+
+
+def is_majority_terminated(stored: Membership | None, fleet: Sequence[Instance]) -> bool:
+    ended = {one.id for one in fleet if one.state is InstanceState.TERMINATED}
+    voters = [member.instance for member in stored.members if member.voter] if stored else []
+    return len(ended.intersection(voters)) >= quorum_size(len(voters))
 
 
 def _is_replaced(machine: ControlPlane, stored: Membership | None, last: Restore | None) -> bool:

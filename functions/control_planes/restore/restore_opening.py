@@ -32,6 +32,7 @@ from functions.domain.restore import (
     Stage,
 )
 
+_FRESH_FOR = timedelta(minutes=5)
 _HOST_FAILED_FOR = timedelta(minutes=5)
 # A busy control plane may answer late once.
 _LOST_FOR = timedelta(seconds=10)
@@ -62,7 +63,21 @@ def next_record(
         return remedy
     if evidence.at - evidence.lost_since < _LOST_FOR:
         return NoRemedy(Obstacle.UNKNOWN, "etcd may only answer late", "the loss lasts")
-    return _while_waiting(_opened(remedy, evidence, None), remedy, evidence)
+    begins_at = _begins_at(remedy, evidence, policy.restore_wait)
+    opened = replace(_opened(remedy, evidence, None), begins_at=begins_at)
+    return _while_waiting(opened, remedy, evidence)
+
+
+def _begins_at(remedy: Remedy, evidence: Evidence, wait: timedelta) -> datetime:
+    """A short wait applies only if the quorum cannot return, and the restore loses little.
+
+    It counts from the loss, so that it passes while a replacement boots.
+    """
+    bound = remedy.data_not_older_than
+    is_fresh = bound is not None and evidence.lost_since - bound <= _FRESH_FOR
+    if wait < AUTOMATIC_WAIT and evidence.is_majority_terminated and is_fresh:
+        return max(evidence.at, evidence.lost_since + wait)
+    return evidence.at + max(wait, AUTOMATIC_WAIT)
 
 
 def stopped(restore: Restore, reason: str, now: datetime) -> Restore:
@@ -83,7 +98,7 @@ def _is_pending(request: RestoreRequest, evidence: Evidence) -> bool:
 
 def _answer(request: RestoreRequest, evidence: Evidence, policy: Policy) -> Restore | None:
     """Return a restore that has begun, a cancelled one with the reason, or None to look again."""
-    remedy = choose_remedy(evidence, policy)
+    remedy = choose_remedy(evidence, policy, request.chosen)
     if isinstance(remedy, Remedy) and request.covers(remedy):
         return _begun(_opened(remedy, evidence, request), evidence)
     if _lacks_an_answer(request.kind, remedy) and evidence.at - request.at < _LATE_ANSWER:
@@ -110,7 +125,7 @@ def _opened(remedy: Remedy, evidence: Evidence, request: RestoreRequest | None) 
         number=1 + max([last.number if last else 0, *numbers]),
         remedy=remedy,
         lost_since=evidence.lost_since,
-        begins_at=evidence.at if request else evidence.at + AUTOMATIC_WAIT,
+        begins_at=evidence.at,
         steps=(RestoreStep(Stage.WAITING, evidence.at, remedy.reason),),
         requested_at=request.at if request else None,
         damaged=evidence.damaged,

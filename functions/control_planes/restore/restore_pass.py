@@ -15,12 +15,14 @@ from functions.control_planes.restore.restore_steps import Restorer
 from functions.domain import quorum
 from functions.domain.etcd import Etcd
 from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.policy import Policy
 from functions.domain.resources import InstanceState, Transition
-from functions.domain.restore import Evidence, NoRemedy, Obstacle, Restore, Stage
+from functions.domain.restore import AUTOMATIC_WAIT, Evidence, NoRemedy, Obstacle, Restore, Stage
 from functions.reconcile.execute import PassResult
 from functions.reconcile.plan import LATER, SOON
 
 _API_ANSWERS_WITHIN_S = 1.0
+_REPLACED_WITHIN = timedelta(minutes=5)
 # After this time in one stage, a pass every few seconds is no longer worth its commands.
 _QUICK_FOR = timedelta(minutes=3)
 
@@ -55,10 +57,28 @@ def recover_if_lost(probe: ControlPlaneProbe, restorer: Restorer) -> PassResult 
     alert_quorum_lost(probe.etcd, evidence, decision, ports, settings, now=restorer.clock())
     if isinstance(decision, NoRemedy) or isinstance(evidence, Unknown):
         reason = decision.reason if isinstance(decision, NoRemedy) else ""
-        return PassResult((), LATER, f"etcd has lost its quorum: {reason}", failed=True)
+        hurries = _may_begin_soon(evidence, decision, settings.policy)
+        after = SOON if hurries else LATER
+        return PassResult((), after, f"etcd has lost its quorum: {reason}", failed=not hurries)
     if decision.stage is Stage.STARTING_INSTANCES:
         return _announced(restorer, _start_instances(decision, evidence, restorer))
+    if decision.holds_machines:
+        # After a short wait, the restore may end in the pass that has opened it.
+        read_or_unknown(restorer.announce)
     return continue_restore(restorer)
+
+
+def _may_begin_soon(
+    evidence: Evidence | Unknown, decision: Restore | NoRemedy, policy: Policy
+) -> bool:
+    """No event tells when a replacement has booted, so Regrow must not back off until then."""
+    if isinstance(evidence, Unknown) or isinstance(decision, Restore):
+        return False
+    return (
+        policy.restore_wait < AUTOMATIC_WAIT
+        and decision.obstacle in (Obstacle.UNKNOWN, Obstacle.SILENT, Obstacle.NO_HOST)
+        and evidence.at - evidence.lost_since < _REPLACED_WITHIN
+    )
 
 
 def _evidence_of_loss(probe: ControlPlaneProbe, restorer: Restorer) -> Evidence | Unknown | None:
@@ -76,15 +96,23 @@ def _evidence_of_loss(probe: ControlPlaneProbe, restorer: Restorer) -> Evidence 
             return None
     if not probe.groups and not (settings.policy.is_protected and probe.fleet):
         return None
-    with ports.thread_pool(1) as pool:
-        # The API server reads a single object from etcd's quorum, even to say that there is none.
-        api = pool.submit(read_or_unknown, partial(ports.kubernetes.node, "regrow"))
-        if wait([api], _API_ANSWERS_WITHIN_S).done and not isinstance(api.result(), Unknown):
-            return None
-        evidence = read_or_unknown(read)
+    pool = ports.thread_pool(1)
+    # The API server reads a single object from etcd's quorum, even to say that there is none.
+    api = pool.submit(read_or_unknown, partial(ports.kubernetes.node, "regrow"))
+    pool.shutdown(wait=False)
+    if wait([api], _API_ANSWERS_WITHIN_S).done and not isinstance(api.result(), Unknown):
+        return None
+    evidence = read_or_unknown(read)
     if isinstance(probe.etcd, Etcd) and (isinstance(evidence, Unknown) or evidence.has_quorum):
         return None
+    if not api.done() and isinstance(evidence, Evidence) and _are_all_gone(evidence):
+        return evidence
     return evidence if isinstance(api.result(), Unknown) else None
+
+
+def _are_all_gone(evidence: Evidence) -> bool:
+    """No API server is left then, so its timeout need not be awaited."""
+    return evidence.is_majority_terminated and all(one.is_replacement for one in evidence.machines)
 
 
 def _abandon_dead_launches(evidence: Evidence, restorer: Restorer) -> None:

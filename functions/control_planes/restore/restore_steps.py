@@ -26,6 +26,7 @@ from functions.control_planes.restore.restore_progress import (
     wait_or_leave,
 )
 from functions.control_planes.restore.restore_workers import repair_workers
+from functions.control_planes.stored_snapshots import newest_snapshots
 from functions.domain import restore_texts
 from functions.domain.circuit_breaker import leases_unreadable
 from functions.domain.ending import Voters
@@ -36,11 +37,12 @@ from functions.domain.printable import names
 from functions.domain.resources import Group, InstanceState
 from functions.domain.restore import Action, ControlPlane, Restore, Source, Stage
 from functions.domain.restrictions import suspended
+from functions.domain.snapshots import SNAPSHOT_ENDS_WITHIN
 from functions.errors import ConflictError
 from functions.reconcile.notify import notify, notify_or_raise
 from functions.reconcile.plan import TakeSnapshot
 from functions.reconcile.ports import Ports
-from functions.reconcile.steps.etcd import SNAPSHOT_ENDS_WITHIN, take_snapshot
+from functions.reconcile.steps.etcd import take_snapshot
 from functions.reconcile.steps.results import MustWait
 from functions.settings import Settings
 
@@ -219,7 +221,7 @@ class Restorer:
             notes.append(f"Terminate {names(retired)}, where etcd stays stopped with the old data.")
         elif retired:
             notes.append(f"Regrow terminates {names(retired)}.")
-        newest = ports.store.stored_snapshot()
+        newest, _ = newest_snapshots(ports.store, now)
         if newest and source.snapshot is None and newest.revision > source.revision:
             notes.append(f"The snapshot {newest.key} has the higher revision {newest.revision}.")
         running = ports.store.snapshot_begun()
@@ -271,8 +273,10 @@ class Restorer:
         step = TakeSnapshot(source.machine, "etcd is restored", overdue=False, wait_for_result=True)
         result = take_snapshot(step, self.ports, self.settings, at=now)
         if isinstance(result, MustWait) and now - restore.stage_since < SNAPSHOT_ENDS_WITHIN:
-            return Wait(result.reason)
-        if result is not None:
+            # Replacements wait for it only while the newest snapshot is one that was rejected.
+            if restore.remedy.is_chosen:
+                return Wait(result.reason)
+        elif result is not None:
             note = "The first snapshot has failed. Regrow tries again with the next regular one."
             restore = replace(restore, notes=(*restore.notes, note))
         return restore.entering(Stage.DONE, f"etcd is restored on {source.machine}", self.clock())

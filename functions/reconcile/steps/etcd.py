@@ -11,17 +11,16 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from functions.domain import alert_texts, quorum, restore_texts
-from functions.domain.etcd import RunningSnapshot, Snapshot, StoredSnapshot
+from functions.domain.etcd import RunningSnapshot, Snapshot
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.join_records import Admission
 from functions.domain.lasting_snapshots import (
     LASTING_PREFIX,
     lasting_key,
-    may_have_expired,
     why_worse,
 )
 from functions.domain.resources import InstanceId
-from functions.domain.snapshots import snapshot_key, with_saved_authorities
+from functions.domain.snapshots import SNAPSHOT_ENDS_WITHIN, snapshot_key, with_saved_authorities
 from functions.errors import ConfigurationError, PermanentError, RefusedError, RetryableError
 from functions.reconcile.notify import notify
 from functions.reconcile.plan import (
@@ -41,8 +40,6 @@ from functions.settings import Settings
 
 # The lock on etcd's membership lasts longer than any pass.
 LEASE = timedelta(seconds=60)
-# SSM delivers the command within 30 s. Its document stops the command after two minutes.
-SNAPSHOT_ENDS_WITHIN = timedelta(minutes=3)
 _SNAPSHOT_AGAIN_AFTER = timedelta(minutes=1)
 _UPLOAD_VALID_FOR = timedelta(minutes=1)
 _CLUSTER_ID_KEPT = timedelta(days=36_500)
@@ -171,12 +168,16 @@ def _snapshot_is_stored(step: TakeSnapshot, ports: Ports, settings: Settings, at
     """
     running = ports.store.snapshot_begun()
     if isinstance(running, RunningSnapshot) and at < running.at + SNAPSHOT_ENDS_WITHIN:
-        if not running.command or not _finish_snapshot(running, ports, settings, at, wait=False):
+        if step.only_starts or not running.command:
+            return False
+        if not _finish_snapshot(running, ports, settings, at, wait=False):
             return False
         if running.key.startswith(LASTING_PREFIX) == bool(step.lasting_of):
             return True
     begun = _begin_snapshot(step, ports, settings, at)
-    return begun is not None and _finish_snapshot(begun, ports, settings, at, wait=True)
+    if begun is None or step.only_starts:
+        return False
+    return _finish_snapshot(begun, ports, settings, at, wait=True)
 
 
 def _begin_snapshot(
@@ -255,14 +256,6 @@ def _record_lasting(
         raise PermanentError(reason)
     ports.store.save_lasting_snapshot(snapshot, at=running.at)
     ports.store.end_snapshot(running)
-
-
-def snapshot_to_restore(ports: Ports, now: datetime) -> StoredSnapshot | None:
-    """Return the newest regular snapshot, or the lasting one when S3 may have deleted that."""
-    newest = ports.store.stored_snapshot()
-    if newest and may_have_expired(newest, now):
-        return ports.store.lasting_snapshot() or newest
-    return newest
 
 
 def _back_up_authorities(

@@ -149,6 +149,10 @@ def watch() -> list[str]:
     return [sys.executable, "-I", "-S", str(WATCH)]
 
 
+def snapshot_timer() -> list[str]:
+    return ["env", f"--chdir={WATCH.parents[1]}", sys.executable, "-ESm", "node.snapshot_timer"]
+
+
 def _installed_services() -> list[Service]:
     """Return the services of this machine, in the order in which the loop starts them."""
     services = [Service("amazon-ssm-agent", ssm_agent, SSM_AGENT)]
@@ -157,6 +161,8 @@ def _installed_services() -> list[Service]:
     if shutil.which("kubelet"):
         services.append(Service("kubelet", kubelet, KUBELET_CONFIG))
     services.append(Service("regrow-watch", watch, WATCH_ENABLED))
+    timer_enabled = WATCH_ENABLED.with_name("regrow-snapshots.service")
+    services.append(Service("regrow-snapshots", snapshot_timer, timer_enabled))
     return services
 
 

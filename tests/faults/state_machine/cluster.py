@@ -15,7 +15,7 @@ from functions.domain.resources import MODE_TAG, InstanceId, InstanceState, Tran
 from regrow.existing.group_tags import tags_to_heal
 from tests.faults.protected import Script, installed, protect
 from tests.faults.renewals import IMAGE, OLD
-from tests.faults.restores import MINUTE, settings_with
+from tests.faults.restores import MINUTE, OF_INIT, settings_with
 from tests.faults.simulations import OTHERS, ZONES, readiness
 from tests.faults.state_machine.auto_scaling import AutoScaling
 from tests.faults.state_machine.data_rules import DataRules
@@ -76,6 +76,7 @@ class Cluster:
             self.tag(CONTROL_PLANES, tags_to_heal(repair=self.flip("repair"), hold_launches=True))
             settings = installed("heal", "heal", **limits, **_UPKEEP)
         else:
+            limits |= OF_INIT if self.flip("frequent snapshots") else {}
             settings = settings_with(
                 self.pick(["ask", "survivor", "snapshot"], "restore"), **limits
             )
@@ -83,6 +84,7 @@ class Cluster:
         world.snapshots.clear()
         world.disks.work_takes = timedelta(seconds=self.pick([0, 12, 70], "work takes"))
         world.disks.advance(world)
+        world.disks.image_has_timer = self.pick([True, True, False], "new machines read gzip")
         world.before, world.after = self._before, self._after
         self.rules, self.data_rules = Rules(self), DataRules(self)
         self.auto_scaling = AutoScaling(

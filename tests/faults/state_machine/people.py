@@ -63,18 +63,23 @@ def replace_a_machine(cluster: Cluster) -> None:
     cluster.rules.excuse(f"{one} was renewed")
 
 
-def restore(cluster: Cluster) -> str:
+def restore(cluster: Cluster, **at: str) -> str:
     """Agree to whatever the command shows. Return its advice if it refuses."""
     cluster.world.now += timedelta(seconds=1)
-    shown = command(cluster, do="restore", dry_run=True)
+    shown = command(cluster, do="restore", dry_run=True, **at)
     if remedy := shown.get("remedy"):
         cluster.choices.append(f"{remedy['kind']} loses {remedy['loss']}")
         cluster.data_rules.operator_agrees(remedy)
-        command(cluster, do="restore", accept=shown["accept"])
+        command(cluster, do="restore", accept=shown["accept"], **at)
     elif refused := shown.get("refused"):
         cluster.choices.append(refused["reason"])
         return refused["lifted_by"] or ""
     return ""
+
+
+def restore_an_older_snapshot(cluster: Cluster) -> None:
+    listed = command(cluster, do="snapshots").get("snapshots", ())
+    restore(cluster, at=cluster.pick([one["at"] for one in listed]))
 
 
 def stop_the_restore(cluster: Cluster) -> None:
@@ -150,5 +155,5 @@ REPLACEMENTS = (
     renew, renew, stop_renewals, replace_a_machine, replace_a_machine, start_a_refresh,
     cancel_the_refresh,
 )  # fmt: skip
-RESTORES = (restore, restore, stop_the_restore, start_the_api_by_hand)
+RESTORES = (restore, restore, restore_an_older_snapshot, stop_the_restore, start_the_api_by_hand)
 SWITCHES = (*PAUSES, change_the_mode, suspend_a_process, resume_processes)

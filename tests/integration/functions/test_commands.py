@@ -13,8 +13,8 @@ import pytest
 
 from functions.clients.ssm_commands import SsmCommandsClient
 from functions.domain.etcd import Etcd, EtcdMember, RunningSnapshot, Snapshot
+from functions.domain.snapshots import SNAPSHOT_ENDS_WITHIN
 from functions.errors import ConfigurationError, PermanentError, RegrowError, RetryableError
-from functions.reconcile.steps.etcd import SNAPSHOT_ENDS_WITHIN
 from infra.deployment.machine_programs import MISSING
 from infra.deployment.template_files import resources
 from infra.node import etcd_members as node_members

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import io
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +14,9 @@ from infra.node.signing import Credentials
 from lab.building import build
 from lab.progress import Progress
 from tests.integration.deploy.plain_aws import plain_aws
+from tests.integration.node.etcd_members import write_pki
 from tests.integration.node.plain_machine import PlainMachine, etcd_image, plain_cluster
+from tests.integration.node.restoring import Plane
 from tests.lab.local.control_plane import ControlPlane, control_plane
 
 
@@ -78,3 +80,32 @@ def machine(tmp_path: Path, image: Path, api: Api) -> Iterator[PlainMachine]:
     with plain_cluster(tmp_path, image, api, 1) as (only,):
         assert only.deliver()["lacks"] == []
         yield only
+
+
+@pytest.fixture
+def found(
+    tmp_path: Path, api: Api, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Callable[[int], list[Plane]]]:
+    monkeypatch.setenv("PATH", f"{build.build(Progress(io.StringIO()))}:/usr/bin:/bin")
+    planes: list[Plane] = []
+
+    def new_cluster(size: int) -> list[Plane]:
+        pki = write_pki(tmp_path / f"pki-{len(planes)}")
+        members = [Plane(tmp_path / f"i-{len(planes) + one}", pki, api) for one in range(size)]
+        planes.extend(members)
+        for member in members:
+            member.install(members)
+        members[0].fill()
+        return members
+
+    yield new_cluster
+    for plane in planes:
+        plane.power_off()
+
+
+@pytest.fixture
+def s3(aws: str) -> Any:
+    keys = {"aws_access_key_id": "A", "aws_secret_access_key": "b"}
+    client: Any = boto3.client("s3", endpoint_url=aws, region_name="us-east-1", **keys)
+    client.create_bucket(Bucket="snapshots")
+    return client

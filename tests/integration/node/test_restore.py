@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import gzip
 import http.client
 import io
 import itertools
@@ -12,12 +13,11 @@ import shutil
 import ssl
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-import boto3
 import pytest
 
 from functions.clients.command_answers import read_state
@@ -32,7 +32,6 @@ from infra.node.static_pods import CLIENTS
 from lab.building import build
 from lab.progress import Progress
 from lab.versions import chosen
-from tests.integration.node.etcd_members import write_pki
 from tests.integration.node.restoring import MACHINE, Joined, Plane
 
 VERSION = chosen().version
@@ -50,35 +49,8 @@ Found = Callable[[int], list[Plane]]
 
 
 @pytest.fixture
-def found(tmp_path: Path, api: Api, monkeypatch: pytest.MonkeyPatch) -> Iterator[Found]:
-    monkeypatch.setenv("PATH", f"{PROGRAMS}:/usr/bin:/bin")
-    planes: list[Plane] = []
-
-    def new_cluster(size: int) -> list[Plane]:
-        pki = write_pki(tmp_path / f"pki-{len(planes)}")
-        members = [Plane(tmp_path / f"i-{len(planes) + one}", pki, api) for one in range(size)]
-        planes.extend(members)
-        for member in members:
-            member.install(members)
-        members[0].fill()
-        return members
-
-    yield new_cluster
-    for plane in planes:
-        plane.power_off()
-
-
-@pytest.fixture
 def plane(found: Found) -> Plane:
     return found(1)[0]
-
-
-@pytest.fixture
-def s3(aws: str) -> Any:
-    keys = {"aws_access_key_id": "A", "aws_secret_access_key": "b"}
-    client: Any = boto3.client("s3", endpoint_url=aws, region_name="us-east-1", **keys)
-    client.create_bucket(Bucket="snapshots")
-    return client
 
 
 def names_in(folder: Path) -> list[str]:
@@ -102,6 +74,7 @@ def test_the_survivor_of_three_becomes_a_new_cluster_with_all_that_it_had_applie
     assert len(state.pop("data")["members"]) == 3
     assert state == {
         "has_data": True,
+        "reads_gzip": True,
         "joined": True,
         "etcd_runs": True,
         "versions": {
@@ -233,10 +206,11 @@ def test_a_freeze_ends_the_boot_and_its_kubeadm_but_not_the_etcd_of_a_workload(
 
 
 @pytest.mark.usefixtures("s3")
+@pytest.mark.parametrize("key", ["etcd/own.db", "etcd/own.db.gz"])
 def test_a_damaged_database_is_reported_and_a_snapshot_takes_its_place(
-    plane: Plane, api: Api
+    plane: Plane, api: Api, key: str
 ) -> None:
-    snapshot = snapshot_of(plane, api, "etcd/own.db")
+    snapshot = snapshot_of(plane, api, key)
     plane.put("written", "after the snapshot")
     plane.power_off()
     file = plane.restore.data.database
@@ -260,7 +234,9 @@ def test_a_snapshot_that_does_not_fit_fails_and_leaves_the_machine_frozen_with_i
     content = s3.get_object(Bucket="snapshots", Key="etcd/fits.db")["Body"].read()
     changed = content.replace(b"before", b"BEFORE")
     s3.put_object(Bucket="snapshots", Key="etcd/changed.db", Body=changed)
+    s3.put_object(Bucket="snapshots", Key="etcd/cut.db.gz", Body=gzip.compress(content)[:-20])
     errors = {
+        "snapshots/etcd/cut.db.gz": "cut.db.gz is damaged",
         "snapshots/etcd/missing.db": "GetObject was refused: NoSuchKey",
         "snapshots/etcd/changed.db": "expected sha256",
         snapshot_of(stranger, api, "etcd/stranger.db"): "the snapshot is of another cluster",

@@ -11,7 +11,7 @@ import boto3
 import pytest
 from moto import mock_aws
 
-from infra.cluster.checking import check_subnets, read_cluster_file
+from infra.cluster.checking import affordable_settings, check_subnets, read_cluster_file
 from infra.cluster.cluster_spec import parse_spec
 from infra.deployment.errors import DeploymentError
 from infra.deployment.way_out import CALLED_BY_FUNCTIONS, refuse_closed_subnets
@@ -178,3 +178,20 @@ def test_only_the_cluster_that_has_an_unfit_pod_cidr_may_keep_it(vpc, tmp_path, 
         checked("other", pods, {})
     with pytest.raises(DeploymentError, match="pod_cidr is"):
         checked("mine", "12.0.0.0/16", {"PodCidr": pods})
+
+
+def test_snapshots_stay_hourly_until_each_subnet_has_a_gateway_endpoint_for_s3(vpc):
+    frequent = {"REGROW_FREQUENT_SNAPSHOT_S": "60"}
+    usual = {"name": "mine", "image": "ami-1", "workers": {"worker": {}}, "settings": frequent}
+    spec = parse_spec({**usual, "network": {"subnets": list(vpc.subnets)}})
+    warnings: list[str] = []
+    for subnet in vpc.subnets:
+        assert affordable_settings(spec, vpc.ec2, warnings.append) == {}
+        assert "lack a gateway endpoint for S3" in warnings.pop()
+        table = vpc.ec2.create_route_table(VpcId=vpc.id)["RouteTable"]["RouteTableId"]
+        vpc.ec2.associate_route_table(RouteTableId=table, SubnetId=subnet)
+        vpc.ec2.create_vpc_endpoint(
+            VpcId=vpc.id, ServiceName="com.amazonaws.us-east-1.s3", RouteTableIds=[table]
+        )
+    assert affordable_settings(spec, vpc.ec2, warnings.append) == frequent
+    assert warnings == []

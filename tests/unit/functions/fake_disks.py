@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
-from functions.domain.etcd import EtcdMember
+from functions.domain.etcd import EtcdMember, StoredSnapshot, Versions
 from functions.domain.membership import Membership
 from functions.domain.resources import InstanceId, InstanceState, Node
 from infra.node.etcd_data import BUMP
@@ -72,6 +72,7 @@ class Disk:
 
     versions: dict[str, str]
     is_old: bool
+    has_timer: bool = True
     data: Data | None = None
     joined: bool = False
     runs_etcd: bool = False
@@ -102,6 +103,12 @@ class Disks:
     image_is_old: bool = False
     # False for images that can restore, but neither report their data nor guard it against a thaw.
     reports_data: bool = True
+    # False for released images, which neither take nor read compressed snapshots.
+    image_has_timer: bool = True
+    # The interval of frequent snapshots, and when that order expires.
+    schedule: tuple[timedelta, datetime] | None = None
+    frequent: list[StoredSnapshot] = field(default_factory=list)
+    timer_error: str = ""
     # Two items of the table.
     stored_membership: Membership | None = None
     restore_to_stop: int | None = None
@@ -135,7 +142,7 @@ class Disks:
     def disk(self, world: World, one: InstanceId) -> Disk:
         """Return the disk of a control plane, as far as its join has come."""
         if one not in self.of:
-            self.of[one] = Disk(self.versions, self.image_is_old)
+            self.of[one] = Disk(self.versions, self.image_is_old, self.image_has_timer)
         disk = self.of[one]
         if not disk.joined and not disk.is_frozen and self._is_member(world, one):
             disk.data = disk.data or Data(self.cluster, revision_at(world.now), world.now)
@@ -188,6 +195,24 @@ class Disks:
                 self._end_work(world, one, disk)
         self._follow_running_cluster(world)
         self._replicate(world)
+        self._run_timers(world)
+
+    def _run_timers(self, world: World) -> None:
+        if not self.schedule or not self.api_answers or self.timer_error:
+            return
+        every, until = self.schedule
+        if until <= world.now or (self.frequent and world.now < self.frequent[-1].at + every):
+            return
+        for one, disk in self.of.items():
+            data = disk.data
+            if disk.has_timer and not disk.is_frozen and data and data.written_at == world.now:
+                key = f"etcd/frequent/{world.now:%Y/%m/%d/%H%M%S}-{one}.db.gz"
+                self.save_snapshot(world, one, key)
+                stored = StoredSnapshot(
+                    key, world.now, data.revision, Versions(**disk.versions), AUTHORITIES
+                )
+                self.frequent.append(replace(stored, every_s=every.seconds))
+                return
 
     def reboot(self, world: World, one: InstanceId) -> None:
         """The unit is gone afterwards, and the record stays."""
@@ -210,6 +235,7 @@ class Disks:
             "joined": disk.joined,
             "etcd_runs": disk.runs_etcd,
             "versions": disk.versions,
+            **({"reads_gzip": True} if disk.has_timer else {}),
             "restore": disk.record.document() if disk.record else None,
         }
 
@@ -245,6 +271,8 @@ class Disks:
         """Return what an action of a restore prints."""
         self.advance(world)
         disk = self.disk(world, one)
+        if request.snapshot.endswith(".gz") and not disk.has_timer:
+            world.violations.append(f"{one} was given a snapshot that it cannot read")
         try:
             record = after(disk.record, request)
             if record != disk.record and record.phase == RESTORING:

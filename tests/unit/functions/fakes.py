@@ -1471,12 +1471,30 @@ class FakeTable(_Edge):
         with self.call("stored_snapshot") as world:
             if not world.snapshots:
                 return None
-            at, key = max(reversed(world.snapshots), key=lambda one: one[0])
-            if (known := world.snapshot_details.get(key)) is None:
-                return StoredSnapshot(key, at)
-            return StoredSnapshot(
-                key, at, known.revision, known.versions, known.authorities, known.authorities_saved
-            )
+            return self._stored(*max(reversed(world.snapshots), key=lambda one: one[0]))
+
+    def _stored(self, at: datetime, key: str) -> StoredSnapshot:
+        known = self.world.snapshot_details.get(key)
+        if known is None:
+            return StoredSnapshot(key, at)
+        return stored_snapshot_of(without_none(snapshot_attributes(known, at)))
+
+    def regular_snapshots(self, *, until: datetime, count: int) -> tuple[StoredSnapshot, ...]:
+        with self.call("regular_snapshots") as world:
+            found = sorted({one for one in world.snapshots if one[0] <= until}, reverse=True)
+            return tuple(self._stored(*one) for one in found[:count])
+
+    def frequent_snapshots(self, *, until: datetime, count: int) -> tuple[StoredSnapshot, ...]:
+        with self.call("frequent_snapshots") as world:
+            return tuple(one for one in reversed(world.disks.frequent) if one.at <= until)[:count]
+
+    def schedule_snapshots(self, every: timedelta, bucket: str, *, until: datetime) -> None:
+        with self.call("schedule_snapshots") as world:
+            world.disks.schedule = (every, until)
+
+    def frequent_snapshot_error(self) -> str:
+        with self.call("frequent_snapshot_error") as world:
+            return world.disks.timer_error
 
     def save_snapshot(self, snapshot: Snapshot, *, at: datetime) -> None:
         with self.call("save_snapshot") as world:

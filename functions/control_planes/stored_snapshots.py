@@ -1,0 +1,43 @@
+"""Read which snapshots a restore could use. The reads do not grow with their number."""
+
+from __future__ import annotations
+
+from datetime import datetime
+
+from functions.domain.etcd import StoredSnapshot
+from functions.domain.frequent_snapshots import usable
+from functions.domain.lasting_snapshots import may_have_expired
+from functions.reconcile.ports import Table
+
+
+def newest_snapshots(
+    store: Table, now: datetime
+) -> tuple[StoredSnapshot | None, StoredSnapshot | None]:
+    """Return the freshest snapshot. If that is a frequent one, the regular one comes second."""
+    regular = _regular(store, now)
+    found = store.frequent_snapshots(until=now, count=1)
+    for frequent in usable(found, [regular] if regular else [], now):
+        if regular is None or frequent.at > regular.at:
+            return frequent, regular
+    return regular, None
+
+
+def snapshots_until(
+    store: Table, until: datetime, *, count: int, now: datetime
+) -> list[StoredSnapshot]:
+    """Return the last snapshots that began no later than this second, the newest first."""
+    listed = store.regular_snapshots(until=until, count=count)
+    regular = {one.key: one for one in listed if not may_have_expired(one, now)}
+    if newest := _regular(store, now):
+        regular[newest.key] = newest
+    found = usable(store.frequent_snapshots(until=until, count=count), regular.values(), now)
+    found += [one for one in regular.values() if one.at.replace(microsecond=0) <= until]
+    return sorted(found, key=lambda one: one.at, reverse=True)[:count]
+
+
+def _regular(store: Table, now: datetime) -> StoredSnapshot | None:
+    """Return the newest regular snapshot, or the lasting one when S3 may have deleted that."""
+    newest = store.stored_snapshot()
+    if newest and may_have_expired(newest, now):
+        return store.lasting_snapshot() or newest
+    return newest

@@ -1,0 +1,29 @@
+"""Decide about the snapshots that the control planes take by themselves. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from functions.domain.etcd import StoredSnapshot
+
+# infra/snapshots/template.yaml keeps them for a day. A restore needs some time.
+_USED_FOR = timedelta(hours=23)
+
+
+def usable(
+    frequent: Iterable[StoredSnapshot], regular: Iterable[StoredSnapshot], now: datetime
+) -> list[StoredSnapshot]:
+    """Leave out what may have expired. The authorities are saved only with regular snapshots."""
+    saved = {one.authorities for one in regular if one.authorities_saved}
+    return [
+        replace(one, authorities_saved=one.authorities in saved)
+        for one in frequent
+        if now - one.at < _USED_FOR
+    ]
+
+
+def is_current(newest: StoredSnapshot, now: datetime) -> bool:
+    """One turn may be lost with its machine."""
+    return now - newest.at <= 3 * timedelta(seconds=newest.every_s)

@@ -1,0 +1,75 @@
+"""Verify a stored snapshot with the operator's own rights, because no function may read one.
+
+The snapshot has the cluster's Secrets. It passes through a checksum, and is written nowhere.
+"""
+
+from __future__ import annotations
+
+import gzip
+import hashlib
+import json
+import zlib
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
+from typing import Any
+
+from botocore.exceptions import ClientError
+
+from infra.cluster.backups import authorities_path
+from regrow.errors import aws_errors
+from regrow.installation import Account
+
+_CHUNK_BYTES = 1 << 20
+_CHECKSUM_BYTES = 32
+
+
+def why_unusable(snapshot: Mapping[str, Any], cluster: str, account: Account) -> str | None:
+    """`snapshot` is the field `chosen` of a dry run. Raises NotReadError if AWS refuses a call."""
+    bucket, key = snapshot["bucket"], snapshot["key"]
+    with aws_errors():
+        try:
+            with _opened(bucket, key, account) as body:
+                if not _has_checksum(gzip.open(body) if key.endswith(".gz") else body):  # noqa: SIM115
+                    return "its checksum is wrong"
+            with _opened(bucket, f"{key}.json", account) as body:
+                described = json.load(body)
+            if described["revision"] != snapshot["revision"]:
+                return f"{key}.json describes another snapshot"
+            names = [authorities_path(cluster) + one for one in described["authorities"].values()]
+        except (EOFError, gzip.BadGzipFile, zlib.error, ValueError, KeyError) as error:
+            return f"it or its description is damaged ({error})"
+        except ClientError as error:
+            if error.response["Error"]["Code"] != "NoSuchKey":
+                raise
+            return "the bucket lacks it or its description"
+        missing = account.client("ssm").get_parameters(Names=names)["InvalidParameters"]
+    return f"the saved authority {missing[0]} is gone" if missing else None
+
+
+def _has_checksum(content: Any) -> bool:
+    """etcd ends a snapshot with the SHA-256 of all that comes before."""
+    digest, end = hashlib.sha256(), b""
+    while chunk := content.read(_CHUNK_BYTES):
+        end += chunk
+        digest.update(end[:-_CHECKSUM_BYTES])
+        end = end[-_CHECKSUM_BYTES:]
+    return digest.digest() == end
+
+
+@contextmanager
+def _opened(bucket: str, key: str, account: Account) -> Iterator[Any]:
+    """The bucket lets only the tagged reader begin a download. The old tags return at once."""
+    s3, where = account.client("s3"), {"Bucket": bucket, "Key": key}
+    before = s3.get_object_tagging(**where)["TagSet"]
+    reader = {"Key": "Reader", "Value": account.client("sts").get_caller_identity()["UserId"]}
+    others = [tag for tag in before if tag["Key"] != "Reader"]
+    s3.put_object_tagging(**where, Tagging={"TagSet": [*others, reader]})
+    try:
+        body = s3.get_object(**where)["Body"]
+    finally:
+        if before:
+            s3.put_object_tagging(**where, Tagging={"TagSet": before})
+        else:
+            s3.delete_object_tagging(**where)
+    with closing(body):
+        yield body
