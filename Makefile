@@ -156,7 +156,7 @@ renewals:
 		drill-renew-window drill-renew-control-planes
 
 upkeep:
-	@$(MAKE) $(IN_TURN) drill-certificates drill-certificates-expired drill-etcd-full drill-own-certificates
+	@$(MAKE) $(IN_TURN) drill-certificates drill-certificates-expired drill-etcd-full drill-own-certificates drill-go-back
 
 zones:
 	@$(MAKE) $(IN_TURN) drill-zone-dark drill-zone-half-dark drill-zone-returns drill-zone-dark-alone

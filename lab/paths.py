@@ -170,6 +170,11 @@ class WorldPaths:
         return self.directory / "log"
 
     @property
+    def registers_at_once(self) -> Path:
+        """While this file exists, new targets of load balancers have no registration delay."""
+        return self.directory / "registers-at-once"
+
+    @property
     def storage(self) -> Path:
         """The directory with a folder for each volume. All machines of the world can reach it."""
         return self.directory / "storage"

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from lab import cluster as local_cluster
-from lab.bench import Figures, commands, measure, memory, month, outages
+from lab.bench import Figures, commands, measure, memory, month, outages, restores
 from lab.bench.agent import look_after
 from lab.bench.calls import CASES, count_cases
 from lab.bench.comparing.command import compare
@@ -47,8 +47,9 @@ def main() -> int:
     arguments = parser.parse_args()
     if arguments.row and not arguments.peer:
         parser.error("--row needs --peer")
-    if arguments.runs < LEAST_RUNS:
-        parser.error(f"--runs must be at least {LEAST_RUNS}")
+    least_runs = 1 if arguments.restore else LEAST_RUNS
+    if arguments.runs < least_runs:
+        parser.error(f"--runs must be at least {least_runs}")
     if arguments.peer:
         return compare(arguments.peer, arguments.row or list(ROWS), arguments.runs)
     if arguments.publish:
@@ -57,11 +58,14 @@ def main() -> int:
     for part, take_part in PARTS.items():
         if getattr(arguments, part):
             try:
-                write(part, take_part(arguments))
+                figures = take_part(arguments)
             except WorldError as error:
                 print(f"error: {error}", file=sys.stderr)
                 return 1
-            return 0
+            write(part, figures)
+            missed = list(restores.misses(figures)) if part == "restore" else []
+            sys.stderr.writelines(f"missed: {row}\n" for row in missed)
+            return 1 if missed else 0
     if arguments.preset is None:
         take_all(arguments)
     else:
@@ -92,10 +96,16 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--row", action="append", choices=ROWS, help="with --peer: only this row")
     parser.add_argument(
-        "--runs", type=int, default=LEAST_RUNS, help="with --peer: the runs of each contender"
+        "--runs", type=int, default=LEAST_RUNS, help="with --peer or --restore: how many runs"
     )
     parser.add_argument(
         "--publish", action="store_true", help="only write the stored figures into the manual"
+    )
+    parser.add_argument(
+        "--restore", action="store_true", help="lose control planes; fail if a row misses its limit"
+    )
+    parser.add_argument(
+        "--megabytes", action="append", type=int, help="with --restore: only this size of etcd"
     )
     parser.add_argument("--drain", action="store_true", help="take the drain's figures only")
     parser.add_argument("--volume", action="store_true", help="take the volume's figures only")
@@ -206,6 +216,10 @@ def take_outages(arguments: argparse.Namespace) -> Figures:
     return about_run() | outages.take(arguments.outage or outages.NAMES)
 
 
+def take_restore(arguments: argparse.Namespace) -> Figures:
+    return about_run() | restores.take(arguments.megabytes or restores.SIZES_MB, arguments.runs)
+
+
 def take_calls(arguments: argparse.Namespace) -> Figures:
     """Count API calls with the delays of AWS, because they decide how often a pass repeats.
 
@@ -291,6 +305,7 @@ PARTS: dict[str, Callable[[argparse.Namespace], Figures]] = {
     "commands": take_commands,
     "simulations": take_simulations,
     "state_machine": take_state_machine,
+    "restore": take_restore,
 }
 """The parts that have a command-line flag of the same name.
 

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from lab.bench import Figures
+from lab.bench import Figures, restores
 from lab.bench.chart import REGROW, chart, seconds
 from lab.bench.comparing.rows import ROWS, Contender
 from lab.paths import CHECKOUT
@@ -53,6 +53,7 @@ def files(figures: Figures) -> dict[Path, str]:
         "compared": _markdown(table, (REGROW, _ALONE, _PEER)),
         "peer-is-faster": _where_peer_is_faster(table),
         "model": _of_regrow(rows, ("zone-tainted", "zone-cleaned", "zone-cordoned", "zone-calls")),
+        "restore": _restores(figures.get("restore", {})),
         "taint": _of_regrow(rows, ("taint",)),
         "functions": _of_regrow(rows, ("cold-start", "first-sweep", "first-sweep-memory")),
     }
@@ -99,6 +100,15 @@ def _of_regrow(rows: Figures, names: Iterable[str]) -> list[str]:
     measured = [(ROWS[name], rows[name][Contender.REGROW]) for name in names if name in rows]
     lines = [f"| {row.title} | {_cell(of, row.unit)} |" for row, of in measured]
     return [f"| | {REGROW} |", "|---|---|", *lines] if lines else []
+
+
+def _restores(figures: Figures) -> list[str]:
+    sizes = sorted(filter(str.isdigit, figures), key=int)
+    rows = [["", *(f"{size} MB" for size in sizes)], ["---"] * (len(sizes) + 1)]
+    for name, (title, unit, _) in restores.ROWS.items():
+        rows.append([title, *(_cell({"median": figures[size][name]}, unit) for size in sizes)])
+    rows.append(["runs", *(str(len(figures[size]["runs"])) for size in sizes)])
+    return [f"| {' | '.join(row)} |" for row in rows] if sizes else []
 
 
 def _markdown(table: _Table, columns: tuple[str, ...]) -> list[str]:

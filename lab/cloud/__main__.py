@@ -102,7 +102,11 @@ def assemble(paths: WorldPaths) -> tuple[Cloud, Sequence[Part]]:
         retry_after_s=delays.async_retry_s,
     )
     bus = EventBus(functions, delay_s=delays.eventbridge_s, log=paths.log / "events.log")
-    balancer = Balancer(claim=claim, registration_s=delays.registration_s)
+    balancer = Balancer(
+        claim=claim,
+        registration_s=delays.registration_s,
+        registers_at_once=paths.registers_at_once.exists,
+    )
     cloud = Cloud(
         FakeMachines(Machines.of_world(paths.name)),
         delays,
@@ -174,7 +178,8 @@ def _open_default_group(ec2: Any, vpc: str) -> None:
 def add_nat_gateway(ec2: Any, vpc: str, subnet: str) -> None:
     """Give the VPC a default route through a new NAT gateway, so that functions can leave it.
 
-    `regrow create` demands this of subnets that the user gives.
+    `regrow create` demands this of subnets that the user gives. Frequent snapshots also need the
+    endpoint of S3.
     """
     gateway = ec2.create_nat_gateway(SubnetId=subnet, ConnectivityType="private")
     of_vpc = [{"Name": "vpc-id", "Values": [vpc]}]
@@ -183,6 +188,12 @@ def add_nat_gateway(ec2: Any, vpc: str, subnet: str) -> None:
         RouteTableId=routes["RouteTableId"],
         DestinationCidrBlock="0.0.0.0/0",
         NatGatewayId=gateway["NatGateway"]["NatGatewayId"],
+    )
+    ec2.create_vpc_endpoint(
+        VpcId=vpc,
+        VpcEndpointType="Gateway",
+        ServiceName=f"com.amazonaws.{ec2.meta.region_name}.s3",
+        RouteTableIds=[routes["RouteTableId"]],
     )
 
 

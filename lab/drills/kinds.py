@@ -15,6 +15,7 @@ from lab.drills.control_plane import let_two_go, lose_one, lose_the_leader, lose
 from lab.drills.control_plane_joins import keep_a_voter_from_its_node, kill_the_joining
 from lab.drills.etcd_full import fill_etcd
 from lab.drills.foreign import meet_a_stranger
+from lab.drills.going_back import go_back
 from lab.drills.hostile_join import join_as_another
 from lab.drills.interrupting import advise_to_leave, lose_a_spot_worker
 from lab.drills.leaving import drain_for_long, drain_past_a_budget, scale_in
@@ -24,7 +25,7 @@ from lab.drills.never_joining import launch_what_never_joins
 from lab.drills.quorum_lost import lose_the_quorum
 from lab.drills.renewing_control_planes import renew_control_planes
 from lab.drills.requests import counted
-from lab.drills.restore_setup import SNAPSHOT, SURVIVOR, with_lines
+from lab.drills.restore_setup import AS_INIT, SNAPSHOT, SURVIVOR, with_lines
 from lab.drills.setup import as_it_is, one_more_worker, one_spot_worker, two_more_workers
 from lab.drills.silent_host import cut_off_and_return, lose_a_silent_host
 from lab.drills.stopping import stop_and_start
@@ -459,6 +460,16 @@ _ALL = (
         with_lines(*SNAPSHOT),
         control_planes=3,
         workers=1,
+        storage=True,
+    ),
+    Kind(
+        "go-back",
+        "the operator follows the run-book to undo a bad change",
+        "Regrow restores the chosen snapshot instead of the newest, and a volume that has moved "
+        "since then never has two writers",
+        go_back,
+        with_lines(*AS_INIT),
+        storage=True,
     ),
     Kind(
         "member-dead",

@@ -4,19 +4,27 @@ from __future__ import annotations
 
 import io
 import json
+import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from datetime import UTC, datetime, timedelta
 from typing import Any
 from uuid import uuid4
 
-from lab.cluster import Cluster, create, description_file
+from lab.cluster import Cluster, create, description_file, wait_for
 from lab.drills.lease_checks import close_breakers
 from lab.drills.witness import Witness
 from lab.progress import Progress
 
 SURVIVOR = ('restore = "survivor"',)
 SNAPSHOT = ('restore = "snapshot"', "back_up_authorities = true")
+AS_INIT = (
+    *SNAPSHOT,
+    'settings.REGROW_FAST_REPLACE = "yes"',
+    'settings.REGROW_FREQUENT_SNAPSHOT_S = "60"',
+    'settings.REGROW_RESTORE_WAIT_S = "10"',
+)
+"""What the file of `regrow init` says about restores, and all its settings."""
 
 
 def with_lines(*lines: str) -> Callable[[Cluster, Witness], AbstractContextManager[None]]:
@@ -55,6 +63,30 @@ def stored_snapshot(cluster: Cluster) -> dict[str, Any]:
     """Return the table's item about the newest snapshot. It is empty before the first one."""
     items = cluster.query("control-plane")
     return next((item for item in items if item["sk"]["S"] == "snapshot"), {})
+
+
+def frequent_snapshot(cluster: Cluster) -> dict[str, Any]:
+    """Return the machine's answer about the newest one, with `at_s` and `every_s`, or nothing."""
+    for item in cluster.query("frequent-snapshot")[-1:]:
+        at_s = datetime.fromisoformat(item["sk"]["S"]).timestamp()
+        return {
+            **json.loads(item["answer"]["S"]),
+            "at_s": at_s,
+            "every_s": int(item["every_s"]["N"]),
+        }
+    return {}
+
+
+def await_frequent_snapshot(cluster: Cluster, since_s: float | None = None) -> dict[str, Any]:
+    """Wait for one that begins after `since_s`, or else after now."""
+    first_s = since_s or time.time()
+    wait_for(
+        "a frequent snapshot",
+        lambda: frequent_snapshot(cluster).get("at_s", 0) >= first_s,
+        within_s=900,
+        every_s=1.0,
+    )
+    return frequent_snapshot(cluster)
 
 
 def request_control_plane_pass(cluster: Cluster) -> None:

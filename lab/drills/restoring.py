@@ -5,6 +5,7 @@ They keep Regrow's default waits. The time limits count from the end of these wa
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -25,10 +26,13 @@ from lab.drills.restore_setup import (
     stored_snapshot,
 )
 from lab.drills.stolen_token import run_in
+from lab.drills.volume import judge_one_writer, silence_s
+from lab.drills.volume_setup import Ledger, ledger, storage_driver
 from lab.paths import WorldError
 
 WRITES_WITHIN_S = 60.0
 WRITES_FROM_SNAPSHOT_WITHIN_S = 120.0
+_LONGEST_PAUSE_S = 10.0
 HOST_FAILED_FOR = timedelta(minutes=5)
 """Regrow moves an instance only after its system status check has failed for this long."""
 
@@ -106,7 +110,8 @@ def judge_survivor(lost: Outage, applied: int) -> DrillResult:
 def lose_all(drill: DrillContext) -> DrillResult:
     """Terminate all control planes, some writes after a regular snapshot."""
     cluster = drill.cluster
-    with outage(drill) as lost:
+    with storage_driver(cluster), ledger(cluster) as volume, outage(drill) as lost:
+        attached_ns = (volume.directory / "attached-to").lstat().st_ctime_ns
         lost.await_writes()
         _await_new_snapshot(cluster)
         lost.fail(cluster.world.control_planes(), lost.planes.kill)
@@ -115,10 +120,25 @@ def lose_all(drill: DrillContext) -> DrillResult:
         revision = lost.restore["source"]["revision"]
         lost.findings += (
             judge_reported_loss(lost.written_before, lost.found, revision),
+            *_judge_untouched(volume, attached_ns),
             lost.judge_cluster_id(changes=True),
         )
         _expect_report(lost)
         return lost.result(lost.may_begin_at(), WRITES_FROM_SNAPSHOT_WITHIN_S)
+
+
+def _judge_untouched(volume: Ledger, attached_ns: int) -> tuple[Finding, ...]:
+    lines, link = volume.lines(), volume.directory / "attached-to"
+    pause_s = max(silence_s(lines) or 0, time.time() - lines[-1].at_ns / 1e9)
+    kept_writing = pause_s < _LONGEST_PAUSE_S and len({line.writer for line in lines}) == 1
+    is_same = link.is_symlink() and link.lstat().st_ctime_ns == attached_ns
+    return (
+        judge_one_writer(lines),
+        Finding(
+            "the StatefulSet's pod kept writing", kept_writing, f"longest pause {pause_s:.1f} s"
+        ),
+        Finding("its volume was attached once", is_same, volume.attached_to() or "nowhere"),
+    )
 
 
 def _in_turn(

@@ -9,6 +9,7 @@ Only expected machines may have joined. The IAM policies must have allowed all r
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from dataclasses import asdict
 from datetime import UTC, datetime
@@ -27,6 +28,7 @@ from lab.drills.witness import Witness
 from lab.explain import as_text
 from lab.paths import WorldError
 
+_TIMER = re.compile(r"/i-[0-9a-f]+ action=dynamodb:Query ")
 NOTHING_LEFT_WITHIN_S = 180.0
 """The limit is longer than a minute, because the next sweep may have to finish the work."""
 
@@ -76,7 +78,9 @@ def run(
     finally:
         witness.stop()
         subscriber.end()
-    findings += (judge_denials(aws_log.lines()),)
+    # A released stack gives a newer image no right to look for the schedule of snapshots.
+    lines = [one for one in aws_log.lines() if not (kind.deploys_released and _TIMER.search(one))]
+    findings += (judge_denials(lines),)
     healed = all(finding.kept for finding in findings)
     ended_at = datetime.now(UTC)
     return {

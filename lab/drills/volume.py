@@ -185,6 +185,11 @@ def judge_lines(lines: Sequence[Line], *, first: str, second: str | None) -> tup
     )
 
 
+def judge_one_writer(lines: Sequence[Line]) -> Finding:
+    is_kept = bool(lines) and _is_in_sequence(lines)
+    return Finding("no two pods wrote into the volume at once", is_kept, f"{len(lines)} lines")
+
+
 def _is_in_sequence(lines: Sequence[Line]) -> bool:
     """Return whether the lines have the numbers 1, 2, 3 and so on, and time never goes back."""
     for expected_number, line in enumerate(lines, start=1):

@@ -134,7 +134,15 @@ def test_without_a_quorum_nothing_is_changed_until_the_operator_asks(cluster: Cl
 
 
 @RARE
-@pytest.mark.parametrize("name", ["member-dead", "quorum-restored", "hosts-return", "all-lost"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "member-dead",
+        "quorum-restored",
+        "hosts-return",
+        pytest.param("all-lost", marks=pytest.mark.storage),
+    ],
+)
 def test_the_control_plane_recovers_by_itself_if_its_file_allows_it(
     cluster: Cluster, name: str
 ) -> None:

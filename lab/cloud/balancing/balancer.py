@@ -59,6 +59,7 @@ class Balancer:
         claim: Callable[[str], None] = lambda _: None,
         second_s: float = 1.0,
         registration_s: float = 0.0,
+        registers_at_once: Callable[[], bool] = lambda: False,
     ) -> None:
         """Prepare the load balancers. They listen only after `start`.
 
@@ -73,6 +74,7 @@ class Balancer:
         self._claim = claim
         self._second_s = second_s
         self.registration_s = registration_s
+        self._registers_at_once = registers_at_once
         self._plan = Plan({}, {}, {})
         self._health: dict[TargetKey, Health] = {}
         """The latest health of each target. `health_of` reads it from other threads."""
@@ -181,7 +183,8 @@ class Balancer:
         is_new = self._health.get(key, STOPPED) == STOPPED
         if is_new:
             self._health[key] = INITIAL
-            self._served_from[key] = time.monotonic() + self.registration_s
+            wait_s = 0.0 if self._registers_at_once() else self.registration_s
+            self._served_from[key] = time.monotonic() + wait_s
             self._due[key] = self._served_from[key]
         task = asyncio.create_task(self._check(key, target))
         self._probes[key] = (target, task)

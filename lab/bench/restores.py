@@ -1,0 +1,126 @@
+"""`python -m bench --restore`: what the loss of the control planes costs, by etcd's size."""
+
+from __future__ import annotations
+
+import json
+import multiprocessing
+import statistics
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ProcessPoolExecutor
+
+from lab import cluster as local_cluster
+from lab.bench import Figures, Say, restore_scenes
+from lab.bench.database import fill
+from lab.cluster import Cluster
+from lab.drills.context import DrillContext, DrillResult
+from lab.drills.kinds import Kind
+from lab.drills.restore_setup import AS_INIT, await_frequent_snapshot, forget_outages
+from lab.drills.run import run
+from lab.paths import WorldError
+from lab.progress import Progress
+
+SIZES_MB = (50, 500)
+ROWS: dict[str, tuple[str, str, dict[str, float]]] = {
+    "worst_loss_s": (
+        "all three are lost: writes lost at the worst moment",
+        "s",
+        {"50": 75, "500": 150},
+    ),
+    "two_lost_s": (
+        "two of three are lost: until the API accepts writes",
+        "s",
+        {"50": 60, "500": 90},
+    ),
+    "all_lost_s": ("all three are lost: until the API accepts writes", "s", {}),
+    "boot_to_writes_s": (
+        "of these, from a replacement's boot until its own API server does",
+        "s",
+        {"50": 30, "500": 60},
+    ),
+    "restore_s": ("of these, the restore itself", "s", {}),
+    "by_hand_s": ("a restore by hand, on a machine that is prepared", "s", {}),
+    "restore_ratio": ("Regrow's restore against that", "x", {"50": 1.5, "500": 1.5}),
+    "p99_ratio": (
+        "p99 of the API's writes with snapshots, against without",
+        "x",
+        {"50": 1.2, "500": 1.2},
+    ),
+    "saving_s": ("one snapshot takes", "s", {}),
+    "compressed_mb": ("its size", "MB", {}),
+    "timer_mib": ("most memory of the program that takes it", "MiB", {}),
+    "monthly_usd": ("frequent snapshots cost in a month", "USD", {"50": 3}),
+}
+"""Each figure's title, its unit, and its limits by the database's megabytes."""
+
+_MONTH_S = 730 * 3600
+# S3 rounds the day until an object expires up to midnight, and deletes its version a day later.
+_STORED_S = 3.5 * 86_400
+# List prices in us-east-1, from AWS's pages for S3, DynamoDB and T3 instances.
+_GB_MONTH_USD, _PUT_USD, _WRITE_USD, _READ_USD, _CPU_HOUR_USD = 0.023, 5e-6, 6.25e-7, 1.25e-7, 0.05
+
+
+def take(sizes_mb: Sequence[int], runs: int) -> Figures:
+    """Each size gets a process, which cannot leave the network of its world again."""
+    figures = {}
+    for size in sizes_mb:
+        with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
+            figures[str(size)] = process.submit(_in_new_world, size, runs).result()
+    return figures
+
+
+def misses(figures: Figures) -> Iterator[str]:
+    for name, (title, unit, limits) in ROWS.items():
+        for size, limit in limits.items():
+            if size in figures and figures[size][name] > limit:
+                yield f"{size} MB: {title}: {figures[size][name]} {unit}; the limit is {limit}"
+
+
+def monthly_usd(of: Figures) -> float:
+    """A snapshot has two uploads, and about six writes and twelve reads of the table.
+
+    It uses no KMS and no further invocation. All of its time counts as one processor's credits.
+    """
+    each = 2 * _PUT_USD + 6 * _WRITE_USD + 12 * _READ_USD + of["saving_s"] / 3600 * _CPU_HOUR_USD
+    storage = of["compressed_mb"] / 1000 * _STORED_S * _GB_MONTH_USD
+    return float((each * _MONTH_S + storage) / of["every_s"])
+
+
+def _in_new_world(size_mb: int, count: int) -> Figures:
+    progress = Progress()
+    world = local_cluster.empty_world("bench-restore", delays="aws", progress=progress)
+    try:
+        world.place.registers_at_once.touch()
+        cluster = local_cluster.enter(world)
+        file = local_cluster.describe(
+            cluster, workers=1, worker_groups=1, control_planes=3, zones=3
+        )
+        local_cluster.create(cluster, "\n".join([*AS_INIT, file]), progress)
+        local_cluster.wait_until_ready(cluster, machines=4, progress=progress)
+        fill(cluster, size_mb, progress.say)
+        return measure(cluster, count, progress.say)
+    finally:
+        world.down()
+
+
+def measure(cluster: Cluster, count: int, say: Say) -> Figures:
+    def play(scene: Callable[[DrillContext], DrillResult]) -> Figures:
+        forget_outages(cluster)
+        record = run(cluster, Kind(scene.__name__, "", "", scene), say)
+        if broken := [one for one in record["findings"] if not one["kept"]]:
+            raise WorldError(f"{scene.__name__} has failed: {broken}")
+        figures = {name: record[name] for name in (*ROWS, "every_s", "p99_ms") if name in record}
+        say(json.dumps(figures))
+        return figures
+
+    await_frequent_snapshot(cluster)
+    runs = [play(restore_scenes.watch_an_interval) for _ in range(count)]
+    for one in runs:
+        one.update(play(restore_scenes.lose_two) | play(restore_scenes.lose_all))
+    for one, by_hand_s in zip(runs, restore_scenes.restore_by_hand(cluster, count), strict=True):
+        one.update(
+            by_hand_s=by_hand_s,
+            restore_ratio=one["restore_s"] / by_hand_s,
+            monthly_usd=monthly_usd(one),
+        )
+    runs = [{name: round(value, 2) for name, value in one.items()} for one in runs]
+    return {**{name: statistics.median(one[name] for one in runs) for name in ROWS}, "runs": runs}
