@@ -20,7 +20,7 @@ from tests.faults.restores import (
     Cluster,
     settings_with,
 )
-from tests.unit.functions.worlds import leave_group
+from tests.unit.functions.worlds import listed_as
 
 INIT = settings_with("snapshot", **OF_INIT)
 ALL = (FIRST, SECOND, THIRD)
@@ -140,7 +140,7 @@ def test_a_lost_control_plane_causes_a_snapshot_at_once():
 def test_a_control_plane_is_saved_before_it_is_ended_on_purpose():
     cluster = running(SNAPSHOT)
     asked_at = cluster.world.now
-    leave_group(cluster.world, THIRD)
+    listed_as(cluster.world, THIRD, "Terminating:Wait")
     cluster.run_until(lambda: all(one.name != THIRD for one in cluster.world.etcd.values()))
     assert cluster.world.snapshots[-1][0] >= asked_at
 
