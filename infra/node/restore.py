@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -207,10 +208,15 @@ class Restore:
 
     def _restore(self, record: Record) -> Record:
         self._undo(record)
-        source = self._download(record.snapshot) if record.snapshot else self.data.database
-        content = status_of(source, timeout_s=ETCDUTL_S)
-        if not self.replacement.has_joined():
-            self.replacement.prepare(self._description(record.snapshot, content))
+        if self.replacement.has_joined():
+            source, content = self._source(record.snapshot)
+        else:
+            description = self._description(record.snapshot)
+            with ThreadPoolExecutor(1) as pool:
+                download = pool.submit(self._source, record.snapshot)
+                self.replacement.prepare(description)
+            source, content = download.result()
+            _require_described(record.snapshot, description, content)
         revision = self.data.replace(
             source,
             content,
@@ -224,6 +230,10 @@ class Restore:
         record = self._checked(record, revision, content)
         remove_folder(self.downloads)
         return record
+
+    def _source(self, snapshot: str) -> tuple[Path, DatabaseStatus]:
+        file = self._download(snapshot) if snapshot else self.data.database
+        return file, status_of(file, timeout_s=ETCDUTL_S)
 
     def _checked(self, record: Record, revision: int, content: DatabaseStatus) -> Record:
         """Require that etcd answers alone, with the restored data of this cluster."""
@@ -248,7 +258,9 @@ class Restore:
         if published is not None and not published.startswith(ENCRYPTED):
             return shares_certificate((self.pods.pki / "ca.crt").read_bytes(), published)
         own = Authorities(self.pods.pki).fingerprints()
-        return self._description(snapshot, content).authorities["ca"] == own["ca"]
+        description = self._description(snapshot)
+        _require_described(snapshot, description, content)
+        return description.authorities["ca"] == own["ca"]
 
     def _download(self, location: str) -> Path:
         _, api = self.replacement.connect()
@@ -264,11 +276,8 @@ class Restore:
         )
         return unpacked(file)
 
-    def _description(self, snapshot: str, content: DatabaseStatus) -> Description:
-        description = Description.parse(self._download(f"{snapshot}.json").read_text())
-        if (description.hash, description.revision) != (content.hash, content.revision):
-            raise NodeError(f"{snapshot}.json describes another snapshot")
-        return description
+    def _description(self, snapshot: str) -> Description:
+        return Description.parse(self._download(f"{snapshot}.json").read_text())
 
     def _start(self, record: Record) -> Record:
         self.pods.start()
@@ -290,6 +299,11 @@ class Restore:
         if self.replacement.is_unfinished():
             self.replacement.finish()
         self.services.resume_boot()
+
+
+def _require_described(snapshot: str, description: Description, content: DatabaseStatus) -> None:
+    if (description.hash, description.revision) != (content.hash, content.revision):
+        raise NodeError(f"{snapshot}.json describes another snapshot")
 
 
 def _unless_overtaken(begun: Record, result: Record, current: Record | None) -> Record | None:
