@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 
 from functions.domain.etcd import StoredSnapshot
 
-# infra/snapshots/template.yaml keeps them for a day. A restore needs some time.
+# After a day, a snapshot expires or another one gets its key. A restore needs some time.
 _USED_FOR = timedelta(hours=23)
 
 

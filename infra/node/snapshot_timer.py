@@ -61,7 +61,8 @@ class SnapshotTimer:
         if not self._put(claim, ("began_s", turn.get("began_s", 0))):
             return 0.0
         at = datetime.fromtimestamp(int(began_s), timezone.utc)
-        key = f"etcd/frequent/{at:%Y/%m/%d/%H%M%S}-{self.machine.node_name}.db{COMPRESSED}"
+        # It replaces yesterday's object, which S3 then deletes a day sooner than an expired one.
+        key = f"etcd/frequent/{at:%H%M}.db{COMPRESSED}"
         try:
             taken = self.take(schedule["bucket"], key)
             error = taken.get("incomplete")

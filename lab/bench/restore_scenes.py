@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import http.client
 import json
+import os
 import statistics
 import time
 from collections.abc import Iterator
@@ -26,7 +27,7 @@ _WITHIN_S = 900.0
 _PROBE = "/api/v1/namespaces/default"
 _WRITE_EVERY_S = 0.05
 _AFTERMATH_S = 2.0
-_TIMER_MEMORY = "grep VmHWM /proc/$(pgrep -f 'node[.]snapshot_timer' | head -1)/status"
+_TIMER = "/proc/$(pgrep -f 'node[.]snapshot_timer' | head -1)"
 _STOP = f"""rm -rf /root/hand; mkdir /root/hand; {ETCDCTL} snapshot save /root/hand/db
 mv /etc/kubernetes/manifests/* /root/hand/
 while pkill -KILL -x 'etcd|kube-.*'; do sleep 1; done
@@ -51,6 +52,7 @@ def watch_an_interval(drill: DrillContext) -> DrillResult:
     if _last_begun_s(cluster) > before["at_s"]:
         before = after = await_frequent_snapshot(cluster, since_s=before["at_s"] + 1)
         began_s = time.time()
+    cpu_before_s = _timers_cpu_s(cluster)
     with closing(
         http.client.HTTPSConnection(api.host, api.port, timeout=60, context=api.tls)
     ) as connection:
@@ -64,12 +66,16 @@ def watch_an_interval(drill: DrillContext) -> DrillResult:
     with_ms, without_ms = (
         statistics.quantiles(of, n=100)[-1] for of in ([ms for _, ms in writes], calm)
     )
-    memory = [cluster.world.shell(one, _TIMER_MEMORY) for one in cluster.world.control_planes()]
+    memory = [
+        cluster.world.shell(one, f"grep VmHWM {_TIMER}/status")
+        for one in cluster.world.control_planes()
+    ]
     figures = {
         "worst_loss_s": listed_s - before["at_s"],
         "every_s": after["every_s"],
         "saving_s": listed_s - after["at_s"],
         "compressed_mb": after["bytes"] / 1e6,
+        "cpu_s": _timers_cpu_s(cluster) - cpu_before_s,
         "timer_mib": max(int(line.split()[1]) for line in memory) / 1024,
         "p99_ms": with_ms,
         "p99_ratio": with_ms / without_ms,
@@ -152,6 +158,13 @@ def _registration_delay(cluster: Cluster) -> Iterator[None]:
         yield
     finally:
         cluster.world.place.registers_at_once.touch()
+
+
+def _timers_cpu_s(cluster: Cluster) -> float:
+    """Add up the times of all timers and their children (proc_pid_stat(5))."""
+    world, script = cluster.world, f"cut -d ' ' -f 14-17 {_TIMER}/stat"
+    ticks = " ".join(world.shell(machine, script) for machine in world.control_planes())
+    return sum(map(int, ticks.split())) / os.sysconf("SC_CLK_TCK")
 
 
 def _last_begun_s(cluster: Cluster) -> int:

@@ -53,8 +53,10 @@ ROWS: dict[str, tuple[str, str, dict[str, float]]] = {
 """Each figure's title, its unit, and its limits by the database's megabytes."""
 
 _MONTH_S = 730 * 3600
-# S3 rounds the day until an object expires up to midnight, and deletes its version a day later.
-_STORED_S = 3.5 * 86_400
+# S3 rounds each rule up to midnight. An object that is replaced after a day needs only one rule.
+_REPLACED_DAYS, _EXPIRED_DAYS = 2.5, 3.5
+# An assumption: etcd needs as long to send a snapshot as etcdctl to receive it.
+_WITH_ETCD = 1.3
 # List prices in us-east-1, from AWS's pages for S3, DynamoDB and T3 instances.
 _GB_MONTH_USD, _PUT_USD, _WRITE_USD, _READ_USD, _CPU_HOUR_USD = 0.023, 5e-6, 6.25e-7, 1.25e-7, 0.05
 
@@ -78,10 +80,12 @@ def misses(figures: Figures) -> Iterator[str]:
 def monthly_usd(of: Figures) -> float:
     """A snapshot has two uploads, and about six writes and twelve reads of the table.
 
-    It uses no KMS and no further invocation. All of its time counts as one processor's credits.
+    It uses no KMS and no further invocation. All its processor time is paid as CPU credits.
     """
-    each = 2 * _PUT_USD + 6 * _WRITE_USD + 12 * _READ_USD + of["saving_s"] / 3600 * _CPU_HOUR_USD
-    storage = of["compressed_mb"] / 1000 * _STORED_S * _GB_MONTH_USD
+    cpu_hours = of["cpu_s"] * _WITH_ETCD / 3600
+    each = 2 * _PUT_USD + 6 * _WRITE_USD + 12 * _READ_USD + cpu_hours * _CPU_HOUR_USD
+    days = _REPLACED_DAYS if of["every_s"] == 60 else _EXPIRED_DAYS
+    storage = of["compressed_mb"] / 1000 * days * 86_400 * _GB_MONTH_USD
     return float((each * _MONTH_S + storage) / of["every_s"])
 
 
@@ -108,7 +112,9 @@ def measure(cluster: Cluster, count: int, say: Say) -> Figures:
         record = run(cluster, Kind(scene.__name__, "", "", scene), say)
         if broken := [one for one in record["findings"] if not one["kept"]]:
             raise WorldError(f"{scene.__name__} has failed: {broken}")
-        figures = {name: record[name] for name in (*ROWS, "every_s", "p99_ms") if name in record}
+        figures = {
+            name: record[name] for name in (*ROWS, "every_s", "cpu_s", "p99_ms") if name in record
+        }
         say(json.dumps(figures))
         return figures
 

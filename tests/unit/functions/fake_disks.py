@@ -206,7 +206,7 @@ class Disks:
         for one, disk in self.of.items():
             data = disk.data
             if disk.has_timer and not disk.is_frozen and data and data.written_at == world.now:
-                key = f"etcd/frequent/{world.now:%Y/%m/%d/%H%M%S}-{one}.db.gz"
+                key = f"etcd/frequent/{world.now:%H%M}.db.gz"
                 self.save_snapshot(world, one, key)
                 stored = StoredSnapshot(
                     key, world.now, data.revision, Versions(**disk.versions), AUTHORITIES
