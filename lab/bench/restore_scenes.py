@@ -31,7 +31,7 @@ _TIMER = "/proc/$(pgrep -f 'node[.]snapshot_timer' | head -1)"
 _STOP = f"""rm -rf /root/hand; mkdir /root/hand; {ETCDCTL} snapshot save /root/hand/db
 mv /etc/kubernetes/manifests/* /root/hand/
 while pkill -KILL -x 'etcd|kube-.*'; do sleep 1; done
-rm -rf /var/lib/etcd; sync; sleep 10"""
+rm -rf /var/lib/etcd/*; sync; sleep 10"""
 _BY_HAND = """name=$(sed -n 's/.*--name=//p' /root/hand/etcd.yaml)
 peer=$(sed -n 's/.*--initial-advertise-peer-urls=//p' /root/hand/etcd.yaml)
 etcdutl snapshot restore /root/hand/db --data-dir /var/lib/etcd --name "$name" \\
@@ -139,7 +139,8 @@ def restore_by_hand(cluster: Cluster, runs: int) -> list[float]:
         AutoScalingGroupName=cluster.control_plane_group
     )
     cluster.world.shell(machine, "systemctl stop regrow-snapshots regrow-watch")
-    kill(cluster, others)
+    for other in others:
+        kill(cluster, [other])
     seconds = []
     for _ in range(runs):
         cluster.world.shell(machine, _STOP)
