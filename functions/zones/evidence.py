@@ -70,7 +70,7 @@ def weigh(
     lost = frozenset(unreachable.intersection(machines))
     reason = (
         f"{len(lost)} of its {len(machines)} machines have a silent Lease and answer no probe, "
-        f"while machines in {' and '.join(others)} do both"
+        f"while machines in {' and '.join(others)} renew theirs and answer"
     )
     return Evidence(reason, zone, lost)
 

@@ -12,7 +12,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from functions.domain.requests import ReconcileRequest
+from functions.domain.requests import ALL_ZONES, ReconcileRequest
 from functions.domain.resources import instance_id
 from functions.events.parse import EventRequest, IgnoredEvent, read_event, read_message
 from tests.templates import event_pattern
@@ -382,7 +382,7 @@ def check_sound(read: tuple[EventRequest, ...] | IgnoredEvent) -> None:
     assert read
     assert len({hint.event_id for hint in read}) == len(read)
     for hint in read:
-        assert instance_id(hint.request.instance)
+        assert hint.request.instance == ALL_ZONES or instance_id(hint.request.instance)
         assert DEDUPLICATION_ID.fullmatch(f"event-{hint.event_id}")
         assert hint.request.reason.isprintable()
         assert len(hint.request.reason) < 500
@@ -392,6 +392,7 @@ def check_sound(read: tuple[EventRequest, ...] | IgnoredEvent) -> None:
 
 
 @given(ANYTHING | mutated(SAMPLES))
+@example(sample("zonal-autoshift"))
 @example({**sample("spot-rebalance"), "id": "x" * 200})
 @example({**sample("ec2-terminated"), "id": "with a blank"})
 @example({**sample("ec2-terminated"), "id": "line\n"})
