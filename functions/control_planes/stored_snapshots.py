@@ -16,7 +16,10 @@ def newest_snapshots(
     """Return the freshest snapshot. If that is a frequent one, the regular one comes second."""
     regular = _regular(store, now)
     found = store.frequent_snapshots(until=now, count=1)
-    for frequent in usable(found, [regular] if regular else [], now):
+    with_keys = regular
+    if found and not (regular and regular.authorities_saved):
+        with_keys = store.lasting_snapshot()
+    for frequent in usable(found, [with_keys] if with_keys else [], now):
         if regular is None or frequent.at > regular.at:
             return frequent, regular
     return regular, None

@@ -14,6 +14,7 @@ from functions.domain.facts import Unknown
 SNAPSHOT_ENDS_WITHIN = timedelta(minutes=3)
 # kubeadm's configuration may name another version than the one that runs, and no snapshot fits.
 _UNFIT_AGAIN_AFTER = timedelta(minutes=2)
+_EXTRA = "-extra.db"
 
 
 @dataclass(frozen=True)
@@ -46,8 +47,17 @@ def snapshot_due(
     return SnapshotDue(f"the newest snapshot needs {newest.versions}, which no longer run", age)
 
 
-def snapshot_key(machine: str, at: datetime) -> str:
-    return f"etcd/{at:%Y/%m/%d/%H%M%S}-{machine}.db"
+def snapshot_key(machine: str, at: datetime, *, is_extra: bool = False) -> str:
+    return f"etcd/{at:%Y/%m/%d/%H%M%S}-{machine}{_EXTRA if is_extra else '.db'}"
+
+
+def is_worth_recording(snapshot: Snapshot, last: StoredSnapshot | None) -> bool:
+    """While control planes fail, the API may not give kubeadm's configuration.
+
+    Such an extra snapshot must not take the place of one that a new machine can restore.
+    """
+    is_worse = last is not None and last.authorities_saved and not snapshot.authorities_saved
+    return not (is_worse and snapshot.key.endswith(_EXTRA))
 
 
 def with_saved_authorities(snapshot: Snapshot, last: StoredSnapshot | None) -> Snapshot:

@@ -518,6 +518,7 @@ class TakeSnapshot(_Step):
     A failure delays no other step. It causes an alert if the snapshot is `overdue`. With
     `wait_for_result`, a later pass checks a snapshot that takes long. For a lasting snapshot,
     `lasting_of` is etcd's cluster id. With `only_starts`, even a quick result is left to later.
+    `is_extra` means that no regular snapshot is due.
     """
 
     NAME = "TakeSnapshot"
@@ -530,6 +531,7 @@ class TakeSnapshot(_Step):
     wait_for_result: bool = False
     lasting_of: str = ""
     only_starts: bool = False
+    is_extra: bool = False
 
 
 @dataclass(frozen=True)

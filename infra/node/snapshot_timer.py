@@ -107,7 +107,7 @@ def _interval_s(wanted_s: int, took_ms: int) -> int:
 
 
 def main() -> None:
-    # etcd and the API server get the processors first. Child processes inherit this.
+    # etcdctl and etcdutl inherit this priority.
     os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     machine, api = on_this_machine()
     folder = STATE_FOLDER / "frequent"

@@ -22,6 +22,8 @@ from .machine import STATE_FOLDER, Machine, run
 
 COMPRESSED = ".gz"
 SAVE_S = 60.0
+TIMER_SAVE_S = 300.0
+"""Compressed snapshots come from the timer, which no limit of Run Command ends."""
 VERIFY_S = 60.0
 LARGEST_BYTES = 5 * 1024**3
 """One PutObject accepts at most this size (Amazon S3 user guide, "Uploading objects")."""
@@ -50,7 +52,7 @@ class Snapshots:
         folder.mkdir(mode=0o700)
         try:
             file = folder / "etcd.db"
-            self.etcd.save(file, timeout_s=SAVE_S)
+            self.etcd.save(file, timeout_s=TIMER_SAVE_S if key.endswith(COMPRESSED) else SAVE_S)
             content = verified(file)
             if key.endswith(COMPRESSED):
                 file = _compressed(file)

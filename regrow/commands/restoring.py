@@ -101,6 +101,8 @@ def restore(target: Target, confirmation: Confirmation, at: dict[str, str], *, s
         return
     if preview["remedy"]:
         confirmation.about(target.account).ask(restore_text.plan(preview))
+        # A snapshot that is listed meanwhile must not replace the one that was shown.
+        at = at and {"at": preview["chosen"]["at"]}
         request = installation.act({"do": "restore", "accept": preview["accept"], **at})
         click.echo("Regrow has your request.", err=True)
         after, since = request["after"], request["at"]

@@ -6,6 +6,7 @@ from datetime import timedelta
 
 import pytest
 
+from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceState
 from functions.domain.restore import Obstacle, Remedy, Stage
 from functions.errors import PermanentError, RefusedError
@@ -126,6 +127,10 @@ def test_failing_snapshots_cause_one_alert_with_the_machines_error():
     assert cluster.alerts == ["frequent-snapshots-stopped"]
     assert "i-1: the disk is full" in cluster.text_of("frequent-snapshots-stopped")
     assert cluster.command(dry_run=True)["intervals"]["frequent_s"] is None
+    assert "frequent-snapshots-stopped" in str(command(cluster, do="explain")["alerts"])
+    cluster.world.disks.timer_error = ""
+    cluster.run(10 * MINUTE)
+    assert not command(cluster, do="explain")["alerts"]
 
 
 def test_a_lost_control_plane_causes_a_snapshot_at_once():
@@ -141,6 +146,7 @@ def test_a_control_plane_is_saved_before_it_is_ended_on_purpose():
     cluster = running(SNAPSHOT)
     asked_at = cluster.world.now
     listed_as(cluster.world, THIRD, "Terminating:Wait")
+    cluster.world.passes.append(ReconcileRequest(THIRD, "its terminate hook"))
     cluster.run_until(lambda: all(one.name != THIRD for one in cluster.world.etcd.values()))
     assert cluster.world.snapshots[-1][0] >= asked_at
 
@@ -191,3 +197,21 @@ def test_a_time_without_a_snapshot_is_refused():
     for at in ((now + MINUTE).isoformat(), "noon", 5):
         with pytest.raises(PermanentError, match="it must be a time up to"):
             cluster.command(dry_run=True, at=at)
+
+
+def test_an_incomplete_snapshot_after_a_loss_does_not_replace_a_restorable_one():
+    cluster = running(SNAPSHOT)
+    before = cluster.world.snapshots[-1]
+    for disk in cluster.world.disks.of.values():
+        disk.is_old = True
+    cluster.lose(THIRD)
+    cluster.recover()
+    assert any(key.endswith("-extra.db") for key in cluster.world.disks.bucket)
+    assert cluster.world.snapshots[-1] == before
+
+
+def test_frequent_snapshots_stay_restorable_after_an_incomplete_regular_one():
+    cluster = running()
+    cluster.world.snapshots.append((cluster.world.now, "etcd/incomplete.db"))
+    cluster.run(2 * MINUTE)
+    assert cluster.command(dry_run=True)["readiness"]["against_snapshot"] == []

@@ -17,7 +17,17 @@ from tests.unit.functions.builders import NOW, ONE, SETTINGS, WORKERS
 from tests.unit.functions.fakes import desk_of
 from tests.unit.functions.worlds import a_cluster
 
-ONLY_READ = {"status", "machines", "explain", "history", "etcd", "runbook", "check", "diff"}
+ONLY_READ = {
+    "status",
+    "machines",
+    "explain",
+    "history",
+    "etcd",
+    "snapshots",
+    "runbook",
+    "check",
+    "diff",
+}
 WRITE_ONLY_LOCAL_FILES = {"local", "init", "connect"}
 PLANS = [
     (("pause", "web", "--for", "2h", "--reason", "disk"), "leave web alone for 120 min"),

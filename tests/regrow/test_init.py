@@ -26,7 +26,7 @@ def test_the_file_describes_a_cluster_with_a_network_that_restores_itself() -> N
     assert (spec.name, spec.cluster["ControlPlaneCount"]) == ("mine", "3")
     assert spec.pod_network
     assert spec.pod_network.name == "flannel"
-    assert spec.settings["REGROW_RESTORE"] == "survivor"
+    assert spec.settings["REGROW_RESTORE"] == "snapshot"
     assert spec.back_up_authorities
 
 

@@ -543,7 +543,7 @@ def test_etcd_says_why_the_time_of_the_last_snapshot_is_unknown(functions):
     seen["control_plane"]["snapshot_at"] = {"reason": "DynamoDB does not answer"}
     functions.answers[:] = [answer_json(seen), failure("RetryableError", "DynamoDB is away")]
     said = run("etcd").output
-    assert "last snapshot: unknown (DynamoDB does not answer)" in said
+    assert "last regular snapshot: unknown (DynamoDB does not answer)" in said
     assert "could be restored is not known: The function regrow-prod-read failed: DynamoDB" in said
 
 

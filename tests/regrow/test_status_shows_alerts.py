@@ -57,6 +57,7 @@ PAST_EVENTS = {
     "control-plane-ends",
     "refresh-suspended",
     "renewal-stuck",
+    "frequent-snapshots-stopped",
     "snapshot-overdue",
     "upgrade-unfinished",
     "zone-call-failed",

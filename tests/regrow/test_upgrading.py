@@ -30,7 +30,7 @@ def version(text: str) -> Version:
 OLD, NEW = version("1.36.8"), version("1.37.3")
 ACCOUNT = Account("us-east-1")
 """One session for all tests, because a new one loads botocore's models again."""
-WHOLE = ["snapshot", "i-a", "i-b", "i-c", "binding", "templates", "resume", "renew"]
+WHOLE = ["snapshot", "i-a", "i-b", "i-c", "binding", "snapshot", "templates", "resume", "renew"]
 
 
 @dataclass
@@ -231,7 +231,7 @@ def test_a_failure_before_any_change_ends_the_pause(model):
 def test_control_planes_that_were_upgraded_by_hand_need_only_the_last_steps(model):
     model.machines = {name: ControlPlane(name, NEW, NEW) for name in model.machines}
     model.run()
-    assert model.done == ["binding", "templates", "resume", "renew"]
+    assert model.done == ["binding", "snapshot", "templates", "resume", "renew"]
 
 
 def test_each_old_member_of_etcd_is_patched_before_kubeadm_runs_anywhere(model):
@@ -270,8 +270,11 @@ def test_another_computer_finishes_an_upgrade_that_was_interrupted_at_any_step(f
             model.run()
         else:
             break
-        assert list(dict.fromkeys(model.done)) == ["snapshot", "etcd of i-b", *WHOLE[1:]], step
+        expected = dict.fromkeys(["snapshot", "etcd of i-b", *WHOLE[1:]])
+        assert list(dict.fromkeys(model.done)) == list(expected), step
         assert [one for one in model.done if one.startswith("i-")] == ["i-a", "i-b", "i-c"], step
-        assert "snapshot" not in model.done[model.done.index("i-a") :], step
+        first, last = model.done.index("i-a"), model.done.index("i-c")
+        assert "snapshot" not in model.done[first:last], step
+        assert "snapshot" in model.done[last:], step
         assert model.world.pauses == {}, step
     assert step > 2 * len(WHOLE)

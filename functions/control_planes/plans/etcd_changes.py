@@ -67,7 +67,7 @@ def remove_member(
         and isinstance(saved_at, datetime)
         and saved_at < (since or state.at - _JUST_NOW)
     ):
-        snapshot = snapshot or TakeSnapshot(executor, reason)
+        snapshot = snapshot or TakeSnapshot(executor, reason, is_extra=True)
     if snapshot:
         steps.append(replace(snapshot, executor=executor, only_starts=is_dead))
     if member.is_leader and not is_dead:

@@ -20,7 +20,12 @@ from functions.domain.lasting_snapshots import (
     why_worse,
 )
 from functions.domain.resources import InstanceId
-from functions.domain.snapshots import SNAPSHOT_ENDS_WITHIN, snapshot_key, with_saved_authorities
+from functions.domain.snapshots import (
+    SNAPSHOT_ENDS_WITHIN,
+    is_worth_recording,
+    snapshot_key,
+    with_saved_authorities,
+)
 from functions.errors import ConfigurationError, PermanentError, RefusedError, RetryableError
 from functions.reconcile.notify import notify
 from functions.reconcile.plan import (
@@ -211,7 +216,7 @@ def _begin_snapshot(
 def _next_key(step: TakeSnapshot, ports: Ports, settings: Settings, at: datetime) -> str:
     """Raises PermanentError if the regular snapshot shows that a lasting one would be refused."""
     if not step.lasting_of:
-        return snapshot_key(step.executor, at)
+        return snapshot_key(step.executor, at, is_extra=step.is_extra)
     store, flag = ports.store, f"etcd-cluster#{step.lasting_of}"
     store.acquire_once(flag, now=at, within=_CLUSTER_ID_KEPT)
     lasting = store.lasting_snapshot()
@@ -236,7 +241,11 @@ def _finish_snapshot(
         raise
     if snapshot is None:
         return False
-    snapshot = with_saved_authorities(snapshot, ports.store.stored_snapshot())
+    last = ports.store.stored_snapshot()
+    snapshot = with_saved_authorities(snapshot, last)
+    if not is_worth_recording(snapshot, last):
+        ports.store.end_snapshot(running)
+        raise PermanentError(f"a new machine could not restore {snapshot.key}")
     if running.key.startswith(LASTING_PREFIX):
         _record_lasting(snapshot, running, ports, settings)
         return True

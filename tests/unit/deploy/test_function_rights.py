@@ -167,7 +167,16 @@ def partitions(role: str, *, writing: bool) -> set[str]:
         ),
         (
             "SweepRole",
-            {"machine", "said", "aside", "abandoned", "brake", "observed", "history#cluster"},
+            {
+                "machine",
+                "said",
+                "aside",
+                "abandoned",
+                "brake",
+                "observed",
+                "snapshot-timer",
+                "history#cluster",
+            },
             {"*"},
         ),
         ("DrillRole", {"pause", "invitation", "restore-request", "renewal-request"}, {"*"}),

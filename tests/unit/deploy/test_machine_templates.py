@@ -149,6 +149,7 @@ def test_a_control_plane_is_allowed_only_the_calls_that_its_program_makes() -> N
             "cloudwatch:PutMetricData",
         ),
         *("ec2:DescribeInstances", "s3:PutObject", "s3:GetObject"),
+        *("dynamodb:Query", "dynamodb:PutItem"),
     }
 
 

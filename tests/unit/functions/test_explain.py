@@ -65,6 +65,8 @@ READS = {
         "admission",
         "stored_snapshot",
         "lasting_snapshot",
+        "frequent_snapshots",
+        "snapshot_begun",
         "flag_set_at",
         "lease_renewed_at",
         "lease_renewals",
