@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
 
 from functions.clients.backups import BackupsClient
 from functions.clients.ec2 import Ec2Client
 from functions.clients.state_store import StateStore
+from functions.control_planes.stored_snapshots import snapshots_until
 from functions.domain.etcd import RunningSnapshot, Snapshot
 from functions.domain.membership import Member, Membership
 from functions.domain.resources import InstanceId, InstanceState
@@ -255,3 +257,18 @@ def test_an_instance_is_stopped_by_force_and_started_again(clients):
     assert ec2.listed([one])[0].state is InstanceState.STOPPED
     ec2.start(one)
     assert ec2.listed([one])[0].state is InstanceState.RUNNING
+
+
+def test_a_time_in_any_zone_finds_the_last_regular_snapshots_up_to_its_second(table):
+    for hour in range(4):
+        at = datetime(2030, 1, 1, 12, tzinfo=UTC) + timedelta(hours=hour, microseconds=500)
+        table.save_snapshot(Snapshot(f"etcd/{hour}.db", 1, "1", 1 + hour), at=at)
+    table.begin_snapshot(RunningSnapshot(machine(1), "etcd/4.db", at), now=at, until=at)
+    until = datetime(2030, 1, 1, 9, tzinfo=timezone(timedelta(hours=-5)))
+
+    def keys(count, now=at):
+        return [one.key for one in snapshots_until(table, until, count=count, now=now)]
+
+    assert keys(1) == ["etcd/2.db"]
+    assert keys(9) == ["etcd/2.db", "etcd/1.db", "etcd/0.db"]
+    assert keys(9, now=at + timedelta(days=30)) == []
