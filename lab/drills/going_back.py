@@ -10,13 +10,14 @@ from lab.drills.context import DrillContext, DrillResult
 from lab.drills.findings import Finding
 from lab.drills.outage import Outage, outage, pod_processes, regrow
 from lab.drills.outage_findings import judge_kept, judge_reported_loss
-from lab.drills.restore_setup import await_frequent_snapshot
+from lab.drills.restore_setup import await_frequent_snapshot, await_regular_snapshot
 from lab.drills.volume import judge_one_writer
 from lab.drills.volume_setup import VOLUME, Ledger, ledger, storage_driver, writer_of
 
 
 def go_back(drill: DrillContext) -> DrillResult:
     cluster = drill.cluster
+    await_regular_snapshot(cluster)
     with storage_driver(cluster), ledger(cluster) as volume, outage(drill) as lost:
         cluster.kubectl("create", "configmap", "precious")
         lost.await_writes()
@@ -34,7 +35,11 @@ def go_back(drill: DrillContext) -> DrillResult:
         lost.findings += (
             regrow(drill, "snapshots"),
             regrow(drill, "restore", *at, "--dry-run"),
-            regrow(drill, "pause", "--for", "4h", "--reason", "going back", "--yes"),
+        )
+        if not all(finding.kept for finding in lost.findings):
+            return DrillResult("", tuple(lost.findings))
+        lost.findings.append(
+            regrow(drill, "pause", "--for", "4h", "--reason", "going back", "--yes")
         )
         lost.fail(cluster.world.control_planes(), lost.planes.kill)
         lost.expect("the restore succeeds", lambda: regrow(drill, "restore", *at, "--yes").kept)

@@ -108,6 +108,19 @@ def age_snapshot(cluster: Cluster, age: timedelta) -> None:
         cluster.client("dynamodb").put_item(TableName=table, Item=item | {"at": at})
 
 
+def await_regular_snapshot(cluster: Cluster) -> None:
+    asked_at = datetime.now(UTC)
+    age_snapshot(cluster, timedelta(hours=1))
+    request_control_plane_pass(cluster)
+
+    def is_saved() -> bool:
+        item = stored_snapshot(cluster)
+        is_new = bool(item) and datetime.fromisoformat(item["at"]["S"]) > asked_at
+        return is_new and "authorities_saved" in item
+
+    wait_for("a new snapshot with saved authorities", is_saved, every_s=1.0)
+
+
 def resize_control_planes(cluster: Cluster, count: int) -> None:
     """Control planes are protected from scale-in, so those that must go lose their protection."""
     autoscaling, group = cluster.client("autoscaling"), cluster.control_plane_group

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from functools import partial
 
 from lab.cluster import Cluster, wait_for
@@ -20,10 +20,8 @@ from lab.drills.operating import host_dies
 from lab.drills.outage import Outage, outage, regrow
 from lab.drills.outage_findings import judge_kept, judge_reported_loss
 from lab.drills.restore_setup import (
-    age_snapshot,
-    request_control_plane_pass,
+    await_regular_snapshot,
     resize_control_planes,
-    stored_snapshot,
 )
 from lab.drills.stolen_token import run_in
 from lab.drills.volume import judge_one_writer, silence_s
@@ -113,7 +111,7 @@ def lose_all(drill: DrillContext) -> DrillResult:
     with storage_driver(cluster), ledger(cluster) as volume, outage(drill) as lost:
         attached_ns = (volume.directory / "attached-to").lstat().st_ctime_ns
         lost.await_writes()
-        _await_new_snapshot(cluster)
+        await_regular_snapshot(cluster)
         lost.fail(cluster.world.control_planes(), lost.planes.kill)
         if not lost.await_recovery():
             return lost.result()
@@ -204,19 +202,6 @@ def _reboot(drill: DrillContext, machine: str) -> None:
 
     wait_for(f"the reboot of {machine}", runs_etcd_again, every_s=1.0)
     drill.timeline.note(f"{machine} has rebooted")
-
-
-def _await_new_snapshot(cluster: Cluster) -> None:
-    asked_at = datetime.now(UTC)
-    age_snapshot(cluster, timedelta(hours=1))
-    request_control_plane_pass(cluster)
-
-    def is_saved() -> bool:
-        item = stored_snapshot(cluster)
-        is_new = bool(item) and datetime.fromisoformat(item["at"]["S"]) > asked_at
-        return is_new and "authorities_saved" in item
-
-    wait_for("a new snapshot with saved authorities", is_saved, every_s=1.0)
 
 
 def _expect_report(lost: Outage) -> None:
