@@ -79,7 +79,7 @@ class Gate:
         If the local AWS cannot decide, the refusal is an internal error with the reason.
         """
         content_type = environ.get("CONTENT_TYPE", "")
-        json_form = signed.service == "lambda" or "json" in content_type
+        json_form = signed.service in ("lambda", "arc-zonal-shift") or "json" in content_type
         caller: Principal | None = None
         try:
             caller = principal(signed.access_key)

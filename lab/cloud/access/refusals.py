@@ -84,7 +84,7 @@ _JSON = {
 }
 """The codes for a JSON request, unless `_OF_SERVICE` has the service."""
 _REST_JSON = {kind: Code(code.name, max(code.status, 403)) for kind, code in _JSON.items()}
-"""Lambda's codes: the names of `_JSON`, with the status 403 in place of 400."""
+"""The names of `_JSON`, with the status 403 in place of 400."""
 _EC2 = {
     Kind.DENIED: Code("UnauthorizedOperation", 403),
     Kind.UNKNOWN_KEY: Code("AuthFailure", 401),
@@ -103,7 +103,14 @@ _S3 = {
     Kind.INTERNAL: Code("InternalError", 500),
     Kind.UNSIGNED: Code("AccessDenied", 403),
 }
-_OF_SERVICE = {"s3": _S3, "ec2": _EC2, "sns": _SNS, "sqs": _SQS, "lambda": _REST_JSON}
+_OF_SERVICE = {
+    "s3": _S3,
+    "ec2": _EC2,
+    "sns": _SNS,
+    "sqs": _SQS,
+    "lambda": _REST_JSON,
+    "arc-zonal-shift": _REST_JSON,
+}
 """The services with codes of their own. These codes apply to both JSON and XML answers."""
 _XML_HEAD = '<?xml version="1.0" encoding="UTF-8"?>\n'
 
