@@ -222,6 +222,8 @@ def _thing_in_aws(call: Call) -> str:
         case "autoscaling", "PutLifecycleHook" | "DeleteLifecycleHook":
             action = "write" if call.operation.startswith("Put") else "delete"
             return f"{action} hook {given['LifecycleHookName']} of {given['AutoScalingGroupName']}"
+        case "autoscaling", "UpdateAutoScalingGroup" if "AvailabilityZoneImpairmentPolicy" in given:
+            return f"write zonal shifts of {given['AutoScalingGroupName']}"
         case "elasticloadbalancing", "AddTags":
             return f"write load balancers of {GROUP}"
     return f"{call.action} {text[:200]}"
