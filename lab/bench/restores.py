@@ -121,7 +121,10 @@ def measure(cluster: Cluster, count: int, say: Say) -> Figures:
     await_frequent_snapshot(cluster)
     runs = [play(restore_scenes.watch_an_interval) for _ in range(count)]
     for one in runs:
-        one.update(play(restore_scenes.lose_two) | play(restore_scenes.lose_all))
+        one.update(play(restore_scenes.lose_two))
+        # Otherwise the snapshot would be of a cluster whose control planes still join.
+        await_frequent_snapshot(cluster)
+        one.update(play(restore_scenes.lose_all))
     for one, by_hand_s in zip(runs, restore_scenes.restore_by_hand(cluster, count), strict=True):
         one.update(
             by_hand_s=by_hand_s,
