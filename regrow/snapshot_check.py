@@ -29,7 +29,7 @@ def why_unusable(snapshot: Mapping[str, Any], cluster: str, account: Account) ->
     with aws_errors():
         try:
             with _opened(bucket, key, account) as body:
-                if not _has_checksum(gzip.open(body) if key.endswith(".gz") else body):  # noqa: SIM115
+                if not _has_checksum(gzip.GzipFile(fileobj=body) if key.endswith(".gz") else body):
                     return "its checksum is wrong"
             with _opened(bucket, f"{key}.json", account) as body:
                 described = json.load(body)

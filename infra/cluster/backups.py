@@ -38,7 +38,7 @@ def what_stays(cluster: str, formation: Any) -> list[str]:
         return []
     expiry = "Each snapshot expires 30 days after it was taken, also the last one"
     if prefix := outputs(stack).get("LastingPrefix"):
-        expiry = f"The snapshots below {prefix} never expire, and the others do after 30 days"
+        expiry = f"The snapshots below {prefix} never expire, and the others do within 30 days"
     lines = [
         f"{outputs(stack).get('SnapshotBucket')}, which may be the last copy of the cluster's "
         f"data, with all Secrets. {expiry}. To remove the bucket, delete all versions of its "
