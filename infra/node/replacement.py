@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import json
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -58,8 +59,10 @@ class Replacement:
         fetch = partial(authorities.fetch, machine, api, description.authorities)
         retry_until(fetch, self.tagged_within_s)
         require_same_cluster(machine, api, (self.pods.pki / "ca.crt").read_bytes())
-        for phase in ("certs all", "kubeconfig all", "etcd local"):
-            _init("phase", *phase.split())
+        # These need only the authorities, and the first two spend their time on making keys.
+        phases = ("certs all", "kubeconfig all", "etcd local")
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda phase: _init("phase", *phase.split()), phases))
         # Without its data, etcd would create an empty cluster.
         self.pods.stop()
         _init("phase", "kubelet-start")

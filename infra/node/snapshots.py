@@ -10,6 +10,7 @@ import json
 import shutil
 import zlib
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -53,9 +54,11 @@ class Snapshots:
         try:
             file = folder / "etcd.db"
             self.etcd.save(file, timeout_s=TIMER_SAVE_S if key.endswith(COMPRESSED) else SAVE_S)
-            content = verified(file)
-            if key.endswith(COMPRESSED):
-                file = _compressed(file)
+            with ThreadPoolExecutor(1) as pool:
+                verification = pool.submit(verified, file)
+                if key.endswith(COMPRESSED):
+                    file = _compressed(file)
+            content = verification.result()
             size_bytes = file.stat().st_size
             if size_bytes > LARGEST_BYTES:
                 raise NodeError(
@@ -103,11 +106,17 @@ class Snapshots:
 
 
 def _compressed(file: Path) -> Path:
-    """Higher levels cost more in processor time than they save in storage."""
+    """Higher levels cost more in processor time than they save in storage.
+
+    A low `memLevel` makes small blocks, which suit pages of text beside pages of Secrets.
+    """
+    gzip_stream = zlib.compressobj(level=1, wbits=31, memLevel=6)
     packed = file.with_suffix(COMPRESSED)
     require_space("the compressed snapshot", file.stat().st_size, file.parent)
-    with file.open("rb") as source, gzip.open(packed, "wb", compresslevel=1) as target:
-        shutil.copyfileobj(source, target, CHUNK_BYTES)
+    with file.open("rb") as source, packed.open("wb") as target:
+        while chunk := source.read(CHUNK_BYTES):
+            target.write(gzip_stream.compress(chunk))
+        target.write(gzip_stream.flush())
     return packed
 
 
