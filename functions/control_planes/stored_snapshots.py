@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime
 
 from functions.domain.etcd import StoredSnapshot
@@ -16,10 +17,7 @@ def newest_snapshots(
     """Return the freshest snapshot. If that is a frequent one, the regular one comes second."""
     regular = _regular(store, now)
     found = store.frequent_snapshots(until=now, count=1)
-    with_keys = regular
-    if found and not (regular and regular.authorities_saved):
-        with_keys = store.lasting_snapshot()
-    for frequent in usable(found, [with_keys] if with_keys else [], now):
+    for frequent in _usable(store, found, [regular] if regular else [], now):
         if regular is None or frequent.at > regular.at:
             return frequent, regular
     return regular, None
@@ -33,9 +31,21 @@ def snapshots_until(
     regular = {one.key: one for one in listed if not may_have_expired(one, now)}
     if newest := _regular(store, now):
         regular[newest.key] = newest
-    found = usable(store.frequent_snapshots(until=until, count=count), regular.values(), now)
+    found = _usable(
+        store, store.frequent_snapshots(until=until, count=count), [*regular.values()], now
+    )
     found += [one for one in regular.values() if one.at.replace(microsecond=0) <= until]
     return sorted(found, key=lambda one: one.at, reverse=True)[:count]
+
+
+def _usable(
+    store: Table, frequent: Sequence[StoredSnapshot], regular: list[StoredSnapshot], now: datetime
+) -> list[StoredSnapshot]:
+    """The lasting snapshot knows of the saved authorities if the last backup has failed."""
+    found = usable(frequent, regular, now)
+    if not all(one.authorities_saved for one in found) and (lasting := store.lasting_snapshot()):
+        return usable(frequent, [*regular, lasting], now)
+    return found
 
 
 def _regular(store: Table, now: datetime) -> StoredSnapshot | None:
