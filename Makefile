@@ -63,6 +63,7 @@ test-all: $(VENV)/complete ## every test, in parts; it continues where it stoppe
 # Build the programs before any test, because the first build takes minutes.
 # A test that took so long would count as hanging.
 programs: $(VENV)/complete
+	@command -v zstd >/dev/null || { apt-get update && apt-get install --yes zstd; }
 	@$(RUN) -m lab.building.build >/dev/null
 
 # The images have Python 3.9, which mypy no longer supports. So infra/node is checked for 3.10.

@@ -5,15 +5,14 @@ The snapshot has the cluster's Secrets. It passes through a checksum, and is wri
 
 from __future__ import annotations
 
-import gzip
 import hashlib
 import json
-import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager
 from typing import Any
 
 from botocore.exceptions import ClientError
+from zstandard import ZstdDecompressor, ZstdError
 
 from infra.cluster.backups import authorities_path
 from regrow.errors import aws_errors
@@ -29,14 +28,15 @@ def why_unusable(snapshot: Mapping[str, Any], cluster: str, account: Account) ->
     with aws_errors():
         try:
             with _opened(bucket, key, account) as body:
-                if not _has_checksum(gzip.GzipFile(fileobj=body) if key.endswith(".gz") else body):
+                content = ZstdDecompressor().stream_reader(body) if key.endswith(".zst") else body
+                if not _has_checksum(content):
                     return "its checksum is wrong"
             with _opened(bucket, f"{key}.json", account) as body:
                 described = json.load(body)
             if described["revision"] != snapshot["revision"]:
                 return f"{key}.json describes another snapshot"
             names = [authorities_path(cluster) + one for one in described["authorities"].values()]
-        except (EOFError, gzip.BadGzipFile, zlib.error, ValueError, KeyError) as error:
+        except (ZstdError, ValueError, KeyError) as error:
             return f"it or its description is damaged ({error})"
         except ClientError as error:
             if error.response["Error"]["Code"] != "NoSuchKey":

@@ -149,7 +149,7 @@ def read_state(answer: Answer) -> MachineState:
         progress=None if progress is None else _progress(_object(progress)),
         refused=_reason(answer, "refused"),
         data=_member_data(_object(answer["data"])) if "data" in answer else None,
-        reads_gzip=answer.get("reads_gzip") is True,
+        reads_zstd=answer.get("reads_zstd") is True,
         guards_served_data="data" in answer,
     )
 

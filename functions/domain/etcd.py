@@ -189,7 +189,7 @@ class StoredSnapshot:
 
     @property
     def is_compressed(self) -> bool:
-        return self.key.endswith(".gz")
+        return self.key.endswith(".zst")
 
 
 @dataclass(frozen=True)

@@ -94,7 +94,7 @@ class MachineState:
     refused: str = ""
     data: MemberData | None = None
     guards_served_data: bool = True
-    reads_gzip: bool = False
+    reads_zstd: bool = False
 
 
 @dataclass(frozen=True)

@@ -46,6 +46,7 @@ FIT, MENDED, AMISS = "fit", "mended", "amiss"
 AMAZON_LINUX = "amzn"
 ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 KUBERNETES_PACKAGES = ("kubelet", "kubeadm", "kubectl")
+TOOLS = (Package("cri-tools"), Package("zstd"))
 MODULES = ("overlay", "br_netfilter")
 BRIDGED = (
     KernelSetting("net.bridge.bridge-nf-call-iptables", "1", module="br_netfilter"),
@@ -178,7 +179,7 @@ def by_dnf(wanted: Versions, kubernetes: str) -> tuple[Requirement, ...]:
     repositories = [repository(name, url) for name, url in sources.items() if url]
     kubernetes_packages = [Package(name, wanted.kubernetes) for name in KUBERNETES_PACKAGES]
     containerd = Package("containerd", wanted.containerd)
-    to_install = (containerd, *kubernetes_packages, Package("cri-tools"))
+    to_install = (containerd, *kubernetes_packages, *TOOLS)
     return (*repositories, RpmPackages(to_install))
 
 
@@ -198,7 +199,7 @@ def by_apt(wanted: Versions, system: System, kubernetes: str) -> tuple[Requireme
     keys = tuple(part for part in sources if isinstance(part, Download))
     kubernetes_packages = [Package(name, wanted.kubernetes) for name in KUBERNETES_PACKAGES]
     containerd = Package("containerd.io", wanted.containerd)
-    to_install = (containerd, *kubernetes_packages, Package("cri-tools"), Package("conntrack"))
+    to_install = (containerd, *kubernetes_packages, *TOOLS, Package("conntrack"))
     return (*sources, Packages(to_install, keys=keys))
 
 

@@ -7,6 +7,7 @@ itself or of the phase before.
 
 from __future__ import annotations
 
+import shutil
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -21,7 +22,7 @@ from .etcd_data import ETCDUTL_S, EtcdData
 from .etcd_files import summary
 from .etcd_members import Etcd, require_space
 from .failures import NodeError
-from .machine import Machine, log, remove_folder, run
+from .machine import Machine, log, remove_folder, run, search_path
 from .restore_record import (
     FREEZING,
     FROZEN,
@@ -109,7 +110,7 @@ class Restore:
             "joined": self.replacement.has_joined(),
             "etcd_runs": self.pods.runs(ETCD),
             "versions": self.services.versions(),
-            "reads_gzip": True,
+            "reads_zstd": shutil.which("zstd", path=search_path()) is not None,
             "restore": record.document() if record else None,
         }
 

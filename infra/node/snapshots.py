@@ -5,27 +5,27 @@ No snapshot stays on the machine.
 
 from __future__ import annotations
 
-import gzip
 import json
+import re
 import shutil
-import zlib
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from .aws import CHUNK_BYTES, Api
+from .aws import Api
 from .backups import Authorities, Description, kubernetes_version
 from .etcd_members import Etcd, require_space
-from .failures import NodeError
+from .failures import NodeError, ProgramError
 from .machine import STATE_FOLDER, Machine, run
 
-COMPRESSED = ".gz"
+COMPRESSED = ".zst"
 SAVE_S = 60.0
 TIMER_SAVE_S = 300.0
 """Compressed snapshots come from the timer, which no limit of Run Command ends."""
 VERIFY_S = 60.0
+ZSTD_S = 300.0
 LARGEST_BYTES = 5 * 1024**3
 """One PutObject accepts at most this size (Amazon S3 user guide, "Uploading objects")."""
 
@@ -39,7 +39,7 @@ class Snapshots:
     folder: Path = STATE_FOLDER
 
     def take(self, bucket: str, key: str) -> dict[str, Any]:
-        """Take a snapshot and store it in the bucket. A key that ends in .gz gets it compressed.
+        """Take a snapshot and store it in the bucket. A key that ends in .zst gets it compressed.
 
         The result has `bucket`, `key`, the size as `bytes`, and the values of `verified`.
 
@@ -106,17 +106,10 @@ class Snapshots:
 
 
 def _compressed(file: Path) -> Path:
-    """Higher levels cost more in processor time than they save in storage.
-
-    A low `memLevel` makes small blocks, which suit pages of text beside pages of Secrets.
-    """
-    gzip_stream = zlib.compressobj(level=1, wbits=31, memLevel=6)
+    """Python's own gzip needs three times the processor time, for a larger result."""
     packed = file.with_suffix(COMPRESSED)
     require_space("the compressed snapshot", file.stat().st_size, file.parent)
-    with file.open("rb") as source, packed.open("wb") as target:
-        while chunk := source.read(CHUNK_BYTES):
-            target.write(gzip_stream.compress(chunk))
-        target.write(gzip_stream.flush())
+    run(["zstd", "-1", "--quiet", str(file), "-o", str(packed)], timeout_s=ZSTD_S)
     return packed
 
 
@@ -126,13 +119,12 @@ def unpacked(file: Path) -> Path:
         return file
     plain = file.with_suffix("")
     try:
-        with gzip.open(file) as source, plain.open("wb") as target:
-            while chunk := source.read(CHUNK_BYTES):
-                require_space(f"the rest of {plain.name}", len(chunk), file.parent)
-                target.write(chunk)
-    except (EOFError, gzip.BadGzipFile, zlib.error) as problem:
-        raise NodeError(f"{file.name} is damaged: {problem}") from problem
-    file.unlink()
+        listing = run(["zstd", "--list", "--verbose", str(file)], timeout_s=ZSTD_S)
+        for size in re.findall(r"Decompressed Size: .*\(([0-9]+) B\)", listing):
+            require_space(plain.name, int(size), file.parent)
+        run(["zstd", "--decompress", "--quiet", "--force", "--rm", str(file)], timeout_s=ZSTD_S)
+    except ProgramError as problem:
+        raise NodeError(f"{file.name} is damaged: {problem.cause}") from problem
     return plain
 
 

@@ -13,7 +13,7 @@ _BOOTSTRAP = (
     "mmdebstrap",
     "--mode=unshare",
     "--variant=minbase",
-    "--include=systemd-sysv,dbus,cloud-init,sudo,iproute2,iptables,conntrack,needrestart",
+    "--include=systemd-sysv,dbus,cloud-init,sudo,iproute2,iptables,conntrack,zstd,needrestart",
     "--include=busybox-static,openssh-server",
     "trixie",
 )

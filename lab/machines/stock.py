@@ -154,6 +154,7 @@ def _packages() -> Iterator[Package]:
         "1.34.0-1.1",
         {"usr/bin/crictl": f'[ "$1" = pull ] && echo "$2" >> {_PULLED}'},
     )
+    yield "zstd", "1.5.4-1", {}
     yield "conntrack", "1:1.4.7-1", {}
     for kubernetes in (*OFFERED, UPGRADED_FROM):
         version = f"{kubernetes.version.removeprefix('v')}-1.1"

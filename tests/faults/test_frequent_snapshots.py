@@ -108,7 +108,7 @@ def test_a_released_image_gets_the_regular_snapshot_and_only_if_the_operator_agr
     assert cluster.world.restore.source.snapshot.key.endswith(".db")
 
 
-@pytest.mark.parametrize(("hours", "suffix"), [(22, ".db.gz"), (24, ".db")])
+@pytest.mark.parametrize(("hours", "suffix"), [(22, ".db.zst"), (24, ".db")])
 def test_a_frequent_snapshot_that_may_have_expired_is_not_offered(hours, suffix):
     cluster = paused_and_lost(*ALL)
     cluster.world.now += timedelta(hours=hours)
@@ -215,3 +215,4 @@ def test_frequent_snapshots_stay_restorable_after_an_incomplete_regular_one():
     cluster.world.snapshots.append((cluster.world.now, "etcd/incomplete.db"))
     cluster.run(2 * MINUTE)
     assert cluster.command(dry_run=True)["readiness"]["against_snapshot"] == []
+    assert command(cluster, do="snapshots")["snapshots"][0]["authorities_saved"]

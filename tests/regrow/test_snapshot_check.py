@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import gzip
 import hashlib
 import json
 
 import pytest
+import zstandard
 from moto import mock_aws
 
 from regrow.installation import Account
@@ -24,14 +24,24 @@ def described(revision=7, fingerprint="ab"):
     ("key", "content", "description", "reason"),
     [
         ("a.db", SNAPSHOT, described(), None),
-        ("a.db.gz", gzip.compress(SNAPSHOT), described(), None),
+        ("a.db.zst", zstandard.compress(SNAPSHOT), described(), None),
         ("a.db", b"x" + SNAPSHOT[1:], described(), "its checksum is wrong"),
-        ("a.db.gz", gzip.compress(SNAPSHOT)[:-9], described(), "is damaged"),
+        ("a.db.zst", zstandard.compress(SNAPSHOT)[:-9], described(), "its checksum is wrong"),
+        ("a.db.zst", SNAPSHOT, described(), "is damaged"),
         ("a.db", SNAPSHOT, None, "the bucket lacks"),
         ("a.db", SNAPSHOT, described(revision=8), "describes another snapshot"),
         ("a.db", SNAPSHOT, described(fingerprint="cd"), "authorities/cd is gone"),
     ],
-    ids=["plain", "compressed", "changed", "cut", "alone", "mixed up", "without authority"],
+    ids=[
+        "plain",
+        "compressed",
+        "changed",
+        "cut",
+        "garbled",
+        "alone",
+        "mixed up",
+        "without authority",
+    ],
 )
 @mock_aws
 def test_only_a_whole_backup_passes_and_its_tags_stay(key, content, description, reason):

@@ -175,7 +175,7 @@ def can_open(machine: ControlPlane, snapshot: StoredSnapshot) -> bool:
         return False
     if snapshot.versions and not snapshot.versions.has_minors_of(state.versions):
         return False
-    if snapshot.is_compressed and not state.reads_gzip:
+    if snapshot.is_compressed and not state.reads_zstd:
         return False
     is_blank = not state.has_data and not machine.joins_by_itself
     return state.joined or (is_blank and snapshot_blocker(snapshot) is None)

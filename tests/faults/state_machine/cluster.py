@@ -84,7 +84,7 @@ class Cluster:
         world.snapshots.clear()
         world.disks.work_takes = timedelta(seconds=self.pick([0, 12, 70], "work takes"))
         world.disks.advance(world)
-        world.disks.image_has_timer = self.pick([True, True, False], "new machines read gzip")
+        world.disks.image_has_timer = self.pick([True, True, False], "new machines read zstd")
         world.before, world.after = self._before, self._after
         self.rules, self.data_rules = Rules(self), DataRules(self)
         self.auto_scaling = AutoScaling(

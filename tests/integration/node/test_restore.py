@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import gzip
 import http.client
 import io
 import itertools
@@ -19,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import zstandard
 
 from functions.clients.command_answers import read_state
 from infra.node.aws import Api
@@ -74,7 +74,7 @@ def test_the_survivor_of_three_becomes_a_new_cluster_with_all_that_it_had_applie
     assert len(state.pop("data")["members"]) == 3
     assert state == {
         "has_data": True,
-        "reads_gzip": True,
+        "reads_zstd": True,
         "joined": True,
         "etcd_runs": True,
         "versions": {
@@ -206,7 +206,7 @@ def test_a_freeze_ends_the_boot_and_its_kubeadm_but_not_the_etcd_of_a_workload(
 
 
 @pytest.mark.usefixtures("s3")
-@pytest.mark.parametrize("key", ["etcd/own.db", "etcd/own.db.gz"])
+@pytest.mark.parametrize("key", ["etcd/own.db", "etcd/own.db.zst"])
 def test_a_damaged_database_is_reported_and_a_snapshot_takes_its_place(
     plane: Plane, api: Api, key: str
 ) -> None:
@@ -234,9 +234,9 @@ def test_a_snapshot_that_does_not_fit_fails_and_leaves_the_machine_frozen_with_i
     content = s3.get_object(Bucket="snapshots", Key="etcd/fits.db")["Body"].read()
     changed = content.replace(b"before", b"BEFORE")
     s3.put_object(Bucket="snapshots", Key="etcd/changed.db", Body=changed)
-    s3.put_object(Bucket="snapshots", Key="etcd/cut.db.gz", Body=gzip.compress(content)[:-20])
+    s3.put_object(Bucket="snapshots", Key="etcd/cut.db.zst", Body=zstandard.compress(content)[:-20])
     errors = {
-        "snapshots/etcd/cut.db.gz": "cut.db.gz is damaged",
+        "snapshots/etcd/cut.db.zst": "cut.db.zst is damaged",
         "snapshots/etcd/missing.db": "GetObject was refused: NoSuchKey",
         "snapshots/etcd/changed.db": "expected sha256",
         snapshot_of(stranger, api, "etcd/stranger.db"): "the snapshot is of another cluster",

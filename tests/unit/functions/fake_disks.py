@@ -206,7 +206,7 @@ class Disks:
         for one, disk in self.of.items():
             data = disk.data
             if disk.has_timer and not disk.is_frozen and data and data.written_at == world.now:
-                key = f"etcd/frequent/{world.now:%H%M}.db.gz"
+                key = f"etcd/frequent/{world.now:%H%M}.db.zst"
                 self.save_snapshot(world, one, key)
                 stored = StoredSnapshot(
                     key, world.now, data.revision, Versions(**disk.versions), AUTHORITIES
@@ -235,7 +235,7 @@ class Disks:
             "joined": disk.joined,
             "etcd_runs": disk.runs_etcd,
             "versions": disk.versions,
-            **({"reads_gzip": True} if disk.has_timer else {}),
+            **({"reads_zstd": True} if disk.has_timer else {}),
             "restore": disk.record.document() if disk.record else None,
         }
 
@@ -271,7 +271,7 @@ class Disks:
         """Return what an action of a restore prints."""
         self.advance(world)
         disk = self.disk(world, one)
-        if request.snapshot.endswith(".gz") and not disk.has_timer:
+        if request.snapshot.endswith(".zst") and not disk.has_timer:
             world.violations.append(f"{one} was given a snapshot that it cannot read")
         try:
             record = after(disk.record, request)

@@ -42,6 +42,7 @@ PACKAGES: list[Package] = [
     ("kubelet", "1.36.4-1.1", {"usr/bin/kubelet": ""}),
     ("kubectl", "1.36.3-1.1", {"usr/bin/kubectl": ""}),
     ("cri-tools", "1.36.0-1.1", {}),
+    ("zstd", "1.5.4-1", {}),
     ("conntrack", "1:1.4-1", {}),
 ]
 # Only these requirements may stay unmet. They depend on this host's kernel, which the test cannot
