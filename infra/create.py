@@ -48,6 +48,8 @@ from infra.deployment.stack import (
     standing,
 )
 from infra.image.for_cluster import images_of, with_images, with_new_image
+from infra.workloads import leftovers
+from infra.workloads.identity import apply_pod_roles, remove_pod_roles
 
 # Released programs import these names.
 Description = ClusterSpec
@@ -99,7 +101,7 @@ def create(
     1. Check the description against the account, build missing images, and make the stacks.
        Then apply the pod network.
     2. Deploy the functions from the checkout `source`, with `build` as the staging folder.
-    3. Give each group its described size. Then apply the add-ons.
+    3. Give each group its described size. Then make the roles of pods, and apply the add-ons.
 
     `watch` is called while a stack or a manifest waits for machines.
 
@@ -140,6 +142,7 @@ def create(
         allow_scaling(description, session, progress.say)
         raise
     allow_scaling(description, session, progress.say)
+    apply_pod_roles(description, session, progress.say, pause)
     apply_add_ons(description, session, progress.say, pause)
     return Created(
         endpoint=stack_outputs["ApiEndpoint"],
@@ -273,14 +276,18 @@ def remove(
 ) -> None:
     """Delete everything that `create` made, except what `all_that_stays` names.
 
-    It is not an error if something is already gone. The functions go first, because they would
-    repair what is being deleted. The published parameters go after the machines, because a machine
+    It is not an error if something is already gone. The roles of pods and the functions go first,
+    because they would repair what is being deleted.
+    The published parameters go after the machines, because a machine
     could publish them again.
     """
     progress = progress or Progress()
     say = progress.say
     formation = session.client("cloudformation")
     autoscaling = session.client("autoscaling")
+    leftovers.refuse_load_balancers(cluster, session)
+    staying = all_that_stays(cluster, session)
+    remove_pod_roles(cluster, session, say)
     functions.remove(cluster, session=session, build=build, progress=progress)
     for stack in worker_stacks(cluster, formation):
         group = stack.removeprefix(stack_name(cluster, "workers-"))
@@ -290,8 +297,9 @@ def remove(
     cluster_stack = stack_name(cluster, "cluster")
     remove_stack(formation, cluster_stack, say, iam=session.client("iam"))
     delete_parameters(cluster, session.client("ssm"), say)
+    leftovers.delete_security_groups(cluster, session.client("ec2"), say)
     remove_stack(formation, stack_name(cluster, "network"), say)
-    for kept in all_that_stays(cluster, session):
+    for kept in staying:
         say(f"kept: {kept}")
 
 
@@ -299,6 +307,7 @@ def all_that_stays(cluster: str, session: Any) -> list[str]:
     return [
         f"the functions' logs, /aws/lambda/regrow-{cluster}-…",
         *what_stays(cluster, session.client("cloudformation")),
+        *leftovers.staying_volumes(cluster, session),
         *images_of(cluster, session),
     ]
 

@@ -10,19 +10,22 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from functions.domain.printable import excerpt, quoted
+from infra.deployment.typed_files import beside
 
 FLANNEL = "flannel"
 NETWORKS = (FLANNEL, "calico", "cilium", "other")
 DEFAULT_CIDR = "10.244.0.0/16"
 MOST_ADD_ONS = 50
 """The checksums of all manifests must fit into one standard parameter, which has 4 KB."""
-_SOURCE_FIELDS = ("path", "url", "sha256")
+POD_ROLES = 99
+"""The position of Regrow's own manifest for `pod_roles`."""
+_SOURCE_FIELDS = ("path", "url", "sha256", "text")
 _NETWORK_FIELDS = ("name", "cidr", *_SOURCE_FIELDS)
 
 
 @dataclass(frozen=True)
 class Source:
-    """Where a manifest is: at `path`, or else at `url`.
+    """Where a manifest is: at `path`, at `url`, or in the cluster's file as `text`.
 
     `position` is 0 for the pod network, and counts the add-ons from 1.
     """
@@ -31,9 +34,12 @@ class Source:
     path: Path | None = None
     url: str = ""
     sha256: str = ""
+    text: str = ""
 
     def __str__(self) -> str:
         """A URL's query is left out, because it may hold a token."""
+        if self.text:
+            return field_at(self.position)
         place = str(self.path) if self.path else self.url.partition("?")[0]
         return f"{field_at(self.position)} ({excerpt(place, 200)})"
 
@@ -56,7 +62,7 @@ class PodNetwork:
 
 
 def field_at(position: int) -> str:
-    return f"add_ons[{position}]" if position else "pod_network"
+    return {0: "pod_network", POD_ROLES: "pod_roles"}.get(position, f"add_ons[{position}]")
 
 
 def read_pod_network(given: object, folder: Path, wrong: list[str]) -> PodNetwork | None:
@@ -103,7 +109,7 @@ def _texts(
                 f"{field}.{excerpt(name)} is not a known field; the valid fields are "
                 f"{', '.join(valid)}"
             )
-        elif not isinstance(value, str) or not value or not value.isprintable():
+        elif not isinstance(value, str) or not value or not (name == "text" or value.isprintable()):
             found.append(
                 f"{field}.{name} is {quoted(value)}; it must be one line of text in quotation marks"
             )
@@ -113,9 +119,11 @@ def _texts(
 
 def _source(position: int, texts: Mapping[str, str], folder: Path, wrong: list[str]) -> Source:
     field = field_at(position)
-    path, url, sha256 = (texts.get(name, "") for name in _SOURCE_FIELDS)
-    if bool(path) == bool(url):
-        wrong.append(f"{field} must name its manifest once, with path or with url")
+    path, url, sha256, text = (texts.get(name, "") for name in _SOURCE_FIELDS)
+    if bool(path) + bool(url) + bool(text) != 1:
+        wrong.append(
+            f"{field} must name its manifest once, with path or with url, or have it as text"
+        )
     elif "://" in path:
         wrong.append(f"{field}.path is a URL; write url and sha256 instead")
     elif url and not _is_web_address(url):
@@ -131,8 +139,7 @@ def _source(position: int, texts: Mapping[str, str], folder: Path, wrong: list[s
         )
     if sha256 and not re.fullmatch("[0-9a-fA-F]{64}", sha256):
         wrong.append(f"{field}.sha256 is {quoted(sha256)}; it must be 64 hexadecimal digits")
-    file = Path.home() / path[2:] if path.startswith("~/") else folder / path
-    return Source(position, file if path else None, url, sha256.lower())
+    return Source(position, beside(folder, path) if path else None, url, sha256.lower(), text)
 
 
 def _is_web_address(url: str) -> bool:

@@ -17,7 +17,7 @@ from urllib.parse import urlencode
 from botocore.exceptions import ClientError
 
 from functions.domain.printable import excerpt, printable_lines
-from infra.cluster.add_ons import Source, field_at
+from infra.cluster.add_ons import POD_ROLES, Source, field_at
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.cluster.image_features import ADD_ONS, has_feature
 from infra.cluster.manifests import Manifest, load
@@ -70,7 +70,7 @@ def planned_changes(
     if lines and not new and _are_all_too_old(cluster, session):
         raise DeploymentError(TOO_OLD)
     last = manifests[-1].source.position
-    return (*lines, *(_stays(position) for position in record if int(position) > last))
+    return (*lines, *(_stays(position) for position in record if last < int(position) < POD_ROLES))
 
 
 class Applier:
@@ -112,8 +112,11 @@ class Applier:
             self._write_record()
             self._say(f"applied {field_at(manifest.source.position)}: {objects} object(s)")
 
+    def has_applied(self, position: int) -> bool:
+        return str(position) in self._record
+
     def forget_after(self, last: int) -> None:
-        removed = [position for position in self._record if int(position) > last]
+        removed = [position for position in self._record if last < int(position) < POD_ROLES]
         for position in removed:
             del self._record[position]
             self._say(_stays(position))

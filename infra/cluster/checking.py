@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Any
@@ -22,7 +22,7 @@ from infra.cluster.addresses import SERVICES, wrong_addresses
 from infra.cluster.applying import planned_changes
 from infra.cluster.backups import is_protected
 from infra.cluster.cluster_spec import ClusterSpec, read_spec
-from infra.cluster.image_features import ADD_ONS, TAG, has_feature, tag_of
+from infra.cluster.image_features import ADD_ONS, OPTIONS, TAG, has_feature, tag_of
 from infra.cluster.instance_types import refuse_free_plan, refuse_unfit_types
 from infra.cluster.manifests import load, refuse_other_addresses
 from infra.cluster.network_pods import refuse_untolerated_taints
@@ -32,6 +32,10 @@ from infra.deployment.account_rules import AccountRules
 from infra.deployment.errors import DeploymentError
 from infra.deployment.stack import outputs, parameters_of, standing
 from infra.deployment.way_out import lack_s3_endpoint, refuse_closed_subnets
+from infra.node.machine import Options
+from infra.workloads import issuer, kubelet_fields, roles, user_data
+from infra.workloads.leftovers import listed
+from infra.workloads.spec import ON
 
 Say = Callable[[str], None]
 """Shows one line of progress to the user."""
@@ -60,6 +64,8 @@ class Checked:
       because the saved authorities would be lost with it
     - `rules`: those of the file, and else those of the cluster's stack
     - `manifest_changes`: the plan's lines about the pod network and the add-ons
+    - `issuer`: the URL in the tokens for AWS; empty without `pod_identity`
+    - `minor`: the control planes' version of Kubernetes, such as (1, 36), if `pod_roles` need it
     """
 
     new: bool
@@ -70,6 +76,8 @@ class Checked:
     protects_backups: bool = False
     rules: AccountRules = field(default_factory=AccountRules)
     manifest_changes: tuple[str, ...] = ()
+    issuer: str = ""
+    minor: tuple[int, ...] = ()
 
 
 class Problems:
@@ -130,15 +138,20 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
     if new:
         with problems.collected():
             refuse_living_machines(description.name, ec2)
+    url, pod_roles = "", description.workloads.roles
+    with problems.collected():
+        url = _issuer(description, parameters_of(cluster_stack or {}), session, say)
     cluster: Parameters = {}
     with problems.collected():
         cluster = _control_planes(description, ec2, say, new=new)
+        cluster = _with_options(description, "", cluster, session, url)
     workers: dict[str, Parameters] = {}
     for group, given in description.workers.items():
         default_image = description.cluster.get("ImageId", TO_BE_BUILT)
         parameters = {"GroupName": group, "ImageId": default_image, **given}
         with problems.collected():
             workers[group] = image_of(template_files.WORKERS, parameters, ec2, say)
+            workers[group] = _with_options(description, group, workers[group], session)
     vpc: Parameters = {}
     zones: tuple[str, ...] = ()
     with problems.collected():
@@ -149,6 +162,10 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
     rules = description.rules
     with problems.collected():
         rules = rules.over(cluster_stack)
+    if pod_roles:
+        with problems.collected():
+            roles.template(description.name, url, pod_roles, rules)
+            roles.refuse_missing_policies(pod_roles, session.client("iam"), say)
     manifests = []
     for source in description.manifests:
         with problems.collected():
@@ -160,7 +177,55 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
     changes = planned_changes(description.name, manifests, session, new=new) if manifests else ()
     snapshots_stack = _stack_of(description, "snapshots", formation)
     protects_backups = description.back_up_authorities or is_protected(snapshots_stack)
-    return Checked(new, cluster, workers, vpc, zones, protects_backups, rules, changes)
+    minor = minor_of_image(cluster["ImageId"], ec2, description.kubernetes) if pod_roles else ()
+    return Checked(new, cluster, workers, vpc, zones, protects_backups, rules, changes, url, minor)
+
+
+def _issuer(description: ClusterSpec, deployed: Parameters, session: Any, say: Say) -> str:
+    wanted, ec2 = description.workloads, session.client("ec2")
+    present = user_data.deployed_options(deployed).issuer
+    url = issuer.choose_url(description.name, wanted, present, session, say)
+    machines = _living(description.name, ec2, "control-plane") if url and deployed else []
+    running = {machine: user_data.options_of(machine, ec2) for machine in machines}
+    if refusal := issuer.refusal(wanted, url, present, running):
+        raise DeploymentError(refusal)
+    return url
+
+
+def _with_options(
+    description: ClusterSpec, workers: str, given: Parameters, session: Any, url: str = ""
+) -> Parameters:
+    """Add a group's options, if its image knows them. Without `workers`, it has control planes."""
+    table = f"workers.{workers}" if workers else "control_planes"
+    options = replace(
+        description.options.get(table, Options()),
+        pulls_from_ecr=bool(description.workloads.repositories),
+        issuer=url,
+        signs_as_issuer=bool(url) and description.workloads.identity == ON,
+    )
+    if options == Options():
+        return given
+    image_id, ec2 = given["ImageId"], session.client("ec2")
+    if image_id != TO_BE_BUILT and not has_feature(_image(image_id, ec2), OPTIONS):
+        raise DeploymentError(
+            f"image {image_id} is too old for options, pod_identity and ecr: its tag {TAG} lacks "
+            f"{OPTIONS}. `regrow create --new-image` or `regrow image` makes a current one"
+        )
+    for name, since in kubelet_fields.SINCE.items():
+        if (
+            name in options.kubelet
+            and minor_of_image(image_id, ec2, description.kubernetes) < since
+        ):
+            raise DeploymentError(f"{table}.kubelet.{name} needs Kubernetes 1.{since[1]} or newer")
+    part = f"workers-{workers}" if workers else "cluster"
+    stack = _stack_of(description, part, session.client("cloudformation"))
+    return {**given, **user_data.parameter(table, options, parameters_of(stack or {}))}
+
+
+def minor_of_image(image_id: str, ec2: Any, to_be_built: str = "") -> tuple[int, ...]:
+    if image_id == TO_BE_BUILT:
+        return _minor(to_be_built)
+    return _minor(tag_of(_image(image_id, ec2), VERSION_TAG) or "")
 
 
 def _control_planes(description: ClusterSpec, ec2: Any, say: Say, *, new: bool) -> Parameters:
@@ -245,22 +310,20 @@ def refuse_living_machines(cluster: str, ec2: Any) -> None:
     An instance with the cluster's tag counts even if it is stopped, but not once its termination
     has begun. The DeploymentError names up to three instances.
     """
-    of_cluster = [
-        {"Name": "tag:regrow:cluster", "Values": [cluster]},
-        {"Name": "instance-state-name", "Values": ALIVE},
-    ]
-    pages = ec2.get_paginator("describe_instances").paginate(Filters=of_cluster)
-    instances: list[str] = []
-    for page in pages:
-        for reservation in page["Reservations"]:
-            instances += [instance["InstanceId"] for instance in reservation["Instances"]]
-    if instances:
+    if instances := _living(cluster, ec2):
         first_instances = sorted(instances)[:3]
         examples = ", ".join(first_instances)
         raise DeploymentError(
             f"a cluster {cluster} already exists, with {examples}. "
             "`regrow deploy` updates its functions. A new cluster needs another name"
         )
+
+
+def _living(cluster: str, ec2: Any, role: str = "") -> list[str]:
+    search = {"tag:regrow:cluster": [cluster], "instance-state-name": ALIVE}
+    if role:
+        search["tag:regrow:role"] = [role]
+    return listed(ec2, "describe_instances", "Reservations[].Instances[].InstanceId", search)
 
 
 def refuse_what_no_update_can_do(description: ClusterSpec, session: Any) -> None:

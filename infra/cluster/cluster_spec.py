@@ -31,6 +31,10 @@ from infra.deployment.template_files import CLUSTER, NETWORK, WORKERS, parameter
 from infra.deployment.typed_files import first_problems, read_toml
 from infra.image.spec import BuilderSpec, ImageChoice, read_builder
 from infra.monitoring.limits import Limit, limits_with, read_limits
+from infra.node.machine import Options
+from infra.workloads.options import OF_CONTROL_PLANES, OF_WORKERS, read_options
+from infra.workloads.spec import FIELDS as WORKLOAD_FIELDS
+from infra.workloads.spec import Workloads, read_workloads
 
 HOOKS = {
     "launch_hook_timeout_s": "LaunchHookTimeoutSeconds",
@@ -92,7 +96,7 @@ ALERT_FIELDS = tuple(field.name for field in fields(AlertTargets))
 ACCOUNT_FIELDS = ("permissions_boundary", "role_path", "tags")
 SECTIONS = (
     *("tell", "network", "control_planes", "workers", "settings", "limits", "account"),
-    *("builder", "pod_network", "add_ons"),
+    *("builder", "pod_network", "add_ons", *WORKLOAD_FIELDS),
 )
 """Sections at the top level, beside the fields of CLUSTER_FIELDS."""
 RESTORE_FIELDS = {"restore": "REGROW_RESTORE", "back_up_authorities": "REGROW_AUTHORITIES_KEY"}
@@ -127,6 +131,7 @@ class ClusterSpec:
     - `rules`: the table `account`
     - `kubernetes`: a version such as 1.36.3 or 1.36, or empty. Without `ImageId`, Regrow builds it
     - `image_choice`: comes from the command, not from the file
+    - `options`: by the name of each group's table, such as `control_planes` or `workers.spot`
     """
 
     name: str
@@ -143,6 +148,8 @@ class ClusterSpec:
     pod_network: PodNetwork | None = None
     add_ons: tuple[Source, ...] = ()
     image_choice: ImageChoice = ImageChoice.KEEP
+    options: dict[str, Options] = field(default_factory=dict)
+    workloads: Workloads = field(default_factory=Workloads)
 
     @property
     def manifests(self) -> tuple[Source, ...]:
@@ -183,7 +190,7 @@ def parse_spec(
     in `checking`. Receivers of alerts may be read from environment variables. The paths of
     manifests begin at `folder`.
     """
-    read = _Reader()
+    read = _Reader(folder)
     top = _without(content, *SECTIONS, *RESTORE_FIELDS, "kubernetes")
     cluster = read.section("", top, CLUSTER, CLUSTER_FIELDS)
     if "name" not in content:
@@ -203,7 +210,9 @@ def parse_spec(
             "workers is missing; describe at least one group, such as [workers.worker]"
         )
     control_planes = content.get("control_planes", {})
-    cluster |= read.section("control_planes", control_planes, CLUSTER, CONTROL_PLANE_FIELDS)
+    cluster |= read.section(
+        "control_planes", control_planes, CLUSTER, CONTROL_PLANE_FIELDS, OF_CONTROL_PLANES
+    )
     workers = {}
     for name, given in groups.items():
         workers[name] = read.workers(name, given)
@@ -228,6 +237,8 @@ def parse_spec(
         builder=read.builder(read.optional_table(content, "builder")),
         pod_network=pod_network,
         add_ons=read_add_ons(content.get("add_ons", []), folder, read.wrong),
+        options=read.options,
+        workloads=read_workloads(content, folder, read.wrong),
     )
     read.addresses(description, deployed)
     read.hooks(description)
@@ -248,7 +259,9 @@ class _Reader:
     used for messages.
     """
 
+    folder: Path
     wrong: list[str] = field(default_factory=list)
+    options: dict[str, Options] = field(default_factory=dict)
 
     def table(self, path: str, given: object) -> dict[str, Any]:
         """Return the value if it is a table. Otherwise report it, and return an empty table."""
@@ -262,22 +275,33 @@ class _Reader:
         return self.table(name, content.get(name, {}))
 
     def section(
-        self, path: str, given: object, template: Path, fields: Mapping[str, str]
+        self,
+        path: str,
+        given: object,
+        template: Path,
+        fields: Mapping[str, str],
+        options: tuple[str, ...] = (),
     ) -> Parameters:
         """Return the template's parameters that belong to the fields of a table.
 
         `fields` maps each valid field of the table to its parameter. For example, `count = 3` of
         the control planes becomes `{"ControlPlaneCount": "3"}`. A field that is unknown or has an
-        invalid value is reported and left out.
+        invalid value is reported and left out. The fields in `options` go to `self.options`.
         """
         declared = parameters(template)
         values: Parameters = {}
         table = self.table(path, given)
-        for name, value in _spread(table, fields).items():
+        if chosen := {name: table[name] for name in options if name in table}:
+            self.options[path] = read_options(path, chosen, self.folder, self.wrong)
+        for name, value in _spread(_without(table, *options), fields).items():
             field_path = f"{path}.{excerpt(name)}".removeprefix(".")
             text = _text(value)
             if name not in fields:
-                valid = fields if path else (*fields, "kubernetes", *RESTORE_FIELDS, *SECTIONS)
+                valid = (
+                    (*fields, *options)
+                    if path
+                    else (*fields, "kubernetes", *RESTORE_FIELDS, *SECTIONS)
+                )
                 self.wrong.append(_unknown_field(field_path, valid))
                 continue
             parameter = fields[name]
@@ -345,7 +369,7 @@ class _Reader:
         declared = parameters(WORKERS)["GroupName"]
         if wrong := wrong_with(name, declared):
             self.wrong.append(f"{path} is not a valid name for a group; it must be {wrong}")
-        group = self.section(path, given, WORKERS, WORKER_FIELDS)
+        group = self.section(path, given, WORKERS, WORKER_FIELDS, OF_WORKERS)
         labels = group.get("NodeLabels", "").split(",")
         taints = group.get("NodeTaints", "").split(",")
         self.pairs(f"{path}.labels", labels)

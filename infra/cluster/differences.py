@@ -11,11 +11,22 @@ from infra.cluster.checking import TO_BE_BUILT, Checked
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.cluster.planned_stacks import PlannedStack, network_stack, stacks_in
 from infra.deployment import names, template_files
+from infra.deployment.changes import old_and_new
 from infra.deployment.stack import deployed_template, outputs, parameters_of, standing
-from infra.deployment.stack_changes import changed_parameters, changed_tags, changed_template
+from infra.deployment.stack_changes import (
+    changed_parameters,
+    changed_tags,
+    changed_template,
+    stack_changes,
+)
+from infra.workloads import roles, user_data
 
 _OF_NEW_NETWORK = "of the new network"
 """Shown in place of the subnet ids while the network's stack does not exist."""
+_RISK_OF_OPTIONS = (
+    "Warning: with a wrong option, no control plane can be replaced or restored. Renew now, "
+    "while you watch"
+)
 
 
 @dataclass(frozen=True)
@@ -56,11 +67,26 @@ def differences(
         changes += tuple(changed_tags(stack, checked.rules.tags))
         action = "update" if changes else "keep"
         yield StackChange(name, action, changes)
+    if checked.issuer:
+        yield _of_pod_roles(description, checked, cloudformation)
     if description.manifests:
         action = "update" if checked.manifest_changes else "keep"
         yield StackChange(
             "manifests", "create" if checked.new else action, checked.manifest_changes
         )
+
+
+def _of_pod_roles(description: ClusterSpec, checked: Checked, formation: Any) -> StackChange:
+    name, wanted = names.stack(description.name, roles.PART), description.workloads.roles
+    stack = standing(name, formation)
+    if stack is None:
+        return StackChange(
+            name, "create", tuple(f"role of {one.service_account}" for one in wanted)
+        )
+    template = roles.template(description.name, checked.issuer, wanted, checked.rules)
+    for change in stack_changes(name, stack, template, {}, formation, checked.rules.tags):
+        return StackChange(name, "update", tuple(change.details))
+    return StackChange(name, "keep")
 
 
 def _changes(
@@ -75,7 +101,14 @@ def _changes(
     if parameters.get("ImageId") == TO_BE_BUILT:
         # Only the finished image names its root device.
         del parameters["RootDevice"]
+    options = old_and_new(user_data.shown(parameters_of(stack)), user_data.shown(parameters))
+    parameters.pop(user_data.PARAMETER, None)
+    if options:
+        options.append("new machines get these options; `regrow renew` replaces the others")
+        if planned.part == "cluster":
+            options.append(_RISK_OF_OPTIONS)
     return (
+        *options,
         *changed_parameters(parameters_of(stack), parameters),
         *changed_template(deployed_template(cloudformation, name), wanted),
     )
@@ -99,6 +132,10 @@ def _stacks(
         network_outputs = outputs(network or {})
         subnet_ids = network_outputs.get("SubnetIds", _OF_NEW_NETWORK)
         subnets = (subnet_ids,)
-    yield from stacks_in(subnets, checked.vpc, description, checked)
+    deployed = parameters_of(
+        standing(names.stack(description.name, "cluster"), cloudformation) or {}
+    )
+    vpc = checked.vpc or {"VpcId": deployed.get("VpcId", _OF_NEW_NETWORK)}
+    yield from stacks_in(subnets, vpc, description, checked)
     listeners = description.listeners.parameters() | description.rules.parameters()
     yield PlannedStack("remediator", template_files.REMEDIATOR, listeners)

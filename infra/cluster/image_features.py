@@ -11,7 +11,9 @@ from typing import Any
 TAG = "regrow:features"
 ADD_ONS = "add-ons"
 """`boot.py` takes `--pod-subnet`, and `node.add_ons` applies manifests."""
-TAGS = {TAG: ADD_ONS}
+OPTIONS = "options"
+"""`boot.py` takes `--options`, which also carries the issuer of tokens and the pulls from ECR."""
+TAGS = {TAG: f"{ADD_ONS} {OPTIONS}"}
 """The tags of an image with this version's programs. Spaces separate several features."""
 
 

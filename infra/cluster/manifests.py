@@ -43,7 +43,9 @@ class Manifest:
 def load(source: Source, say: Say) -> Manifest:
     """Raise DeploymentError unless the manifest can be read, has its checksum and has objects."""
     try:
-        content = _read(source.path) if source.path else _cached_or_downloaded(source, say)
+        content = source.text.encode() or (
+            _read(source.path) if source.path else _cached_or_downloaded(source, say)
+        )
         _refuse_other_checksum(source, content)
         _refuse_other_than_objects(content)
     except DeploymentError as error:
@@ -109,7 +111,12 @@ def _cached_or_downloaded(source: Source, say: Say) -> bytes:
         if hashlib.sha256(content).hexdigest() == source.sha256:
             return content
     say(f"downloading {source}")
-    content = _download(source.url)
+    try:
+        content = download(source.url)
+    except DeploymentError as error:
+        raise DeploymentError(
+            f"{error}. Check the URL, or save the manifest and name it with path"
+        ) from error
     _refuse_other_checksum(source, content)
     try:
         _keep(origin, url_digest)
@@ -127,7 +134,7 @@ def _keep(file: Path, content: bytes) -> None:
     Path(new.name).replace(file)
 
 
-def _download(url: str) -> bytes:
+def download(url: str) -> bytes:
     deadline = time.monotonic() + DOWNLOAD_S
     content = bytearray()
     try:
@@ -141,10 +148,7 @@ def _download(url: str) -> bytes:
                 raise ConnectionError("the server closed the connection before the end")
     except (OSError, ValueError, http.client.HTTPException) as error:
         cause = error.reason if type(error) is urllib.error.URLError else error
-        raise DeploymentError(
-            f"cannot be downloaded: {excerpt(str(cause), 200)}. Check the URL, or save the "
-            "manifest and name it with path"
-        ) from error
+        raise DeploymentError(f"cannot be downloaded: {excerpt(str(cause), 200)}") from error
     return bytes(content)
 
 

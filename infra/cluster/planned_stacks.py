@@ -10,8 +10,7 @@ from infra.cluster.backups import PROTECT
 from infra.cluster.checking import Checked, defaults
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.deployment import template_files
-
-_OF_ALL_STACKS = "SurviveZones"
+from infra.workloads import issuer
 
 
 @dataclass(frozen=True)
@@ -41,16 +40,20 @@ def stacks_in(
 ) -> Iterator[PlannedStack]:
     """Yield the stacks in the network, in the order in which they are created.
 
-    These are the snapshots, the cluster with its control planes, and each group of workers. `vpc`
+    These are the snapshots, the issuer, the control planes, and each group of workers. `vpc`
     has the parameters `VpcId` and `VpcCidr`, as `vpc_of` returns them.
     """
     subnet_ids = {"SubnetIds": ",".join(subnets)}
     backups = {PROTECT: "yes" if checked.protects_backups else "no"}
     yield _planned(description, "snapshots", template_files.SNAPSHOTS, backups)
+    if bucket := issuer.bucket_of(checked.issuer):
+        yield _planned(description, issuer.PART, template_files.ISSUER, {"BucketName": bucket})
     cluster = {**checked.cluster, **subnet_ids, **vpc, **checked.rules.parameters()}
     yield _planned(description, "cluster", template_files.CLUSTER, cluster, "control-plane")
     for group, parameters in checked.workers.items():
         workers = {**parameters, **subnet_ids}
+        if checked.issuer:
+            workers["ServiceVpcId"] = vpc["VpcId"]
         yield _planned(description, f"workers-{group}", template_files.WORKERS, workers, group)
 
 
@@ -67,7 +70,11 @@ def _planned(
     of the group's name, such as `control-plane`.
     """
     parameters = {**defaults(template), "ClusterName": description.name, **given}
-    if _OF_ALL_STACKS in parameters.keys() & description.cluster.keys():
-        parameters[_OF_ALL_STACKS] = description.cluster[_OF_ALL_STACKS]
+    shared = {
+        "SurviveZones": description.cluster.get("SurviveZones", "false"),
+        "PodIdentity": description.workloads.identity,
+        "EcrRepositories": ",".join(description.workloads.repositories),
+    }
+    parameters |= {name: value for name, value in shared.items() if name in parameters}
     name = f"regrow-{description.name}-{group}" if group else ""
     return PlannedStack(part, template, parameters, name)

@@ -100,6 +100,19 @@ Parameters:
     Default: "false"
     AllowedValues: ["true", "false"]
     Description: Whether Regrow may shift the group and the load balancer away from an impaired zone.
+  Options:
+    Type: String
+    Default: ""
+    AllowedPattern: "^[A-Za-z0-9+/=]*$"
+    ConstraintDescription: the group's options, as `regrow create` packs them
+  PodIdentity:
+    Type: String
+    Default: "off"
+    AllowedValues: ["off", "prepare", "on"]
+  EcrRepositories:
+    Type: String
+    Default: ""
+    Description: The ARNs of repositories that machines may pull, with commas between them.
   PermissionsBoundary:
     Type: String
     Default: ""
@@ -119,6 +132,9 @@ Conditions:
   HasMaxAge: !Not [!Equals [!Ref MaxAge, ""]]
   SurvivesZones: !Equals [!Ref SurviveZones, "true"]
   HasApiAddress: !Not [!Equals [!Ref ApiAddress, ""]]
+  HasOptions: !Not [!Equals [!Ref Options, ""]]
+  HasPodIdentity: !Not [!Equals [!Ref PodIdentity, "off"]]
+  PullsFromEcr: !Not [!Equals [!Ref EcrRepositories, ""]]
   HasPodCidr: !Not [!Equals [!Ref PodCidr, ""]]
   HasPodSubnet: !Not [!Equals [!Ref PodSubnet, ""]]
 
@@ -457,6 +473,22 @@ Resources:
             Resource: "*"
             Condition:
               StringEquals: {"cloudwatch:namespace": Regrow/Machines}
+
+  EcrPolicy:
+    Type: AWS::IAM::ManagedPolicy
+    Condition: PullsFromEcr
+    Properties:
+      ManagedPolicyName: !Sub regrow-${ClusterName}-ecr
+      Roles: [!Ref WorkerRole, !Ref ControlPlaneRole]
+      PolicyDocument:
+        Version: "2012-10-17"
+        Statement:
+          - Effect: Allow
+            Action: ecr:GetAuthorizationToken
+            Resource: "*"
+          - Effect: Allow
+            Action: [ecr:BatchCheckLayerAvailability, ecr:BatchGetImage, ecr:GetDownloadUrlForLayer]
+            Resource: !Split [",", !Ref EcrRepositories]
 
   # Regrow may run only these actions on a control plane. The program checks each argument again,
   # more strictly.
@@ -906,13 +938,20 @@ Resources:
         BlockDeviceMappings:
           - DeviceName: !Ref RootDevice
             Ebs: {VolumeSize: !Ref VolumeSizeGiB, VolumeType: gp3, Encrypted: true, DeleteOnTermination: true}
+        # The roles of pods may touch nothing with this tag.
+        TagSpecifications: !If
+          - HasPodIdentity
+          - - {ResourceType: volume, Tags: [{Key: "regrow:role", Value: control-plane}]}
+            - {ResourceType: network-interface, Tags: [{Key: "regrow:role", Value: control-plane}]}
+          - !Ref AWS::NoValue
         UserData:
           Fn::Base64: !Sub
             - |
               #!/bin/sh
               set -eu
-              exec systemd-run --no-block --collect --unit=regrow-boot --property=StandardOutput=journal+console python3 /opt/regrow/node/boot.py --cluster ${ClusterName} --role control-plane --endpoint ${Host}:6443 --target-group ${ApiTargetGroup} --group regrow-${ClusterName}-control-plane${Pods}
+              exec systemd-run --no-block --collect --unit=regrow-boot --property=StandardOutput=journal+console python3 /opt/regrow/node/boot.py --cluster ${ClusterName} --role control-plane --endpoint ${Host}:6443 --target-group ${ApiTargetGroup} --group regrow-${ClusterName}-control-plane${Pods}${Given}
             - Host: !If [HasApiAddress, !Ref ApiAddress, !GetAtt ApiLoadBalancer.DNSName]
+              Given: !If [HasOptions, !Sub " --options ${Options}", ""]
               Pods: !If [HasPodSubnet, !Sub " --pod-subnet ${PodSubnet}", ""]
 
   # The group is not attached to the target group. Auto Scaling would register a machine only after

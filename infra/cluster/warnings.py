@@ -14,6 +14,7 @@ from infra.cluster.addresses import nodes_in
 from infra.cluster.checking import Checked, defaults
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.deployment import template_files
+from infra.workloads import admission
 
 
 def warnings_about(spec: ClusterSpec, checked: Checked) -> list[str]:
@@ -27,7 +28,12 @@ def warnings_about(spec: ClusterSpec, checked: Checked) -> list[str]:
             "With api_address, the API is reached through one zone, and the control planes use "
             "only two. So the cluster does not survive the loss of each zone."
         )
-    found = (warning, _too_few_addresses(spec, count), _no_registry(spec))
+    found = (
+        warning,
+        _too_few_addresses(spec, count),
+        _no_registry(spec),
+        _no_admission(spec, checked),
+    )
     return [text for text in found if text]
 
 
@@ -39,6 +45,15 @@ def expiry_warnings(cluster: str, dynamodb: Any, now: datetime) -> list[str]:
     if upkeep and (first := upkeep.ending_soon(now)):
         return [f"A certificate ends on {first.not_after:%F}. For details: regrow certificates"]
     return []
+
+
+def _no_admission(spec: ClusterSpec, checked: Checked) -> str | None:
+    if not spec.workloads.roles or checked.minor >= admission.SINCE:
+        return None
+    return (
+        "Before Kubernetes 1.36, Regrow makes pod_roles but cannot change pods. Give each pod its "
+        "token and its role yourself: see docs/workloads.md."
+    )
 
 
 def _no_registry(spec: ClusterSpec) -> str | None:

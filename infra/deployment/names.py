@@ -12,7 +12,7 @@ def stack(cluster: str, part: str = "remediator") -> str:
     """Return a name such as `regrow-mine-remediator`.
 
     The other parts are `monitoring`, `upkeep`, `zones`, `network`, `snapshots`, `cluster`,
-    `workers-GROUP`, `worker-role`, `control-planes` and `programs`.
+    `workers-GROUP`, `issuer`, `pod-roles`, `worker-role`, `control-planes` and `programs`.
     """
     return f"{APP_NAME}-{cluster}-{part}"
 

@@ -16,6 +16,9 @@ SNAPSHOTS = INFRA / "snapshots" / "template.yaml"
 CLUSTER = INFRA / "cluster" / "template.yaml"
 WORKERS = INFRA / "workers" / "template.yaml"
 REMEDIATOR = INFRA / "remediator" / "template.yaml"
+ISSUER = INFRA / "workloads" / "template.yaml"
+LARGEST_BYTES = 51_200
+"""CloudFormation accepts no larger template in a request."""
 
 Template = dict[str, Any]
 """A whole template. Its keys are the sections, such as `Parameters`, `Resources` and `Outputs`."""

@@ -43,6 +43,16 @@ def read_json(file: Path) -> object:
     return _read(file, "JSON", lambda text: json.loads(text, object_pairs_hook=_without_repeats))
 
 
+def read_text(file: Path) -> str:
+    """Return the text with Unix line ends, because a script from Windows would not run."""
+    return str(_read(file, "text", str))
+
+
+def beside(folder: Path, path: str) -> Path:
+    """Find a path that stands in a file of this folder."""
+    return Path.home() / path[2:] if path.startswith("~/") else folder / path
+
+
 def first_problems(problems: list[str]) -> list[str]:
     """Return as many of a file's problems as one message can show."""
     left_out = len(problems) - MOST_PROBLEMS

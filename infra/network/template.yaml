@@ -31,12 +31,20 @@ Parameters:
     AllowedValues: [nat, endpoints]
     Description: >-
       nat: the internet, too, from where images of containers may come. endpoints: AWS alone, by interfaces of its own in
-      each subnet; all images must be there or in ECR with endpoints of your own. It costs more than NAT.
+      each subnet; all images must be on the machines or in EcrRepositories. It costs more than NAT.
   SurviveZones:
     Type: String
     Default: "false"
     AllowedValues: ["true", "false"]
     Description: Whether Regrow may shift groups away from an impaired zone. That needs another endpoint.
+  PodIdentity:
+    Type: String
+    Default: "off"
+    AllowedValues: ["off", "prepare", "on"]
+  EcrRepositories:
+    Type: String
+    Default: ""
+    Description: The ARNs of repositories that machines may pull, with commas between them.
 
 Conditions:
   HasZoneNames: !Not [!Equals [!Join ["", !Ref ZoneNames], ""]]
@@ -45,6 +53,8 @@ Conditions:
   HasNatInThirdZone: !And [{Condition: HasNat}, {Condition: HasThirdZone}]
   HasEndpoints: !Not [{Condition: HasNat}]
   HasShiftEndpoint: !And [{Condition: HasEndpoints}, !Equals [!Ref SurviveZones, "true"]]
+  HasEcrEndpoints: !And [{Condition: HasEndpoints}, !Not [!Equals [!Ref EcrRepositories, ""]]]
+  HasStsEndpoint: !And [{Condition: HasEndpoints}, !Not [!Equals [!Ref PodIdentity, "off"]]]
   # Regions of 2024 and later have no endpoint `ec2messages`. The SSM Agent uses `ssmmessages` there
   # (Systems Manager user guide, "Reference: ec2messages, ssmmessages, and other API operations").
   IsNewRegion: !Or
@@ -449,6 +459,39 @@ Resources:
       VpcEndpointType: Interface
       VpcId: !Ref Vpc
       ServiceName: !Sub com.amazonaws.${AWS::Region}.arc-zonal-shift
+      PrivateDnsEnabled: true
+      SecurityGroupIds: [!Ref EndpointSecurityGroup]
+      SubnetIds: [!Ref FirstSubnet, !Ref SecondSubnet, !If [HasThirdZone, !Ref ThirdSubnet, !Ref "AWS::NoValue"]]
+
+  ToEcr:
+    Type: AWS::EC2::VPCEndpoint
+    Condition: HasEcrEndpoints
+    Properties:
+      VpcEndpointType: Interface
+      VpcId: !Ref Vpc
+      ServiceName: !Sub com.amazonaws.${AWS::Region}.ecr.api
+      PrivateDnsEnabled: true
+      SecurityGroupIds: [!Ref EndpointSecurityGroup]
+      SubnetIds: [!Ref FirstSubnet, !Ref SecondSubnet, !If [HasThirdZone, !Ref ThirdSubnet, !Ref "AWS::NoValue"]]
+
+  ToRegistry:
+    Type: AWS::EC2::VPCEndpoint
+    Condition: HasEcrEndpoints
+    Properties:
+      VpcEndpointType: Interface
+      VpcId: !Ref Vpc
+      ServiceName: !Sub com.amazonaws.${AWS::Region}.ecr.dkr
+      PrivateDnsEnabled: true
+      SecurityGroupIds: [!Ref EndpointSecurityGroup]
+      SubnetIds: [!Ref FirstSubnet, !Ref SecondSubnet, !If [HasThirdZone, !Ref ThirdSubnet, !Ref "AWS::NoValue"]]
+
+  ToSts:
+    Type: AWS::EC2::VPCEndpoint
+    Condition: HasStsEndpoint
+    Properties:
+      VpcEndpointType: Interface
+      VpcId: !Ref Vpc
+      ServiceName: !Sub com.amazonaws.${AWS::Region}.sts
       PrivateDnsEnabled: true
       SecurityGroupIds: [!Ref EndpointSecurityGroup]
       SubnetIds: [!Ref FirstSubnet, !Ref SecondSubnet, !If [HasThirdZone, !Ref ThirdSubnet, !Ref "AWS::NoValue"]]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import hashlib
 import http.client
 import json
@@ -43,7 +44,11 @@ CONNECT_AND_READ_S = 10.0
 PAUSES_S = (0.5, 1.0, 2.0, 4.0)
 _DOMAINS = {"cn": "amazonaws.com.cn", "eusc": "amazonaws.eu"}
 """The domains of AWS by the first word of the region. All other regions use amazonaws.com."""
-_JSON_SERVICES = {"ssm": ("1.1", "AmazonSSM"), "dynamodb": ("1.0", "DynamoDB_20120810")}
+_JSON_SERVICES = {
+    "ssm": ("1.1", "AmazonSSM"),
+    "dynamodb": ("1.0", "DynamoDB_20120810"),
+    "ecr": ("1.1", "AmazonEC2ContainerRegistry_V20150921"),
+}
 _Read = Callable[[http.client.HTTPResponse], bytes]
 
 
@@ -54,6 +59,10 @@ def endpoint_override(of_image: str | None) -> str | None:
     address.
     """
     return os.environ.get("AWS_ENDPOINT_URL") or of_image
+
+
+def domain_of(region: str) -> str:
+    return _DOMAINS.get(region.partition("-")[0], "amazonaws.com")
 
 
 class Api:
@@ -73,8 +82,6 @@ class Api:
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
         self._region = region
-        region_prefix = region.partition("-")[0]
-        self._domain = _DOMAINS.get(region_prefix, "amazonaws.com")
         self._credentials = credentials
         self._endpoint_url = endpoint_url
         self._sleep = sleep
@@ -248,9 +255,16 @@ class Api:
             return False
         return True
 
+    def registry_login(self) -> tuple[str, str, float]:
+        """Return a user and a password for ECR, and when they expire in Unix time."""
+        login = self._json("ecr", "GetAuthorizationToken", {})["authorizationData"][0]
+        user, _, password = base64.b64decode(login["authorizationToken"]).decode().partition(":")
+        return user, password, float(login["expiresAt"])
+
     def url(self, service: str) -> str:
         """Return the address of a service."""
-        regional_url = f"https://{service}.{self._region}.{self._domain}"
+        host = "api.ecr" if service == "ecr" else service
+        regional_url = f"https://{host}.{self._region}.{domain_of(self._region)}"
         url = self._endpoint_url or regional_url
         return url.rstrip("/")
 

@@ -11,7 +11,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Any
 
 from .failures import NodeError
-from .machine import TOKEN, Machine
+from .machine import CREDENTIAL_PROVIDER, PATCHES, TOKEN, Machine
 from .metadata import Identity
 
 KUBEADM = "kubeadm.k8s.io/v1beta4"
@@ -97,8 +97,14 @@ def node_registration(machine: Machine) -> dict[str, Any]:
         "node-labels": ",".join(label_pairs),
     }
     # This is a flag, because machines of all sizes share the cluster's KubeletConfiguration.
-    if not {"kubeReserved", "systemReserved"} & machine.image.kubelet_config.keys():
+    if not {"kubeReserved", "systemReserved"} & {
+        *machine.image.kubelet_config,
+        *machine.options.kubelet,
+    }:
         arguments["kube-reserved"] = f"memory={reserved_memory_mib(machine.memory_mib)}Mi"
+    if machine.options.pulls_from_ecr:
+        arguments["image-credential-provider-config"] = str(CREDENTIAL_PROVIDER)
+        arguments["image-credential-provider-bin-dir"] = str(CREDENTIAL_PROVIDER.parent)
     kubelet_arguments = [{"name": name, "value": value} for name, value in arguments.items()]
     registration: dict[str, Any] = {
         "name": machine.node_name,
@@ -189,6 +195,7 @@ def _init(machine: Machine, skipped: list[str]) -> dict[str, Any]:
         "kind": "InitConfiguration",
         "localAPIEndpoint": local_endpoint(machine),
         "nodeRegistration": node_registration(machine),
+        **_patches(machine),
         "skipPhases": [*SKIPPED_PHASES, *skipped],
         # Some phases go through the load balancer, which sends requests here only after its health
         # checks succeed. Versions 1.34.0 and 1.34.1 also check the API server's health through it
@@ -198,6 +205,11 @@ def _init(machine: Machine, skipped: list[str]) -> dict[str, Any]:
             "controlPlaneComponentHealthCheck": LOAD_BALANCER_WAIT,
         },
     }
+
+
+def _patches(machine: Machine) -> dict[str, Any]:
+    """Unlike kubeadm's ConfigMaps, patches belong to one group, and no restore takes them back."""
+    return {"patches": {"directory": str(PATCHES)}} if machine.options.has_patches else {}
 
 
 def join_configuration(machine: Machine, bundle: Bundle, discovery_file: str) -> str:
@@ -215,6 +227,7 @@ def join_configuration(machine: Machine, bundle: Bundle, discovery_file: str) ->
                 "tlsBootstrapToken": bundle.token,
             },
             "nodeRegistration": node_registration(machine),
+            **_patches(machine),
             "timeouts": {"discovery": DISCOVERY_WAIT},
         }
     )

@@ -27,6 +27,9 @@ CLUSTER_CA = Path("/etc/kubernetes/pki/ca.crt")
 SECRETS_FOLDER = Path("/run/regrow")
 STATE_FOLDER = Path("/var/lib/regrow")
 CLUSTER_FILE = STATE_FOLDER / "cluster.json"
+OPTIONS_FILE = STATE_FOLDER / "options.json"
+PATCHES = Path("/etc/regrow/patches")
+CREDENTIAL_PROVIDER = Path("/etc/regrow/credential-provider/config.json")
 CONSOLE = Path("/dev/console")
 # Matches a bootstrap token in the output of any program.
 TOKEN = re.compile(r"\b[a-z0-9]{6}\.[a-z0-9]{16}\b")
@@ -54,6 +57,23 @@ class Image:
     ignore_preflight_errors: list[str] = field(default_factory=list)
     cri_socket: str = "unix:///run/containerd/containerd.sock"
     aws_endpoint_url: str | None = None
+
+
+@dataclass(frozen=True)
+class Options:
+    """What the cluster's file says about this machine's group. `options.py` applies it."""
+
+    kubelet: dict[str, Any] = field(default_factory=dict)
+    api_server: list[str] = field(default_factory=list)
+    files: dict[str, str] = field(default_factory=dict)
+    before_join: str = ""
+    pulls_from_ecr: bool = False
+    issuer: str = ""
+    signs_as_issuer: bool = False
+
+    @property
+    def has_patches(self) -> bool:
+        return bool(self.kubelet or self.api_server or self.issuer)
 
 
 @dataclass(frozen=True)
@@ -89,6 +109,7 @@ class Machine:
     taints: tuple[Taint, ...] = ()
     pod_subnet: str = ""
     memory_mib: int = 0
+    options: Options = field(default_factory=Options)
 
     @property
     def node_name(self) -> str:
@@ -153,6 +174,10 @@ def read_image(path: Path = IMAGE_FILE) -> Image:
         unknown_keys = ", ".join(unknown)
         raise NodeError(f"{path} has {unknown_keys}, which this version does not know")
     return Image(**settings)
+
+
+def stored_options() -> Options:
+    return Options(**json.loads(OPTIONS_FILE.read_text())) if OPTIONS_FILE.exists() else Options()
 
 
 def remember_cluster(

@@ -9,7 +9,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
 
-from . import init_cluster, roles
+from . import init_cluster, options, roles
+from .api_server_log import reporting_errors
 from .aws import Api
 from .backups import Authorities, Description, minor, shares_certificate, versions_of_the_image
 from .configuration import API_PORT, restored_configuration
@@ -52,6 +53,7 @@ class Replacement:
         """Give the machine its certificates, a kubelet, and a stopped static pod of etcd."""
         machine, api = self.connect()
         require_same_versions(description, versions_of_the_image())
+        options.apply(machine.options)
         saved = (description.cluster_configuration, description.kubelet_configuration)
         replace_file(CONFIGURATION, restored_configuration(machine, *saved))
         self._reset(machine)
@@ -88,7 +90,8 @@ class Replacement:
         # Regrow approves the serving certificate of this machine, although it never joined.
         parameter = machine.initialised_parameter
         retry_until(lambda: api.publish(parameter, name, overwrite=True, secret=False), AWS_S)
-        _init("--skip-token-print", timeout_s=init_cluster.INIT_S)
+        with reporting_errors():
+            _init("--skip-token-print", timeout_s=init_cluster.INIT_S)
         if machine.group:
             retry_until(lambda: init_cluster.go_into_service(machine, api, machine.group), AWS_S)
         roles.start_services(is_control_plane=True)

@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import argparse
+import json
 import shlex
 import sys
 from collections.abc import Sequence
+from dataclasses import asdict
 from pathlib import Path
 
 from . import init_cluster, join, requirements
+from .api_server_log import reporting_errors
 from .aws import Api, endpoint_override
 from .failures import NodeError
 from .machine import (
+    OPTIONS_FILE,
     Machine,
     Taint,
     log,
@@ -24,6 +28,8 @@ from .machine import (
     wait_for_runtime,
 )
 from .metadata import Metadata
+from .options import apply as apply_options
+from .options import unpack
 from .restore_record import RecordFile
 
 EACH_BOOT = Path("/var/lib/cloud/scripts/per-boot/regrow-boot")
@@ -75,6 +81,9 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
     parser.add_argument(
         "--taints", default="", metavar="KEY=VALUE:EFFECT,…", help="worker: taints of its Node"
     )
+    parser.add_argument(
+        "--options", default="", metavar="TEXT", help="those of its group, from `regrow create`"
+    )
     options = parser.parse_args(arguments)
     # kubeadm accepts no capital letters, but the names of load balancers have some.
     options.endpoint = options.endpoint.lower()
@@ -112,6 +121,7 @@ def boot(options: argparse.Namespace) -> None:
         taints=taints,
         pod_subnet=options.pod_subnet,
         memory_mib=total_memory_mib(),
+        options=unpack(options.options),
     )
     log(
         f"{identity.instance_id} in {identity.zone} at {identity.address}: {options.role} of "
@@ -119,17 +129,23 @@ def boot(options: argparse.Namespace) -> None:
     )
     name_in_hosts(machine.node_name, identity.address)
     target_group = options.target_group or ""
+    if options.options:
+        OPTIONS_FILE.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        replace_file(OPTIONS_FILE, json.dumps(asdict(machine.options)))
     remember_cluster(options.cluster, options.endpoint, machine.group, target_group=target_group)
     RecordFile().wait_until_over()
+    apply_options(machine.options)
     wait_for_runtime(image.cri_socket)
     endpoint_url = endpoint_override(image.aws_endpoint_url)
     api = Api(identity.region, metadata.credentials, endpoint_url)
     if options.role == "worker":
         join.worker(machine, api)
-    elif init_cluster.claim_init(machine, api):
-        init_cluster.init_cluster(machine, api, options.target_group, options.group)
     else:
-        join.control_plane(machine, api)
+        with reporting_errors():
+            if init_cluster.claim_init(machine, api):
+                init_cluster.init_cluster(machine, api, options.target_group, options.group)
+            else:
+                join.control_plane(machine, api)
     start_services(is_control_plane=options.role == "control-plane")
     log("done")
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from .aws import Api, endpoint_override
-from .machine import Machine, cluster_of_this_machine, read_image, total_memory_mib
+from .machine import Machine, cluster_of_this_machine, read_image, stored_options, total_memory_mib
 from .metadata import Metadata
 
 METADATA_WAIT_S = 5.0
@@ -28,5 +28,6 @@ def on_this_machine(cluster: str = "") -> tuple[Machine, Api]:
         endpoint=endpoint,
         group=group,
         memory_mib=total_memory_mib(),
+        options=stored_options(),
     )
     return machine, api

@@ -20,7 +20,7 @@ from .etcd_members import Etcd
 from .etcd_space import all_members
 from .failures import NodeError
 from .init_cluster import KUBECTL
-from .machine import ETCD_MANIFEST, Image, read_image, replace_file, run, run_loudly
+from .machine import ETCD_MANIFEST, PATCHES, Image, read_image, replace_file, run, run_loudly
 from .packages import EtcdTools, Package, Packages
 from .prepare_image import System, Versions
 from .requirements import COMMAND_S, Requirement
@@ -83,6 +83,7 @@ class Upgrade:
     manifest: Path = API_MANIFEST
     unfinished: Path = UNFINISHED
     within_s: float = 300.0
+    patches: Path = PATCHES
 
     def carry_out(self) -> None:
         with upgrade_lock(self.unfinished.parent):
@@ -119,7 +120,8 @@ class Upgrade:
         prepare_etcd_restart(self.etcd, self.end_api_server, self.within_s)
         replace_file(self.unfinished, f"{version} {subcommand}\n")
         skipped = f"--skip-phases={_SKIPPED[subcommand]}"
-        run_loudly([*kubeadm, *arguments, skipped], timeout_s=KUBEADM_S)
+        patches = [f"--patches={self.patches}"] if self.patches.exists() else []
+        run_loudly([*kubeadm, *arguments, skipped, *patches], timeout_s=KUBEADM_S)
         needed = prepare_image.decided_by(prepare_image.this_kubeadm(), self.wanted, self.system)
         _meet(one for one in needed if isinstance(one, EtcdTools))
         retry_until(self._require_new_api, self.within_s)

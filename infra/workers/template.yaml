@@ -126,6 +126,15 @@ Parameters:
     Default: "false"
     AllowedValues: ["true", "false"]
     Description: Whether Regrow may shift the group away from an impaired zone.
+  Options:
+    Type: String
+    Default: ""
+    AllowedPattern: "^[A-Za-z0-9+/=]*$"
+    ConstraintDescription: the group's options, as `regrow create` packs them
+  ServiceVpcId:
+    Type: String
+    Default: ""
+    Description: With the cluster's VPC, the workers get a second security group for the load balancer controller.
 
 # moto does not support `!Condition`, so the conditions below use the long form.
 Conditions:
@@ -144,10 +153,23 @@ Conditions:
   HasMaxAge: !Not [!Equals [!Ref MaxAge, ""]]
   HasRenewPercent: !Not [!Equals [!Ref RenewPercent, ""]]
   SurvivesZones: !Equals [!Ref SurviveZones, "true"]
+  HasOptions: !Not [!Equals [!Ref Options, ""]]
+  HasServiceGroup: !Not [!Equals [!Ref ServiceVpcId, ""]]
   HasLabels: !Not [!Equals [!Ref NodeLabels, ""]]
   HasTaints: !Not [!Equals [!Ref NodeTaints, ""]]
 
 Resources:
+  # The load balancer controller finds this group by its tag, and opens NodePorts in it. So it needs
+  # no right on the group that also carries etcd and the API.
+  ServiceGroup:
+    Type: AWS::EC2::SecurityGroup
+    Condition: HasServiceGroup
+    Properties:
+      GroupDescription: Load balancers of Services reach these workers
+      VpcId: !Ref ServiceVpcId
+      Tags:
+        - {Key: !Sub "kubernetes.io/cluster/${ClusterName}", Value: owned}
+
   Template:
     Type: AWS::EC2::LaunchTemplate
     Properties:
@@ -161,6 +183,7 @@ Resources:
           Arn: {"Fn::ImportValue": !Sub "regrow-${ClusterName}-worker-instance-profile"}
         SecurityGroupIds:
           - Fn::ImportValue: !Sub regrow-${ClusterName}-machine-security-group
+          - !If [HasServiceGroup, !GetAtt ServiceGroup.GroupId, !Ref "AWS::NoValue"]
         # The hop limit keeps pods out, because they are one hop further away.
         MetadataOptions:
           {HttpEndpoint: enabled, HttpTokens: required, HttpPutResponseHopLimit: 1}
@@ -172,8 +195,9 @@ Resources:
             - |
               #!/bin/sh
               set -eu
-              exec systemd-run --no-block --collect --unit=regrow-boot --property=StandardOutput=journal+console python3 /opt/regrow/node/boot.py --cluster ${ClusterName} --role worker --endpoint ${Endpoint} --group regrow-${ClusterName}-${GroupName}${Labels}${Taints}
+              exec systemd-run --no-block --collect --unit=regrow-boot --property=StandardOutput=journal+console python3 /opt/regrow/node/boot.py --cluster ${ClusterName} --role worker --endpoint ${Endpoint} --group regrow-${ClusterName}-${GroupName}${Labels}${Taints}${Given}
             - Endpoint: {"Fn::ImportValue": !Sub "regrow-${ClusterName}-api-endpoint"}
+              Given: !If [HasOptions, !Sub " --options ${Options}", ""]
               Labels: !If [HasLabels, !Sub " --labels ${NodeLabels}", ""]
               Taints: !If [HasTaints, !Sub " --taints ${NodeTaints}", ""]
 

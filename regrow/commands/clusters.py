@@ -21,7 +21,7 @@ from regrow import PROJECT
 from regrow.advice import follow_up
 from regrow.asking import Confirmation, ask_first
 from regrow.commands.options import account_rules, allow_downgrade, in_an_account, minutes_of
-from regrow.errors import NotReadError, aws_errors, deployment_errors
+from regrow.errors import NotReadError, deployment_errors
 from regrow.installation import Account
 
 if TYPE_CHECKING:
@@ -295,12 +295,14 @@ def _remove(
     from infra.cluster.checking import read_cluster_file
     from infra.create import all_that_stays, remove
     from infra.deploy import session_of_environment
+    from infra.workloads.leftovers import refuse_load_balancers
 
     with deployment_errors():
         name = read_cluster_file(file, session_of_environment).name
     what = f"{name} in {account.region_name}, with all its machines"
     try:
-        with aws_errors():
+        with deployment_errors():
+            refuse_load_balancers(name, account)
             stays = all_that_stays(name, account)
     except NotReadError as error:
         stays = [f"its logs, backups and images, which could not be read: {error.message}"]

@@ -13,6 +13,10 @@ FLANNEL_URL = (
     "https://raw.githubusercontent.com/flannel-io/flannel/v0.27.4/Documentation/kube-flannel.yml"
 )
 FLANNEL_SHA256 = "2242ee218f3c3e724e4efe5f31826a3e38cfdabf334de41aee2b12b48fd4818d"
+METRICS_URL = (
+    "https://github.com/kubernetes-sigs/metrics-server/releases/download/v0.9.0/components.yaml"
+)
+METRICS_SHA256 = "1cec29a5267809306a2c6ec74a3e449abbb705b4a8beed0c8a1963910f72c79b"
 
 _FILE = """\
 # `regrow create {name}.toml` makes this cluster, and later applies your changes.
@@ -30,6 +34,8 @@ restore = "snapshot"
 back_up_authorities = true
 # If a zone is impaired, shift away from it, and let other zones replace its workers.
 survive_zones = true
+# Let pods have IAM roles. This publishes the cluster's public key in a bucket of its own.
+pod_identity = "on"
 
 # Without a receiver, nobody gets alerts. `slack` and `webhook` also work.
 [tell]
@@ -53,8 +59,10 @@ url = "{url}"
 sha256 = "{sha256}"
 
 # Further manifests, in order. Each has a path, or a url with its sha256.
-# [[add_ons]]
-# path = "manifests/storage.yaml"
+# docs/workloads.md has recipes for volumes and load balancers. This one is for `kubectl top`.
+[[add_ons]]
+url = "{metrics_url}"
+sha256 = "{metrics_sha256}"
 
 [settings]
 # Replace a worker at once if it answers nothing and fails EC2's status checks.
@@ -106,6 +114,8 @@ def init(name: str, kubernetes: str, control_planes: str) -> None:
         control_planes=control_planes,
         url=FLANNEL_URL,
         sha256=FLANNEL_SHA256,
+        metrics_url=METRICS_URL,
+        metrics_sha256=METRICS_SHA256,
     )
     file = Path(f"{name}.toml")
     try:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from infra.cluster.checking import Checked, defaults
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.deployment import template_files
+from infra.workloads.spec import OFF
 from regrow.creating import prices
 from regrow.creating.prices import PriceList, Product
 
@@ -91,8 +92,13 @@ def _items(
         yield Item(f"{zones} NAT gateways", prices.NAT_GATEWAY, zones * HOURS)
         yield Item(f"their {zones} public addresses", prices.ADDRESS, zones * HOURS)
     elif zones:
+        wanted = {
+            "HasEcrEndpoints": bool(spec.workloads.repositories),
+            "HasStsEndpoint": spec.workloads.identity != OFF,
+        }
         count = sum(
             resource.get("Properties", {}).get("VpcEndpointType") == "Interface"
+            and wanted.get(resource["Condition"], True)
             for resource in template_files.resources(template_files.NETWORK).values()
         )
         text = f"up to {count} VPC endpoints in {zones} zones"
