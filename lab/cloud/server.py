@@ -26,6 +26,7 @@ from lab.cloud.delays import Delays
 from lab.cloud.events.payloads import Publish
 from lab.cloud.formation import resources
 from lab.cloud.groups import autoscaling_api
+from lab.cloud.registry import Registry
 from lab.cloud.services import Services
 from lab.machines.hardware import Hardware
 from lab.paths import WorldPaths
@@ -74,13 +75,18 @@ class Readiness:
         return self._inner(environ, start_response)
 
 
-def without_prices(inner: Application) -> Application:
-    """Refuse calls of the Price List API in words. moto lacks it, and would answer with a 500."""
+def without_prices_and_shield(inner: Application) -> Application:
+    """Answer two kinds of call for which moto has only a 500."""
 
     def application(environ: dict[str, Any], start_response: Any) -> Any:
-        if not environ.get("HTTP_X_AMZ_TARGET", "").startswith("AWSPriceListService."):
+        target = environ.get("HTTP_X_AMZ_TARGET", "")
+        headers = [("Content-Type", "application/x-amz-json-1.1")]
+        if target == "AWSShield_20160616.GetSubscriptionState":
+            start_response("200 OK", headers)
+            return [b'{"SubscriptionState": "INACTIVE"}']
+        if not target.startswith("AWSPriceListService."):
             return inner(environ, start_response)
-        start_response("400 Bad Request", [("Content-Type", "application/x-amz-json-1.1")])
+        start_response("400 Bad Request", headers)
         return [b'{"__type": "NotFoundException", "message": "The local AWS has no prices."}']
 
     return application
@@ -153,8 +159,10 @@ class Cloud:
         returns.
         """
         moto_app = DomainDispatcherApplication(create_backend_app)
-        served = AgentApi(zonal_shifts.with_zonal_shifts(without_prices(moto_app)))
-        app = Readiness(Gate(served, self.services.delays.refill_second_s))
+        served = AgentApi(zonal_shifts.with_zonal_shifts(without_prices_and_shield(moto_app)))
+        registry = Registry(self.services.world.storage if self.services.world else None)
+        gate = Gate(registry.with_logins(served), self.services.delays.refill_second_s)
+        app = Readiness(registry.with_pulls(gate))
         self._server = make_server(*self._address, app, threaded=True, request_handler=QuietHandler)
         serve = self._server.serve_forever
         threading.Thread(target=serve, args=(POLL_S,), name="aws", daemon=True).start()

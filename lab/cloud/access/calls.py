@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
-from urllib.parse import parse_qs
+from urllib.parse import parse_qs, parse_qsl
 
 from botocore.exceptions import DataNotFoundError
 from moto.core.model import OperationModel
@@ -112,6 +112,10 @@ def signature(environ: Mapping[str, Any]) -> Signature | None:
         service=service.lower(),
         presigned=not header,
     )
+
+
+def form(environ: dict[str, Any]) -> dict[str, str]:
+    return dict(parse_qsl(_body(environ).decode(errors="replace")))
 
 
 def _first(query: Mapping[str, list[str]], name: str) -> str:

@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from lab.cloud.access import calls, refusals, trail
+from lab.cloud.access import calls, refusals, trail, web_identity
 from lab.cloud.access.access import UnknownAccessError, context_of
 from lab.cloud.access.authority import Authority
 from lab.cloud.access.calls import Call, Signature
@@ -42,7 +42,7 @@ class Gate:
 
     A temporary key belongs to a session of a role, and may do what the role's policies allow. Every
     other key has all rights of the account's administrator: the operator, the deployment and the
-    tests use such keys. A request without a key is refused.
+    tests use such keys. A request without a key is refused, unless it has a web identity token.
 
     EC2's rate limits apply to sessions, except those of instances. So neither a drill that polls
     nor a machine that boots shares its tokens with the functions.
@@ -62,7 +62,11 @@ class Gate:
             return [self._counts()]
         signed = calls.signature(environ)
         refused: Refusal | None = None
-        if signed is None:
+        form = calls.form(environ) if signed is None or signed.service == "sts" else {}
+        if form.get("Action") == web_identity.OPERATION:
+            token, role = form.get("WebIdentityToken", ""), form.get("RoleArn", "")
+            refused = web_identity.refusal_of(token, role)
+        elif signed is None:
             json_form = "json" in environ.get("CONTENT_TYPE", "")
             refused = refusals.refusal(Kind.UNSIGNED, "", json_form)
         elif signed.access_key.startswith(TEMPORARY):

@@ -21,6 +21,9 @@ _EXACT = frozenset(
         "aws:EC2InstanceSourceVPC",
         "aws:EC2InstanceSourcePrivateIPv4",
         "ec2:SourceInstanceARN",
+        "ec2:CreateAction",
+        "elasticloadbalancing:CreateAction",
+        "iam:AWSServiceName",
         "ec2:RoleDelivery",
         "lambda:SourceFunctionArn",
         "arc-zonal-shift:ResourceIdentifier",
@@ -70,4 +73,5 @@ def known(key: str) -> bool:
     Only then may a policy rely on the key's absence.
     """
     lower_key = key.lower()
-    return lower_key in _EXACT or lower_key.startswith(_FAMILIES)
+    is_claim = lower_key.endswith((":aud", ":sub"))
+    return is_claim or lower_key in _EXACT or lower_key.startswith(_FAMILIES)

@@ -25,6 +25,7 @@ class Kind(Enum):
     - `INTERNAL`: the local AWS cannot decide about the call.
     - `UNSIGNED`: the request has no key.
     - `THROTTLED`: the request is beyond a rate limit. Only EC2 has these.
+    - `INVALID_IDENTITY` and `EXPIRED_IDENTITY`: STS refuses a web identity token.
     """
 
     DENIED = "denied"
@@ -33,6 +34,8 @@ class Kind(Enum):
     INTERNAL = "internal"
     UNSIGNED = "unsigned"
     THROTTLED = "throttled"
+    INVALID_IDENTITY = "invalid identity"
+    EXPIRED_IDENTITY = "expired identity"
 
 
 @dataclass(frozen=True)
@@ -103,7 +106,12 @@ _S3 = {
     Kind.INTERNAL: Code("InternalError", 500),
     Kind.UNSIGNED: Code("AccessDenied", 403),
 }
+_STS = _QUERY | {
+    Kind.INVALID_IDENTITY: Code("InvalidIdentityToken", 400),
+    Kind.EXPIRED_IDENTITY: Code("ExpiredTokenException", 400),
+}
 _OF_SERVICE = {
+    "sts": _STS,
     "s3": _S3,
     "ec2": _EC2,
     "sns": _SNS,

@@ -57,6 +57,8 @@ class AddressedLoadBalancer(FakeLoadBalancer):
 
     def __init__(self, *arguments: Any, **named: Any) -> None:
         super().__init__(*arguments, **named)
+        if self.type == "network":
+            self.enable_prefix_for_ipv6_source_nat = "off"
         self.private_addresses: dict[str, str] = {}
         """The address in each subnet, by subnet id. Only network load balancers have any."""
 
@@ -212,6 +214,9 @@ class BalancedELB(ELBv2Backend):
                 balancer.private_addresses[subnet.id] = address
             # A world has no DNS, so the first address stands in for the name.
             balancer.dns_name = next(iter(balancer.private_addresses.values()), balancer.dns_name)
+            # The status of a Service accepts only a real name.
+            if balancer.name.startswith("k8s-"):
+                balancer.dns_name += ".invalid"
         return balancer
 
     def describe_target_health(
@@ -234,7 +239,11 @@ class BalancedELB(ELBv2Backend):
         if len(resource_arns) > _MOST_DESCRIBED:
             raise ValidationError(f"At most {_MOST_DESCRIBED} resources can be described at once")
         for arn in resource_arns:
-            self._get_resource_by_arn(arn)
+            # moto finds a listener's default rule only in this way.
+            if ":listener-rule/" in arn:
+                self.describe_rules(None, [arn])
+            else:
+                self._get_resource_by_arn(arn)
         tags: dict[str, dict[str, str]] = super().describe_tags(resource_arns)
         return tags
 

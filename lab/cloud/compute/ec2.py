@@ -24,7 +24,7 @@ from moto.ec2.models import EC2Backend
 from moto.ec2.models.amis import Ami
 from moto.ec2.models.elastic_network_interfaces import NetworkInterface
 from moto.ec2.models.instances import Instance, InstanceState, Reservation
-from moto.ec2.utils import EC2_PREFIX_TO_RESOURCE, get_prefix
+from moto.ec2.utils import EC2_PREFIX_TO_RESOURCE, convert_tag_spec, get_prefix
 from moto.elb.models import elb_backends
 from moto.elbv2.models import elbv2_backends
 
@@ -136,6 +136,8 @@ class MachinesBackend(EC2Backend):
             template = self._template_data(launch_template)
             if not kwargs.get("metadata_options"):
                 kwargs["metadata_options"] = template.get("MetadataOptions", {})
+            of_template = convert_tag_spec(template.get("TagSpecifications") or [])
+            kwargs["tags"] = {"volume": of_template.get("volume", {}), **kwargs.get("tags", {})}
             count_before = len(self.reservations)
             try:
                 reservation = super().run_instances(

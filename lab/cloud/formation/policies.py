@@ -1,32 +1,80 @@
-"""Update CloudFormation's policies and the inline policies of roles. moto only creates them."""
+"""Attach, update and detach the policies of CloudFormation's roles. moto only creates some."""
 
 from __future__ import annotations
 
 import json
 from typing import Any
 
+from moto.iam.aws_managed_policies import aws_managed_policies_data
 from moto.iam.exceptions import DeleteConflictException
-from moto.iam.models import ManagedPolicy, Role, iam_backends
+from moto.iam.models import AWSManagedPolicy, IAMBackend, ManagedPolicy, Role, iam_backends
 from moto.utilities.utils import get_partition
 
+_get_policy = IAMBackend.get_policy
+_create_policy = ManagedPolicy.create_from_cloudformation_json
+_create_role = Role.create_from_cloudformation_json
+_delete_role = Role.delete_from_cloudformation_json
 _update_role = Role.update_from_cloudformation_json
 
 
 def install() -> None:
     """Add the missing methods to moto's own classes, because other parts of moto depend on them."""
     Role.update_from_cloudformation_json = staticmethod(_update_with_policies)
+    Role.create_from_cloudformation_json = staticmethod(_create_with_policies)
+    Role.delete_from_cloudformation_json = staticmethod(_delete_with_policies)
+    IAMBackend.get_policy = _own_or_of_aws
+    ManagedPolicy.create_from_cloudformation_json = staticmethod(_create)
     ManagedPolicy.delete = _delete
     ManagedPolicy.update_from_cloudformation_json = classmethod(_update)
 
 
+def _own_or_of_aws(backend: Any, policy_arn: str) -> Any:
+    """Load each of AWS's policies at its first use, because all of them would slow every start."""
+    name = policy_arn.rpartition("/")[2]
+    is_missing = "::aws:policy/" in policy_arn and policy_arn not in backend.managed_policies
+    if is_missing and (data := json.loads(aws_managed_policies_data).get(name)):
+        policy = AWSManagedPolicy.from_data(name, backend.account_id, backend.region_name, data)
+        backend.managed_policies.setdefault(policy.arn, policy)
+    return _get_policy(backend, policy_arn)
+
+
+def _attach(role: Any, arns: list[str]) -> None:
+    """Replace the role's `ManagedPolicyArns`. What others have attached stays."""
+    for arn in role.managed_policies.keys() & set(getattr(role, "of_template", ())) - set(arns):
+        role.managed_policies[arn].detach_from(role)
+    for arn in set(arns) - role.managed_policies.keys():
+        iam_backends[role.account_id]["aws"].get_policy(arn).attach_to(role)
+    role.of_template = arns
+
+
+def _create_with_policies(name: str, resource: Any, *place: str, **more: Any) -> Any:
+    role = _create_role(name, resource, *place, **more)
+    _attach(role, resource["Properties"].get("ManagedPolicyArns", []))
+    return role
+
+
+def _delete_with_policies(name: str, resource: Any, account_id: str, region_name: str) -> None:
+    _attach(iam_backends[account_id][get_partition(region_name)].get_role(name), [])
+    _delete_role(name, resource, account_id, region_name)
+
+
+def _create(name: str, resource: Any, *place: str, **more: Any) -> Any:
+    policy = _create_policy(name, resource, *place, **more)
+    policy.of_template = resource["Properties"].get("Roles", [])
+    return policy
+
+
 def _delete(policy: Any, account_id: str, region_name: str) -> None:
-    """Delete the policy, or raise an error if it is still attached.
+    """Delete the policy, or raise an error if others than its template have attached it.
 
     Source: IAM API reference, DeletePolicy.
     """
+    backend = iam_backends[account_id][get_partition(region_name)]
+    for role in list(backend.roles.values()):
+        if role.name in getattr(policy, "of_template", ()) and policy.arn in role.managed_policies:
+            policy.detach_from(role)
     if policy.attachment_count:
         raise DeleteConflictException("Cannot delete a policy attached to entities.")
-    backend = iam_backends[account_id][get_partition(region_name)]
     backend.delete_policy(policy.arn)
 
 
@@ -62,6 +110,7 @@ def _update_with_policies(
     role = _update_role(
         original_resource, new_resource_name, cloudformation_json, account_id, region_name
     )
+    _attach(role, cloudformation_json["Properties"].get("ManagedPolicyArns", []))
     role.permissions_boundary_arn = cloudformation_json["Properties"].get("PermissionsBoundary")
     backend = iam_backends[account_id][get_partition(region_name)]
     policies = backend.inline_policies.values()

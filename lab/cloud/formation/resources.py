@@ -15,6 +15,7 @@ from lab.cloud.formation import (
     load_balancers,
     networks,
     policies,
+    providers,
     stack_update,
     stores,
     templates,
@@ -28,6 +29,7 @@ RESOURCES = (
     *documents.RESOURCES,
     *functions.RESOURCES,
     *instances.RESOURCES,
+    *providers.RESOURCES,
     *keys.RESOURCES,
     *load_balancers.RESOURCES,
 )

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from lab.cloud.access.access import Access, UnknownAccessError
-from lab.cloud.access.calls import Call
+from lab.cloud.access.calls import Call, without_resource
 from lab.cloud.access.services import (
     autoscaling,
     commands,
@@ -40,6 +40,7 @@ _SERVICES: Mapping[str, Mapping[str, Derivation]] = {
     "dynamodb": dynamodb.OPERATIONS,
     "ec2": ec2.OPERATIONS,
     "ec2messages": commands.MESSAGES,
+    "ecr": {"GetAuthorizationToken": without_resource},
     "elasticloadbalancing": elasticloadbalancing.OPERATIONS,
     "events": rules.OPERATIONS,
     "fis": experiments.OPERATIONS,
@@ -47,6 +48,7 @@ _SERVICES: Mapping[str, Mapping[str, Derivation]] = {
     "lambda": functions.OPERATIONS,
     "logs": observability.LOGS,
     "s3": storage.OPERATIONS,
+    "shield": {"GetSubscriptionState": without_resource},
     "sns": messages.OPERATIONS,
     "sqs": queues.OPERATIONS,
     "ssm": {**parameters.OPERATIONS, **commands.OPERATIONS},

@@ -17,12 +17,18 @@ from lab.cloud.access.access import (
 from lab.cloud.access.calls import Call
 
 _TAG_PREFIXES = ("aws:ResourceTag", "ec2:ResourceTag")
+_CREATED = {
+    "CreateVolume": "volume",
+    "CreateSnapshot": "snapshot",
+    "CreateSecurityGroup": "security-group",
+}
 _KINDS = {
     "i": "instance",
     "vol": "volume",
     "eni": "network-interface",
     "sg": "security-group",
     "subnet": "subnet",
+    "vpc": "vpc",
 }
 """The type of a resource, by the prefix of its id."""
 
@@ -55,6 +61,22 @@ def _on_interface(call: Call) -> Iterable[Access]:
     yield _access(call, call.params["NetworkInterfaceId"])
 
 
+def _on_security_group(call: Call) -> Iterable[Access]:
+    yield _access(call, call.params["GroupId"])
+
+
+def _creation(call: Call) -> Iterable[Access]:
+    """Tags need a second right (EC2 user guide, "Tag resources during creation")."""
+    tags = tags_of(tag for one in call.params.get("TagSpecifications", ()) for tag in one["Tags"])
+    new = call.arn(f"{_CREATED[call.operation]}/*")
+    yield Access(call.action, new, context_of(request_tags(tags)))
+    if tags:
+        context = context_of(request_tags(tags), {"ec2:CreateAction": call.operation})
+        yield Access("ec2:CreateTags", new, context)
+    for source in call.params.keys() & {"VpcId", "VolumeId"}:
+        yield _access(call, call.params[source])
+
+
 def _tags(call: Call) -> Iterable[Access]:
     """Check each resource. The tags to create or delete become condition keys."""
     tags = tags_of(call.params.get("Tags", []))
@@ -82,6 +104,11 @@ def _access(call: Call, resource_id: str) -> Access:
 
 
 OPERATIONS = {
+    **dict.fromkeys(_CREATED, _creation),
+    **dict.fromkeys(
+        ("AuthorizeSecurityGroupIngress", "RevokeSecurityGroupIngress", "DeleteSecurityGroup"),
+        _on_security_group,
+    ),
     **dict.fromkeys(
         (
             "GetConsoleOutput",

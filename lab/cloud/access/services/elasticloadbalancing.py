@@ -14,9 +14,23 @@ _TAG_PREFIXES = ("aws:ResourceTag", "elasticloadbalancing:ResourceTag")
 """Each tag of a resource becomes one condition key under each of these prefixes."""
 
 
-def _on_target_group(call: Call) -> Iterable[Access]:
-    """Check the target group in `TargetGroupArn`. Its targets are not checked."""
-    yield _access(call, call.params["TargetGroupArn"])
+def _on_resource(call: Call) -> Iterable[Access]:
+    """Check the one resource that the call names. Targets are not checked."""
+    given = call.params
+    yield _access(
+        call, given.get("ListenerArn") or given.get("LoadBalancerArn") or given["TargetGroupArn"]
+    )
+
+
+def _creation(call: Call) -> Iterable[Access]:
+    balancer = "loadbalancer/net" if call.params.get("Type") == "network" else "loadbalancer/app"
+    kind = "targetgroup" if call.operation == "CreateTargetGroup" else balancer
+    new = call.arn(f"{kind}/{call.params['Name']}/*")
+    tags = request_tags(tags_of(call.params.get("Tags", [])))
+    yield Access(call.action, new, context_of(tags))
+    if tags:
+        context = context_of(tags, {"elasticloadbalancing:CreateAction": call.operation})
+        yield Access("elasticloadbalancing:AddTags", new, context)
 
 
 def _tags(call: Call) -> Iterable[Access]:
@@ -53,13 +67,16 @@ def _access(call: Call, arn: str) -> Access:
 OPERATIONS = {
     **dict.fromkeys(
         (
+            *("CreateListener", "ModifyListener", "ModifyListenerAttributes", "DeleteListener"),
+            *("ModifyLoadBalancerAttributes", "DeleteLoadBalancer", "DeleteTargetGroup"),
             "DeregisterTargets",
             "ModifyTargetGroup",
             "ModifyTargetGroupAttributes",
             "RegisterTargets",
         ),
-        _on_target_group,
+        _on_resource,
     ),
+    **dict.fromkeys(("CreateLoadBalancer", "CreateTargetGroup"), _creation),
     **dict.fromkeys(
         ("DeregisterInstancesFromLoadBalancer", "RegisterInstancesWithLoadBalancer"), _on_classic
     ),
