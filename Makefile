@@ -27,7 +27,7 @@ OF_ITS_OWN := tests/e2e/test_leftovers.py
 NEIGHBOURS := tests/e2e/test_neighbours.py
 
 .PHONY: help python drill test test-all programs lint unit clients released healing integration e2e e2e_control_planes drills \
-	integration_aws integration_kubernetes rare_faults rare_workers rare_control_planes large_clusters existing_clusters old_etcd renewals upkeep zones new_clusters upgrades stock_linux debian_tools mutation docs up status down clean shell create deploy bench
+	integration_aws integration_kubernetes rare_faults rare_workers rare_control_planes large_clusters existing_clusters old_etcd renewals upkeep zones workloads new_clusters upgrades stock_linux debian_tools mutation docs up status down clean shell create deploy bench
 
 help: ## what there is to do
 	@grep -hE '^[a-z0-9_-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-18s %s\n", $$1, $$2}'
@@ -123,6 +123,7 @@ drills: ## what takes minutes and hardly ever changes
 	@$(MAKE) --no-print-directory renewals
 	@$(MAKE) --no-print-directory upkeep
 	@$(MAKE) --no-print-directory zones
+	@$(MAKE) --no-print-directory workloads
 	@$(MAKE) --no-print-directory new_clusters
 	@$(MAKE) --no-print-directory upgrades
 
@@ -161,6 +162,9 @@ upkeep:
 
 zones:
 	@$(MAKE) $(IN_TURN) drill-zone-dark drill-zone-half-dark drill-zone-returns drill-zone-dark-alone
+
+workloads:
+	@$(MAKE) $(IN_TURN) drill-options drill-pod-roles drill-ecr drill-recipes
 
 new_clusters:
 	@$(MAKE) $(IN_TURN) drill-from-nothing drill-real-boot

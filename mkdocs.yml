@@ -46,6 +46,7 @@ nav:
       - docs/install.md
       - docs/images.md
       - docs/add-ons.md
+      - docs/workloads.md
       - docs/connecting.md
       - docs/kubeconfig.md
   - Operate:

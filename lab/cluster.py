@@ -280,12 +280,18 @@ def up(
 
 
 def empty_world(
-    name: str, *, delays: str, services: bool = False, plain: bool = False, progress: Progress
+    name: str,
+    *,
+    delays: str,
+    services: bool = False,
+    plain: bool = False,
+    programs: Path | None = None,
+    progress: Progress,
 ) -> World:
     """Start a world that has no machines yet. With `plain`, plain kubeadm will make its cluster.
 
     With `services`, its machines have the images of kube-proxy, CoreDNS and flannel. Their Nodes
-    become Ready only when the cluster has applied flannel's manifest.
+    become Ready only when the cluster has applied flannel's manifest. `programs` may add images.
     """
     if chosen_etcd() == OLD_ETCD and not plain:
         raise WorldError(
@@ -296,8 +302,8 @@ def empty_world(
     # The kernel loads the other modules for Services when they are first used.
     if services and not _BRIDGE_FILTER.exists():
         raise WorldError("Services need a kernel module: run `modprobe br_netfilter` first.")
-    programs = prepare_programs(progress, services=services)
-    return World.up(name, delays=delays, programs=programs, progress=progress.say)
+    usual = prepare_programs(progress, services=services)
+    return World.up(name, delays=delays, programs=programs or usual, progress=progress.say)
 
 
 def prepare_programs(progress: Progress, *, services: bool = False) -> Path:
@@ -358,8 +364,8 @@ def describe(
             pods,
             *(["survive_zones = true"] if zones > ZONES else fixed_and_quick),
             f"network = {{ subnets = {subnet_ids} }}",
-            f"control_planes = {{ count = {control_planes} }}",
-            *(f"workers.{group} = {{ count = {workers} }}" for group in groups),
+            f"control_planes.count = {control_planes}",
+            *(f"workers.{group}.count = {workers}" for group in groups),
             "",
         ]
     )

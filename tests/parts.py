@@ -43,6 +43,7 @@ RUN_ON_ONE_VERSION = (
     "renewals",
     "upkeep",
     "zones",
+    "workloads",
 )
 RUN_ON_EACH_VERSION = (
     "integration_kubernetes",

@@ -35,14 +35,14 @@ def image_names(kubeadm: Path, kubernetes_version: str) -> list[str]:
 
 
 def write_image(
-    archive: Path, files: Mapping[str, Path], names: Sequence[str], entrypoint: str = ""
+    archive: Path, files: Mapping[str, Path], names: Sequence[str], **settings: object
 ) -> None:
     """Write the archive with one image, which has all `names` and a single layer.
 
-    `files` maps each path in the image to a file on this host. Without `entrypoint`, the image
-    runs `pause` by default.
+    `files` maps each path in the image to a file on this host. `settings` are fields of its
+    configuration, such as `Entrypoint`. Without any, it runs `pause`.
     """
-    start = {"Entrypoint": [entrypoint]} if entrypoint else {"Cmd": ["pause"]}
+    start = settings or {"Cmd": ["pause"]}
     layer = _descriptor("layer.v1.tar", _layer(files))
     config = _json(
         {

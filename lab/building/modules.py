@@ -5,6 +5,7 @@
 - `kubernetes`: versions of Kubernetes that conda-forge does not have.
 - `csi`: the storage driver, for drills with volumes.
 - `services`: flannel, CoreDNS and a web server, for drills with Services.
+- `workloads`: metrics-server and AWS's controllers, for the recipes of the manual.
 - `authenticator`: aws-iam-authenticator, with which an API server of EKS identifies the caller.
   Only a test needs it.
 - `cloud_controller`: AWS's cloud controller, to compare Regrow with it. Only a benchmark needs it.
@@ -86,6 +87,10 @@ SERVICES = Target(
     ("./coredns", "./flanneld", "./flannel-cni", "./web", f"{_PLUGINS}/meta/portmap"),
     inlined=False,
 )
+METRICS_SERVER = "sigs.k8s.io/metrics-server"
+EBS_DRIVER = "github.com/kubernetes-sigs/aws-ebs-csi-driver"
+BALANCER_CONTROLLER = "sigs.k8s.io/aws-load-balancer-controller/v3"
+WORKLOADS = Target("workloads", ("tool",), inlined=False)
 STORAGE = Target("csi", (".", _ATTACHER), variables=(f"main.version={ATTACHER_VERSION}",))
 
 

@@ -91,4 +91,4 @@ def _write_images(programs: Path, compiled: Path, scratch: Path, kubernetes: Kub
     image.write_image(folder / "network.tar", node_network, sorted({proxy, *of_flannel}))
     for program, name in (("coredns", dns), ("web", WEB_IMAGE)):
         files = {program: compiled / program}
-        image.write_image(folder / f"{program}.tar", files, [name], entrypoint=f"/{program}")
+        image.write_image(folder / f"{program}.tar", files, [name], Entrypoint=[f"/{program}"])

@@ -4,16 +4,21 @@ from __future__ import annotations
 
 from functools import partial
 
+from lab.drills import cluster_file
+from lab.drills.ecr import pull_from_ecr
 from lab.drills.existing import ExistingKind, heal_and_remove, reuse_the_address
 from lab.drills.from_nothing import create_use_and_destroy, empty_account
 from lab.drills.observing import observe_only
+from lab.drills.options import change_options
 from lab.drills.own_certificates import renew_when_allowed
 from lab.drills.own_cluster import one_control_plane, play_scenes, three_control_planes
 from lab.drills.own_control_planes import lose_control_planes
 from lab.drills.own_expired_token import refresh_three, renew_the_only_one
 from lab.drills.own_quorum_lost import lose_the_quorum
 from lab.drills.own_stale_survivor import restore_beside_a_newer_snapshot
+from lab.drills.pod_roles import give_roles, world_for_pod_roles
 from lab.drills.real_boot import account_with_debian, create_and_strain
+from lab.drills.recipes import account_for_recipes, use_the_recipes
 from lab.drills.renewing_installed import renew_after_installing
 from lab.drills.securing import secure_the_joins
 from lab.drills.terraform import cluster_with_opentofu, install_with_opentofu
@@ -106,6 +111,34 @@ KINDS = {
             "a Service answers by its name, a worker heals, and destroy names all that stays",
             create_use_and_destroy,
             empty_account,
+        ),
+        ExistingKind(
+            "options",
+            "options of the kubelet and the API server change, once with a wrong flag",
+            "they arrive by renewal and outlast upgrade and restore, and etcd keeps its quorum",
+            change_options,
+            cluster_file.empty,
+        ),
+        ExistingKind(
+            "pod-roles",
+            "a running cluster gets roles for pods, and then loses its only control plane",
+            "a pod gets its own role and no other, and all tokens work through both renewals",
+            give_roles,
+            world_for_pod_roles,
+        ),
+        ExistingKind(
+            "ecr",
+            "two pods name images in ECR",
+            "the kubelet pulls a listed repository, and no other",
+            pull_from_ecr,
+            cluster_file.empty,
+        ),
+        ExistingKind(
+            "recipes",
+            "a new user pastes the four recipes of the manual into the file of `regrow init`",
+            "a pod gets a volume and a load balancer, `kubectl top` works, and destroy names both",
+            use_the_recipes,
+            account_for_recipes,
         ),
         ExistingKind(
             "real-boot",

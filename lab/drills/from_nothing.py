@@ -13,6 +13,7 @@ from typing import Any
 from lab.building import session_manager
 from lab.building.cache import cache_root
 from lab.building.tools import run
+from lab.building.workloads import METRICS_MANIFEST, build_with_workloads
 from lab.cluster import Cluster, empty_world, enter
 from lab.drills import served
 from lab.drills.existing import ExistingDrill
@@ -20,8 +21,8 @@ from lab.drills.findings import Finding, judge_none
 from lab.paths import CHECKOUT, WorldError
 from lab.progress import Progress
 
-_NAME = "mine"
-_FILE = f"{_NAME}.toml"
+NAME = "mine"
+FILE = f"{NAME}.toml"
 _INSTALLED = cache_root() / "installed"
 
 
@@ -48,9 +49,10 @@ def empty_account(name: str, *, delays: str, progress: Progress) -> Cluster:
     with progress.watching(lambda: "installing the package outside the checkout"):
         _install_package()
         plugin = session_manager.ensure()
-    world = empty_world(name, delays=delays, services=True, progress=progress)
+    programs = build_with_workloads(progress)
+    world = empty_world(name, delays=delays, services=True, programs=programs, progress=progress)
     try:
-        cluster = _UsersCluster(world, enter(world).session, _NAME)
+        cluster = _UsersCluster(world, enter(world).session, NAME)
         for image in _own_images(cluster):
             cluster.client("ec2").deregister_image(ImageId=image)
         _fill_cache(cluster)
@@ -82,16 +84,16 @@ def _fill_cache(cluster: _UsersCluster) -> None:
     cache = Path(cluster.environment["REGROW_CACHE"])
     (cache / "manifests").mkdir(parents=True)
     (cache / "packages").symlink_to(cache_root() / "packages")
-    checksum = sha256(cluster.flannel_manifest.read_bytes()).hexdigest()
-    shutil.copyfile(cluster.flannel_manifest, cache / "manifests" / checksum)
+    for manifest in (cluster.flannel_manifest, cluster.programs / METRICS_MANIFEST):
+        shutil.copyfile(manifest, cache / "manifests" / sha256(manifest.read_bytes()).hexdigest())
 
 
 def create_use_and_destroy(drill: ExistingDrill) -> None:
     cluster = drill.cluster
-    _type(drill, "init", _NAME, "--kubernetes", cluster.kubernetes.removeprefix("v"))
-    _type(drill, "create", _FILE)
+    type_command(drill, "init", NAME, "--kubernetes", cluster.kubernetes.removeprefix("v"))
+    type_command(drill, "create", FILE)
     drill.timeline.note("the cluster is created", milestone="created")
-    _type(drill, "connect")
+    type_command(drill, "connect")
     wanted = sum(group["DesiredCapacity"] for group in cluster.groups())
     states = list(drill.nodes().values())
     all_ready = states == ["Ready"] * wanted
@@ -102,22 +104,25 @@ def create_use_and_destroy(drill: ExistingDrill) -> None:
         drill.findings.append(served.call_by_name(cluster))
         _lose_a_worker(drill, wanted)
 
-    _type(drill, "connect", "--tunnel")
+    type_command(drill, "connect", "--tunnel")
     try:
         tunnelled = "127.0.0.1" in cluster.kubectl("config", "view", "--minify")
         seen = list(drill.nodes())
     finally:
-        _type(drill, "connect", "--close")
+        type_command(drill, "connect", "--close")
     works = tunnelled and len(seen) == wanted
     drill.findings.append(Finding("kubectl also works through the tunnel", works, f"{seen}"))
+    destroy(drill)
 
-    said = _type(drill, "destroy", _FILE, "--yes")
-    staying = _left_in_account(cluster)
+
+def destroy(drill: ExistingDrill) -> None:
+    said = type_command(drill, "destroy", FILE, "--yes")
+    staying = _left_in_account(drill.cluster)
     unnamed = [name for name in staying if name not in said]
     drill.findings.append(judge_none("destroy names all that stays", unnamed, ", ".join(staying)))
 
 
-def _type(drill: ExistingDrill, *arguments: str) -> str:
+def type_command(drill: ExistingDrill, *arguments: str, exit_code: int = 0) -> str:
     """Run the installed command in the user's folder. Show each line, and return them all."""
     environment = drill.cluster.environment
     typed = " ".join(["regrow", *arguments])
@@ -135,7 +140,7 @@ def _type(drill: ExistingDrill, *arguments: str) -> str:
         for line in process.stdout or ():
             drill.timeline.note(f"  {line.rstrip()}")
             lines.append(line)
-    if process.returncode:
+    if process.returncode != exit_code:
         raise WorldError(f"`{typed}` ended with {process.returncode}.")
     return "".join(lines)
 
@@ -173,13 +178,16 @@ def _own_images(cluster: Cluster) -> list[str]:
 
 
 def _left_in_account(cluster: Cluster) -> list[str]:
-    """Return the images, stacks, buckets, functions and machines that still exist."""
     stacks = cluster.client("cloudformation").describe_stacks()["Stacks"]
     buckets = cluster.client("s3").list_buckets()["Buckets"]
     functions = cluster.client("lambda").list_functions()["Functions"]
     alive = {"Name": "instance-state-name", "Values": ["pending", "running", "stopped"]}
     reservations = cluster.client("ec2").describe_instances(Filters=[alive])["Reservations"]
+    volumes = cluster.client("ec2").describe_volumes()["Volumes"]
+    providers = cluster.client("iam").list_open_id_connect_providers()["OpenIDConnectProviderList"]
     return [
+        *(volume["VolumeId"] for volume in volumes),
+        *(provider["Arn"] for provider in providers),
         *_own_images(cluster),
         *(stack["StackName"] for stack in stacks),
         *(bucket["Name"] for bucket in buckets),

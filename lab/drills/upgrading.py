@@ -37,11 +37,13 @@ def upgrade(drill: DrillContext) -> DrillResult:
     try:
         tags = {VERSION_TAG: cluster.kubernetes, CODE_TAG: str(released)}
         with workers_image(cluster, f"regrow-{RELEASED}", tags) as use_image:
+            launched = [_launch_templates(cluster)]
 
             def upgrade_regrow() -> None:
                 """Deploy this checkout, and give new workers the image of the released version."""
                 drill.show("upgrading to this version")
                 _deploy(cluster, CHECKOUT)
+                launched.append(_launch_templates(cluster))
                 use_image()
 
             members, _ = cluster.members()
@@ -68,7 +70,13 @@ def upgrade(drill: DrillContext) -> DrillResult:
     # Later drills use the programs of this version on each machine.
     drill.show(f"replacing {newest}, which has the released version's image")
     setup.replace(cluster, drill.witness, newest, within_s=drill.healed_within_s)
-    return DrillResult(victim, (*findings, keeps_its_image))
+    before, after = launched
+    stays = Finding("the upgrade outdates no machine", before == after, f"versions {after}")
+    return DrillResult(victim, (*findings, keeps_its_image, stays))
+
+
+def _launch_templates(cluster: Cluster) -> list[str]:
+    return [group["LaunchTemplate"]["Version"] for group in cluster.groups()]
 
 
 @contextmanager

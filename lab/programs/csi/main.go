@@ -6,6 +6,7 @@
 //	csi-driver node -endpoint SOCKET -node ID ...  mounts attached volumes for the kubelet
 //	csi-driver write FILE                          appends a numbered line ten times a second
 //	csi-driver ready FILE                          succeeds if this pod has written into the file
+//	csi-driver ebs-registrar | ebs-probe | idle    stands in for a sidecar of the EBS driver
 package main
 
 import (
@@ -54,6 +55,10 @@ func run(ctx context.Context, args []string) error {
 			return err
 		}
 		return serveNode(ctx, *endpoint, *registration, *seen, *node, storage{*root})
+	case "ebs-registrar", "ebs-probe":
+		return serveBesideEbs(ctx, part == "ebs-registrar")
+	case "idle":
+		return serve(ctx)
 	case "write", "ready":
 		if len(args) != 1 {
 			return fmt.Errorf("%s takes one file", part)

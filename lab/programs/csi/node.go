@@ -32,7 +32,7 @@ func serveNode(ctx context.Context, endpoint, registration, seen, id string, sto
 		csi.RegisterNodeServer(server, &node{id: id, storage: storage})
 	}}
 	announcement := listening{registration, func(server *grpc.Server) {
-		registerapi.RegisterRegistrationServer(server, registrar{endpoint: seen})
+		registerapi.RegisterRegistrationServer(server, registrar{name: driverName, endpoint: seen})
 	}}
 	// Start the driver first, because the kubelet calls it as soon as it finds the registration.
 	return serve(ctx, driver, announcement)

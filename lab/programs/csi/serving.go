@@ -72,13 +72,13 @@ func (identity) Probe(context.Context, *csi.ProbeRequest) (*csi.ProbeResponse, e
 // registry and asks for the driver's name (Kubernetes, pluginregistration/v1).
 type registrar struct {
 	registerapi.UnimplementedRegistrationServer
-	endpoint string
+	name, endpoint string
 }
 
 func (r registrar) GetInfo(context.Context, *registerapi.InfoRequest) (*registerapi.PluginInfo, error) {
 	return &registerapi.PluginInfo{
 		Type:              registerapi.CSIPlugin,
-		Name:              driverName,
+		Name:              r.name,
 		Endpoint:          r.endpoint,
 		SupportedVersions: []string{driverVersion},
 	}, nil
