@@ -107,7 +107,8 @@ def of_roles(templates: Iterable[Path] = TEMPLATES) -> Iterator[tuple[str, list[
             if resource["Type"] == "AWS::IAM::ManagedPolicy":
                 policy = resource["Properties"]
                 name = _of_any_cluster(policy["ManagedPolicyName"])
-                yield f"`{name}`, a policy for people", _statements(policy)
+                users = "machines" if "Roles" in policy else "people"
+                yield f"`{name}`, a policy for {users}", _statements(policy)
             if resource["Type"] == "AWS::IAM::Role":
                 name = _of_any_cluster(resource["Properties"]["RoleName"])
                 statements = _role_statements(logical_name, stack)

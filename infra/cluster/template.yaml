@@ -110,9 +110,10 @@ Parameters:
     Default: "off"
     AllowedValues: ["off", "prepare", "on"]
   EcrRepositories:
-    Type: String
+    Type: CommaDelimitedList
     Default: ""
-    Description: The ARNs of repositories that machines may pull, with commas between them.
+    AllowedPattern: "^(arn:[a-z0-9:._/*-]+)?$"
+    ConstraintDescription: the ARNs of repositories that machines may pull
   PermissionsBoundary:
     Type: String
     Default: ""
@@ -134,7 +135,7 @@ Conditions:
   HasApiAddress: !Not [!Equals [!Ref ApiAddress, ""]]
   HasOptions: !Not [!Equals [!Ref Options, ""]]
   HasPodIdentity: !Not [!Equals [!Ref PodIdentity, "off"]]
-  PullsFromEcr: !Not [!Equals [!Ref EcrRepositories, ""]]
+  PullsFromEcr: !Not [!Equals [!Join ["", !Ref EcrRepositories], ""]]
   HasPodCidr: !Not [!Equals [!Ref PodCidr, ""]]
   HasPodSubnet: !Not [!Equals [!Ref PodSubnet, ""]]
 
@@ -488,7 +489,7 @@ Resources:
             Resource: "*"
           - Effect: Allow
             Action: [ecr:BatchCheckLayerAvailability, ecr:BatchGetImage, ecr:GetDownloadUrlForLayer]
-            Resource: !Split [",", !Ref EcrRepositories]
+            Resource: !Ref EcrRepositories
 
   # Regrow may run only these actions on a control plane. The program checks each argument again,
   # more strictly.

@@ -42,9 +42,10 @@ Parameters:
     Default: "off"
     AllowedValues: ["off", "prepare", "on"]
   EcrRepositories:
-    Type: String
+    Type: CommaDelimitedList
     Default: ""
-    Description: The ARNs of repositories that machines may pull, with commas between them.
+    AllowedPattern: "^(arn:[a-z0-9:._/*-]+)?$"
+    ConstraintDescription: the ARNs of repositories that machines may pull
 
 Conditions:
   HasZoneNames: !Not [!Equals [!Join ["", !Ref ZoneNames], ""]]
@@ -53,7 +54,7 @@ Conditions:
   HasNatInThirdZone: !And [{Condition: HasNat}, {Condition: HasThirdZone}]
   HasEndpoints: !Not [{Condition: HasNat}]
   HasShiftEndpoint: !And [{Condition: HasEndpoints}, !Equals [!Ref SurviveZones, "true"]]
-  HasEcrEndpoints: !And [{Condition: HasEndpoints}, !Not [!Equals [!Ref EcrRepositories, ""]]]
+  HasEcrEndpoints: !And [{Condition: HasEndpoints}, !Not [!Equals [!Join ["", !Ref EcrRepositories], ""]]]
   HasStsEndpoint: !And [{Condition: HasEndpoints}, !Not [!Equals [!Ref PodIdentity, "off"]]]
   # Regions of 2024 and later have no endpoint `ec2messages`. The SSM Agent uses `ssmmessages` there
   # (Systems Manager user guide, "Reference: ec2messages, ssmmessages, and other API operations").

@@ -134,6 +134,8 @@ Parameters:
   ServiceVpcId:
     Type: String
     Default: ""
+    AllowedPattern: "^(vpc-[0-9a-f]+)?$"
+    ConstraintDescription: the id of a VPC, or nothing
     Description: With the cluster's VPC, the workers get a second security group for the load balancer controller.
 
 # moto does not support `!Condition`, so the conditions below use the long form.

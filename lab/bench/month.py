@@ -315,7 +315,7 @@ The total leaves out the cluster itself and its snapshots in S3, and these:
 - The dashboard costs {dashboard_usd:.2f} USD if your account has more than three.
 - A network that `regrow create` makes needs a way out. NAT gateways in three zones cost \
 {3 * network_usd["nat_gateway"]:.2f} USD.
-  The {endpoints} interface endpoints in three zones cost \
+  All {endpoints} interface endpoints in three zones cost \
 {3 * endpoints * network_usd["interface_endpoint"]:.2f} USD.
 
 ### Functions, queues, table and logs

@@ -37,8 +37,8 @@ def aws(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Server]:
 
 
 def beyond_the_plan(aws):
-    """Return all requests, except those by which a plan reads the account's id and the backups."""
-    of_plan = re.compile("GetCallerIdentity|Action=DescribeStacks&.*-snapshots")
+    """Return all requests, except those by which a plan reads the account's id and the cluster."""
+    of_plan = re.compile("GetCallerIdentity|Action=DescribeStacks&.*-cluster")
     return [request for request in aws.requests if not of_plan.search(str(request.body))]
 
 

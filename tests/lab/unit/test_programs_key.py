@@ -16,6 +16,7 @@ from lab.building.modules import (
     SOURCES,
     STORAGE,
     TERMINATION_HANDLER,
+    WORKLOADS,
     kubernetes_target,
     target_key,
 )
@@ -71,6 +72,7 @@ def test_every_module_is_built_and_pinned_by_checksums():
         CLOUD_CONTROLLER,
         SERVICES,
         TERMINATION_HANDLER,
+        WORKLOADS,
         kubernetes_target(COMPILED),
     )
     assert folders == {target.folder for target in targets}

@@ -102,7 +102,10 @@ def test_a_network_whose_images_cannot_be_pulled_gets_a_warning(way_out, warning
     assert len(warnings_about(replace(spec, cluster={"ImageId": "ami-1"}), checked)) == warnings
 
 
-def test_the_example_file_is_valid_with_all_its_examples_switched_on():
+def test_the_example_file_is_valid_with_all_its_examples_switched_on(tmp_path):
+    (tmp_path / "tune.sh").write_text("true")
     example = CLUSTER.with_name("example.toml").read_text()
-    spec = parse_spec(tomllib.loads(re.sub("^# (?=[a-z_]+ = )", "", example, flags=re.MULTILINE)))
+    spec = parse_spec(
+        tomllib.loads(re.sub("^# (?=[a-z_]+ = )", "", example, flags=re.MULTILINE)), folder=tmp_path
+    )
     assert (spec.kubernetes, len(spec.manifests)) == ("1.36.3", 2)
