@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import pairwise
 
+import pytest
+
 from functions.domain.renewal import Stage
 from functions.domain.resources import Role
 from tests.faults.renewals import NEW, Renewing, minutes, outdated_cluster
@@ -83,3 +85,24 @@ def test_a_stop_lets_the_running_replacement_finish() -> None:
     scene.run(minutes(10))
     scene.run_to_rest()
     assert scene.old_left(CONTROL_PLANES) == [FIRST, THIRD]
+
+
+@pytest.mark.parametrize(("size", "stay"), [(1, [FIRST]), (3, [FIRST, THIRD])])
+def test_a_successor_with_a_wrong_flag_votes_but_costs_no_further_control_plane(size, stay):
+    scene = all_outdated(size)
+    world, voted = scene.world, set()
+    world.mute = set(map(machine, range(0x400))) - world.instances.keys()
+    scene.request(CONTROL_PLANES)
+
+    def is_given_up():
+        voted.update(one.name for one in world.etcd.values() if one.voter)
+        return "renewal-failed" in scene.alerts
+
+    scene.run_until(is_given_up)
+    assert voted & world.mute
+    assert scene.alerts[0].startswith("launch-failed")
+    assert {*stay} <= {one.name for one in world.etcd.values() if one.responds}
+    world.mute.clear()
+    scene.run_to_rest()
+    assert len(world.etcd) == size
+    assert all(one.name in world.nodes for one in world.etcd.values())

@@ -115,7 +115,7 @@ def names_in(properties: Json) -> Iterator[tuple[str, Any]]:
         match key:
             case "Tags":
                 # Users cannot rely on a tag that has a condition.
-                yield key, {tag["Key"]: tag["Value"] for tag in value if "!If" not in tag}
+                yield key, {str(tag["Key"]): tag["Value"] for tag in value if "!If" not in tag}
             case "Dimensions":
                 yield key, {dimension["Name"]: dimension["Value"] for dimension in value}
             case "Metrics":

@@ -262,6 +262,10 @@ class Cluster:
             self._learners |= in_etcd
         if self.joins == "work":
             return
+        if self.joins == "wrong flag":
+            # Such a machine votes in etcd, but has no API server to ask for its certificate.
+            world.mute.update(one for one in self.control_planes() if not world.node_of(one))
+            return
         for one in self.members():
             if not world.node_of(one) and (self.joins == "never begin" or one in in_etcd):
                 world.stuck.add(one)

@@ -135,7 +135,9 @@ def cancel_maintenance(cluster: Cluster) -> None:
 
 
 def joins(cluster: Cluster) -> None:
-    cluster.joins = cluster.pick(["work", "never begin", "never begin", "stay learners"])
+    cluster.joins = cluster.pick(
+        ["work", "never begin", "never begin", "stay learners", "wrong flag"]
+    )
 
 
 def delete_a_dead_node(cluster: Cluster) -> None:
