@@ -23,6 +23,7 @@ from lab.cluster import (
 from lab.drills import served
 from lab.drills.existing import ExistingDrill
 from lab.drills.findings import Finding, judge_none
+from lab.drills.restore_setup import frequent_snapshot
 from lab.machines import debian_stock
 from lab.paths import SYSTEM_TAG, WorldError
 from lab.progress import Progress
@@ -32,7 +33,8 @@ _FILE = """name = "{name}"
 kubernetes = "{kubernetes}"
 builder = {{ system = "{image}" }}
 control_planes = {{ count = 1 }}
-workers.worker = {{ count = 1 }}
+workers.worker = {{ count = 1, kubelet = {{ maxPods = 60 }} }}
+settings = {{ REGROW_FREQUENT_SNAPSHOT_S = 60 }}
 pod_network = {{ name = "flannel", cidr = "{cidr}", path = {manifest} }}
 """
 _UPGRADE = """for file in /usr/lib/*/libc.so.6 /usr/bin/containerd /usr/bin/kubelet; do
@@ -81,6 +83,9 @@ def create_and_strain(drill: ExistingDrill) -> None:
         drill.findings.append(served.call_by_name(cluster))
     _take_all_memory(drill, worker)
     _freeze_the_kubelet(drill, worker)
+    drill.check("the timer has taken a snapshot", lambda: bool(frequent_snapshot(cluster)))
+    pods = cluster.kubectl("get", "node", worker, "-ojsonpath={.status.capacity.pods}")
+    drill.findings.append(Finding("the kubelet has its option", pods == "60", f"{pods} pods"))
     _check_systems(drill)
     _upgrade_a_library(drill, worker)
 
