@@ -106,8 +106,12 @@ def test_nothing_is_removed_without_the_name(
 
 @pytest.mark.parametrize("command", [("create", str(EXAMPLE)), ("deploy", "--cluster", "example")])
 def test_a_removal_begins_unasked_with_yes(aws: Server, command: tuple[str, ...]) -> None:
-    CliRunner().invoke(main, [*command, "--remove", "--yes", "--region", "eu-west-1"])
-    assert beyond_the_plan(aws)
+    CliRunner().invoke(main, [*command, "--remove", "--region", "eu-west-1"], input="")
+    until_the_question = len(aws.requests)
+    aws.requests.clear()
+    result = CliRunner().invoke(main, [*command, "--remove", "--yes", "--region", "eu-west-1"])
+    assert "To skip the question" not in result.output
+    assert beyond_the_plan(aws) or len(aws.requests) > until_the_question
 
 
 @pytest.mark.parametrize(

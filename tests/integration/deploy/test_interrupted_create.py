@@ -46,7 +46,15 @@ def test_create_finishes_after_it_was_killed_behind_each_step(world: World) -> N
         except Killed:
             print("killed after", killer.steps[-1])
 
-    parts = ("network", "snapshots", "cluster", "workers-worker", "remediator", "monitoring")
+    parts = (
+        "network",
+        "snapshots",
+        "cluster",
+        "workers-worker",
+        "remediator",
+        "monitoring",
+        "upkeep",
+    )
     assert {("CreateStack", f"regrow-killed-{part}") for part in parts} <= set(killer.steps)
     assert ("UpdateAutoScalingGroup", "regrow-killed-worker") in killer.steps
     assert stacks(site, "killed") == dict.fromkeys(parts, "CREATE_COMPLETE")
