@@ -105,6 +105,13 @@ class MachineInstance(Instance):
             code = "Client.UserInitiatedShutdown"
             self.state_reason = StateReason(f"{code}: User initiated shutdown", code)
 
+    def add_block_device(self, size: int, device: str, *arguments: Any, **named: Any) -> None:
+        """moto would leave its default root volume behind if a template names the same device."""
+        if default := self.block_device_mapping.get(device):
+            self.ec2_backend.detach_volume(default.volume_id, self.id, device)
+            self.ec2_backend.delete_volume(default.volume_id)
+        super().add_block_device(size, device, *arguments, **named)
+
     def release(self) -> None:
         """Free the address, the network interfaces and the volumes of a terminated instance."""
         if self.subnet_id:
