@@ -90,7 +90,7 @@ def test_a_stop_lets_the_running_replacement_finish() -> None:
 @pytest.mark.parametrize(("size", "stay"), [(1, [FIRST]), (3, [FIRST, THIRD])])
 def test_a_successor_with_a_wrong_flag_votes_but_costs_no_further_control_plane(size, stay):
     scene = all_outdated(size)
-    world, voted = scene.world, set()
+    world, voted = scene.world, set[str]()
     world.mute = set(map(machine, range(0x400))) - world.instances.keys()
     scene.request(CONTROL_PLANES)
 

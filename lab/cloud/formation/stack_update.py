@@ -97,7 +97,7 @@ class FollowingResources(ResourceMap):
     def _apply_conditions(
         self, diff: dict[str, Any], template: dict[str, Any], parameters: dict[str, Any] | None
     ) -> None:
-        """Add, change and remove resources when a condition changes, even with the same text."""
+        """Add, change and remove resources when only a condition or a parameter changes."""
         updated = ResourceMap(
             self.stack_id,
             "",
@@ -121,6 +121,11 @@ class FollowingResources(ResourceMap):
             name
             for name in template.get("Conditions", {})
             if self.lazy_condition_map.get(name) != updated.lazy_condition_map[name]
+        }
+        # moto overlooks a parameter in the variables of Fn::Sub.
+        given = updated.input_parameters.items()
+        switched |= {
+            name for name, value in given if self.input_parameters.get(name, value) != value
         }
         diff["Modify"] = [
             name
