@@ -70,7 +70,7 @@ def test_a_machine_that_has_not_joined_gets_the_programs_and_loses_them_again(
     state = new.act("inspect")
     assert "error" in state.pop("data")
     assert state == {
-        "reads_zstd": True,
+        "reads_zstd": False,
         **dict.fromkeys(("has_data", "joined", "etcd_runs"), False),
         **dict.fromkeys(("versions", "restore")),
     }
