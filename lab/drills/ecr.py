@@ -13,6 +13,11 @@ from lab.network.plan import AWS_ENDPOINT
 # A world has neither DNS nor TLS, so containerd must be told where the registry is.
 _FIND_THE_REGISTRY = f"""mkdir -p /etc/containerd/certs.d/{registry.HOST}
 echo 'server = "http://{AWS_ENDPOINT}"' > /etc/containerd/certs.d/{registry.HOST}/hosts.toml
+cat >> /etc/containerd/config.toml << END
+[plugins.'io.containerd.cri.v1.images'.registry]
+config_path = "/etc/containerd/certs.d"
+END
+systemctl restart containerd
 """
 
 
