@@ -38,7 +38,7 @@ def pull_from_ecr(drill: ExistingDrill) -> None:
     drill.check("a pod runs a listed image", lambda: cluster_file.runs(cluster, "shop"))
     drill.check(
         "ECR refuses another repository",
-        lambda: "403 Forbidden" in str(cluster_file.read(cluster, "pod", "shopping")["status"]),
+        lambda: "403 FORBIDDEN" in str(cluster_file.read(cluster, "pod", "shopping")["status"]),
     )
     cluster_file.change(drill, "shop/*", "shop*")
     drill.check(
