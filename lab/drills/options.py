@@ -51,7 +51,7 @@ def change_options(drill: ExistingDrill) -> None:
     new = _survive_a_wrong_flag(drill)
     _judge(drill, "after the correction", [new], "3h")
 
-    # kubeadm writes the static pods again, as in each upgrade. `upgrade-kubernetes` has the rest.
+    # kubeadm writes the static pods again, as in each upgrade, but keeps their version.
     images = cluster.world.shell(new, "grep -o 'etcd:[0-9.]*' /etc/kubernetes/manifests/etcd.yaml")
     stock.write_etcd_release(cluster.world.place.storage, images.split()[0].removeprefix("etcd:"))
     cluster.world.shell(new, _UPGRADE.format(version=cluster.kubernetes.removeprefix("v")))
