@@ -22,15 +22,9 @@ from functions.domain.resources import Transition
 from infra import deploy as functions
 from infra.cluster.applying import apply_add_ons, apply_pod_network
 from infra.cluster.backups import authorities_path, what_stays
-from infra.cluster.checking import (
-    Checked,
-    affordable_settings,
-    check,
-    defaults,
-    read_cluster_file,
-    vpc_of,
-)
+from infra.cluster.checking import Checked, check, read_cluster_file
 from infra.cluster.cluster_spec import ClusterSpec, read_spec
+from infra.cluster.given_subnets import affordable_settings, vpc_of
 from infra.cluster.group_sizes import allow_fewer, ensure_size
 from infra.cluster.launches import resume_launches
 from infra.cluster.planned_stacks import PlannedStack, network_stack, stacks_in
@@ -47,6 +41,7 @@ from infra.deployment.stack import (
     stable_stack,
     standing,
 )
+from infra.deployment.template_files import defaults
 from infra.image.for_cluster import images_of, with_images, with_new_image
 from infra.workloads import leftovers
 from infra.workloads.identity import apply_pod_roles, remove_pod_roles

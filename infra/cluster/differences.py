@@ -7,8 +7,9 @@ from dataclasses import asdict, dataclass
 from typing import Any
 
 from infra.cluster.backups import PROTECT, is_protected, what_protection_adds
-from infra.cluster.checking import TO_BE_BUILT, Checked
+from infra.cluster.checking import Checked
 from infra.cluster.cluster_spec import ClusterSpec
+from infra.cluster.images import TO_BE_BUILT
 from infra.cluster.planned_stacks import PlannedStack, network_stack, stacks_in
 from infra.deployment import names, template_files
 from infra.deployment.changes import old_and_new

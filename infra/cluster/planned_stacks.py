@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from infra.cluster.backups import PROTECT
-from infra.cluster.checking import Checked, defaults
+from infra.cluster.checking import Checked
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.deployment import template_files
+from infra.deployment.template_files import defaults
 from infra.workloads import issuer
 
 

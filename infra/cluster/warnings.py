@@ -11,9 +11,10 @@ from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.zones import zone_warning
 from infra.cluster.add_ons import FLANNEL
 from infra.cluster.addresses import nodes_in
-from infra.cluster.checking import Checked, defaults
+from infra.cluster.checking import Checked
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.deployment import template_files
+from infra.deployment.template_files import defaults
 from infra.workloads import admission
 
 

@@ -151,3 +151,17 @@ def _is_in_range(value: str, declared: Mapping[str, Any]) -> bool:
     least = declared.get("MinValue", float("-inf"))
     most = declared.get("MaxValue", float("inf"))
     return bool(least <= int(value) <= most)
+
+
+def defaults(template: Path) -> dict[str, str]:
+    """Return the default of each parameter of the template, as text.
+
+    Parameters without a default are left out. `defaults(template) | given` has the values that a
+    stack gets.
+    """
+    declarations = parameters(template)
+    values = {}
+    for name, declared in declarations.items():
+        if "Default" in declared:
+            values[name] = str(declared["Default"])
+    return values

@@ -12,10 +12,10 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.domain.printable import printable
-from infra.cluster.checking import if_allowed
 from infra.cluster.instance_types import refuse_free_plan, refuse_unfit_types
 from infra.cluster.zones import choose_zones
 from infra.deployment.errors import DeploymentError
+from infra.deployment.lookups import if_allowed
 from infra.deployment.progress import Say
 from infra.deployment.stack import (
     Stack,

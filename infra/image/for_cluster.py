@@ -9,15 +9,16 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.domain.printable import command_line, printable
-from infra.cluster.checking import defaults, if_allowed
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.cluster.instance_types import refuse_free_plan
 from infra.cluster.manifests import load
 from infra.cluster.network_pods import container_images
 from infra.deployment import names, template_files
 from infra.deployment.errors import DeploymentError
+from infra.deployment.lookups import if_allowed
 from infra.deployment.progress import Say
 from infra.deployment.stack import standing
+from infra.deployment.template_files import defaults
 from infra.image.building import PlannedImage, carry_out, plan_image
 from infra.image.deployed import DeployedImage, deployed_images
 from infra.image.spec import ARCHITECTURES, ImageChoice, ImageSpec

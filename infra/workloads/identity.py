@@ -9,8 +9,8 @@ from botocore.exceptions import ClientError
 
 from infra.cluster.add_ons import POD_ROLES, Source
 from infra.cluster.applying import Applier
-from infra.cluster.checking import minor_of_image
 from infra.cluster.cluster_spec import ClusterSpec
+from infra.cluster.images import minor_of_image
 from infra.deployment import names
 from infra.deployment.cluster_roles import control_planes
 from infra.deployment.errors import DeploymentError

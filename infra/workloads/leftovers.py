@@ -9,6 +9,7 @@ from functions.domain.printable import command_line, printable
 from infra.cluster.image_features import tag_of
 from infra.deployment import names
 from infra.deployment.errors import DeploymentError
+from infra.deployment.lookups import listed
 from infra.deployment.progress import Say
 from infra.deployment.stack import parameters_of, standing
 
@@ -64,11 +65,6 @@ def delete_security_groups(cluster: str, ec2: Any, say: Say) -> None:
         for group in listed(ec2, "describe_security_groups", "SecurityGroups[].GroupId", search):
             say(f"deleting the security group {group} of the load balancer controller")
             ec2.delete_security_group(GroupId=group)
-
-
-def listed(client: Any, operation: str, path: str, by: dict[str, list[str]]) -> list[Any]:
-    filters = [{"Name": name, "Values": values} for name, values in by.items()]
-    return list(client.get_paginator(operation).paginate(Filters=filters).search(path))
 
 
 def _load_balancers(cluster: str, session: Any) -> Iterator[str]:

@@ -145,7 +145,7 @@ def _notes_on_creating(
     spec: ClusterSpec, previous: PreviousDeployment, ec2: object
 ) -> Iterator[str]:
     """Yield what the file changes beside the stacks."""
-    from infra.cluster.checking import affordable_settings
+    from infra.cluster.given_subnets import affordable_settings
     from infra.deployment.alert_targets import AlertTargets
     from infra.deployment.changes import old_and_new
     from infra.deployment.configuring import changed_limits
@@ -167,7 +167,7 @@ def _notes_on_creating(
 @in_an_account
 def check(account: Account, file: Path, output: str) -> None:
     """Check FILE and the account as `create` does, and change nothing."""
-    from infra.cluster.checking import affordable_settings
+    from infra.cluster.given_subnets import affordable_settings
     from infra.cluster.warnings import warnings_about
 
     spec, checked = _checked(file)

@@ -95,8 +95,8 @@ def init(name: str, kubernetes: str, control_planes: str) -> None:
 
     It needs no AWS account, and never overwrites a file.
     """
-    from infra.cluster.checking import refuse_old_control_planes
     from infra.cluster.cluster_spec import KUBERNETES_VERSION
+    from infra.cluster.images import refuse_old_control_planes
     from infra.deployment.build_folder import refuse_invalid_name
 
     name = name.removesuffix(".toml")

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from infra.cluster.checking import Checked, defaults
+from infra.cluster.checking import Checked
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.deployment import template_files
+from infra.deployment.template_files import defaults
 from infra.workloads.spec import OFF
 from regrow.creating import prices
 from regrow.creating.prices import PriceList, Product

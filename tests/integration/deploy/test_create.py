@@ -10,9 +10,11 @@ from botocore.exceptions import ClientError
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.resources import InstanceId, Transition
-from infra.cluster.checking import check, if_allowed, image_of, vpc_of
+from infra.cluster.checking import check
 from infra.cluster.cluster_spec import ClusterSpec, parse_spec
 from infra.cluster.differences import differences
+from infra.cluster.given_subnets import vpc_of
+from infra.cluster.images import image_of
 from infra.cluster.instance_types import refuse_free_plan, refuse_unfit_types
 from infra.cluster.planned_stacks import network_stack
 from infra.cluster.zones import choose_zones
@@ -20,6 +22,7 @@ from infra.create import Created, create, make_stacks, remove, remove_scale_in_p
 from infra.deploy import Progress
 from infra.deployment.changes import NOTHING_TO_CHANGE
 from infra.deployment.errors import DeploymentError
+from infra.deployment.lookups import if_allowed
 from infra.deployment.stack import ensure_stack
 from infra.deployment.template_files import NETWORK, WORKERS
 from tests.integration.deploy.conftest import Site, World

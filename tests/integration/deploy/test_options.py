@@ -3,8 +3,11 @@
 import subprocess
 import sys
 
+from functions.domain.resources import VERSION_TAG
 from infra.cluster.cluster_spec import parse_spec
+from infra.cluster.image_features import TAGS
 from infra.create import make_stacks
+from infra.upgrade.launch_templates import LaunchTemplates
 from lab.building.checkouts import checkout_of
 from tests.integration.deploy.test_add_ons import tag_as_new
 
@@ -31,3 +34,23 @@ def test_an_upgrade_outdates_no_machine_and_an_option_only_its_own_group(world, 
     assert versions_with(kubelet={"maxPods": 50}) == ["1", "2"]
     assert versions_with(kubelet={"maxPods": 60}) == ["1", "3"]
     assert versions_with(kubelet={"maxPods": 60}) == ["1", "3"]
+
+
+def test_an_upgrade_of_kubernetes_changes_the_images_and_keeps_the_options(world):
+    site = world.site
+    tag_as_new(site)
+    file = {
+        "name": "tuned",
+        "image": site.image(),
+        "control_planes": {"count": 1, "api_server": {"event-ttl": "2h"}},
+        "workers": {"worker": {"count": 0, "kubelet": {"maxPods": 50}}},
+    }
+    make_stacks(parse_spec(file), site.session, print)
+    ec2 = site.client("ec2")
+    new = ec2.register_image(Name="next")["ImageId"]
+    tags = [{"Key": key, "Value": one} for key, one in {**TAGS, VERSION_TAG: "v1.37.3"}.items()]
+    ec2.create_tags(Resources=[new], Tags=tags)
+
+    _, _, changes = LaunchTemplates(parse_spec(file | {"image": new}), site.session, print).plan()
+
+    assert [change.split(": ")[1] for change in changes] == ["ImageId", "ImageId"]

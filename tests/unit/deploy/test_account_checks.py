@@ -7,7 +7,7 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.domain.resources import VERSION_TAG
-from infra.cluster.checking import image_of
+from infra.cluster.images import image_of
 from infra.deployment.template_files import WORKERS
 
 

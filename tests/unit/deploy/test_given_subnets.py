@@ -11,8 +11,9 @@ import boto3
 import pytest
 from moto import mock_aws
 
-from infra.cluster.checking import affordable_settings, check_subnets, read_cluster_file
+from infra.cluster.checking import read_cluster_file
 from infra.cluster.cluster_spec import parse_spec
+from infra.cluster.given_subnets import affordable_settings, check_subnets
 from infra.deployment.errors import DeploymentError
 from infra.deployment.way_out import CALLED_BY_FUNCTIONS, refuse_closed_subnets
 
