@@ -10,6 +10,7 @@ from lab.drills.alerts import Subscriber
 from lab.drills.existing import ExistingDrill
 from lab.drills.findings import Finding
 from lab.drills.renewing import stored_renewal
+from lab.drills.upgrading_kubernetes import LET_PACKAGES_COUNT
 from lab.machines import stock
 
 _TEXT = "$(reboot) `id` ${HOME} '\"\\ ü\n---\n"
@@ -54,6 +55,7 @@ def change_options(drill: ExistingDrill) -> None:
     # kubeadm writes the static pods again, as in each upgrade, but keeps their version.
     images = cluster.world.shell(new, "grep -o 'etcd:[0-9.]*' /etc/kubernetes/manifests/etcd.yaml")
     stock.write_etcd_release(cluster.world.place.storage, images.split()[0].removeprefix("etcd:"))
+    cluster.world.shell(new, LET_PACKAGES_COUNT)
     cluster.world.shell(new, _UPGRADE.format(version=cluster.kubernetes.removeprefix("v")))
     _judge(drill, "after `kubeadm upgrade`", [new], "3h")
 

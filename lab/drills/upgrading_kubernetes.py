@@ -46,7 +46,7 @@ _WITHIN_S = 3000
 # The read-only PROGRAMS come first in the PATH, so installed programs would never run. The new etcd
 # tools only say their version, and the old ones do their work. The local `pause` cannot run the Job
 # of kubeadm's check CreateJob.
-_LET_PACKAGES_COUNT = f"""
+LET_PACKAGES_COUNT = f"""
 mkdir /run/original /run/programs
 mount --bind {PROGRAMS} /run/original
 mount --make-private /run/original
@@ -165,7 +165,7 @@ def _offer_new_version(drill: DrillContext, machines: set[str], control_planes: 
         for archive in [static_pods, patch, *add_ons] if machine in control_planes else add_ons:
             cluster.world.shell(machine, "ctr --namespace k8s.io images import -", stdin=archive)
     for machine in control_planes:
-        cluster.world.shell(machine, _LET_PACKAGES_COUNT)
+        cluster.world.shell(machine, LET_PACKAGES_COUNT)
 
 
 def _regrow(drill: DrillContext, *arguments: str) -> int:
