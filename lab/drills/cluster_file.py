@@ -59,12 +59,12 @@ def lose_all_control_planes(drill: ExistingDrill) -> str:
     victims = cluster.world.control_planes()
     cluster.client("ec2").terminate_instances(InstanceIds=victims, SkipOsShutdown=True)
     drill.timeline.note("all control planes are terminated")
-    wait_for(
-        "the restore",
-        lambda: stored_restore(cluster).get("stage") == "done",
-        within_s=900,
-        every_s=2,
-    )
+
+    def is_restored() -> bool:
+        stages = [step["stage"] for step in stored_restore(cluster).get("steps", ())]
+        return stages[-1:] == ["done"] and bool(cluster.kubectl("get", "nodes", check=False))
+
+    wait_for("the restore", is_restored, within_s=600, every_s=2)
     return str(stored_restore(cluster)["source"]["machine"])
 
 
