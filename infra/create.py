@@ -13,12 +13,12 @@ import re
 import sys
 import time
 from dataclasses import asdict, dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from functions.domain.resources import Transition
 from infra import deploy as functions
 from infra.cluster.applying import apply_add_ons, apply_pod_network
 from infra.cluster.backups import authorities_path, what_stays
@@ -30,6 +30,7 @@ from infra.cluster.launches import resume_launches
 from infra.cluster.planned_stacks import PlannedStack, network_stack, stacks_in
 from infra.deploy import Deployment
 from infra.deployment import template_files
+from infra.deployment.emptying import release_machines
 from infra.deployment.errors import DeploymentError, refuse_windows
 from infra.deployment.names import stack as stack_name
 from infra.deployment.progress import Progress, Say
@@ -49,14 +50,6 @@ from infra.workloads.identity import apply_pod_roles, remove_pod_roles
 # Released programs import these names.
 Description = ClusterSpec
 read_description = read_spec
-
-ENDED_ON_REQUEST = ("Standby", "Terminating:Retained")
-"""In these states, Auto Scaling terminates an instance only on request."""
-PROTECTED_IN = ("InService", "EnteringStandby", "Standby")
-"""In these states, an instance's protection from scale-in can be changed.
-
-In all other states, an instance is not protected yet.
-"""
 
 
 @dataclass(frozen=True)
@@ -284,13 +277,13 @@ def remove(
     staying = all_that_stays(cluster, session)
     remove_pod_roles(cluster, session, say)
     functions.remove(cluster, session=session, build=build, progress=progress)
-    for stack in worker_stacks(cluster, formation):
-        group = stack.removeprefix(stack_name(cluster, "workers-"))
-        remove_scale_in_protection(f"regrow-{cluster}-{group}", autoscaling)
-        remove_stack(formation, stack, say)
-    remove_scale_in_protection(f"regrow-{cluster}-control-plane", autoscaling)
-    cluster_stack = stack_name(cluster, "cluster")
-    remove_stack(formation, cluster_stack, say, iam=session.client("iam"))
+    groups = {
+        stack: stack.removeprefix(stack_name(cluster, "workers-"))
+        for stack in worker_stacks(cluster, formation)
+    }
+    for stack, group in {**groups, stack_name(cluster, "cluster"): "control-plane"}.items():
+        release = partial(release_machines, f"regrow-{cluster}-{group}", autoscaling)
+        remove_stack(formation, stack, say, iam=session.client("iam"), release=release)
     delete_parameters(cluster, session.client("ssm"), say)
     leftovers.delete_security_groups(cluster, session.client("ec2"), say)
     remove_stack(formation, stack_name(cluster, "network"), say)
@@ -305,41 +298,6 @@ def all_that_stays(cluster: str, session: Any) -> list[str]:
         *leftovers.staying_volumes(cluster, session),
         *images_of(cluster, session),
     ]
-
-
-def remove_scale_in_protection(name: str, autoscaling: Any) -> None:
-    """Prepare a group for its deletion, because its stack waits until all machines are gone.
-
-    Auto Scaling does not terminate machines that are protected from scale-in, in Standby or
-    retained (Auto Scaling API reference, RetentionTriggers). Launches that a hook holds end with
-    the hook. So this function does three things, if the group exists:
-
-    1. It removes the protection from scale-in.
-    2. It deletes all launch hooks of the group.
-    3. It terminates the instances that are in Standby or retained.
-    """
-    answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])
-    for group in answer["AutoScalingGroups"]:
-        protected = []
-        for instance in group["Instances"]:
-            is_changeable = instance["LifecycleState"] in PROTECTED_IN
-            if is_changeable and instance["ProtectedFromScaleIn"]:
-                protected.append(instance["InstanceId"])
-        if protected:
-            autoscaling.set_instance_protection(
-                AutoScalingGroupName=name, InstanceIds=protected, ProtectedFromScaleIn=False
-            )
-        hooks = autoscaling.describe_lifecycle_hooks(AutoScalingGroupName=name)["LifecycleHooks"]
-        for hook in hooks:
-            if hook["LifecycleTransition"] == Transition.LAUNCHING.value:
-                autoscaling.delete_lifecycle_hook(
-                    AutoScalingGroupName=name, LifecycleHookName=hook["LifecycleHookName"]
-                )
-        for instance in group["Instances"]:
-            if instance["LifecycleState"] in ENDED_ON_REQUEST:
-                autoscaling.terminate_instance_in_auto_scaling_group(
-                    InstanceId=instance["InstanceId"], ShouldDecrementDesiredCapacity=False
-                )
 
 
 def delete_parameters(cluster: str, ssm: Any, say: Say) -> None:

@@ -163,10 +163,13 @@ def _stack_to_update(cloudformation: Any, name: str, say: Say) -> Stack | None:
     return stack
 
 
-def remove_stack(cloudformation: Any, name: str, say: Say, *, iam: Any = None) -> None:
+def remove_stack(
+    cloudformation: Any, name: str, say: Say, *, iam: Any = None, release: Watch | None = None
+) -> None:
     """Delete the stack and wait until it is gone. It is not an error if it does not exist.
 
-    `iam` detaches policies that would prevent this. A stack without roles does not need it. Raises
+    `iam` detaches policies that would prevent this. A stack without roles does not need it.
+    `release` frees what would hold up the deletion, before it and again and again during it. Raises
     DeploymentError with the first failure if the stack stays.
     """
     stack = describe(cloudformation, name)
@@ -182,8 +185,10 @@ def remove_stack(cloudformation: Any, name: str, say: Say, *, iam: Any = None) -
     say(f"deleting stack {name}")
     if iam:
         detach_policies(stack_id, cloudformation, iam)
+    if release:
+        release()
     cloudformation.delete_stack(StackName=name)
-    remaining = wait_until_stable(cloudformation, stack_id, may_vanish=True)
+    remaining = wait_until_stable(cloudformation, stack_id, may_vanish=True, release=release)
     if not remaining:
         return
     status = remaining["StackStatus"]
@@ -245,6 +250,7 @@ def wait_until_stable(
     *,
     may_vanish: bool = False,
     watch: Watch | None = None,
+    release: Watch | None = None,
 ) -> Stack:
     """Return the stack once no change is in progress, whether the change has succeeded or not.
 
@@ -272,6 +278,8 @@ def wait_until_stable(
             reports.say_new(stack)
         if watch and pause_s == REPORTED_EVERY_S and status == "CREATE_IN_PROGRESS":
             watch()
+        if release:
+            release()
         time.sleep(pause_s)
         pause_s = min(pause_s * 1.5, REPORTED_EVERY_S)
 

@@ -18,9 +18,10 @@ from infra.cluster.images import image_of
 from infra.cluster.instance_types import refuse_free_plan, refuse_unfit_types
 from infra.cluster.planned_stacks import network_stack
 from infra.cluster.zones import choose_zones
-from infra.create import Created, create, make_stacks, remove, remove_scale_in_protection, table
+from infra.create import Created, create, make_stacks, remove, table
 from infra.deploy import Progress
 from infra.deployment.changes import NOTHING_TO_CHANGE
+from infra.deployment.emptying import release_machines
 from infra.deployment.errors import DeploymentError
 from infra.deployment.lookups import if_allowed
 from infra.deployment.stack import ensure_stack
@@ -466,8 +467,25 @@ def test_a_group_with_a_machine_in_standby_can_be_removed(world):
         AutoScalingGroupName=group, InstanceIds=[machine], ShouldDecrementDesiredCapacity=False
     )
     assert state() == "Standby"
-    remove_scale_in_protection(group, autoscaling)
+    release_machines(group, autoscaling)
     assert state().startswith("Terminating")
+
+
+def test_a_group_that_is_released_launches_nothing_and_holds_nothing(world):
+    site = world.site
+    make_stacks(described(site, "joins"), site.session, lambda _: None)
+    autoscaling, name = site.client("autoscaling"), "regrow-joins-control-plane"
+
+    def group():
+        return autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])[
+            "AutoScalingGroups"
+        ][0]
+
+    assert group()["NewInstancesProtectedFromScaleIn"]
+    release_machines(name, autoscaling)
+    assert "Launch" in [one["ProcessName"] for one in group()["SuspendedProcesses"]]
+    assert not group()["NewInstancesProtectedFromScaleIn"]
+    assert not autoscaling.describe_lifecycle_hooks(AutoScalingGroupName=name)["LifecycleHooks"]
 
 
 @pytest.mark.parametrize(

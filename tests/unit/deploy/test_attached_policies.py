@@ -63,3 +63,17 @@ def test_a_stack_is_deleted_although_users_have_attached_policies(account: Any) 
     assert [policy["PolicyName"] for policy in of_team] == ["pulls-images"]
     assert iam.list_attached_user_policies(UserName="you")["AttachedPolicies"] == []
     assert iam.list_attached_group_policies(GroupName="operators")["AttachedPolicies"] == []
+
+
+def test_machines_are_released_again_while_their_stack_is_being_deleted(account):
+    formation, releases = account.client("cloudformation"), []
+    formation.create_stack(StackName=STACK, TemplateBody=json.dumps(TEMPLATE))
+
+    def wait_for_a_late_machine(parsed, **_):
+        for stack in parsed.get("Stacks", ()):
+            if stack["StackStatus"] == "DELETE_COMPLETE" and len(releases) < 2:
+                stack["StackStatus"] = "DELETE_IN_PROGRESS"
+
+    formation.meta.events.register("after-call.*.DescribeStacks", wait_for_a_late_machine)
+    remove_stack(formation, STACK, lambda _: None, release=lambda: releases.append(1))
+    assert len(releases) == 2
