@@ -806,9 +806,10 @@ Resources:
                 ssm:resourceTag/regrow:role: control-plane
               # A session without a document would be a shell.
               BoolIfExists: {"ssm:SessionDocumentAccessCheck": "true"}
+          # A session's id begins with a name, not with aws:userid. The channel also needs its token.
           - Effect: Allow
             Action: ssmmessages:OpenDataChannel
-            Resource: !Sub arn:${AWS::Partition}:ssm:*:*:session/${!aws:userid}-*
+            Resource: !Sub arn:${AWS::Partition}:ssm:*:*:session/*
           - Effect: Allow
             Action: [ssm:ResumeSession, ssm:TerminateSession]
             Resource: "*"

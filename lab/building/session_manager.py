@@ -18,7 +18,23 @@ PACKAGE = Package(
 )
 
 
+_AS_TODAY = """#!/bin/sh
+[ "$1" = --version ] && exec echo 1.2.764.0
+[ "$1" = AWS_SSM_START_SESSION_RESPONSE ] || exec echo "the token is on the command line"
+shift
+exec "${0%/*}/old/session-manager-plugin" "$AWS_SSM_START_SESSION_RESPONSE" "$@"
+"""
+"""conda-forge has only an old version. This gives it the command line of a current one."""
+
+
 def ensure(progress: Progress | None = None) -> Path:
-    """Return the directory with the program. Fetch it first if it is not in the cache."""
-    directory = cache_root() / "programs" / f"session-manager-{digest(PACKAGE.sha256)}"
-    return make_once(directory, lambda partial: fetch([PACKAGE], partial), progress or Progress())
+    """Return the directory with the program. Its folder `old` has the plugin as it is."""
+
+    def make(directory: Path) -> None:
+        (directory / "old").mkdir()
+        fetch([PACKAGE], directory / "old")
+        (directory / "session-manager-plugin").write_text(_AS_TODAY)
+        (directory / "session-manager-plugin").chmod(0o755)
+
+    name = f"session-manager-{digest(PACKAGE.sha256, _AS_TODAY)}"
+    return make_once(cache_root() / "programs" / name, make, progress or Progress())

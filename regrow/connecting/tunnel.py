@@ -26,8 +26,12 @@ CLOSES_WITHIN_S = 3.0
 _PORTS = range(20000, 30000)
 """Linux and macOS give outgoing connections higher ports."""
 _RESPONSE = "AWS_SSM_START_SESSION_RESPONSE"
-_READS_ENVIRONMENT = (1, 2, 536)
-"""Since this version, the plugin takes the session's token where other users cannot see it."""
+OLDEST_PLUGIN = (1, 2, 764, 0)
+"""AWS refuses older versions, because they do not sign OpenDataChannel."""
+_INSTALL = (
+    "https://docs.aws.amazon.com/systems-manager/latest/userguide/"
+    "session-manager-working-with-install-plugin.html"
+)
 
 
 @dataclass(frozen=True)
@@ -77,7 +81,7 @@ class Tunnel:
 
     def open(self, ssm: Any, document: str, machine: str, works: Callable[[], bool]) -> None:
         """Raise ClientError if SSM refuses, and NotReadError unless the tunnel `works` in time."""
-        plugin = _find_plugin()
+        plugin = find_plugin()
         self.close()
         if self.is_port_taken():
             raise UserMustActError(
@@ -112,13 +116,12 @@ class Tunnel:
         self, plugin: str, ssm: Any, request: dict[str, Any], session: str, log: Path
     ) -> subprocess.Popen[bytes]:
         """The arguments are those that the AWS CLI gives. The profile is in the environment."""
-        response = _RESPONSE if _version(plugin) >= _READS_ENVIRONMENT else session
         region, endpoint = ssm.meta.region_name, ssm.meta.endpoint_url
         with self._pid_file.open("w") as pid_file, log.open("wb") as output:
             fcntl.flock(pid_file, fcntl.LOCK_EX)
             # kubectl would wait for a process that inherits its pipes.
             process = subprocess.Popen(
-                [plugin, response, region, "StartSession", "", json.dumps(request), endpoint],
+                [plugin, _RESPONSE, region, "StartSession", "", json.dumps(request), endpoint],
                 env={**os.environ, _RESPONSE: session},
                 stdin=subprocess.DEVNULL,
                 stdout=output,
@@ -141,16 +144,18 @@ class Tunnel:
         self._pid_file.unlink(missing_ok=True)
 
 
-def _find_plugin() -> str:
-    if plugin := shutil.which(PLUGIN):
-        return plugin
-    raise UserMustActError(
-        f"The tunnel to the API needs AWS's {PLUGIN}, which is not in PATH. To install it, see "
-        "https://docs.aws.amazon.com/systems-manager/latest/userguide/"
-        "session-manager-working-with-install-plugin.html"
-    )
-
-
-def _version(plugin: str) -> tuple[int, ...]:
+def find_plugin() -> str:
+    plugin = shutil.which(PLUGIN)
+    if plugin is None:
+        raise UserMustActError(
+            f"The tunnel to the API needs AWS's {PLUGIN}, which is not in PATH. To install it, see "
+            f"{_INSTALL}"
+        )
     done = subprocess.run([plugin, "--version"], capture_output=True, text=True, check=False)
-    return tuple(map(int, re.findall(r"\d+", done.stdout)))
+    version = re.search(r"\d+(\.\d+)+", done.stdout)
+    if version is None or tuple(map(int, version[0].split("."))) < OLDEST_PLUGIN:
+        raise UserMustActError(
+            f"{plugin} has {f'the version {version[0]}' if version else 'no version'}, but AWS "
+            f"needs {'.'.join(map(str, OLDEST_PLUGIN))} or newer. To update it, see {_INSTALL}"
+        )
+    return plugin

@@ -30,6 +30,9 @@ from moto.ssm.models import ssm_backends
 
 from infra.deployment.run_command import run
 from lab.building import session_manager
+from lab.cloud.access.access import Access
+from lab.cloud.access.authority import Authority
+from lab.cloud.access.policies import Decision
 from regrow.cli import main
 from regrow.connecting.certificate import SUBJECT
 from regrow.connecting.credential import Credential
@@ -249,6 +252,18 @@ def test_the_machine_decides_the_subject(account, control_plane, subject, extens
     assert ("the request must have" in invocation["StandardErrorContent"]) == (status == "Failed")
 
 
+def test_the_channel_opens_for_a_session_whose_id_begins_with_a_name(account):
+    session = Access(
+        "ssmmessages:OpenDataChannel", f"arn:aws:ssm:{REGION}:{ACCOUNT}:session/ada-0a"
+    )
+    decisions = []
+    for policy in ("connect", "read"):
+        keys_of(account, policy)
+        role = f"arn:aws:iam::{ACCOUNT}:role/{policy}"
+        decisions.append(Authority().decision(role, role, session, {"aws:userid": ("AROA1:ada",)}))
+    assert [one is Decision.ALLOWED for one in decisions] == [True, False]
+
+
 def test_only_the_policy_for_connecting_gives_a_certificate_and_a_tunnel(account, control_plane):
     machine, worker = control_plane.agent.instance_id, agent(account, "worker")
     worker.register()
@@ -281,6 +296,8 @@ def test_each_obstacle_is_named_and_no_kubeconfig_is_written(computer, control_p
     assert "Use --tunnel." in computer.connect("--direct", exit_code=3).output
     monkeypatch.setenv("PATH", str(computer.home))
     assert "needs AWS's session-manager-plugin" in computer.connect(exit_code=3).output
+    monkeypatch.setenv("PATH", str(session_manager.ensure() / "old"))
+    assert "version 1.2.398.0, but AWS needs 1.2.764.0" in computer.connect(exit_code=3).output
     assert not (computer.home / "config").exists()
 
 
