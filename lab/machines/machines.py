@@ -224,10 +224,8 @@ class Machines:
 
     def reachable(self) -> frozenset[str]:
         """Return the IDs of the running machines whose network is connected."""
-        running = self.running()
-        with self._changing:
-            connected = {name for name, machine in self._running.items() if machine.has_network}
-        return running & connected
+        cables = bridge.cables_with_carrier()
+        return frozenset(one for one in self.running() if bridge.cable(one) in cables)
 
     def exec_command(self, instance_id: str, argv: Sequence[str]) -> list[str]:
         """Return the command that runs `argv` as root in the machine.

@@ -131,6 +131,14 @@ def set_cable(instance_id: str, *, up: bool) -> None:
         ip.link("set", index=cable_index, state=state)
 
 
+def cables_with_carrier() -> set[str]:
+    """A cable has no carrier if one of its ends is down, also that in the machine."""
+    with IPRoute() as ip:
+        return {
+            one.get_attr("IFLA_IFNAME") for one in ip.get_links() if one.get_attr("IFLA_CARRIER")
+        }
+
+
 def _index(ip: Any, name: str) -> int:
     """Return the index of a network interface. Raise NetworkError if it does not exist."""
     indexes = list(ip.link_lookup(ifname=name))

@@ -25,6 +25,7 @@ _EXACT = frozenset(
         "elasticloadbalancing:CreateAction",
         "iam:AWSServiceName",
         "ec2:RoleDelivery",
+        "lambda:FunctionArn",
         "lambda:SourceFunctionArn",
         "arc-zonal-shift:ResourceIdentifier",
         "cloudwatch:namespace",

@@ -17,6 +17,12 @@ from moto.ec2.models.security_groups import SecurityGroupIngress
 from moto.ec2.models.vpcs import VPCEndPoint
 
 
+def _address(ec2: Any, address: ElasticAddress) -> None:
+    """CloudFormation accepts that a resource is gone already."""
+    if address in ec2.addresses:
+        ec2.release_address(address=address.public_ip)
+
+
 def _route_table(ec2: Any, table: RouteTable) -> None:
     """Delete a route table.
 
@@ -48,7 +54,7 @@ def _ingress_rule(_ec2: Any, resource: SecurityGroupIngress) -> None:
 
 
 _DELETIONS: dict[type[Any], Callable[[Any, Any], object]] = {
-    ElasticAddress: lambda ec2, address: ec2.release_address(address=address.public_ip),
+    ElasticAddress: _address,
     InternetGateway: _internet_gateway,
     NatGateway: lambda ec2, gateway: ec2.delete_nat_gateway(gateway.id),
     RouteTable: _route_table,

@@ -36,6 +36,11 @@ class DescribedStack(cloudformation_models.Stack):
         return [_as_given(parameter) for parameter in super().parameter_list]
 
     @property
+    def stack_resources(self) -> list[Any]:
+        """moto would also list the resources whose condition is false."""
+        return [one for one in super().stack_resources if one is not None]
+
+    @property
     def exports(self) -> list[Any]:
         """Return the stack's exports. A deleted stack has none.
 

@@ -27,6 +27,7 @@ from lab.cloud.access.services import (
     queues,
     rules,
     shifts,
+    stacks,
     storage,
 )
 
@@ -36,6 +37,7 @@ Derivation = Callable[[Call], Iterable[Access]]
 _SERVICES: Mapping[str, Mapping[str, Derivation]] = {
     "arc-zonal-shift": shifts.OPERATIONS,
     "autoscaling": autoscaling.OPERATIONS,
+    "cloudformation": stacks.STACKS,
     "cloudwatch": observability.METRICS,
     "dynamodb": dynamodb.OPERATIONS,
     "ec2": ec2.OPERATIONS,
@@ -44,6 +46,7 @@ _SERVICES: Mapping[str, Mapping[str, Derivation]] = {
     "elasticloadbalancing": elasticloadbalancing.OPERATIONS,
     "events": rules.OPERATIONS,
     "fis": experiments.OPERATIONS,
+    "iam": stacks.ROLES,
     "kms": keys.OPERATIONS,
     "lambda": functions.OPERATIONS,
     "logs": observability.LOGS,

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from moto.ec2.models import ec2_backends
 
@@ -23,7 +23,10 @@ _CREATED = {
     "CreateSecurityGroup": "security-group",
 }
 _KINDS = {
+    "ami": "image",
+    "eipalloc": "elastic-ip",
     "i": "instance",
+    "nat": "natgateway",
     "vol": "volume",
     "eni": "network-interface",
     "sg": "security-group",
@@ -57,12 +60,8 @@ def _on_volume(call: Call) -> Iterable[Access]:
         yield _access(call, volume.attachment.instance.id)
 
 
-def _on_interface(call: Call) -> Iterable[Access]:
-    yield _access(call, call.params["NetworkInterfaceId"])
-
-
-def _on_security_group(call: Call) -> Iterable[Access]:
-    yield _access(call, call.params["GroupId"])
+def _named_by(parameter: str) -> Callable[[Call], Iterable[Access]]:
+    return lambda call: [_access(call, call.params[parameter])]
 
 
 def _creation(call: Call) -> Iterable[Access]:
@@ -107,7 +106,7 @@ OPERATIONS = {
     **dict.fromkeys(_CREATED, _creation),
     **dict.fromkeys(
         ("AuthorizeSecurityGroupIngress", "RevokeSecurityGroupIngress", "DeleteSecurityGroup"),
-        _on_security_group,
+        _named_by("GroupId"),
     ),
     **dict.fromkeys(
         (
@@ -129,7 +128,10 @@ OPERATIONS = {
             "ModifyNetworkInterfaceAttribute",
             "UnassignPrivateIpAddresses",
         ),
-        _on_interface,
+        _named_by("NetworkInterfaceId"),
     ),
+    "DeleteNatGateway": _named_by("NatGatewayId"),
+    "DeregisterImage": _named_by("ImageId"),
+    "ReleaseAddress": _named_by("AllocationId"),
     **dict.fromkeys(("CreateTags", "DeleteTags"), _tags),
 }

@@ -37,12 +37,16 @@ def _on_mapping(call: Call) -> Iterable[Access]:
     """Check the event source mapping with the call's `UUID`."""
     mapping_id = call.params["UUID"]
     arn = call.arn(f"event-source-mapping:{mapping_id}")
-    yield Access(call.action, arn)
+    mapping = lambda_backends[call.account][call.region].get_event_source_mapping(mapping_id)
+    yield Access(
+        call.action, arn, context_of({"lambda:FunctionArn": mapping and mapping.function_arn})
+    )
 
 
 OPERATIONS = {
     **dict.fromkeys(
         (
+            "DeleteFunction",
             "DeleteFunctionConcurrency",
             "GetFunction",
             "GetFunctionConcurrency",

@@ -33,6 +33,7 @@ LOGS = dict.fromkeys(
     (
         "CreateLogGroup",
         "CreateLogStream",
+        "DeleteLogGroup",
         "DescribeLogGroups",
         "DescribeLogStreams",
         "FilterLogEvents",

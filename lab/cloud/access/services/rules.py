@@ -45,6 +45,7 @@ def _list_rules(call: Call) -> Iterable[Access]:
 OPERATIONS = {
     **dict.fromkeys(
         (
+            "DeleteRule",
             "DescribeRule",
             "DisableRule",
             "EnableRule",

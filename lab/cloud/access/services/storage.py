@@ -38,6 +38,7 @@ _ON_BUCKETS = {
     "GetBucketLocation": "GetBucketLocation",
     "HeadBucket": "ListBucket",
     "ListMultipartUploads": "ListBucketMultipartUploads",
+    "ListObjectVersions": "ListBucketVersions",
     "ListObjects": "ListBucket",
     "ListObjectsV2": "ListBucket",
 }
