@@ -26,8 +26,8 @@ from lab.drills.actions import event_rules, prepare_workload, rules_disabled, se
 from lab.drills.announcing import interrupt
 from lab.drills.many_nodes import crowd
 from lab.drills.setup import as_it_is, one_spot_worker, spot_members
-from lab.drills.witness import Witness
 from lab.machines.fake_machines import ON_PAPER_TAG
+from regrow.checks.witness import Witness
 
 OVER_WITHIN_S = 400.0
 """The longest wait until the cluster has no work left, before and after each case."""

@@ -16,8 +16,9 @@ from typing import Any
 
 from lab.bench import Say
 from lab.cluster import Cluster
-from lab.drills.writer import ApiServer
+from lab.drills.writer import api_server_of
 from lab.paths import CHECKOUT, WorldError
+from regrow.checks.writer import ApiServer
 
 ETCDCTL = (
     "etcdctl --cacert=/etc/kubernetes/pki/etcd/ca.crt "
@@ -37,7 +38,7 @@ def size_mb(cluster: Cluster) -> float:
 
 
 def fill(cluster: Cluster, megabytes: int, say: Say) -> None:
-    write, seeds, said_s = partial(_write, ApiServer.of(cluster)), count(), 0.0
+    write, seeds, said_s = partial(_write, api_server_of(cluster)), count(), 0.0
     with ThreadPoolExecutor(_WRITERS) as pool:
         while (size := size_mb(cluster)) < megabytes:
             if time.monotonic() - said_s > _SAY_EVERY_S:

@@ -10,11 +10,11 @@ from typing import Any
 
 from lab.bench import Figures, Say
 from lab.cluster import Cluster, wait_for
-from lab.drills.actions import before_kill, invoke_drill, prepare_workload, rules_disabled
-from lab.drills.findings import pods_missing
+from lab.drills.actions import invoke_drill, prepare_workload, rules_disabled
 from lab.drills.kinds import KINDS
 from lab.drills.run import run
-from lab.drills.witness import Witness
+from regrow.checks.findings import before_kill, pods_missing
+from regrow.checks.witness import Witness
 
 EVENT: dict[str, Any] = {
     "version": "0",

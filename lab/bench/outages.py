@@ -15,14 +15,13 @@ from lab import plain
 from lab.bench import Figures, Say, request_outage, volume_outage, zone_outage
 from lab.bench.measure import medians
 from lab.cluster import WORKERS, Cluster, wait_for
-from lab.drills.actions import REPLICAS, before_kill
 from lab.drills.existing import ExistingDrill, install
-from lab.drills.findings import Before, pods_missing
 from lab.drills.operating import host_dies, host_is_mended
-from lab.drills.timeline import Timeline
 from lab.drills.unhealthy import forget_tries
-from lab.drills.witness import Witness
 from lab.progress import Progress
+from regrow.checks.findings import REPLICAS, Before, before_kill, pods_missing
+from regrow.checks.timeline import Timeline
+from regrow.checks.witness import Witness
 
 _WITHIN_S = 900.0
 

@@ -20,10 +20,10 @@ from lab.drills.existing import ExistingDrill
 from lab.drills.operating import host_dies
 from lab.drills.requests import Requests, sending
 from lab.drills.targets import DEFAULT_CHECKS
-from lab.drills.timeline import Timeline
 from lab.drills.unhealthy import forget_tries
 from lab.paths import WorldError
 from lab.progress import Progress
+from regrow.checks.timeline import Timeline
 
 _WITHIN_S = 900.0
 _QUIET = timedelta(seconds=30)

@@ -20,8 +20,9 @@ from lab.drills.control_plane import kill
 from lab.drills.many_nodes import instances
 from lab.drills.outage import outage, stored_restore
 from lab.drills.restore_setup import await_frequent_snapshot, frequent_snapshot
-from lab.drills.writer import ApiServer
+from lab.drills.writer import api_server_of
 from lab.paths import WorldError
+from regrow.checks.writer import ApiServer
 
 _WITHIN_S = 900.0
 _PROBE = "/api/v1/namespaces/default"
@@ -46,7 +47,7 @@ def watch_an_interval(drill: DrillContext) -> DrillResult:
     The worst moment for a loss is just before that snapshot is listed. The writes outside its
     time show the API without snapshots, in the same minutes and on the same host.
     """
-    cluster, api = drill.cluster, ApiServer.of(drill.cluster)
+    cluster, api = drill.cluster, api_server_of(drill.cluster)
     before = after = frequent_snapshot(cluster)
     began_s, listed_s, writes = time.time(), 0.0, []
     if _last_begun_s(cluster) > before["at_s"]:
@@ -94,7 +95,7 @@ def lose_two(drill: DrillContext) -> DrillResult:
 
 
 def lose_all(drill: DrillContext) -> DrillResult:
-    cluster, api = drill.cluster, ApiServer.of(drill.cluster)
+    cluster, api = drill.cluster, api_server_of(drill.cluster)
     victims = cluster.world.control_planes()
 
     def has_booted() -> bool:
@@ -132,7 +133,7 @@ def lose_all(drill: DrillContext) -> DrillResult:
 
 def restore_by_hand(cluster: Cluster, runs: int) -> list[float]:
     """The machine has its certificates and the snapshot already. This leaves the cluster paused."""
-    api = ApiServer.of(cluster)
+    api = api_server_of(cluster)
     machine, *others = cluster.world.control_planes()
     invoke_drill(cluster, {"do": "pause", "minutes": 60, "reason": "a restore by hand"})
     cluster.client("autoscaling").suspend_processes(

@@ -18,9 +18,9 @@ from lab.drills.kinds import KINDS
 from lab.drills.run import run
 from lab.drills.volume import lose_a_volumes_machine
 from lab.drills.volume_unhealed import Unhealed, delete_the_node_first, without_regrow
-from lab.drills.witness import Witness
 from lab.paths import WorldError
 from lab.progress import Progress
+from regrow.checks.witness import Witness
 
 FIGURES = ("dead_to_attached_elsewhere_s", "detached_to_attached_elsewhere_s", "not_written_s")
 

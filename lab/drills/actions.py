@@ -13,18 +13,13 @@ from pathlib import Path
 from typing import Any
 
 from lab.cluster import COMES_WITHIN_S, Cluster, wait_for
-from lab.drills.findings import WORKLOAD_APP, Before
-from lab.drills.witness import SeenNode, Witness
 from lab.paths import WorldError
+from regrow.checks.findings import REPLICAS, WORKLOAD_APP
+from regrow.checks.witness import SeenNode, Witness
 
 WORKLOAD = Path(__file__).with_name("workload.yaml")
 """The manifest of the Deployment `web` and its disruption budget."""
 
-REPLICAS = 20
-"""The number of pods in the workload, as its manifest has it."""
-
-AT_LEAST_READY = 15
-"""The minimum of Ready pods in the workload's disruption budget."""
 
 ATTEMPTS = 5
 """How often `invoke_drill` sends a request. Each failed attempt has waited for a timeout."""
@@ -41,20 +36,6 @@ def prepare_workload(cluster: Cluster, witness: Witness) -> None:
     """
     cluster.kubectl("apply", "-f", str(WORKLOAD))
     wait_for("the workload's pods, Ready on every worker", lambda: _spread(cluster, witness))
-
-
-def before_kill(witness: Witness, victim: str) -> Before:
-    """Return the Node and the workload's pods of the machine `victim`, as they are now.
-
-    Call this before the fault. The findings later compare the cluster with the result.
-    """
-    pods = witness.pods.items()
-    lost = set()
-    for uid, pod in pods:
-        if pod.node == victim and pod.app == WORKLOAD_APP:
-            lost.add(uid)
-    node = witness.nodes[victim]
-    return Before(REPLICAS, victim, node.uid, frozenset(lost))
 
 
 def first_in_service(members: Mapping[str, str]) -> str:

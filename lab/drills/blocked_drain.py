@@ -16,8 +16,8 @@ from typing import Any, Protocol
 from lab.cluster import Cluster, wait_for
 from lab.drills.actions import invoke_drill
 from lab.drills.context import DrillContext
-from lab.drills.findings import Finding
-from lab.drills.news import TERMINATE_ACTION
+from regrow.checks.findings import Finding
+from regrow.checks.news import TERMINATE_ACTION
 
 HELD = Path(__file__).with_name("held.yaml")
 """The manifest of the protected pod and its budget. `held_pod` puts a name in place of MACHINE."""

@@ -9,11 +9,11 @@ from typing import Any
 from lab import cluster as local_cluster
 from lab.cluster import Cluster, description_file, wait_for
 from lab.drills.existing import ExistingDrill
-from lab.drills.findings import Finding
 from lab.drills.outage import stored_restore
 from lab.drills.restore_setup import AS_INIT, await_regular_snapshot
 from lab.progress import Progress
 from lab.versions import PAUSE_IMAGE, UPGRADED_FROM, VARIABLE, chosen
+from regrow.checks.findings import Finding
 
 
 def choose_kubernetes_with_pod_roles() -> None:

@@ -17,13 +17,13 @@ from lab.cluster import Cluster
 from lab.drills import existing_kinds
 from lab.drills.existing import ExistingKind, play_drill
 from lab.drills.kinds import KINDS, Kind
-from lab.drills.page import drill_page
 from lab.drills.run import run
 from lab.drills.upgrading import RELEASED
 from lab.paths import CHECKOUT, WorldError
 from lab.progress import Progress
 from lab.versions import ETCD_VARIABLE, UPGRADED_FROM, UPGRADED_TO, VARIABLE, chosen, chosen_etcd
 from lab.worlds.world import World
+from regrow.checks.page import drill_page
 from regrow.texts.page import render
 
 # An installed package has no pyproject.toml.

@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from lab.cluster import Cluster
-from lab.drills.actions import before_kill, first_in_service
+from lab.drills.actions import first_in_service
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import Finding, judge_complete, judge_none
-from lab.drills.news import steps_of
-from lab.drills.observer import WATCHED_LATE_S, in_order, judge_evictions, watch
 from lab.drills.stopping import BACK_WITHIN_S, judge_same_node, judge_takes_pods, ready_pods_on
 from lab.drills.unhealthy import REBOOT, forget_tries, judge_repair_steps, policy
+from regrow.checks.findings import Finding, before_kill, judge_complete, judge_none
+from regrow.checks.news import steps_of
+from regrow.checks.observer import WATCHED_LATE_S, in_order, judge_evictions, watch
 
 CONDITION = "GpuFault"
 REASON = "XidError"

@@ -11,29 +11,25 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 
 from lab.cluster import Cluster, wait_for
-from lab.drills.actions import before_kill, terminate_in_group
+from lab.drills.actions import terminate_in_group
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.etcd_witness import (
-    EVERY_S,
-    EtcdState,
-    EtcdWitness,
-    judge_course,
-    judge_etcd,
-    judge_voters,
-)
-from lab.drills.findings import (
+from lab.drills.etcd_witness import EVERY_S, EtcdWitness, judge_course, judge_voters
+from lab.drills.targets import Targets, api_targets, deregistrations
+from lab.drills.writer import writing
+from lab.paths import WorldError
+from regrow.checks.etcd import EtcdState, judge_etcd
+from regrow.checks.findings import (
     Before,
     ClusterState,
     Finding,
+    before_kill,
     judge_complete,
     judge_gone,
     judge_none,
 )
-from lab.drills.observer import in_order, within
-from lab.drills.targets import Targets, api_targets, deregistrations
-from lab.drills.witness import SeenNode
-from lab.drills.writer import LONGEST_GAP_S, Writer, judge_writes, writing
-from lab.paths import WorldError
+from regrow.checks.observer import in_order, within
+from regrow.checks.witness import SeenNode
+from regrow.checks.writer import LONGEST_GAP_S, Writer, judge_writes
 
 MEMBER_REMOVED_WITHIN_S = 15.0
 """The time limit from the event about the machine's end to the removal of its etcd member."""

@@ -18,12 +18,13 @@ from lab.drills.control_plane import (
     machine_at,
     voters_without_node,
 )
-from lab.drills.etcd_witness import EtcdState, gone_at
-from lab.drills.findings import Finding
+from lab.drills.etcd_witness import gone_at
 from lab.drills.hanging import signal_part
-from lab.drills.observer import within
 from lab.drills.stolen_token import forget_abandoned
-from lab.drills.writer import LONGEST_GAP_S
+from regrow.checks.etcd import EtcdState
+from regrow.checks.findings import Finding
+from regrow.checks.observer import within
+from regrow.checks.writer import LONGEST_GAP_S
 
 ONE_SWEEP_S = 60.0
 JOIN_DEADLINE_S = 90

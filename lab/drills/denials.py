@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import Iterable
 from pathlib import Path
 
-from lab.drills.findings import Finding
+from regrow.checks.findings import Finding
 
 _DENIED = re.compile(
     r"access denied: principal=(?P<principal>\S+) action=(?P<action>\S+) resource=(?P<resource>\S+)"

@@ -7,11 +7,11 @@ import time
 from lab.cluster import Cluster, wait_for
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import control_planes
-from lab.drills.findings import Finding
 from lab.drills.outage import regrow
-from lab.drills.outage_findings import judge_kept, judge_same_pods
 from lab.drills.upkeep import judge_new_deployment, judge_untouched, members_of
 from lab.paths import WorldError
+from regrow.checks.findings import Finding
+from regrow.checks.outage_findings import judge_kept, judge_same_pods
 
 _QUOTA_MIB = 24
 _MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"

@@ -25,9 +25,9 @@ from lab import plain
 from lab.cloud.compute.instances import FIRST_ADDRESS
 from lab.cluster import COMES_WITHIN_S, Cluster
 from lab.drills.actions import WORKLOAD
-from lab.drills.findings import Finding, judge_none
-from lab.drills.timeline import Timeline
 from lab.paths import WorldError
+from regrow.checks.findings import Finding, judge_none
+from regrow.checks.timeline import Timeline
 
 _REGROW = (sys.executable, "-m", "regrow")
 _STEP = re.compile(r"\] (creat|updat|delet|check)ing .*")

@@ -16,12 +16,12 @@ from cryptography.hazmat.primitives.serialization import Encoding, load_pem_priv
 from lab.cluster import Cluster
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import control_planes
-from lab.drills.findings import Finding
 from lab.drills.outage import regrow
-from lab.drills.outage_findings import judge_kept, judge_same_pods
 from lab.drills.upkeep import forget_dates, judge_new_deployment, judge_untouched, members_of
-from lab.drills.writer import LONGEST_GAP_S
 from lab.paths import WorldError
+from regrow.checks.findings import Finding
+from regrow.checks.outage_findings import judge_kept, judge_same_pods
+from regrow.checks.writer import LONGEST_GAP_S
 
 LIFETIME = timedelta(minutes=10)
 _PAUSED_LIFETIME = timedelta(seconds=90)

@@ -20,16 +20,16 @@ from typing import Any
 from lab.cluster import Cluster
 from lab.drills.actions import first_in_service, suspended
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import Finding, judge_complete, judge_none
 from lab.drills.hanging import signal_part, without_agent
 from lab.drills.lease_checks import LeaseChecks, close_breakers
 from lab.drills.many_nodes import instances
 from lab.drills.operating import host_is_mended, network_fails
 from lab.drills.unhealthy import LEASES, Leases, forget_tries
-from lab.drills.witness import Change, SeenNode, SeenPod
 from lab.linux.cgroups import Cgroup
 from lab.network import firewall
 from lab.network.plan import API_BALANCER, KUBELET_PORT, VPC
+from regrow.checks.findings import Finding, judge_complete, judge_none
+from regrow.checks.witness import Change, SeenNode, SeenPod
 
 API_AWAY_S = 120.0
 OFFLINE_S = 30.0

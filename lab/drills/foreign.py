@@ -20,11 +20,11 @@ from lab.cluster import Cluster, wait_for
 from lab.drills.actions import invoke, launch_template
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.csrs import client_csr
-from lab.drills.findings import Finding, judge_none
 from lab.drills.joining import see_bundles, see_joins, see_tokens
-from lab.drills.news import LAUNCH_ACTION, TERMINATE_ACTION
-from lab.drills.witness import SeenNode, SeenRequest
 from lab.paths import WorldError
+from regrow.checks.findings import Finding, judge_none
+from regrow.checks.news import LAUNCH_ACTION, TERMINATE_ACTION
+from regrow.checks.witness import SeenNode, SeenRequest
 
 LEFT_ALONE_S = 20.0
 """How long the drill waits before each check, so that Regrow has time to do something wrong."""

@@ -6,6 +6,7 @@ import json
 import shutil
 import subprocess
 import sys
+from collections.abc import Callable, Mapping
 from hashlib import sha256
 from pathlib import Path
 from typing import Any
@@ -17,9 +18,9 @@ from lab.building.workloads import METRICS_MANIFEST, build_with_workloads
 from lab.cluster import Cluster, empty_world, enter
 from lab.drills import served
 from lab.drills.existing import ExistingDrill
-from lab.drills.findings import Finding, judge_none
 from lab.paths import CHECKOUT, WorldError
 from lab.progress import Progress
+from regrow.checks.findings import Finding, judge_none
 
 NAME = "mine"
 FILE = f"{NAME}.toml"
@@ -122,9 +123,15 @@ def destroy(drill: ExistingDrill) -> None:
     drill.findings.append(judge_none("destroy names all that stays", unnamed, ", ".join(staying)))
 
 
-def type_command(drill: ExistingDrill, *arguments: str, exit_code: int = 0) -> str:
+def type_command(
+    drill: ExistingDrill,
+    *arguments: str,
+    exit_code: int = 0,
+    hear: Callable[[str, subprocess.Popen[str]], None] | None = None,
+    variables: Mapping[str, str] | None = None,
+) -> str:
     """Run the installed command in the user's folder. Show each line, and return them all."""
-    environment = drill.cluster.environment
+    environment = {**drill.cluster.environment, **(variables or {})}
     typed = " ".join(["regrow", *arguments])
     drill.timeline.note(f"$ {typed}")
     lines = []
@@ -140,6 +147,8 @@ def type_command(drill: ExistingDrill, *arguments: str, exit_code: int = 0) -> s
         for line in process.stdout or ():
             drill.timeline.note(f"  {line.rstrip()}")
             lines.append(line)
+            if hear:
+                hear(line, process)
     if process.returncode != exit_code:
         raise WorldError(f"`{typed}` ended with {process.returncode}.")
     return "".join(lines)

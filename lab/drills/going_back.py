@@ -7,12 +7,12 @@ from datetime import UTC, datetime
 
 from lab.cluster import Cluster, wait_for
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import Finding
 from lab.drills.outage import Outage, outage, pod_processes, regrow
-from lab.drills.outage_findings import judge_kept, judge_reported_loss
 from lab.drills.restore_setup import await_frequent_snapshot, await_regular_snapshot
 from lab.drills.volume import judge_one_writer
 from lab.drills.volume_setup import VOLUME, Ledger, ledger, storage_driver, writer_of
+from regrow.checks.findings import Finding
+from regrow.checks.outage_findings import judge_kept, judge_reported_loss
 
 
 def go_back(drill: DrillContext) -> DrillResult:

@@ -21,7 +21,6 @@ from lab.cluster import Cluster, wait_for
 from lab.drills.actions import invoke, invoke_drill, set_capacity, terminate_in_group
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.csrs import client_csr
-from lab.drills.findings import Finding, judge_none
 from lab.drills.foreign import cluster_objects, judge_untouched
 from lab.drills.hostile_requests import for_the_identity_of, in_another_form
 from lab.drills.joining import see_bundles, see_joins, see_tokens
@@ -36,7 +35,8 @@ from lab.drills.stolen_token import (
     send,
     with_new_token,
 )
-from lab.drills.witness import SeenRequest
+from regrow.checks.findings import Finding, judge_none
+from regrow.checks.witness import SeenRequest
 
 AT_LEAST = 20
 """The number of requests that the API server must accept for the drill to pass."""

@@ -11,15 +11,14 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
 from lab.cluster import wait_for
-from lab.drills.actions import before_kill
 from lab.drills.announcing import interrupt
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import Before, Finding, judge_complete, judge_none
-from lab.drills.news import ADVICE, WARNING
-from lab.drills.observer import WATCHED_LATE_S, Watcher, in_order, judge_evictions, watch, within
 from lab.drills.setup import spot_members
 from lab.drills.targets import deregistrations, target_group
-from lab.drills.witness import NOTICE, SeenNode
+from regrow.checks.findings import Before, Finding, before_kill, judge_complete, judge_none
+from regrow.checks.news import ADVICE, WARNING
+from regrow.checks.observer import WATCHED_LATE_S, Watcher, in_order, judge_evictions, watch, within
+from regrow.checks.witness import NOTICE, SeenNode
 
 CORDONED_WITHIN_S = 60.0
 """The time limit for the cordon. Half of the notice is then left.

@@ -9,8 +9,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from lab.cluster import Cluster
-from lab.drills.findings import Finding, judge_none
-from lab.drills.witness import NODE_USER, SeenRequest, Witness
+from regrow.checks.findings import Finding, judge_none
+from regrow.checks.witness import NODE_USER, SeenRequest, Witness
 
 APPROVED_BY_REGROW = "RegrowInstanceVerified"
 """The reason in the approval of a certificate request, if Regrow has approved it."""

@@ -34,8 +34,8 @@ from lab.drills.unhealthy import cut_off_a_worker, freeze_a_kubelet, lose_a_host
 from lab.drills.upgrading import upgrade
 from lab.drills.upgrading_kubernetes import upgrade_kubernetes
 from lab.drills.volume import lose_a_volumes_machine
-from lab.drills.witness import Witness
 from lab.versions import UPGRADED_FROM, UPGRADED_TO
+from regrow.checks.witness import Witness
 
 
 @dataclass(frozen=True)

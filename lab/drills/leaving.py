@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from lab.cluster import wait_for
-from lab.drills.actions import before_kill, first_in_service, protected, set_capacity
+from lab.drills.actions import first_in_service, protected, set_capacity
 from lab.drills.blocked_drain import (
     Blocked,
     Budget,
@@ -18,10 +18,10 @@ from lab.drills.blocked_drain import (
     pods_on,
 )
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import Before, Finding
-from lab.drills.news import TERMINATE_ACTION, steps_of
-from lab.drills.observer import WATCHED_LATE_S, in_order, judge_evictions, watch
 from lab.drills.targets import Targets, deregistrations, target_group
+from regrow.checks.findings import Before, Finding, before_kill
+from regrow.checks.news import TERMINATE_ACTION, steps_of
+from regrow.checks.observer import WATCHED_LATE_S, in_order, judge_evictions, watch
 
 LET_GO_WITHIN_S = 120.0
 """The time limit from unblocking the drain until the instance is shutting down."""

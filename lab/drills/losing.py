@@ -5,9 +5,9 @@ Neither its Auto Scaling group nor Regrow knows about it in advance.
 
 from __future__ import annotations
 
-from lab.drills.actions import REPLICAS, before_kill, event_rules, invoke_drill, rules_disabled
+from lab.drills.actions import event_rules, invoke_drill, rules_disabled
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import Before, Finding, judge
+from regrow.checks.findings import REPLICAS, Before, Finding, before_kill, judge
 
 
 def lose_a_worker(drill: DrillContext) -> DrillResult:

@@ -8,15 +8,14 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
 from lab.cluster import Cluster, wait_for
-from lab.drills.actions import before_kill
 from lab.drills.announcing import cancel, complete, schedule
 from lab.drills.blocked_drain import pods_on
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import Finding, judge_complete, judge_none
-from lab.drills.news import HEALTH
-from lab.drills.observer import Watcher, in_order, judge_evictions, watch, within
 from lab.drills.targets import Targets, deregistrations, target_group
-from lab.drills.witness import Change, SeenNode
+from regrow.checks.findings import Finding, before_kill, judge_complete, judge_none
+from regrow.checks.news import HEALTH
+from regrow.checks.observer import Watcher, in_order, judge_evictions, watch, within
+from regrow.checks.witness import Change, SeenNode
 
 CODE = "instance-reboot"
 """The kind of maintenance that EC2 schedules."""

@@ -4,17 +4,16 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 
-from lab.drills.actions import before_kill
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import control_planes
 from lab.drills.etcd_witness import judge_course
-from lab.drills.findings import Finding, judge_gone
-from lab.drills.observer import in_order
 from lab.drills.outage import pod_processes, regrow
-from lab.drills.outage_findings import judge_kept, judge_same_pods, judge_same_processes
 from lab.drills.restore_setup import SURVIVOR, age_snapshot, stored_snapshot
 from lab.drills.stolen_token import run_in
-from lab.drills.writer import LONGEST_GAP_S
+from regrow.checks.findings import Finding, before_kill, judge_gone
+from regrow.checks.observer import in_order
+from regrow.checks.outage_findings import judge_kept, judge_same_pods, judge_same_processes
+from regrow.checks.writer import LONGEST_GAP_S
 
 WAIT_S = 60
 """The time from the alert until the replacement, in place of the default of 15 minutes."""

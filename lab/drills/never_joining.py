@@ -11,11 +11,11 @@ from typing import Any
 
 from lab.cluster import Cluster
 from lab.drills.actions import configured, launch_template, template_changed
-from lab.drills.alerts import Alert
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import Finding
 from lab.drills.losing import kill_a_worker
-from lab.drills.news import NOT_LAUNCHED
+from regrow.checks.alerts import Alert
+from regrow.checks.findings import Finding
+from regrow.checks.news import NOT_LAUNCHED
 
 JOIN_DEADLINE_S = 60
 """The time that Regrow gives a new machine to join during this drill."""

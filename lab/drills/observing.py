@@ -9,8 +9,8 @@ from lab import plain
 from lab.drills.announcing import interrupt
 from lab.drills.denials import AwsLog, judge_denials
 from lab.drills.existing import ExistingDrill, install, uninstall
-from lab.drills.findings import judge_none
-from lab.drills.witness import Change, SeenNode, SeenPod, Witness
+from regrow.checks.findings import judge_none
+from regrow.checks.witness import Change, SeenNode, SeenPod, Witness
 
 _STEPS_OF_INSTALL = (
     "] creating ServiceAccount",

@@ -6,12 +6,12 @@ import json
 
 from lab.cluster import Cluster, description_file, wait_for
 from lab.drills import cluster_file
-from lab.drills.alerts import Subscriber
 from lab.drills.existing import ExistingDrill
-from lab.drills.findings import Finding
 from lab.drills.renewing import stored_renewal
 from lab.drills.upgrading_kubernetes import LET_PACKAGES_COUNT
 from lab.machines import stock
+from regrow.checks.alerts import Subscriber
+from regrow.checks.findings import Finding
 
 _TEXT = "$(reboot) `id` ${HOME} '\"\\ ü\n---\n"
 """A shell, CloudFormation or YAML would change this text."""

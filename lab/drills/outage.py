@@ -16,12 +16,12 @@ from typing import Any
 from lab.cluster import Cluster, wait_for
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import ControlPlanes, control_planes
-from lab.drills.findings import Finding, judge_none
-from lab.drills.observer import within
-from lab.drills.outage_findings import judge_kept, judge_same_pods, judge_same_processes
 from lab.drills.stolen_token import run_in
-from lab.drills.witness import SeenPod
-from lab.drills.writer import Attempt
+from regrow.checks.findings import Finding, judge_none
+from regrow.checks.observer import within
+from regrow.checks.outage_findings import judge_kept, judge_same_pods, judge_same_processes
+from regrow.checks.witness import SeenPod
+from regrow.checks.writer import Attempt
 
 WRITES_BEFORE = 10
 """How many writes must be confirmed before a failure, so that there is something to lose."""

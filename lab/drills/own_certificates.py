@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 from datetime import UTC, datetime, timedelta
 
-from lab.drills.alerts import Subscriber
 from lab.drills.expiring import aged
-from lab.drills.findings import Finding
 from lab.drills.own_cluster import OwnCluster, uninstall
 from lab.drills.upkeep import forget_dates
 from lab.plain_group import GROUP
+from regrow.checks.alerts import Subscriber
+from regrow.checks.findings import Finding
 
 _PKI = "/etc/kubernetes/pki"
 _LEFT = timedelta(days=50)

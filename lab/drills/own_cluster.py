@@ -16,13 +16,15 @@ from typing import Any
 
 from lab import plain, plain_group
 from lab.drills.denials import AwsLog, judge_denials
-from lab.drills.etcd_witness import EtcdState, EtcdWitness, judge_course
+from lab.drills.etcd_witness import EtcdWitness, judge_course
 from lab.drills.existing import ExistingDrill, leftovers_of
-from lab.drills.findings import Finding, judge_none
-from lab.drills.outage_findings import judge_kept
 from lab.drills.stolen_token import run_in
-from lab.drills.writer import Writer, writing
+from lab.drills.writer import writing
 from lab.paths import WorldError
+from regrow.checks.etcd import EtcdState
+from regrow.checks.findings import Finding, judge_none
+from regrow.checks.outage_findings import judge_kept
+from regrow.checks.writer import Writer
 
 SIZE = 3
 three_control_planes = partial(plain.up, workers=1, control_planes=SIZE)

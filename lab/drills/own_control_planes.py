@@ -13,9 +13,9 @@ from datetime import UTC, datetime
 from lab import plain_group
 from lab.drills.control_plane import kill
 from lab.drills.existing import ExistingDrill, leave_no_free_address
-from lab.drills.findings import Finding, judge_none
 from lab.drills.own_cluster import SIZE, OwnCluster, play_scenes, uninstall
 from lab.versions import PAUSE_IMAGE
+from regrow.checks.findings import Finding, judge_none
 
 VOTES_WITHIN_S = 90.0
 _GIVES_UP_WITHIN_S = 420.0

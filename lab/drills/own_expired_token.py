@@ -7,14 +7,14 @@ import time
 from collections.abc import Collection
 
 from lab import plain, plain_group
-from lab.drills.alerts import Subscriber
 from lab.drills.etcd_witness import judge_voters
-from lab.drills.findings import Finding
 from lab.drills.own_cluster import SIZE, OwnCluster
 from lab.drills.targets import Targets
-from lab.drills.writer import LONGEST_GAP_S, judge_gap
 from lab.paths import WorldError
 from lab.plain_group import GROUP
+from regrow.checks.alerts import Subscriber
+from regrow.checks.findings import Finding
+from regrow.checks.writer import LONGEST_GAP_S, judge_gap
 
 _EXPIRED = "oldone.0123456789abcdef"
 """The cluster does not know this token, because Kubernetes deletes one that has expired."""

@@ -8,11 +8,11 @@ from uuid import uuid4
 from lab import plain_group
 from lab.drills.control_plane import kill
 from lab.drills.existing import ExistingDrill
-from lab.drills.findings import Finding
-from lab.drills.outage_findings import judge_kept
 from lab.drills.own_cluster import OwnCluster, bucket, play_scenes, snapshots, uninstall
 from lab.drills.scratch_etcd import read_from_snapshot
 from lab.drills.writer import writing
+from regrow.checks.findings import Finding
+from regrow.checks.outage_findings import judge_kept
 
 _LEFT_ALONE_S = 45.0
 """Where Regrow restores by itself, it records that within this time of noticing the loss."""

@@ -8,14 +8,14 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 
 from lab.drills.control_plane import kill
-from lab.drills.findings import Finding
-from lab.drills.outage_findings import judge_kept
 from lab.drills.own_cluster import OwnCluster
 from lab.drills.restore_setup import age_snapshot, request_control_plane_pass, stored_snapshot
 from lab.drills.stolen_token import run_in
 from lab.drills.targets import Targets
 from lab.drills.writer import writing
 from lab.plain_group import GROUP
+from regrow.checks.findings import Finding
+from regrow.checks.outage_findings import judge_kept
 
 _BEHIND_S = 45.0
 _FIND_ETCD = "grep -lsx etcd /proc/[0-9]*/comm | cut -d/ -f3"

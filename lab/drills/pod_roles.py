@@ -12,8 +12,8 @@ from joserfc import jwk, jws, jwt
 from lab.cluster import Cluster, description_file
 from lab.drills import cluster_file
 from lab.drills.existing import ExistingDrill
-from lab.drills.findings import Finding
 from lab.progress import Progress
+from regrow.checks.findings import Finding
 
 _ROLES = '[{ service_account = "default/shop", policies = ["all.json"] }]'
 _ALL = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]}

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from lab.drills.alerts import Alert
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.etcd_witness import SeenMember
-from lab.drills.findings import Finding, judge_none
 from lab.drills.outage import outage, regrow
 from lab.drills.restoring import judge_survivor
+from regrow.checks.alerts import Alert
+from regrow.checks.etcd import SeenMember
+from regrow.checks.findings import Finding, judge_none
 
 ALERTED_WITHIN_S = 150.0
 """The time limit for the alert: two sweeps, and a pass that gets no answer from etcd."""

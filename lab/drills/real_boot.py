@@ -22,11 +22,11 @@ from lab.cluster import (
 )
 from lab.drills import served
 from lab.drills.existing import ExistingDrill
-from lab.drills.findings import Finding, judge_none
 from lab.drills.restore_setup import frequent_snapshot
 from lab.machines import debian_stock
 from lab.paths import SYSTEM_TAG, WorldError
 from lab.progress import Progress
+from regrow.checks.findings import Finding, judge_none
 
 _POD = Path(__file__).with_name("real_boot.yaml")
 _FILE = """name = "{name}"

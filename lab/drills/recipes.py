@@ -13,10 +13,10 @@ from lab.cluster import Cluster
 from lab.drills import cluster_file
 from lab.drills.denials import AwsLog, judge_denials
 from lab.drills.existing import ExistingDrill
-from lab.drills.findings import Finding
 from lab.drills.from_nothing import FILE, NAME, destroy, empty_account, type_command
 from lab.paths import CHECKOUT
 from lab.progress import Progress
+from regrow.checks.findings import Finding
 
 _LOCAL_COPIES = {
     r"github\.com/kubernetes-sigs/aws-ebs-csi-driver/(\S+)\?ref=v([\d.]+)": r"{}/ebs-\2/\1",

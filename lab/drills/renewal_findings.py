@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Any
 
-from lab.drills.etcd_witness import EtcdState
-from lab.drills.findings import WORKLOAD_APP, Finding, judge_none
-from lab.drills.witness import Change, SeenNode, SeenPod
+from regrow.checks.etcd import EtcdState
+from regrow.checks.findings import WORKLOAD_APP, Finding, judge_none
+from regrow.checks.witness import Change, SeenNode, SeenPod
 
 MOVED_TWICE_AT_MOST = 0.1
 """A share of the pods. If successors ignored which Nodes are outdated, it would be a quarter."""

@@ -12,17 +12,24 @@ from typing import Any
 from uuid import uuid4
 
 from lab.cluster import Cluster
-from lab.drills.actions import before_kill, change_template, template_changed
+from lab.drills.actions import change_template, template_changed
 from lab.drills.blocked_drain import BUDGET, held_pod, pods_on
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import kill
-from lab.drills.findings import WORKLOAD_APP, Finding, judge_complete, judge_gone, judge_none
 from lab.drills.many_nodes import instances
-from lab.drills.news import TERMINATE_ACTION
-from lab.drills.observer import judge_budget, watch
 from lab.drills.outage import regrow
 from lab.drills.renewal_findings import Course, judge_nothing_left
 from lab.paths import CHECKOUT, CODE_TAG, WorldError
+from regrow.checks.findings import (
+    WORKLOAD_APP,
+    Finding,
+    before_kill,
+    judge_complete,
+    judge_gone,
+    judge_none,
+)
+from regrow.checks.news import TERMINATE_ACTION
+from regrow.checks.observer import judge_budget, watch
 
 JOIN_DEADLINE_S = 480
 """The default of REGROW_JOIN_DEADLINE_S."""

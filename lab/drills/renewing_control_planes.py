@@ -8,12 +8,12 @@ from lab.drills.actions import change_template
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import control_planes
 from lab.drills.etcd_witness import judge_course, judge_voters
-from lab.drills.findings import Finding
 from lab.drills.outage import regrow
-from lab.drills.outage_findings import judge_kept, judge_same_pods
 from lab.drills.renewal_findings import judge_leader_last
 from lab.drills.renewing import judge_image, judge_tidy, new_image, stored_renewal
-from lab.drills.writer import LONGEST_GAP_S
+from regrow.checks.findings import Finding
+from regrow.checks.outage_findings import judge_kept, judge_same_pods
+from regrow.checks.writer import LONGEST_GAP_S
 
 SETTLES_S = 300
 """How long a new control plane must serve before Regrow replaces the next one."""

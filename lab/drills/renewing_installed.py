@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from lab import plain
 from lab.drills.existing import ExistingDrill, install, uninstall
-from lab.drills.findings import Finding, judge_none
 from lab.drills.renewing import judge_image, judge_tidy, new_image, stored_renewal
+from regrow.checks.findings import Finding, judge_none
 
 
 def renew_after_installing(drill: ExistingDrill) -> None:

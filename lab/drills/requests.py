@@ -19,7 +19,7 @@ from datetime import UTC, datetime
 from lab.cluster import wait_for
 from lab.drills import served
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import Finding
+from regrow.checks.findings import Finding
 
 PER_SECOND = 10
 TIMEOUT_S = 5

@@ -13,8 +13,8 @@ from uuid import uuid4
 
 from lab.cluster import Cluster, create, description_file, wait_for
 from lab.drills.lease_checks import close_breakers
-from lab.drills.witness import Witness
 from lab.progress import Progress
+from regrow.checks.witness import Witness
 
 SURVIVOR = ('restore = "survivor"',)
 SNAPSHOT = ('restore = "snapshot"', "back_up_authorities = true")

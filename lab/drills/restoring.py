@@ -15,10 +15,8 @@ from functools import partial
 from lab.cluster import Cluster, wait_for
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import control_planes
-from lab.drills.findings import Finding
 from lab.drills.operating import host_dies
 from lab.drills.outage import Outage, outage, regrow
-from lab.drills.outage_findings import judge_kept, judge_reported_loss
 from lab.drills.restore_setup import (
     await_regular_snapshot,
     resize_control_planes,
@@ -27,6 +25,8 @@ from lab.drills.stolen_token import run_in
 from lab.drills.volume import judge_one_writer, silence_s
 from lab.drills.volume_setup import Ledger, ledger, storage_driver
 from lab.paths import WorldError
+from regrow.checks.findings import Finding
+from regrow.checks.outage_findings import judge_kept, judge_reported_loss
 
 WRITES_WITHIN_S = 60.0
 WRITES_FROM_SNAPSHOT_WITHIN_S = 120.0

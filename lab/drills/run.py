@@ -17,16 +17,16 @@ from typing import Any
 
 from lab.cluster import Cluster, wait_for
 from lab.drills.actions import invoke_drill, prepare_workload
-from lab.drills.alerts import Subscriber
 from lab.drills.context import DrillContext
 from lab.drills.denials import AwsLog, judge_denials
 from lab.drills.joining import judge_joining, see_joining
 from lab.drills.kinds import Kind
-from lab.drills.news import News
-from lab.drills.timeline import Timeline
-from lab.drills.witness import Witness
 from lab.explain import as_text
 from lab.paths import WorldError
+from regrow.checks.alerts import Subscriber
+from regrow.checks.news import News
+from regrow.checks.timeline import Tail, Timeline
+from regrow.checks.witness import Witness
 
 _TIMER = re.compile(r"/i-[0-9a-f]+ action=dynamodb:Query ")
 NOTHING_LEFT_WITHIN_S = 180.0
@@ -62,7 +62,7 @@ def run(
             wait_for("the first lists of the cluster's objects", witness.has_listed)
             timeline = Timeline(show)
             event_log = cluster.world.place.log / "events.log"
-            news = News(event_log, cluster.query, witness, timeline)
+            news = News(Tail(event_log), cluster.query, witness, timeline)
             drill = DrillContext(cluster, witness, timeline, news, subscriber, show, delayed_by_s)
             witness.tell = news.on_change
             result = kind.play(drill)

@@ -13,8 +13,8 @@ from urllib.request import Request, urlopen
 
 from lab import plain
 from lab.drills.existing import ExistingDrill, install, uninstall
-from lab.drills.findings import Finding
 from lab.drills.stolen_token import run_in
+from regrow.checks.findings import Finding
 
 _CHANGE = "aws ec2 create-launch-template-version"
 """The start of the command that `regrow secure-joins` prints for the new user data."""

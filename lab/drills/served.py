@@ -10,9 +10,9 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from lab.cluster import COMES_WITHIN_S, Cluster, wait_for
-from lab.drills.findings import Finding
 from lab.drills.targets import DEFAULT_CHECKS, Targets, target_group
 from lab.paths import WorldError
+from regrow.checks.findings import Finding
 
 MANIFEST = Path(__file__).with_name("served.yaml")
 PORT = 80

@@ -10,7 +10,7 @@ from lab.drills.actions import await_whole, set_capacity, terminate_in_group
 from lab.drills.announcing import spot_workers
 from lab.drills.many_nodes import instances
 from lab.drills.targets import DEFAULT_CHECKS, Targets, api_targets
-from lab.drills.witness import Witness
+from regrow.checks.witness import Witness
 
 _DEFAULT_ATTRIBUTES = {
     "deregistration_delay.timeout_seconds": "300",

@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
-from lab.drills.actions import before_kill, prepare_workload, suspended
+from lab.drills.actions import prepare_workload, suspended
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import WORKLOAD_APP, Before, Finding, judge_complete, pods_missing
 from lab.drills.lease_checks import LeaseChecks, close_breakers
 from lab.drills.many_nodes import instances
 from lab.drills.operating import host_dies, host_is_mended, network_fails
 from lab.drills.unhealthy import REPLACE, fail_a_worker, forget_tries
 from lab.drills.volume_setup import APP, Ledger, ledger, storage_driver, writer_of
-from lab.drills.witness import MARK
+from regrow.checks.findings import (
+    WORKLOAD_APP,
+    Before,
+    Finding,
+    before_kill,
+    judge_complete,
+    pods_missing,
+)
+from regrow.checks.witness import MARK
 
 UNREACHABLE = f"{MARK}unreachable-since"
 MOVED_WITHIN_S = 240.0

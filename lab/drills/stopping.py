@@ -11,19 +11,20 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from lab.cluster import Cluster, wait_for
-from lab.drills.actions import before_kill, first_in_service, suspended
+from lab.drills.actions import first_in_service, suspended
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import (
+from lab.drills.targets import target_group
+from regrow.checks.findings import (
     WORKLOAD_APP,
     Before,
     Finding,
+    before_kill,
     judge_complete,
     judge_none,
     judge_pods,
 )
-from lab.drills.observer import in_order
-from lab.drills.targets import target_group
-from lab.drills.witness import SeenNode
+from regrow.checks.observer import in_order
+from regrow.checks.witness import SeenNode
 
 REPLACING = ("HealthCheck", "ReplaceUnhealthy")
 """The processes with which Auto Scaling would replace a stopped machine."""

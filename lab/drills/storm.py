@@ -19,11 +19,11 @@ from lab.cluster import Cluster, wait_for
 from lab.drills.actions import all_rules, rules_disabled
 from lab.drills.announcing import interrupt
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import Finding
 from lab.drills.invocations import Invocations, read_invocations
 from lab.drills.many_nodes import NAMESPACE, Crowd, crowd
-from lab.drills.news import WARNING
-from lab.drills.witness import Change, SeenNode
+from regrow.checks.findings import Finding
+from regrow.checks.news import WARNING
+from regrow.checks.witness import Change, SeenNode
 
 MACHINES = 50
 PODS_EACH = 3

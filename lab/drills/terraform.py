@@ -13,8 +13,8 @@ from lab.building import opentofu
 from lab.cluster import Cluster
 from lab.drills.actions import WORKLOAD
 from lab.drills.existing import ExistingDrill, leftovers_of, lose_a_worker
-from lab.drills.findings import Finding, judge_none
 from lab.progress import Progress
+from regrow.checks.findings import Finding, judge_none
 
 _SOURCE = "./regrow/terraform-module"
 _BUCKET = "code-of-functions"

@@ -17,18 +17,18 @@ from kubernetes import client, config
 
 from lab.cloud.access import trail
 from lab.cluster import Cluster
-from lab.drills.actions import before_kill, first_in_service
+from lab.drills.actions import first_in_service
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import Before, Finding, judge_complete, judge_none
 from lab.drills.hanging import signal_part, without_agent
-from lab.drills.news import steps_of
-from lab.drills.observer import in_order, watch
 from lab.drills.operating import host_dies, host_is_mended, network_fails
-from lab.drills.timeline import Timeline
 from lab.drills.volume import VolumeMoves, judge_lines, judge_order, ready_writer, silence_s
 from lab.drills.volume_setup import VOLUME, Ledger, ledger, storage_driver, writer_of
-from lab.drills.witness import Change, SeenNode, SeenPod
 from lab.paths import WorldError
+from regrow.checks.findings import Before, Finding, before_kill, judge_complete, judge_none
+from regrow.checks.news import steps_of
+from regrow.checks.observer import in_order, watch
+from regrow.checks.timeline import Timeline
+from regrow.checks.witness import Change, SeenNode, SeenPod
 
 RESTART = "RestartService"
 REBOOT = "Reboot"

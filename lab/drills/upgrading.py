@@ -12,13 +12,13 @@ from pathlib import Path
 from lab.building.checkouts import checkout_of
 from lab.cluster import Cluster, create_again, wait_for
 from lab.drills import setup
-from lab.drills.actions import REPLICAS, before_kill, change_template, invoke_drill, suspended
+from lab.drills.actions import change_template, invoke_drill, suspended
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import Finding
 from lab.drills.many_nodes import instances
 from lab.paths import CHECKOUT, CODE_TAG, VERSION_TAG
 from lab.progress import Progress
 from lab.releases import RELEASES
+from regrow.checks.findings import REPLICAS, Finding, before_kill
 
 RELEASED = RELEASES[-1]
 

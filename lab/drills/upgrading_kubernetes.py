@@ -24,16 +24,17 @@ from lab.cluster import Cluster, create, description_file
 from lab.drills import control_plane
 from lab.drills.actions import invoke_drill
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.etcd_witness import judge_etcd, judge_voters
+from lab.drills.etcd_witness import judge_voters
 from lab.drills.existing import ExistingDrill
-from lab.drills.findings import Finding, judge_none
-from lab.drills.observer import judge_budget, watch
-from lab.drills.outage_findings import judge_kept
 from lab.drills.requests import counting
 from lab.machines import image_store, stock
 from lab.paths import PROGRAMS
 from lab.progress import Progress
 from lab.versions import UPGRADED_TO
+from regrow.checks.etcd import judge_etcd
+from regrow.checks.findings import Finding, judge_none
+from regrow.checks.observer import judge_budget, watch
+from regrow.checks.outage_findings import judge_kept
 
 _VERSION = UPGRADED_TO.version.removeprefix("v")
 _MIRROR = "/opt/regrow/storage/mirror"

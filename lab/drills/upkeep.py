@@ -6,7 +6,7 @@ import json
 
 from lab.cluster import Cluster
 from lab.drills.context import DrillContext
-from lab.drills.findings import Finding
+from regrow.checks.findings import Finding
 
 
 def forget_dates(cluster: Cluster) -> None:

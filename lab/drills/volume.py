@@ -9,13 +9,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from itertools import groupby, pairwise
 
-from lab.drills.actions import before_kill, invoke_drill
+from lab.drills.actions import invoke_drill
 from lab.drills.context import DrillContext, DrillResult
-from lab.drills.findings import Before, Finding, judge_none
 from lab.drills.operating import host_ends_slowly
-from lab.drills.timeline import Timeline
 from lab.drills.volume_setup import APP, VOLUME, Line, ledger, storage_driver, writer_of
-from lab.drills.witness import Change, SeenAttachment, SeenNode
+from regrow.checks.findings import Before, Finding, before_kill, judge_none
+from regrow.checks.timeline import Timeline
+from regrow.checks.witness import Change, SeenAttachment, SeenNode
 
 
 @dataclass

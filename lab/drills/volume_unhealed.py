@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from lab.cluster import Cluster, wait_for
 from lab.drills.actions import all_rules, rules_disabled, suspended
 from lab.drills.volume_setup import VOLUME, Line, ledger, storage_driver, writer_of
-from lab.drills.witness import Witness
+from regrow.checks.witness import Witness
 
 ATTACHED_WITHIN_S = 900.0
 """How long to wait for the volume on another machine, after the Node is deleted."""

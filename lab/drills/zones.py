@@ -7,15 +7,14 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
-from lab.drills.actions import REPLICAS
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import control_planes
-from lab.drills.findings import WORKLOAD_APP, Finding, judge_complete, judge_none
 from lab.drills.many_nodes import instances
 from lab.drills.operating import host_is_mended, network_fails, order
 from lab.drills.outage import regrow
-from lab.drills.outage_findings import judge_kept
 from lab.drills.requests import counting
+from regrow.checks.findings import REPLICAS, WORKLOAD_APP, Finding, judge_complete, judge_none
+from regrow.checks.outage_findings import judge_kept
 
 LIMITS_S = {"pods_ready_s": 90.0, "workers_complete_s": 180.0, "spread_again_s": 900.0}
 _ALONE_WITHIN_S = 600.0

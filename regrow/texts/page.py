@@ -61,17 +61,25 @@ class Page:
 
 def render(page: Page) -> str:
     """Return the page as HTML. A section without content is left out."""
-    title = escape(page.title)
-    summary = escape(page.summary)
-    parts = [f"<h1>{title}</h1>", f'<p class="summary">{summary}</p>']
+    return document(page.title, sections(page))
+
+
+def sections(page: Page) -> list[str]:
+    """Return all that stands below the title."""
+    parts = [f'<p class="summary">{escape(page.summary)}</p>']
     parts += _timeline(page)
     parts += _section("What was checked", _checks(page.checks))
     parts += _section("What happened", _events(page.events))
     parts += _section("Alerts", _alerts(page.alerts))
     if page.result:
         parts += _section("Result", [f'<p class="summary">{escape(page.result)}</p>'])
-    head = f"<title>{title}</title>\n<style>{_STYLE}</style>"
-    body = "\n".join(parts)
+    return parts
+
+
+def document(title: str, parts: Iterable[str]) -> str:
+    """`parts` go into the page as they are."""
+    head = f"<title>{escape(title)}</title>\n<style>{_STYLE}</style>"
+    body = "\n".join([f"<h1>{escape(title)}</h1>", *parts])
     return _DOCUMENT.format(head=head, body=body)
 
 
@@ -226,5 +234,7 @@ table { border-collapse: collapse; width: 100%; font-size: .9rem; }
 td { border-top: 1px solid var(--line); padding: .3rem .6rem .3rem 0; vertical-align: top; }
 td:first-child { white-space: nowrap; color: var(--quiet); }
 td:nth-child(2) { white-space: nowrap; } td:last-child { white-space: pre-line; }
+summary { cursor: pointer; margin: .4rem 0; } .wide td { white-space: normal; }
+.wide td:nth-child(-n + 2) { white-space: nowrap; }
 pre { white-space: pre-wrap; font-size: .85rem; }
 """

@@ -16,11 +16,11 @@ from urllib3.exceptions import HTTPError
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceId
 from lab.cluster import COMES_WITHIN_S, Cluster, wait_for
-from lab.drills.actions import REPLICAS, WORKLOAD, invoke_drill
-from lab.drills.alerts import Subscriber
-from lab.drills.findings import WORKLOAD_APP
+from lab.drills.actions import WORKLOAD, invoke_drill
 from lab.drills.joining import see_joins
 from lab.paths import CHECKOUT, WorldError
+from regrow.checks.alerts import Subscriber
+from regrow.checks.findings import REPLICAS, WORKLOAD_APP
 from tests.e2e.journal import Journal
 
 PASSES_END_WITHIN_S = 90.0

@@ -14,9 +14,9 @@ import pytest
 
 from lab.drills.kinds import KINDS
 from lab.drills.never_joining import JOIN_DEADLINE_S
-from lab.drills.observer import WATCHED_LATE_S
 from lab.drills.run import run
 from lab.drills.setup import spot_members
+from regrow.checks.observer import WATCHED_LATE_S
 from tests.e2e.scene import Scene, settings_of
 
 COMES = [

@@ -32,7 +32,7 @@ from functions.reconcile.instance_pass import run_pass
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
 from functions.sweep.sweep import run_sweep
-from lab.drills.alerts import Subscriber
+from regrow.checks.alerts import Subscriber
 from tests.e2e.scene import Scene, settings_of
 from tests.e2e.sights import see_cluster
 

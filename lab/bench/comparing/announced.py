@@ -18,11 +18,11 @@ from lab.bench.comparing.rows import Contender
 from lab.cluster import Cluster, wait_for
 from lab.drills.announcing import NOTICE, interrupt
 from lab.drills.many_nodes import NAMESPACE, Crowd
-from lab.drills.news import TERMINATE_ACTION, WARNING, machines_of
 from lab.drills.storm import MACHINES, Storm, percentile
-from lab.drills.timeline import Tail
-from lab.drills.witness import Change, SeenNode, SeenPod, Witness
 from lab.paths import WorldError
+from regrow.checks.news import TERMINATE_ACTION, WARNING, machines_of
+from regrow.checks.timeline import Tail
+from regrow.checks.witness import Change, SeenNode, SeenPod, Witness
 
 SCALE_INS = 3
 """The scale-ins of one turn. Each is short, and the peer's time depends on its timer's phase."""

@@ -18,9 +18,9 @@ from urllib.parse import urlsplit
 from lab.building.modules import TERMINATION_HANDLER, compiled
 from lab.building.tools import DIE_WITH_US
 from lab.cluster import Cluster, wait_for
-from lab.drills.news import HEALTH, TERMINATE_ACTION, WARNING
 from lab.paths import WorldError
 from lab.progress import Progress
+from regrow.checks.news import HEALTH, TERMINATE_ACTION, WARNING
 
 NAME = "aws-node-termination-handler"
 

@@ -15,7 +15,7 @@ import pytest
 from lab.cluster import wait_for
 from lab.drills.csrs import client_csr
 from lab.drills.joining import CLIENT_SIGNER
-from lab.drills.witness import (
+from regrow.checks.witness import (
     EVICTED_BY,
     EXCLUDED,
     NOTICE,

@@ -8,7 +8,6 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from lab.drills.alerts import Alert
 from lab.drills.control_plane import (
     judge_targets,
     judge_workers,
@@ -16,11 +15,12 @@ from lab.drills.control_plane import (
     voters_without_node,
 )
 from lab.drills.control_plane_joins import judge_left_behind
-from lab.drills.etcd_witness import EtcdState, SeenMember
-from lab.drills.findings import Before, ClusterState, judge_gone
 from lab.drills.kinds import KINDS
 from lab.drills.quorum_lost import Lost, judge_lost
-from lab.drills.witness import SeenNode
+from regrow.checks.alerts import Alert
+from regrow.checks.etcd import EtcdState, SeenMember
+from regrow.checks.findings import Before, ClusterState, judge_gone
+from regrow.checks.witness import SeenNode
 
 BEGAN = datetime(2026, 1, 1, tzinfo=UTC)
 A, B, C, WORKER = "i-00000000a", "i-00000000b", "i-00000000c", "i-0000000f1"

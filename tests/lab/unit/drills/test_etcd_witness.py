@@ -10,17 +10,9 @@ from itertools import pairwise
 
 import pytest
 
-from lab.drills.etcd_witness import (
-    EtcdState,
-    SeenMember,
-    changes,
-    gone_at,
-    judge_course,
-    judge_etcd,
-    judge_voters,
-    read_state,
-)
-from lab.drills.witness import SeenNode
+from lab.drills.etcd_witness import changes, gone_at, judge_course, judge_voters
+from regrow.checks.etcd import EtcdState, SeenMember, judge_etcd, read_state
+from regrow.checks.witness import SeenNode
 
 BEGAN = datetime(2026, 1, 1, tzinfo=UTC)
 A, B, C, D = "i-00000000a", "i-00000000b", "i-00000000c", "i-00000000d"

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import pytest
 
 from lab.drills.false_alarms import Harm
-from lab.drills.witness import Change, SeenNode, SeenPod
+from regrow.checks.witness import Change, SeenNode, SeenPod
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 POD = SeenPod("web-1", "uid-1", "i-1", ready=True)

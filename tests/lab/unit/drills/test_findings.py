@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from lab.drills.findings import Before, ClusterState, judge, pods_missing
-from lab.drills.witness import SeenNode, SeenPod
+from regrow.checks.findings import Before, ClusterState, judge, pods_missing
+from regrow.checks.witness import SeenNode, SeenPod
 
 VICTIM, OTHER, NEW = "i-000000001", "i-000000002", "i-000000003"
 BEFORE = Before(replicas=4, victim=VICTIM, node_uid="old-node", pods=frozenset({"a", "b"}))

@@ -15,7 +15,7 @@ from lab.drills.foreign import (
     judge_untouched,
     request_for,
 )
-from lab.drills.witness import SeenRequest, node_in_subject
+from regrow.checks.witness import SeenRequest, node_in_subject
 
 PENDING = SeenRequest(
     "stranger-0",

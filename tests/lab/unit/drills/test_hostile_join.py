@@ -7,7 +7,6 @@ from typing import Any
 
 import pytest
 
-from lab.drills.findings import Finding
 from lab.drills.hostile_join import (
     FinalState,
     RequestResults,
@@ -16,7 +15,8 @@ from lab.drills.hostile_join import (
     judge_requests,
 )
 from lab.drills.hostile_requests import for_the_identity_of, in_another_form
-from lab.drills.witness import SeenRequest, node_in_subject
+from regrow.checks.findings import Finding
+from regrow.checks.witness import SeenRequest, node_in_subject
 
 WAYS = {f"way {number}": "Denied" for number in range(20)}
 ASKED = RequestResults(refused=("c13 empty",), decisions=WAYS, proof="its subject names another")

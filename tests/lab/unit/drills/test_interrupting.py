@@ -18,8 +18,8 @@ from lab.drills.interrupting import (
     judge_advised,
     judge_interruption,
 )
-from lab.drills.observer import WATCHED_LATE_S
-from lab.drills.witness import DRAINING, NOTICE, SeenNode
+from regrow.checks.observer import WATCHED_LATE_S
+from regrow.checks.witness import DRAINING, NOTICE, SeenNode
 
 BEGAN = datetime(2026, 1, 1, tzinfo=UTC)
 CORDONED = f"it was cordoned within {CORDONED_WITHIN_S:.0f} s of the warning"

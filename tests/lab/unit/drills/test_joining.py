@@ -13,7 +13,7 @@ from lab.drills.joining import (
     SeenJoin,
     judge_joining,
 )
-from lab.drills.witness import SeenRequest
+from regrow.checks.witness import SeenRequest
 
 OLD, NEW, CONTROL_PLANE, STRANGER = "i-000000001", "i-000000002", "i-0000000cc", "i-00000000f"
 SERVING_SIGNER = "kubernetes.io/kubelet-serving"

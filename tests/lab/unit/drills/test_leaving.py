@@ -8,8 +8,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from lab.drills.leaving import Departure, judge_departure
-from lab.drills.observer import WATCHED_LATE_S, Watcher
-from lab.drills.witness import Change, SeenPod
+from regrow.checks.observer import WATCHED_LATE_S, Watcher
+from regrow.checks.witness import Change, SeenPod
 
 MACHINE, OTHER = "i-000000001", "i-000000002"
 BEGAN = datetime(2026, 1, 1, tzinfo=UTC)

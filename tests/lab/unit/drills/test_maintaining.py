@@ -17,7 +17,7 @@ from lab.drills.maintaining import (
     judge_drained,
     judge_restored,
 )
-from lab.drills.witness import DRAINING, SeenNode
+from regrow.checks.witness import DRAINING, SeenNode
 
 FREE, KEPT = "i-000000001", "i-000000002"
 BEGAN = datetime(2026, 1, 1, tzinfo=UTC)

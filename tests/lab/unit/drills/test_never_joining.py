@@ -9,7 +9,6 @@ from typing import Any
 import pytest
 
 from infra.deployment.template_files import WORKERS
-from lab.drills.alerts import Alert
 from lab.drills.never_joining import (
     RIGHT_PATH,
     SUSPENDED_BECAUSE,
@@ -20,6 +19,7 @@ from lab.drills.never_joining import (
     judge_suspension,
 )
 from lab.paths import CHECKOUT
+from regrow.checks.alerts import Alert
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 BOOT_LOG = f"can't open file '/opt/regrow/{WRONG_PATH}'"

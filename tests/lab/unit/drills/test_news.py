@@ -9,9 +9,9 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from lab.drills.findings import Before
 from lab.drills.joining import APPROVED_BY_REGROW, CLIENT_SIGNER
-from lab.drills.news import (
+from regrow.checks.findings import Before
+from regrow.checks.news import (
     ADVICE,
     HEALTH,
     LAUNCH_ACTION,
@@ -21,8 +21,8 @@ from lab.drills.news import (
     WARNING,
     News,
 )
-from lab.drills.timeline import Timeline
-from lab.drills.witness import DRAINING, Change, SeenNode, SeenPod, SeenRequest
+from regrow.checks.timeline import Tail, Timeline
+from regrow.checks.witness import DRAINING, Change, SeenNode, SeenPod, SeenRequest
 
 BEGAN = datetime(2026, 1, 1, tzinfo=UTC)
 OLD, STAYS, NEW = "i-000000001", "i-000000002", "i-000000003"
@@ -62,7 +62,10 @@ class Scene:
         )
         self.timeline = Timeline(lambda _: None)
         self.news = News(
-            self.events, lambda partition: self.table.get(partition, []), self.seen, self.timeline
+            Tail(self.events),
+            lambda partition: self.table.get(partition, []),
+            self.seen,
+            self.timeline,
         )
         self.news.about(
             Before(replicas=1, victim=OLD, node_uid=f"uid-{OLD}", pods=frozenset({"a"}))

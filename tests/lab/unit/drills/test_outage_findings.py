@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from lab.drills.outage_findings import (
+from regrow.checks.outage_findings import (
     judge_kept,
     judge_reported_loss,
     judge_same_pods,
     judge_same_processes,
 )
-from lab.drills.witness import SeenPod
-from lab.drills.writer import Attempt
+from regrow.checks.witness import SeenPod
+from regrow.checks.writer import Attempt
 
 WRITES = [Attempt(number, 0.0, 0.1, revision=10 * number) for number in (1, 2, 3)]
 POD = SeenPod("web-1", "uid-1", "i-worker", ready=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from lab.drills.page import drill_page
+from regrow.checks.page import drill_page
 from regrow.texts.page import Phase, render
 
 RECORD = {

@@ -7,9 +7,9 @@ from datetime import UTC, datetime
 
 import pytest
 
-from lab.drills.etcd_witness import EtcdState, SeenMember
 from lab.drills.renewal_findings import Course, judge_leader_last, judge_nothing_left
-from lab.drills.witness import Change, SeenNode, SeenPod
+from regrow.checks.etcd import EtcdState, SeenMember
+from regrow.checks.witness import Change, SeenNode, SeenPod
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 PODS = [f"pod-{number}" for number in range(10)]

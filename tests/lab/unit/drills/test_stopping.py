@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from lab.drills.stopping import Restarted, Stopped, judge_restarted, judge_stopped
-from lab.drills.witness import DRAINING, SeenNode
+from regrow.checks.witness import DRAINING, SeenNode
 
 BEGAN = datetime(2026, 1, 1, tzinfo=UTC)
 OUT = SeenNode(

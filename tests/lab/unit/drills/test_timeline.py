@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.drills.timeline import Tail, Timeline
+from regrow.checks.timeline import Tail, Timeline
 
 KILL = datetime(2026, 1, 1, tzinfo=UTC)
 

@@ -11,7 +11,6 @@ from typing import Any
 
 import pytest
 
-from lab.drills.news import steps_of
 from lab.drills.unhealthy import (
     REBOOT,
     REPAIR_STEPS,
@@ -24,7 +23,8 @@ from lab.drills.unhealthy import (
     judge_repair_steps,
     judge_replaced,
 )
-from lab.drills.witness import DRAINING, Change, SeenNode, SeenPod
+from regrow.checks.news import steps_of
+from regrow.checks.witness import DRAINING, Change, SeenNode, SeenPod
 
 BEGAN = datetime(2026, 1, 1, tzinfo=UTC)
 

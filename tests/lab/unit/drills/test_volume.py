@@ -6,11 +6,11 @@ from datetime import UTC, datetime
 
 import pytest
 
-from lab.drills.findings import Before, Finding
-from lab.drills.timeline import Timeline
 from lab.drills.volume import VolumeMoves, judge_lines, judge_order, silence_s
 from lab.drills.volume_setup import VOLUME, Line
-from lab.drills.witness import Change, SeenAttachment, SeenNode
+from regrow.checks.findings import Before, Finding
+from regrow.checks.timeline import Timeline
+from regrow.checks.witness import Change, SeenAttachment, SeenNode
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 TENTH_NS = 100_000_000

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from lab.drills.writer import Attempt, Writes, judge_writes
+from regrow.checks.writer import Attempt, Writes, judge_writes
 
 
 def attempts(*outcomes: tuple[float, float, str | None]) -> tuple[Attempt, ...]:

@@ -6,10 +6,9 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 
-from lab.drills.actions import AT_LEAST_READY
-from lab.drills.context import DrillContext
-from lab.drills.findings import WORKLOAD_APP, Finding
-from lab.drills.witness import Change, SeenPod
+from regrow.checks.context import Observation
+from regrow.checks.findings import AT_LEAST_READY, WORKLOAD_APP, Finding
+from regrow.checks.witness import Change, SeenPod
 
 
 @dataclass
@@ -66,7 +65,7 @@ class Watcher:
             self.least_ready = count
 
 
-def watch(drill: DrillContext, machine: str) -> Watcher:
+def watch(drill: Observation, machine: str) -> Watcher:
     """Watch the pods of this machine from now on.
 
     Call this before the fault. The threads of the witness update the returned watcher until the

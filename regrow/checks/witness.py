@@ -178,8 +178,6 @@ class Witness:
 
     `tell` is called in the threads of the witness. Only the pods in `namespace` are watched. Each
     property returns a copy, so read the property again to see later changes.
-
-    The thread that calls `start()` must be in the network of the world.
     """
 
     kubeconfig: Path

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from lab.drills.findings import Finding, judge_none
-from lab.drills.witness import SeenPod
-from lab.drills.writer import Attempt
+from regrow.checks.findings import Finding, judge_none
+from regrow.checks.witness import SeenPod
+from regrow.checks.writer import Attempt
 
 
 def judge_kept(promise: str, writes: Sequence[Attempt], found: Collection[int]) -> Finding:

@@ -3,7 +3,7 @@
 The entries are about events, passes with their steps, Nodes, certificate requests and pods. They
 have three sources:
 
-- The log of the simulated AWS has the events, and their deliveries to the targets of rules.
+- A feed has AWS's events. That of the local AWS also has their deliveries to the targets of rules.
 - Regrow's table has the joins, and the history of each machine.
 - The witness reports the changes of objects in Kubernetes.
 
@@ -18,12 +18,11 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import datetime
-from pathlib import Path
 from typing import Any, Protocol
 
-from lab.drills.findings import Before, pods_missing
-from lab.drills.timeline import Tail, Timeline
-from lab.drills.witness import Change, SeenNode, SeenPod, SeenRequest
+from regrow.checks.findings import Before, pods_missing
+from regrow.checks.timeline import Timeline
+from regrow.checks.witness import Change, SeenNode, SeenPod, SeenRequest
 
 LAUNCH_ACTION = "EC2 Instance-launch Lifecycle Action"
 TERMINATE_ACTION = "EC2 Instance-terminate Lifecycle Action"
@@ -73,6 +72,11 @@ Changes = Iterator[tuple[str, str | None]]
 """Descriptions of changes, each with its milestone or None."""
 
 
+class Feed(Protocol):
+    def new(self) -> list[dict[str, Any]]:
+        """Return the entries since the last call: `at` with `published`, or `delivered`."""
+
+
 class Observed(Protocol):
     """The part of the witness that `News` needs."""
 
@@ -92,15 +96,11 @@ class News:
     witness sees. The entries are about the leaving machine, which `about` sets, and new machines.
     """
 
-    def __init__(self, events: Path, query: Query, witness: Observed, timeline: Timeline) -> None:
-        """`events` is the log of AWS's events.
-
-        `query` returns the items of a partition in Regrow's table.
-        """
+    def __init__(self, events: Feed, query: Query, witness: Observed, timeline: Timeline) -> None:
         self._query = query
         self._witness = witness
         self._timeline = timeline
-        self._log = Tail(events)
+        self._log = events
         # Skip the events before this drill.
         self._log.new()
         self._events: dict[str, dict[str, Any]] = {}

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
-from lab.drills.witness import SeenNode, SeenPod
+from regrow.checks.witness import SeenNode, SeenPod, Witness
 
 WORKLOAD_APP = "web"
 """The value of the label `app` on the pods of the drills' workload."""
@@ -164,3 +164,23 @@ def _nodes_ready(state: ClusterState) -> Finding:
     not_ready = [node.name for node in nodes if not node.ready or node.unschedulable]
     without_node = [machine for machine in state.members if machine not in state.nodes]
     return judge_none("every Node is Ready", not_ready + without_node, "all")
+
+
+REPLICAS = 20
+"""The number of pods in the workload, as its manifest has it."""
+AT_LEAST_READY = 15
+"""The minimum of Ready pods in the workload's disruption budget."""
+
+
+def before_kill(witness: Witness, victim: str) -> Before:
+    """Return the Node and the workload's pods of the machine `victim`, as they are now.
+
+    Call this before the fault. The findings later compare the cluster with the result.
+    """
+    pods = witness.pods.items()
+    lost = set()
+    for uid, pod in pods:
+        if pod.node == victim and pod.app == WORKLOAD_APP:
+            lost.add(uid)
+    node = witness.nodes[victim]
+    return Before(REPLICAS, victim, node.uid, frozenset(lost))

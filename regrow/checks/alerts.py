@@ -39,14 +39,13 @@ class Subscriber:
     It receives all alerts from its creation until `end`.
     """
 
-    def __init__(self, session: Any, topic_arn: str, *, region: str) -> None:
+    def __init__(self, session: Any, topic_arn: str, *, region: str, queue: str = "") -> None:
         """Create the queue, allow the topic to send to it, and subscribe it to the topic."""
         self._sqs = session.client("sqs", region_name=region)
         self._sns = session.client("sns", region_name=region)
         self._alerts: list[Alert] = []
-        random_suffix = uuid4().hex[:12]
-        queue = self._sqs.create_queue(QueueName=f"regrow-listener-{random_suffix}")
-        self._url = queue["QueueUrl"]
+        name = queue or f"regrow-listener-{uuid4().hex[:12]}"
+        self._url = self._sqs.create_queue(QueueName=name)["QueueUrl"]
         described = self._sqs.get_queue_attributes(QueueUrl=self._url, AttributeNames=["QueueArn"])
         arn = described["Attributes"]["QueueArn"]
         statement = {
@@ -77,6 +76,11 @@ class Subscriber:
         if not name:
             return matching
         return [alert for alert in matching if alert.name == name]
+
+    def forget(self) -> None:
+        """Drop all alerts so far."""
+        self.heard()
+        self._alerts.clear()
 
     def _keep_alert(self, message: dict[str, Any]) -> None:
         """Keep the alert in this SQS message, whose body is an SNS notification.

@@ -1,0 +1,1 @@
+"""What drills and `regrow trial` share to judge Regrow. It uses no code of the functions."""
