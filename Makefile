@@ -27,7 +27,7 @@ OF_ITS_OWN := tests/e2e/test_leftovers.py
 NEIGHBOURS := tests/e2e/test_neighbours.py
 
 .PHONY: help python drill test test-all programs lint unit clients released healing integration e2e e2e_control_planes drills \
-	integration_aws integration_kubernetes rare_faults rare_workers rare_control_planes large_clusters existing_clusters old_etcd renewals upkeep zones workloads new_clusters upgrades stock_linux debian_tools mutation docs up status down clean shell create deploy bench
+	integration_aws integration_kubernetes rare_faults rare_workers rare_control_planes large_clusters existing_clusters old_etcd renewals upkeep zones workloads trials new_clusters upgrades stock_linux debian_tools mutation docs up status down clean shell create deploy bench
 
 help: ## what there is to do
 	@grep -hE '^[a-z0-9_-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-18s %s\n", $$1, $$2}'
@@ -73,7 +73,7 @@ lint: $(VENV)/complete ## style, types, import layers
 	$(VENV)/bin/mypy
 	$(VENV)/bin/mypy --python-version 3.10 infra/node
 	PYTHONPATH=. $(VENV)/bin/lint-imports --no-logo
-	$(VENV)/bin/cfn-lint infra/*/template.yaml
+	$(VENV)/bin/cfn-lint infra/*/template.yaml infra/trial/spot.yaml
 
 unit: $(VENV)/complete ## decisions, as tables and properties
 	$(VENV)/bin/pytest --numprocesses=2 -m "not before_release" tests/unit tests/regrow tests/lab/unit tests/faults
@@ -124,6 +124,7 @@ drills: ## what takes minutes and hardly ever changes
 	@$(MAKE) --no-print-directory upkeep
 	@$(MAKE) --no-print-directory zones
 	@$(MAKE) --no-print-directory workloads
+	@$(MAKE) --no-print-directory trials
 	@$(MAKE) --no-print-directory new_clusters
 	@$(MAKE) --no-print-directory upgrades
 
@@ -165,6 +166,9 @@ zones:
 
 workloads:
 	@$(MAKE) $(IN_TURN) drill-options drill-pod-roles drill-ecr drill-recipes
+
+trials:
+	@$(MAKE) $(IN_TURN) drill-trial drill-trial-stopped drill-trial-killed drill-trial-refused
 
 new_clusters:
 	@$(MAKE) $(IN_TURN) drill-from-nothing drill-real-boot

@@ -35,6 +35,7 @@ nav:
       - docs/comparison.md
       - docs/behaviour.md
       - docs/limitations.md
+      - docs/trial.md
       - docs/promises.md
       - lab/bench/README.md
       - Calls and costs: docs/calls.md

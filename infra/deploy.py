@@ -215,16 +215,19 @@ def refuse_existing_cluster(cluster: str, session: Any) -> None:
         )
 
 
+def is_aws(session: Any) -> bool:
+    """Return whether the session's endpoint belongs to AWS, and not to a simulation."""
+    host = urlsplit(session.client("lambda").meta.endpoint_url).hostname or ""
+    return host.endswith((".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws"))
+
+
 def reject_ended_runtime(session: Any, version: tuple[int, ...], today: date | None = None) -> None:
     """Raise DeploymentError if Lambda no longer creates functions of this Python version.
 
     `version` is a pair such as (3, 12). The check applies only if the session's endpoint belongs to
     AWS, so a simulated AWS accepts any version.
     """
-    endpoint_url = session.client("lambda").meta.endpoint_url
-    host = urlsplit(endpoint_url).hostname or ""
-    is_aws = host.endswith((".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws"))
-    if not is_aws:
+    if not is_aws(session):
         return
     today = today or datetime.now(UTC).date()
     if ended := ended_runtime(version, today):

@@ -23,6 +23,7 @@ from regrow.commands.connect import connect
 from regrow.commands.image import image
 from regrow.commands.init import init
 from regrow.commands.local import local
+from regrow.commands.trial import trial
 from regrow.commands.upgrade import upgrade
 from regrow.errors import INTERRUPTED, NotReadError, deployment_errors, kubernetes_errors
 
@@ -57,6 +58,7 @@ SECTIONS = {
         existing.uninstall,
     ),
     "Let Regrow make a cluster": (
+        trial,
         init,
         clusters.create,
         connect,
@@ -78,7 +80,17 @@ In zsh, write zsh_source there.
 """
 
 
-_NEED_UNIX = ("install", "uninstall", "create", "upgrade", "destroy", "deploy", "local", "connect")
+_NEED_UNIX = (
+    "install",
+    "uninstall",
+    "create",
+    "upgrade",
+    "destroy",
+    "deploy",
+    "local",
+    "connect",
+    "trial",
+)
 
 
 class Commands(click.Group):

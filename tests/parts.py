@@ -44,6 +44,7 @@ RUN_ON_ONE_VERSION = (
     "upkeep",
     "zones",
     "workloads",
+    "trials",
 )
 RUN_ON_EACH_VERSION = (
     "integration_kubernetes",

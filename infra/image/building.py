@@ -17,9 +17,10 @@ from infra.deployment.errors import DeploymentError
 from infra.deployment.progress import Say
 from infra.deployment.stack import remove_stack, tag_list
 from infra.image import scripts
-from infra.image.builder import Builder, left_behind, stack_parameters
+from infra.image.builder import Builder, left_behind, stack_name, stack_parameters
 from infra.image.remote import Job, wait_for
 from infra.image.spec import SYSTEMS, ImageSpec, stock_parameter
+from infra.trial import names
 
 FINGERPRINT_TAG = "regrow:image-fingerprint"
 OPTIONS_TAG = "regrow:image-options"
@@ -67,6 +68,8 @@ def plan_image(spec: ImageSpec, session: Any) -> PlannedImage:
     job = Job.with_own_files(scripts.preparing(spec))
     ingredients = "\0".join([stock["ImageId"], spec.builder.digest, job.digest, scripts.POWER_OFF])
     fingerprint = hashlib.sha256(ingredients.encode()).hexdigest()[:16]
+    if trial := spec.rules.tags.get(names.TAG):
+        fingerprint = names.image_fingerprint(trial)
     return PlannedImage(spec, stock, job, fingerprint, _own_image(fingerprint, ec2))
 
 
@@ -81,7 +84,7 @@ def carry_out(plan: PlannedImage, session: Any, say: Say) -> str:
     try:
         return plan.image_id or _build(plan, session, say)
     finally:
-        _remove_builders(plan.fingerprint, session.client("cloudformation"), say)
+        _remove_builders(plan, session.client("cloudformation"), say)
 
 
 def _build(plan: PlannedImage, session: Any, say: Say) -> str:
@@ -142,11 +145,13 @@ def _discard(image: Image, ec2: Any, say: Say) -> None:
     ec2.deregister_image(ImageId=image["ImageId"], DeleteAssociatedSnapshots=True)
 
 
-def _remove_builders(fingerprint: str, formation: Any, say: Say) -> None:
+def _remove_builders(plan: PlannedImage, formation: Any, say: Say) -> None:
     """A failure is only reported, so that it hides neither the image nor the build's own error."""
     try:
-        for name in left_behind(formation, fingerprint):
-            remove_stack(formation, name, say)
+        for name in left_behind(formation, plan.fingerprint):
+            # A trial touches only what it has made.
+            if name == stack_name(plan.fingerprint) or names.TAG not in plan.spec.rules.tags:
+                remove_stack(formation, name, say)
     except (DeploymentError, ClientError, BotoCoreError) as error:
         say(
             f"a builder's stack may be left: {printable(str(error))}. Its instance ends by itself, "

@@ -40,7 +40,7 @@ def choose_url(cluster: str, wanted: Workloads, deployed: str, session: Any, say
         return wanted.issuer_url
     if bucket_of(deployed):
         return deployed
-    _refuse_blocked_buckets(session, say)
+    refuse_blocked_buckets(session, say)
     formation = session.client("cloudformation")
     earlier = parameters_of(describe(formation, names.stack(cluster, PART)) or {})
     bucket = earlier.get("BucketName", f"regrow-{cluster}-issuer-{secrets.token_hex(8)}")
@@ -148,7 +148,7 @@ def _require_hosted(cluster: str, url: str, files: Mapping[str, Any]) -> None:
         )
 
 
-def _refuse_blocked_buckets(session: Any, say: Say) -> None:
+def refuse_blocked_buckets(session: Any, say: Say) -> None:
     control = session.client("s3control")
     control.meta.events.register("before-sign", _without_account_before_address)
     try:

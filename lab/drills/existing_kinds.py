@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from lab.drills import cluster_file
+from lab.drills import cluster_file, trial
 from lab.drills.ecr import pull_from_ecr
 from lab.drills.existing import ExistingKind, heal_and_remove, reuse_the_address
 from lab.drills.from_nothing import create_use_and_destroy, empty_account
@@ -146,6 +146,34 @@ KINDS = {
             "Regrow's units and settings run pods, and a Node outlasts a pod that takes all memory",
             create_and_strain,
             account_with_debian,
+        ),
+        ExistingKind(
+            "trial",
+            "an installed package runs `regrow trial` in an account with foreign resources",
+            "every scene passes, and the account is as before",
+            trial.play_every_scene,
+            trial.account_for_trial,
+        ),
+        ExistingKind(
+            "trial-stopped",
+            "`regrow trial` gets Ctrl-C in its first scene",
+            "no scene counts as passed, and the account is as before",
+            trial.interrupt,
+            trial.account_for_trial,
+        ),
+        ExistingKind(
+            "trial-killed",
+            "`regrow trial` is killed during the creation",
+            "its function removes all that costs money",
+            trial.kill_during_the_creation,
+            trial.account_for_trial,
+        ),
+        ExistingKind(
+            "trial-refused",
+            "AWS FIS refuses `regrow trial`, and then Regrow loses a right",
+            "the Spot scene is not tried, and the report names the right",
+            trial.refuse_fis_and_a_right,
+            trial.account_for_trial,
         ),
     )
 }

@@ -7,71 +7,10 @@ from pathlib import Path
 import click
 
 from functions.domain.printable import command_line, quoted
-
-KUBERNETES = "1.36"
-FLANNEL_URL = (
-    "https://raw.githubusercontent.com/flannel-io/flannel/v0.27.4/Documentation/kube-flannel.yml"
+from regrow.creating.first_file import (
+    KUBERNETES,
+    first_file,
 )
-FLANNEL_SHA256 = "2242ee218f3c3e724e4efe5f31826a3e38cfdabf334de41aee2b12b48fd4818d"
-METRICS_URL = (
-    "https://github.com/kubernetes-sigs/metrics-server/releases/download/v0.9.0/components.yaml"
-)
-METRICS_SHA256 = "1cec29a5267809306a2c6ec74a3e449abbb705b4a8beed0c8a1963910f72c79b"
-
-_FILE = """\
-# `regrow create {name}.toml` makes this cluster, and later applies your changes.
-# infra/cluster/example.toml in Regrow's source shows every field.
-
-name = "{name}"
-# Regrow builds the machines' image for this version, or uses one that it has built before.
-kubernetes = "{kubernetes}"
-
-# If etcd loses its quorum, restore it from a control plane that has survived, or else from the
-# newest snapshot. With "survivor", a snapshot needs `regrow restore`. With "ask", both do.
-restore = "snapshot"
-# Save the keys of the certificate authorities, without which no snapshot helps once all control
-# planes are gone. This adds a KMS key for about $1 a month.
-back_up_authorities = true
-# If a zone is impaired, shift away from it, and let other zones replace its workers.
-survive_zones = true
-# Let pods have IAM roles. This publishes the cluster's public key in a bucket of its own.
-pod_identity = "on"
-
-# Without a receiver, nobody gets alerts. `slack` and `webhook` also work.
-[tell]
-# email = "ops@example.org"
-
-[control_planes]
-# 1, 3, 5 or 7. With 1, the cluster survives no failure of a control plane.
-count = {control_planes}
-instance_type = "t3.medium"
-
-# Each group of workers has its own table.
-[workers.worker]
-count = 2
-instance_types = ["t3.medium"]
-
-[pod_network]
-name = "flannel"
-# The addresses of pods. They cannot change later, and flannel's manifest has the same.
-cidr = "10.244.0.0/16"
-url = "{url}"
-sha256 = "{sha256}"
-
-# Further manifests, in order. Each has a path, or a url with its sha256.
-# docs/workloads.md has recipes for volumes and load balancers. This one is for `kubectl top`.
-[[add_ons]]
-url = "{metrics_url}"
-sha256 = "{metrics_sha256}"
-
-[settings]
-# Replace a worker at once if it answers nothing and fails EC2's status checks.
-REGROW_FAST_REPLACE = "yes"
-# Take a snapshot of etcd each minute. A large database lengthens this interval.
-REGROW_FREQUENT_SNAPSHOT_S = "60"
-# If EC2 has terminated most control planes and the data is fresh, restore after this many seconds.
-REGROW_RESTORE_WAIT_S = "10"
-"""
 
 
 @click.command()
@@ -108,15 +47,7 @@ def init(name: str, kubernetes: str, control_planes: str) -> None:
             param_hint="--kubernetes",
         )
     refuse_old_control_planes(f"--kubernetes is {version}", version)
-    text = _FILE.format(
-        name=name,
-        kubernetes=version,
-        control_planes=control_planes,
-        url=FLANNEL_URL,
-        sha256=FLANNEL_SHA256,
-        metrics_url=METRICS_URL,
-        metrics_sha256=METRICS_SHA256,
-    )
+    text = first_file(name, version, control_planes)
     file = Path(f"{name}.toml")
     try:
         with file.open("x", encoding="utf-8") as stream:

@@ -123,7 +123,7 @@ with_context = click.option(
 """For commands that also read a cluster without an installation."""
 
 
-def _with_its_folder(_: click.Context, __: click.Parameter, file: Path | None) -> Path | None:
+def with_its_folder(_: click.Context, __: click.Parameter, file: Path | None) -> Path | None:
     """Make the folder of the file now, and raise an error if the user may not write there.
 
     The page is written only at the end of a long command. A wrong path must show before that
@@ -144,7 +144,7 @@ def _with_its_folder(_: click.Context, __: click.Parameter, file: Path | None) -
 with_html = click.option(
     "--html",
     type=click.Path(dir_okay=False, writable=True, path_type=Path),
-    callback=_with_its_folder,
+    callback=with_its_folder,
     help="Write a page about the machine to this file.",
 )
 

@@ -60,6 +60,16 @@ def monthly_cost(spec: ClusterSpec, listed: PriceList, checked: Checked | None =
     return "\n".join([*lines, _NOT_INCLUDED])
 
 
+def hourly_usd(spec: ClusterSpec, listed: PriceList) -> float | None:
+    """Return what `monthly_cost` totals for one hour, or None if a price is unknown."""
+    groups = _groups(spec)
+    items = list(_items(spec, None, groups))
+    known = [usd * item.units for item in items if (usd := listed.usd(item.product)) is not None]
+    machines = sum(int(group["DesiredCount"]) for group in groups.values())
+    own = regrow_usd(machines=machines, groups=len(groups))
+    return (sum(known) + own) / HOURS if len(known) == len(items) else None
+
+
 def _groups(spec: ClusterSpec) -> dict[str, Mapping[str, str]]:
     """Return the parameters of each group. The control planes get the names of the workers'."""
     cluster = defaults(template_files.CLUSTER) | spec.cluster

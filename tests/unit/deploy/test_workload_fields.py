@@ -17,7 +17,7 @@ from infra.node.options import pack, unpack
 from infra.workloads import issuer, roles, user_data
 from infra.workloads.spec import PodRole, Workloads
 from lab.drills.recipes import blocks
-from regrow.commands import init
+from regrow.creating import first_file
 
 KUBELET, API, FILES = "workers.a.kubelet.", "control_planes.api_server.", "control_planes.files"
 ROLE = 'pod_identity = "on"\n[[pod_roles]]\nservice_account = "a/b"\npolicies = ["good.json"]\n'
@@ -95,8 +95,8 @@ def test_the_recipes_fit_together_and_init_has_that_of_metrics_server(read, tmp_
     spec = read("\n".join(['pod_identity = "on"', *blocks("toml")]))
     assert len(spec.workloads.roles) == 2
     assert (spec.add_ons[-1].url, spec.add_ons[-1].sha256) == (
-        init.METRICS_URL,
-        init.METRICS_SHA256,
+        first_file.METRICS_URL,
+        first_file.METRICS_SHA256,
     )
 
 

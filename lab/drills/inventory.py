@@ -1,0 +1,83 @@
+"""Lists what an account has, so that a drill can compare it before and after."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import jmespath
+
+from infra.trial import names
+
+_LISTS = (
+    (
+        "autoscaling",
+        "describe_auto_scaling_groups",
+        "AutoScalingGroups[].[AutoScalingGroupName, DesiredCapacity]",
+    ),
+    ("cloudformation", "describe_stacks", "Stacks[].[StackName, StackStatus]"),
+    ("cloudwatch", "describe_alarms", "MetricAlarms[].AlarmName"),
+    ("dynamodb", "list_tables", "TableNames[]"),
+    ("ec2", "describe_addresses", "Addresses[].AllocationId"),
+    (
+        "ec2",
+        "describe_instances",
+        "Reservations[].Instances[?State.Name != 'terminated'][].[InstanceId, State.Name]",
+    ),
+    ("ec2", "describe_launch_templates", "LaunchTemplates[].LaunchTemplateName"),
+    ("ec2", "describe_nat_gateways", "NatGateways[?State != 'deleted'].NatGatewayId"),
+    ("ec2", "describe_volumes", "Volumes[].VolumeId"),
+    ("ec2", "describe_vpcs", "Vpcs[].VpcId"),
+    ("elbv2", "describe_load_balancers", "LoadBalancers[].LoadBalancerName"),
+    ("elbv2", "describe_target_groups", "TargetGroups[].TargetGroupName"),
+    ("events", "list_rules", "Rules[].[Name, State]"),
+    ("fis", "list_experiment_templates", "experimentTemplates[].id"),
+    ("iam", "list_instance_profiles", "InstanceProfiles[].InstanceProfileName"),
+    ("iam", "list_open_id_connect_providers", "OpenIDConnectProviderList[].Arn"),
+    ("iam", "list_roles", "Roles[].RoleName"),
+    ("lambda", "list_event_source_mappings", "EventSourceMappings[].FunctionArn"),
+    ("lambda", "list_functions", "Functions[].FunctionName"),
+    ("logs", "describe_log_groups", "logGroups[].logGroupName"),
+    ("s3", "list_buckets", "Buckets[].Name"),
+    ("sns", "list_topics", "Topics[].TopicArn"),
+    ("sqs", "list_queues", "QueueUrls[]"),
+    ("ssm", "describe_parameters", "Parameters[].Name"),
+    ("ssm", "list_documents", "DocumentIdentifiers[].Name"),
+)
+
+
+def of(session: Any) -> set[str]:
+    found = set()
+    for service, operation, path in _LISTS:
+        client = session.client(service)
+        if client.can_paginate(operation):
+            answer = client.get_paginator(operation).paginate().build_full_result()
+        else:
+            answer = getattr(client, operation)()
+        found |= {f"{operation}: {one}" for one in jmespath.search(path, answer) or ()}
+    images = session.client("ec2").describe_images(Owners=["self"])["Images"]
+    found |= {one["ImageId"] for one in images}
+    kms = session.client("kms")
+    for key in kms.list_keys()["Keys"]:
+        about = kms.describe_key(KeyId=key["KeyId"])["KeyMetadata"]
+        if about["KeyManager"] == "CUSTOMER":
+            found.add(f"key {about['KeyId']}: {about['KeyState']}")
+    return found
+
+
+def add_foreign(session: Any, cluster: str = "trial-0123abcd") -> None:
+    """Make resources without machines, with the names and tags of another cluster."""
+    ec2, tags = session.client("ec2"), {"regrow:cluster": cluster, names.TAG: cluster}
+    listed = [{"Key": key, "Value": value} for key, value in tags.items()]
+    zone = ec2.describe_availability_zones()["AvailabilityZones"][0]["ZoneName"]
+    made = [
+        ec2.create_volume(AvailabilityZone=zone, Size=1)["VolumeId"],
+        ec2.allocate_address(Domain="vpc")["AllocationId"],
+    ]
+    ec2.create_tags(Resources=made, Tags=listed)
+    session.client("ssm").put_parameter(Name=f"/regrow/{cluster}/kept", Value="1", Type="String")
+    session.client("logs").create_log_group(logGroupName=f"/aws/lambda/regrow-{cluster}-sweep")
+    session.client("cloudformation").create_stack(
+        StackName=f"regrow-{cluster}-kept",
+        TemplateBody='{"Resources": {"Queue": {"Type": "AWS::SQS::Queue", "Properties": {}}}}',
+        Tags=listed,
+    )

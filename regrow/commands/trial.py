@@ -1,0 +1,78 @@
+"""The command `regrow trial`."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+
+import click
+
+from functions.domain.printable import quoted
+from regrow.asking import Confirmation, ask_first
+from regrow.commands.options import account_rules, in_an_account, with_its_folder
+from regrow.installation import Account
+
+
+@click.command()
+@click.option(
+    "--only",
+    multiple=True,
+    metavar="SCENE",
+    help="Play only this scene. You can repeat the option. --dry-run lists all scenes.",
+)
+@click.option(
+    "--system",
+    default="ubuntu-24.04",
+    show_default=True,
+    help="The machines' system: ubuntu-24.04, ubuntu-22.04, amazon-linux-2023 or an image's id.",
+)
+@click.option(
+    "--html",
+    type=click.Path(dir_okay=False, writable=True, path_type=Path),
+    callback=with_its_folder,
+    help="The file of the report. Default: regrow-trial-….html in this folder.",
+)
+@click.option("--remove", is_flag=True, help="Only remove what earlier trials have left.")
+@click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table")
+@account_rules
+@ask_first
+@in_an_account
+def trial(
+    account: Account,
+    confirmation: Confirmation,
+    *,
+    only: tuple[str, ...],
+    system: str,
+    html: Path | None,
+    remove: bool,
+    output: str,
+    boundary: str | None,
+    role_path: str | None,
+    tags: tuple[str, ...],
+) -> None:
+    """Make a throw-away cluster, break it, write a report, and remove everything.
+
+    It shows its cost and its deadline, and asks. It touches nothing that it has not made. After the
+    deadline, a function in your account removes the trial, also without this computer.
+
+    Exit code: 0 every promise was kept, 1 one was broken or something is left, 3 the trial could
+    not be finished.
+    """
+    from infra.deployment.account_rules import AccountRules
+    from infra.image.spec import read_builder
+    from regrow.trial.running import remove_trials, run_trial
+    from regrow.trial.scripts import SCRIPTS
+
+    if remove:
+        if only or html:
+            raise click.UsageError("--remove goes with neither --only nor --html.")
+        sys.exit(remove_trials(account, confirmation, output))
+    known = [one.name for one in SCRIPTS]
+    if unknown := [one for one in only if one not in known]:
+        problem = f"{quoted(unknown[0])} is not one of {', '.join(known)}."
+        raise click.BadParameter(problem, param_hint="--only")
+    read_builder({"system": system}, "--")
+    rules = AccountRules.of_options(boundary, role_path, tags)
+    sys.exit(
+        run_trial(account, confirmation, rules, only=only, system=system, html=html, output=output)
+    )

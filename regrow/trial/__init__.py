@@ -1,0 +1,1 @@
+"""`regrow trial` makes a cluster, breaks it in each scene, writes a report and removes it all."""

@@ -1,0 +1,102 @@
+"""The file of a trial's cluster: that of `regrow init`, with a workload and a group for Spot."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+from functions.domain.printable import excerpt
+from infra.deployment.account_rules import AccountRules
+from infra.trial.names import TAG
+from regrow.creating.first_file import KUBERNETES, first_file
+from regrow.errors import NotReadError
+
+EBS_DRIVER = (
+    "github.com/kubernetes-sigs/aws-ebs-csi-driver/deploy/kubernetes/overlays/stable?ref=v1.63.0"
+)
+"""The same as in the recipe of docs/workloads.md."""
+
+_ADDED = """
+# The scene `spot` launches its worker.
+[workers.spot]
+count = 0
+on_demand_percent = 0
+instance_types = ["t3.medium"]
+
+[[add_ons]]
+path = {manifests}
+"""
+_VOLUMES = """
+[[pod_roles]]
+service_account = "kube-system/ebs-csi-controller-sa"
+policies = ["arn:aws:iam::aws:policy/AmazonEBSCSIDriverPolicyV2"]
+
+[[pod_roles]]
+service_account = "default/ledger"
+policies = []
+
+[[add_ons]]
+path = "ebs.yaml"
+
+[[add_ons]]
+text = '''
+apiVersion: storage.k8s.io/v1
+kind: StorageClass
+metadata: {{name: ebs}}
+provisioner: ebs.csi.aws.com
+volumeBindingMode: WaitForFirstConsumer
+parameters: {{type: gp3, encrypted: "true", tagSpecification_1: "{tag}={name}"}}
+'''
+"""
+
+
+def write_file(
+    file: Path, rules: AccountRules, system: str, *, has_identity: bool, has_volumes: bool
+) -> None:
+    name, manifests = file.stem, Path(__file__).with_name("manifests.yaml")
+    identity = "on" if has_identity else "off"
+    parts = [
+        first_file(name, KUBERNETES, "3", workers=3, pod_identity=identity),
+        _ADDED.format(manifests=_quoted(str(manifests))),
+        _VOLUMES.format(tag=TAG, name=name) if has_volumes else "",
+        f"[builder]\nsystem = {_quoted(system)}",
+        *_account(rules),
+    ]
+    file.write_text("\n".join(parts), encoding="utf-8")
+
+
+def render_driver(folder: Path) -> None:
+    """Raise NotReadError if the user's computer cannot do this step of the recipe."""
+    if not shutil.which("kubectl"):
+        raise NotReadError("kubectl, which fetches the EBS driver's manifest, is not in PATH")
+    try:
+        done = subprocess.run(
+            ["kubectl", "kustomize", EBS_DRIVER],
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=180,
+            check=True,
+        )
+    except subprocess.SubprocessError as error:
+        said = (getattr(error, "stderr", None) or b"no answer").decode(errors="replace")
+        raise NotReadError(
+            f"kubectl cannot fetch the EBS driver's manifest: {excerpt(said.strip(), 300)}"
+        ) from error
+    (folder / "ebs.yaml").write_bytes(done.stdout)
+
+
+def _account(rules: AccountRules) -> Iterator[str]:
+    yield "[account]"
+    if rules.boundary:
+        yield f"permissions_boundary = {_quoted(rules.boundary)}"
+    if rules.role_path:
+        yield f"role_path = {_quoted(rules.role_path)}"
+    yield "[account.tags]"
+    yield from (f"{_quoted(key)} = {_quoted(value)}" for key, value in rules.present_tags.items())
+
+
+def _quoted(text: str) -> str:
+    return json.dumps(text, ensure_ascii=False)

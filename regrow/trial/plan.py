@@ -1,0 +1,121 @@
+"""What a trial needs of the account's quotas, what it costs, and the plan that says so."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from infra.deployment.lookups import listed
+from infra.trial import names
+from regrow.advice import follow_up
+from regrow.errors import NotReadError, aws_errors
+from regrow.existing.install_checks import Check
+from regrow.installation import Account
+from regrow.trial.scene import Script
+
+MOST_USD = 5.0
+CREATION_MIN, REMOVAL_MIN, RESERVE_MIN = 25, 20, 65
+_LISTED_HOURLY_USD = 0.47
+"""What `hourly_usd` gives for us-east-1. It stands in if the price list cannot be read."""
+_EXTRA_MACHINES = 1.25
+"""A replacement and the Spot worker run for some of the time."""
+_CREDITS_USD = 8 * 2 * 0.8 * 0.05
+"""An hour of full load on eight t3.medium: two vCPUs each, above a baseline of 20 %."""
+_ONCE_USD = 0.65
+"""Two minutes of AWS FIS, 5 GB of traffic, and the builder."""
+_STOPS_WITHIN_MIN = 10
+_STANDARD = tuple("acdhimrtz")
+
+
+@dataclass(frozen=True)
+class Cost:
+    usual_usd: float
+    most_usd: float
+    is_of_region: bool
+
+    @classmethod
+    def of(cls, hourly_usd: float | None, scenes_min: int) -> Cost:
+        hourly = (hourly_usd or _LISTED_HOURLY_USD) * _EXTRA_MACHINES
+        usual_h = (CREATION_MIN + scenes_min + _STOPS_WITHIN_MIN) / 60
+        most_h = (deadline_min(scenes_min) + _STOPS_WITHIN_MIN) / 60
+        most_usd = (hourly + _CREDITS_USD) * most_h + _ONCE_USD
+        return cls(hourly * usual_h + _ONCE_USD, most_usd, hourly_usd is not None)
+
+
+def deadline_min(scenes_min: int) -> int:
+    return CREATION_MIN + scenes_min + RESERVE_MIN
+
+
+def cost_check(cost: Cost) -> Check:
+    if cost.most_usd > MOST_USD:
+        text = f"the trial could cost {cost.most_usd:.2f} USD here, more than {MOST_USD:.0f}"
+        return Check("fail", text, "Choose a cheaper --region, or fewer scenes with --only.")
+    return Check("ok", f"it costs at most {MOST_USD:.0f} USD")
+
+
+def quota_checks(account: Account) -> Iterator[Check]:
+    """Each quota must have room beside all that the account runs already."""
+    ec2 = account.client("ec2")
+    needs: list[tuple[str, str, str, int, Callable[[], int]]] = [
+        ("vCPUs of On-Demand instances", "ec2", "L-1216C47A", 18, partial(_used_vcpus, ec2)),
+        ("Elastic IPs", "ec2", "L-0263D0A3", 3, lambda: len(ec2.describe_addresses()["Addresses"])),
+        ("VPCs", "vpc", "L-F678F1CE", 1, lambda: len(listed(ec2, "describe_vpcs", "Vpcs[]", {}))),
+    ]
+    for what, service, code, needed, count in needs:
+        try:
+            with aws_errors():
+                quotas = account.client("service-quotas")
+                limit = quotas.get_service_quota(ServiceCode=service, QuotaCode=code)["Quota"]
+                used = count()
+        except NotReadError as error:
+            yield Check("note", f"the quota of {what} was not checked", error.message)
+            continue
+        text = (
+            f"{what}: the trial needs {needed}, and the quota leaves {int(limit['Value']) - used}"
+        )
+        options = ("--service-code", service, "--quota-code", code)
+        request = (
+            "request-service-quota-increase",
+            *options,
+            "--desired-value",
+            f"{used + needed}",
+        )
+        if used + needed <= limit["Value"]:
+            yield Check("ok", text)
+        else:
+            yield Check("fail", text, follow_up("aws", "service-quotas", *request))
+
+
+def _used_vcpus(ec2: Any) -> int:
+    search = {"instance-state-name": ["pending", "running"]}
+    return sum(
+        one["CpuOptions"]["CoreCount"] * one["CpuOptions"]["ThreadsPerCore"]
+        for one in listed(ec2, "describe_instances", "Reservations[].Instances[]", search)
+        if one["InstanceType"].startswith(_STANDARD) and "InstanceLifecycle" not in one
+        if "CpuOptions" in one
+    )
+
+
+def plan_text(
+    name: str, scripts: Sequence[Script], skipped: Mapping[str, str], cost: Cost, report: str
+) -> str:
+    scenes_min = sum(one.minutes for one in scripts)
+    prices = "this region's prices" if cost.is_of_region else "the prices of us-east-1"
+    lines = [
+        f"This makes the cluster {name} in a VPC of its own, with three control planes and three",
+        "workers. It breaks the cluster in these scenes, and then removes it:",
+        *(f"  {one.name:<14} {one.fault}" for one in scripts),
+        *(f"  {scene:<14} not tried: {reason}" for scene, reason in skipped.items()),
+        "",
+        f"time      about {CREATION_MIN + scenes_min + REMOVAL_MIN} minutes",
+        f"cost      about {cost.usual_usd:.2f} USD, and at most {cost.most_usd:.2f}, at {prices}",
+        f"deadline  {deadline_min(scenes_min)} minutes. Then the function {names.removal(name)}",
+        "          removes the trial, also without this computer.",
+        f"report    {report}, which is sent nowhere",
+        "",
+        "That function has not yet run in a real account. So if this command does not end with",
+        f'"Nothing is left", check after the deadline: {follow_up("regrow", "trial", "--remove")}',
+    ]
+    return "\n".join(lines)

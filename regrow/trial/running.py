@@ -1,0 +1,186 @@
+"""One trial from its checks to its removal."""
+
+from __future__ import annotations
+
+import getpass
+import json
+import signal
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import click
+
+from functions.domain.printable import printable_lines
+from infra.cluster.checking import check
+from infra.cluster.cluster_spec import read_spec
+from infra.deploy import is_aws, reject_ended_runtime
+from infra.deployment.account_rules import AccountRules
+from infra.deployment.errors import DeploymentError
+from infra.deployment.progress import Progress
+from infra.deployment.version import own_version
+from infra.trial import names
+from infra.trial.stacks import Removal, existing_trials, remove_trial
+from infra.workloads.issuer import refuse_blocked_buckets
+from regrow.advice import follow_up
+from regrow.asking import Confirmation
+from regrow.connecting.tunnel import find_plugin
+from regrow.creating.cost import hourly_usd
+from regrow.creating.first_file import KUBERNETES
+from regrow.creating.prices import PriceList
+from regrow.errors import IN_TROUBLE, INTERRUPTED, NOT_READ, NotReadError
+from regrow.existing.install_checks import require_checks
+from regrow.installation import Account
+from regrow.trial import plan
+from regrow.trial.cluster import NotTriedError, TrialCluster
+from regrow.trial.cluster_file import render_driver, write_file
+from regrow.trial.playing import CREATION, play_all, say
+from regrow.trial.redaction import Redactor
+from regrow.trial.report import FAILED, PASSED, Outcome, Report, summary
+from regrow.trial.scene import Script
+from regrow.trial.scripts import SCRIPTS
+
+
+def run_trial(
+    account: Account,
+    confirmation: Confirmation,
+    rules: AccountRules,
+    *,
+    only: Sequence[str],
+    system: str,
+    html: Path | None,
+    output: str,
+) -> int:
+    """Return the exit code."""
+    name, session = names.new_name(), account.session
+    rules = replace(rules, tags={**rules.tags, names.TAG: name})
+    find_plugin()
+    reject_ended_runtime(session, sys.version_info[:2])
+    with TemporaryDirectory(prefix="regrow-") as folder:
+        file = Path(folder, f"{name}.toml")
+        scripts = [one for one in SCRIPTS if not only or one.name in only]
+        skipped = _write_file(file, rules, system, scripts, account)
+        scripts = [one for one in scripts if one.name not in skipped]
+        spec, prices = read_spec(file), PriceList(session)
+        hourly, scenes_min = hourly_usd(spec, prices), sum(one.minutes for one in scripts)
+        cost = plan.Cost.of(hourly, scenes_min)
+        require_checks("the account", [*plan.quota_checks(account), plan.cost_check(cost)])
+        check(spec, session, say)
+        report = _first_report(name, account, system, html or Path(f"regrow-{name}.html"))
+        for outcome in report.scenes[1:]:
+            if outcome.name not in {one.name for one in scripts}:
+                outcome.unfinished = skipped.get(outcome.name, "--only has left it out")
+        if not prices.problem:
+            report.answers.give("prices", hourly is not None)
+        confirmation.about(account).ask(
+            plan.plan_text(name, scripts, skipped, cost, str(report.file))
+        )
+        # A report that cannot be written must stop the trial before it makes anything.
+        report.write()
+        ends_at = datetime.now(UTC) + timedelta(minutes=plan.deadline_min(scenes_min))
+        code = _play_and_remove(TrialCluster(account, file, rules, ends_at), scripts, report)
+    data = report.to_data()
+    rows = [
+        f"{one['name']:<14} {one['result']:<10} {one['reason']}".rstrip() for one in data["scenes"]
+    ]
+    text = "\n".join(["", *rows, "", summary(data), f"The report: {report.file}"])
+    click.echo(json.dumps(data, indent=2) if output == "json" else printable_lines(text))
+    return code
+
+
+def _write_file(
+    file: Path, rules: AccountRules, system: str, scripts: Sequence[Script], account: Account
+) -> dict[str, str]:
+    """Return why scenes cannot be tried, by their names."""
+    has_identity, has_volumes = True, any(one.name == "volume" for one in scripts)
+    obstacle = ""
+    try:
+        refuse_blocked_buckets(account.session, say)
+        if has_volumes:
+            say("Fetching the manifest of the EBS driver.")
+            render_driver(file.parent)
+    except DeploymentError:
+        has_identity, obstacle = False, "the account blocks the public bucket for pods' roles"
+    except NotReadError as error:
+        obstacle = error.message
+    is_possible = has_volumes and not obstacle
+    write_file(file, rules, system, has_identity=has_identity, has_volumes=is_possible)
+    return {"volume": obstacle} if has_volumes and obstacle else {}
+
+
+def _first_report(name: str, account: Account, system: str, file: Path) -> Report:
+    about = {
+        "trial": name,
+        "source": "aws" if is_aws(account.session) else "simulation",
+        "region": account.region_name,
+        "began_at": f"{datetime.now(UTC):%F %TZ}",
+        "regrow": own_version(),
+        "kubernetes": KUBERNETES,
+        "system": system,
+    }
+    creation = Outcome(CREATION, "`regrow create` builds an image and makes the cluster")
+    scenes = [creation, *(Outcome(one.name, one.fault) for one in SCRIPTS)]
+    return Report(file, Redactor(_private_names(account)), about, scenes)
+
+
+def _private_names(account: Account) -> Iterator[str]:
+    caller = account.client("sts").get_caller_identity()
+    yield from (caller["UserId"], *caller["Arn"].split("/")[1:], str(Path.home()))
+    yield account.profile or ""
+    # A container may have no name for its user.
+    with suppress(KeyError, OSError):
+        yield getpass.getuser()
+
+
+def _play_and_remove(cluster: TrialCluster, scripts: Sequence[Script], report: Report) -> int:
+    for ending in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(ending, signal.default_int_handler)
+    is_interrupted = False
+    try:
+        play_all(cluster, scripts, report)
+    except NotTriedError as error:
+        say(str(error))
+    except KeyboardInterrupt:
+        is_interrupted = True
+    finally:
+        say(
+            f"\nRemoving {cluster.name}. If you interrupt this, its function goes on at "
+            f"{cluster.ends_at:%H:%M} UTC."
+        )
+        report.removal = removal = _remove(cluster.name, cluster.account)
+        report.answers.give("removal", not removal.by_command and not removal.left)
+        report.write()
+    results = {one.name: one.result for one in report.scenes}
+    if removal.left or FAILED in results.values():
+        return IN_TROUBLE
+    if is_interrupted:
+        return INTERRUPTED
+    # Many accounts refuse these two faults.
+    needed = {CREATION, *(one.name for one in scripts)} - {"spot", "zonal-shift"}
+    return 0 if all(results[name] == PASSED for name in needed) else NOT_READ
+
+
+def remove_trials(account: Account, confirmation: Confirmation, output: str) -> int:
+    """Return the exit code."""
+    trials = existing_trials(account.session)
+    if trials:
+        lines = [f"  {name}, with the deadline {ends_at}" for name, ends_at in trials.items()]
+        heading = "This removes these trials with all that they have made, even if they still run:"
+        confirmation.about(account).ask("\n".join([heading, *lines]))
+    left = [one for name in trials for one in _remove(name, account).left]
+    text = "" if left else f"Nothing is left of a trial in {account.region_name}."
+    click.echo(json.dumps({"trials": list(trials), "left": left}) if output == "json" else text)
+    return IN_TROUBLE if left else 0
+
+
+def _remove(name: str, account: Account) -> Removal:
+    removal = remove_trial(name, account.session, Progress().say)
+    if removal.left:
+        lines = [f"  {line}" for line in (*removal.left, *removal.errors)]
+        again = follow_up("regrow", "trial", "--remove")
+        say("\n".join(["This is left, and may cost money:", *lines, f"To try again: {again}"]))
+    return removal

@@ -1,0 +1,144 @@
+"""The scenes in which a worker dies or leaves."""
+
+from __future__ import annotations
+
+import shlex
+from datetime import UTC, datetime
+
+from botocore.exceptions import ClientError
+from kubernetes import client
+
+from infra.deployment.errors import DeploymentError
+from infra.deployment.reports import failed_launch
+from infra.trial.stacks import make_experiment
+from regrow.checks.findings import Before, Finding, judge_gone, judge_pods
+from regrow.checks.observer import WATCHED_LATE_S, in_order, judge_evictions, watch
+from regrow.trial.cluster import NotTriedError
+from regrow.trial.scene import Scene
+
+# Every image has Python. 0x8914 is SIOCSIFFLAGS. The pause lets Run Command report first.
+_INTERFACE_DOWN = """import fcntl, socket, struct, time
+time.sleep(5)
+routes = [line.split() for line in open("/proc/net/route")]
+name = next(route[0] for route in routes if route[1] == "00000000")
+with socket.socket() as any_socket:
+    fcntl.ioctl(any_socket, 0x8914, struct.pack("16sH22x", name.encode(), 0))
+"""
+_STATELESS_MOVE_WITHIN_S = 180.0
+"""Kubernetes alone needs more than five minutes."""
+_REPAIRED_WITHIN_S = 1500.0
+
+
+def lose_a_worker(scene: Scene) -> None:
+    before = scene.begin(scene.busiest_worker(), "`regrow drill` terminates")
+    scene.require([scene.run("drill", *scene.cluster.own(before.victim), "--yes")])
+    _await_replacement(scene, before)
+    scene.findings.extend(scene.until(scene.judge_join, within_s=120))
+    for machine in scene.news.launched[-1:]:
+        console = scene.cluster.client("ec2").get_console_output(InstanceId=machine, Latest=True)
+        scene.answers.give("console", "kubeadm join" in console.get("Output", ""))
+
+
+def stop_a_worker(scene: Scene) -> None:
+    """Its group finds it unhealthy, and replaces it."""
+    before = scene.begin(scene.busiest_worker(), "stopping")
+    scene.cluster.client("ec2").stop_instances(InstanceIds=scene.cluster.own(before.victim))
+    _await_replacement(scene, before)
+
+
+def silence_a_worker(scene: Scene) -> None:
+    """Regrow replaces the machine if EC2's status checks fail, and otherwise reboots it."""
+    before = scene.begin(scene.busiest_worker(), "taking down the network interface of")
+    script = f"setsid -f python3 -c {shlex.quote(_INTERFACE_DOWN)} < /dev/null > /dev/null 2>&1"
+    scene.shell(before.victim, script)
+    scene.require(
+        scene.until(lambda: (judge_pods(before, scene.state()),), within_s=_STATELESS_MOVE_WITHIN_S)
+    )
+    ec2, seen = scene.cluster.client("ec2"), set[str]()
+
+    def is_repaired() -> bool:
+        for one in ec2.describe_instance_status(InstanceIds=[before.victim])["InstanceStatuses"]:
+            seen.add(one["InstanceStatus"]["Status"])
+        node = scene.witness.nodes.get(before.victim)
+        return node is None or "booted" in scene.timeline.milestones
+
+    repaired = scene.expect("it is replaced or rebooted", is_repaired, within_s=_REPAIRED_WITHIN_S)
+    scene.answers.give("status-checks", "impaired" in seen, ", ".join(sorted(seen)))
+    scene.require([repaired])
+
+
+def scale_in(scene: Scene) -> None:
+    before = scene.begin(scene.busiest_worker(), "shrinking the group by")
+    watcher, (_, desired) = watch(scene, before.victim), scene.cluster.members()
+    scene.cluster.client("autoscaling").terminate_instance_in_auto_scaling_group(
+        InstanceId=scene.cluster.own(before.victim)[0], ShouldDecrementDesiredCapacity=True
+    )
+    try:
+        # The hook itself would let the machine go after ten minutes.
+        _await_replacement(scene, before, within_s=300)
+        scene.findings.extend(judge_evictions(watcher.lost, len(before.pods), watcher.least_ready))
+    finally:
+        scene.resize("worker", desired)
+
+
+def interrupt_a_spot_worker(scene: Scene) -> None:
+    cluster = scene.cluster
+    try:
+        template = make_experiment(cluster.name, cluster.rules, cluster.account.session, scene.show)
+    except (DeploymentError, ClientError) as error:
+        raise NotTriedError(f"AWS FIS cannot be used: {error}") from error
+    try:
+        before = scene.begin(_launch_spot_worker(scene), "AWS FIS interrupts")
+        watcher = watch(scene, before.victim)
+        _interrupt(scene, before.victim, template)
+        _await_replacement(scene, before)
+        at = scene.timeline.milestones.get
+        scene.findings.extend(judge_evictions(watcher.lost, len(before.pods), watcher.least_ready))
+        promise = "it was drained before EC2 ended it"
+        scene.findings.append(
+            in_order(promise, at("drained"), at("terminated"), first_seen_late_s=WATCHED_LATE_S)
+        )
+    finally:
+        scene.resize("spot", 0)
+
+
+def _launch_spot_worker(scene: Scene) -> str:
+    """Return a Spot worker that runs some pods."""
+    cluster, since = scene.cluster, datetime.now(UTC)
+    scene.resize("spot", 1)
+    if not scene.happens(lambda: cluster.members("spot")[0], 180):
+        failure = failed_launch(cluster.client("autoscaling"), cluster.group_name("spot"), since)
+        raise NotTriedError(failure or "Auto Scaling launches no Spot instance")
+    scene.must("a Spot worker joins", lambda: "InService" in cluster.members("spot")[0].values())
+    (machine,) = cluster.members("spot")[0]
+    busiest, pods = scene.busiest_worker(), scene.witness.pods.values()
+    for pod in [pod for pod in pods if pod.node == busiest][:3]:
+        client.CoreV1Api(scene.kubernetes).delete_namespaced_pod(pod.name, "default")
+
+    def has_pods() -> bool:
+        pods = scene.witness.pods.values()
+        return all(pod.ready for pod in pods) and any(pod.node == machine for pod in pods)
+
+    if not scene.happens(has_pods, 120):
+        raise NotTriedError("the scheduler gives the Spot worker no pod")
+    return machine
+
+
+def _interrupt(scene: Scene, machine: str, template: str) -> None:
+    fis = scene.cluster.client("fis")
+    scene.cluster.own(machine)
+    try:
+        experiment = fis.start_experiment(experimentTemplateId=template)["experiment"]["id"]
+    except ClientError as error:
+        raise NotTriedError(f"AWS FIS is refused: {error}") from error
+    if not scene.happens(lambda: "warned" in scene.timeline.milestones, 240):
+        state = fis.get_experiment(id=experiment)["experiment"]["state"]
+        raise NotTriedError(f"AWS FIS has sent no notice: {state['status']}, {state['reason']}")
+
+
+def _await_replacement(scene: Scene, before: Before, within_s: float = 660) -> None:
+    def judge() -> tuple[Finding, ...]:
+        state = scene.state()
+        return judge_gone([before], state), judge_pods(before, state)
+
+    scene.require(scene.until(judge, within_s=within_s))

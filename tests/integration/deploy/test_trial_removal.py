@@ -1,0 +1,137 @@
+"""The removal of a trial, with its function's role, beside a cluster with a similar name."""
+
+from datetime import UTC, datetime
+from fnmatch import fnmatchcase
+
+import boto3
+import jmespath
+import pytest
+from botocore.exceptions import ClientError
+
+from infra.deployment.account_rules import AccountRules
+from infra.deployment.stack import ensure_stack
+from infra.deployment.template_files import INFRA, resources
+from infra.trial import names
+from infra.trial.remover import Remover
+from infra.trial.stacks import TEMPLATE, existing_trials, tag_the_rest
+from lab.drills import inventory
+from regrow.existing.install_checks import Check
+from regrow.installation import Account
+from regrow.trial.cluster import NotTriedError, TrialCluster
+from regrow.trial.plan import quota_checks
+from tests.integration.deploy.test_create import described, made
+from tests.lab.cloud.machines.rig import eventually
+
+TRIAL = "trial-00c0ffee"
+SIMILAR = f"{TRIAL}-2"
+DELETED_BY = {
+    "AWS::CloudWatch::Alarm": "cloudwatch:DeleteAlarms",
+    "AWS::CloudWatch::Dashboard": "cloudwatch:DeleteDashboards",
+    "AWS::EC2::EIP": "ec2:ReleaseAddress",
+    "AWS::EC2::Instance": "ec2:TerminateInstances",
+    "AWS::EC2::SecurityGroupIngress": "ec2:RevokeSecurityGroupIngress",
+    "AWS::EC2::SubnetRouteTableAssociation": "ec2:DisassociateRouteTable",
+    "AWS::EC2::VPCGatewayAttachment": "ec2:DetachInternetGateway",
+    "AWS::KMS::Key": "kms:ScheduleKeyDeletion",
+    "AWS::SNS::Subscription": "sns:Unsubscribe",
+    "AWS::SQS::QueuePolicy": "sqs:SetQueueAttributes",
+}
+"""Other types need SERVICE:DeleteTYPE."""
+
+
+def not_deletable(types):
+    """The local CloudFormation does not ask for these rights."""
+    (policy,) = resources(TEMPLATE)["Role"]["Properties"]["Policies"]
+    allowed = jmespath.search("Statement[].Action[]", policy["PolicyDocument"])
+    for kind in types:
+        _, service, name = kind.split("::")
+        action = DELETED_BY.get(kind, f"{service.removesuffix('V2').lower()}:Delete{name}")
+        if not any(fnmatchcase(action, one) for one in allowed):
+            yield kind
+
+
+def role_of_function(site):
+    parameters = {
+        "Trial": TRIAL,
+        "Builder": f"regrow-builder-{names.image_fingerprint(TRIAL)}",
+        "EndsAt": "2030-01-01T00:00:00+00:00",
+        "Runtime": "python3.13",
+    }
+    name, tags = names.removal(TRIAL), {names.TAG: TRIAL}
+    ensure_stack(
+        site.client("cloudformation"), name, TEMPLATE.read_text(), parameters, print, tags=tags
+    )
+    role = site.client("iam").get_role(RoleName=name)["Role"]["Arn"]
+    key = site.client("sts").assume_role(RoleArn=role, RoleSessionName="removal")["Credentials"]
+    return boto3.Session(key["AccessKeyId"], key["SecretAccessKey"], key["SessionToken"])
+
+
+def machines_of(site, cluster):
+    search = [{"Name": "tag:regrow:cluster", "Values": [cluster]}]
+    found = site.client("ec2").describe_instances(Filters=search)["Reservations"]
+    return [one["InstanceId"] for group in found for one in group["Instances"]]
+
+
+def test_a_trial_touches_nothing_of_a_cluster_with_a_similar_name(world, tmp_path):
+    site = world.site
+    inventory.add_foreign(site.session)
+    made(site, described(site, SIMILAR))
+    as_function = role_of_function(site)
+    before = inventory.of(site.session)
+    made(site, described(site, TRIAL, account={"tags": {names.TAG: TRIAL}}))
+    tag_the_rest(TRIAL, site.session)
+    assert list(existing_trials(site.session)) == [TRIAL]
+
+    formation = site.client("cloudformation")
+    types = {
+        one["ResourceType"]
+        for stack in Remover(TRIAL, site.session).stacks()
+        for one in formation.describe_stack_resources(StackName=stack["StackId"])["StackResources"]
+    }
+    for template in (INFRA / "image/template.yaml", INFRA / "trial/spot.yaml"):
+        types |= {one["Type"] for one in resources(template).values()}
+    assert list(not_deletable({*types, "AWS::ECR::Repository"})) == ["AWS::ECR::Repository"]
+
+    own, foreign = machines_of(site, TRIAL), machines_of(site, SIMILAR)
+    cluster = TrialCluster(
+        Account(None, None), tmp_path / f"{TRIAL}.toml", AccountRules(), datetime.now(UTC)
+    )
+    assert cluster.own(*own) == own
+    with pytest.raises(NotTriedError, match=f"{foreign[0]} lacks the tag"):
+        cluster.own(own[0], foreign[0])
+    with pytest.raises(NotTriedError, match="has no group"):
+        cluster.group("2-worker")
+    with pytest.raises(ClientError, match="UnauthorizedOperation"):
+        as_function.client("ec2").terminate_instances(InstanceIds=foreign[:1])
+
+    remover, errors = Remover(TRIAL, as_function), []
+
+    def is_removed():
+        result = remover.one_round()
+        errors.extend(result.errors)
+        return errors or result.is_done
+
+    eventually(is_removed, 60)
+    after = inventory.of(site.session)
+    assert errors == []
+    assert {one for one in after - before if "PendingDeletion" not in one} == set()
+    assert before - after == set()
+
+
+@pytest.mark.parametrize("name", ["prod", SIMILAR, "trial-"])
+def test_only_a_trial_can_be_removed(name):
+    with pytest.raises(ValueError, match="not the name of a trial"):
+        Remover(name, boto3.Session())
+    Remover(TRIAL, boto3.Session())
+
+
+def test_a_trial_needs_room_for_its_vpc(world):
+    def result():
+        return list(quota_checks(Account(None, None)))[-1]
+
+    ec2 = world.site.client("ec2")
+    while len(ec2.describe_vpcs()["Vpcs"]) < 4:
+        ec2.create_vpc(CidrBlock="10.9.0.0/16")
+    assert result() == Check("ok", "VPCs: the trial needs 1, and the quota leaves 1")
+    ec2.create_vpc(CidrBlock="10.9.0.0/16")
+    assert "--quota-code L-F678F1CE --desired-value 6" in result().fix
