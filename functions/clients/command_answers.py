@@ -19,6 +19,7 @@ from functions.domain.upkeep import Certificate, DatabaseSize, Outcome, Report, 
 Answer = Mapping[str, Any]
 
 LONGEST_REASON = 300
+_KEPT_BEGINNING = 80
 _HEX = re.compile(r"[0-9a-f]{1,16}")
 _FINGERPRINT = re.compile(r"[0-9a-f]{64}")
 _VERSION = re.compile(r"[0-9]{1,3}\.[0-9]{1,3}\.[0-9A-Za-z.+-]{1,40}")
@@ -33,8 +34,8 @@ _HIGHEST_RESTORE = 999_998
 
 
 def read_error(answer: Answer) -> str:
-    """Return the error that a program reports, cut to LONGEST_REASON characters."""
-    return _text(answer, "error")[:LONGEST_REASON]
+    """Return the error that a program reports, or an empty text."""
+    return _reason(answer, "error")
 
 
 def read_etcd(answer: Answer) -> Etcd:
@@ -74,7 +75,9 @@ def read_removal(answer: Answer) -> str | None:
     The answer has `refused` with the reason, or else the flag `removed`.
     """
     if "refused" in answer:
-        return _text(answer, "refused", least=1)[:LONGEST_REASON]
+        if not (reason := _reason(answer, "refused")):
+            raise ValueError("its refused is empty")
+        return reason
     if not _flag(answer, "removed"):
         # The member was already gone. A valid answer gives this as its reason.
         _text(answer, "reason", least=1)
@@ -83,9 +86,7 @@ def read_removal(answer: Answer) -> str | None:
 
 def read_leader(answer: Answer) -> tuple[str, str]:
     """Return the id of the current leader, and the reason if the leader has not changed."""
-    leader = _hex(answer, "leader")
-    reason = _text(answer, "reason") if "reason" in answer else ""
-    return leader, reason[:LONGEST_REASON]
+    return _hex(answer, "leader"), _reason(answer, "reason")
 
 
 def read_snapshot(answer: Answer) -> Snapshot:
@@ -290,11 +291,14 @@ def _text(answer: Answer, name: str, *, least: int = 0, most: int = _LONGEST_TEX
 
 
 def _reason(answer: Answer, name: str) -> str:
-    """Return the beginning of an optional text of any length."""
+    """Return an optional text. A long one loses its middle, because the cause is at its end."""
     value = answer.get(name) or ""
     if not isinstance(value, str):
         raise ValueError(f"its {name} is not a text")
-    return value[:LONGEST_REASON]
+    if len(value) <= LONGEST_REASON:
+        return value
+    beginning = f"{value[:_KEPT_BEGINNING]} ... "
+    return beginning + value[len(beginning) - LONGEST_REASON :]
 
 
 def _matching(answer: Answer, name: str, pattern: re.Pattern[str]) -> str:

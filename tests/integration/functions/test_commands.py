@@ -287,6 +287,10 @@ def test_a_command_that_does_not_end_is_given_up_in_time_and_not_repeated() -> N
             ended("", "Failed", error="failed to run commands: exit status 1"),
             "Failed: failed to run commands: exit",
         ),
+        (
+            ended({"error": f"etcdctl: {'x' * 900} has expired"}, "Failed"),
+            r"Failed: etcdctl: x+ \.\.\. x+ has expired$",
+        ),
         (ended("x" * 9000, "Failed"), r"Failed: x{300}$"),
         (ended("[" * 9000, "Failed"), r"Failed: \[{300}$"),
         (ended("", "Failed"), "Failed$"),
