@@ -66,9 +66,14 @@ class PlainPods(StaticPods):
         return has_pods and (self.folder / "kubelet.conf").exists()
 
     def require_kubeadms_layout(self) -> None:
-        """A freeze takes the peer key away, and a restore replaces one folder."""
-        peer_key = self.pki / "etcd/peer.key"
-        if self.etcd_flag("peer-key-file") != str(peer_key):
+        """A freeze takes the peer key away, and a restore replaces one folder.
+
+        `pki` may be a link. The keys' folders are compared, because a frozen machine has no key
+        there. A freeze knows etcd's process only by paths below kubeadm's folder.
+        """
+        peer_key, used = self.pki / "etcd/peer.key", Path(self.etcd_flag("peer-key-file"))
+        is_same = used.parent.resolve() / used.name == peer_key.parent.resolve() / peer_key.name
+        if not (is_same and used.is_relative_to(self.folder)):
             raise NodeError(f"etcd's --peer-key-file is not {peer_key}; move the key there")
         if "wal-dir" in self.flags(ETCD):
             raise NodeError("etcd has a --wal-dir; keep its log in its data directory")
