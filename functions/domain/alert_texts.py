@@ -579,8 +579,8 @@ def launch_failed(
     else:
         consequence = "The instance is in no group and keeps running. "
     text = (
-        f"{instance} did not join: {sentence(reason)}{consequence}Its boot log may show the "
-        f"cause:\n\n{boot_log}"
+        f"{instance} did not join: {sentence(reason)}{consequence}If it only needed more time, "
+        f"raise REGROW_JOIN_DEADLINE_S. Its boot log may show the cause:\n\n{boot_log}"
     )
     about = AlertAttributes(AlertKind.FAILED, instance, group)
     subject = f"{instance} did not join the cluster"

@@ -50,6 +50,11 @@ def test_a_command_of_the_text_itself_ends_its_line() -> None:
     assert lost.text.endswith("regrow runbook etcd")
 
 
+def test_a_failed_launch_names_the_setting_for_its_deadline() -> None:
+    message = alert_texts.launch_failed(ONE, WORKERS, "it has no Node", "", abandoned=True)
+    assert "REGROW_JOIN_DEADLINE_S" in message.text
+
+
 def test_a_step_that_keeps_failing_is_named_in_words() -> None:
     error = "Fence failed: Kubernetes taint Node: 403 Forbidden"
     message = alert_texts.keeps_failing(
