@@ -31,8 +31,10 @@ def is_kept(group: Group | None, member: GroupInstance | None) -> bool:
 def window_report(group: Group, now: datetime) -> dict[str, Any]:
     """`next_window` is `now` while the window is open."""
     tags = read_renewal_tags(group.tags)
+    office_hours = tags.window and tags.window.as_office_hours
     return {
         "renew_window": str(tags.window) if tags.window else None,
+        "window_may_mean": str(office_hours) if office_hours else None,
         "next_window": to_json_data(tags.next_opening(now)),
     }
 

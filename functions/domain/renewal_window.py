@@ -7,7 +7,7 @@ skips is left out, and an hour that it repeats counts twice.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from functools import lru_cache
 
@@ -16,6 +16,7 @@ from functions.domain.printable import quoted
 _DAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
 _ALL_DAYS = frozenset(range(7))
 _DAY_MINUTES = 24 * 60
+_NOON = 12 * 60
 _PHRASES = {
     r"\b(daily|every ?day)\b": "mon-sun",
     r"\bweekdays?\b": "mon-fri",
@@ -26,6 +27,7 @@ _PHRASES = {
 _TIME = r"(\d{1,2})(?:[:.]?(\d\d)(?::00)?)?\s*([ap]m)?"
 _TIMES = re.compile(rf"{_TIME}\s*(?:-+|to|until)\s*{_TIME}", re.ASCII)
 _OFFSET = re.compile(r"(?:utc|gmt)([+-])(0?\d|1[0-4])(?::?([0-5]\d))?", re.ASCII)
+_DOTS = re.compile(r"(?<=[a-z])\s*\.{2,}\s*(?=[a-z])")
 _DASHES = dict.fromkeys([*range(0x2010, 0x2016), 0x2212], "-")
 
 
@@ -63,6 +65,17 @@ class Window:
         return next((time for time in later if self.is_open(time) != is_open), None)
 
     @property
+    def as_office_hours(self) -> Window | None:
+        """Return 09:00-17:00 for 09:00-05:00, and None if no 12-hour clock explains the times."""
+        if 60 <= self.end < min(self.start, 10 * 60) and self.start < _NOON + 60:
+            return replace(self, end=self.end + _NOON)
+        return None
+
+    @property
+    def times(self) -> str:
+        return "-".join(f"{time // 60:02}:{time % 60:02}" for time in (self.start, self.end))
+
+    @property
     def _is_always_open(self) -> bool:
         return self.days == _ALL_DAYS and self.end - self.start == _DAY_MINUTES
 
@@ -71,8 +84,8 @@ class Window:
         if self._is_always_open:
             return "always"
         days = [_DAYS[day][:3].title() for day in sorted(self.days)]
-        times = "-".join(f"{time // 60:02}:{time % 60:02}" for time in (self.start, self.end))
-        return " ".join([*(["daily"] if self.days == _ALL_DAYS else days), times, str(self.zone)])
+        shown_days = ["daily"] if self.days == _ALL_DAYS else days
+        return " ".join([*shown_days, self.times, str(self.zone)])
 
 
 ALWAYS = Window(_ALL_DAYS, 0, _DAY_MINUTES, UTC)
@@ -99,7 +112,14 @@ def parse_window(text: str) -> Window:
     days = _days(before) | _days(after)
     if not days and not times:
         raise ValueError("names neither days nor times")
-    return Window(days or _ALL_DAYS, start, end, zone)
+    window = Window(days or _ALL_DAYS, start, end, zone)
+    # A leading zero, am or pm says which clock the end is on.
+    if times and len(times[4]) == 1 and not times[6] and (by_day := window.as_office_hours):
+        raise ValueError(
+            f"may end in the afternoon or on the next morning; write {by_day.times}, or "
+            f"{window.times}"
+        )
+    return window
 
 
 def _start_and_end(times: re.Match[str]) -> tuple[int, int]:
@@ -124,6 +144,8 @@ def _minutes(hours: str, minutes: str | None, half: str | None) -> int:
 
 
 def _days(text: str) -> frozenset[int]:
+    if _DOTS.search(text) and _days(_DOTS.sub("-", text)) != _days(_DOTS.sub(" ", text)):
+        raise ValueError("has dots that may mean a range of days or a list; write a dash or commas")
     for phrase, plain in _PHRASES.items():
         text = re.sub(phrase, plain, text.strip())
     days: set[int] = set()

@@ -87,6 +87,12 @@ def in_status(overview: Answer, *, installed: bool) -> Iterator[RenderableType]:
             yield ""
             yield Text(f"Outdated in {name}: {count(machines) or 'none'}", style="bold")
             yield from map(indented, lines)
+        if meant := group.get("window_may_mean"):
+            yield ""
+            yield Text(
+                f"Warning: The window of {name}, {group['renew_window']}, stays open overnight. "
+                f"If you meant office hours, change it to {meant}."
+            )
 
 
 def _is_news(renewal: Answer, *, has_outdated: bool) -> bool:

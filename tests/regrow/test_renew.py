@@ -269,6 +269,13 @@ def test_status_names_the_budget_that_a_renewal_waits_for(world: World) -> None:
     assert "regrow renew" not in status.stdout
 
 
+def test_status_warns_of_a_window_that_may_be_meant_as_office_hours(world: World) -> None:
+    tag(world, WORKERS, {WINDOW_TAG: "Mon 09:00-05:00 UTC"})
+    assert "Mon 09:00-17:00 UTC" in " ".join(run("status").stdout.split())
+    tag(world, WORKERS, {WINDOW_TAG: "Mon 22:00-05:00 UTC"})
+    assert "Warning: The window" not in run("status").stdout
+
+
 def test_status_says_when_the_window_opens(world: World) -> None:
     opens_at = NOW.replace(minute=0) + timedelta(hours=2)
     tag(world, WORKERS, {WINDOW_TAG: f"{opens_at:%H:%M}-{opens_at:%H}:30 UTC"})

@@ -53,6 +53,11 @@ def changes(window: str, since: str, count: int) -> list[str]:
         ("01:00-02:00 America/Port-au-Prince", "daily 01:00-02:00 America/Port-au-Prince"),
         ("Sundays Asia/Tokyo", "Sun 00:00-24:00 Asia/Tokyo"),
         ("Always", "always"),
+        ("Mon 09:00-05:00 UTC", "Mon 09:00-05:00 UTC"),
+        ("Mon 9am-5am UTC", "Mon 09:00-05:00 UTC"),
+        ("Mon 11:00-10:00 UTC", "Mon 11:00-10:00 UTC"),
+        ("Mon 9-17 UTC", "Mon 09:00-17:00 UTC"),
+        ("Sat..Sun 2-6 Europe/Berlin", WEEKEND),
     ],
 )
 def test_a_window_is_read_as_people_type_it(typed: str, usual: str) -> None:
@@ -81,6 +86,10 @@ def test_a_window_is_read_as_people_type_it(typed: str, usual: str) -> None:
         (WINDOW_TAG, "Sat 2-6pm UTC", "am or pm with both"),
         (WINDOW_TAG, "Sat 02:00-02:00 UTC", "ends when it begins"),
         (WINDOW_TAG, "Sat 24:00-02:00 UTC", "begins at 24:00"),
+        (WINDOW_TAG, "Mon-Fri 9-5 UTC", "write 09:00-17:00, or 09:00-05:00"),
+        (WINDOW_TAG, "Mon-Fri 9:00 to 5:30 UTC", "write 09:00-17:30, or 09:00-05:30"),
+        (WINDOW_TAG, "Sat 12-4 UTC", "write 12:00-16:00, or 12:00-04:00"),
+        (WINDOW_TAG, "Mon..Sat 02:00-06:00 UTC", "a range of days or a list"),
         (WINDOW_TAG, "UTC", "neither days nor times"),
         (MAX_AGE_TAG, "30", "with the unit"),
         (MAX_AGE_TAG, "3m", "with the unit"),
