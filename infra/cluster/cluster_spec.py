@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, fields
 from datetime import timedelta
 from ipaddress import IPv4Network
@@ -26,7 +26,7 @@ from infra.deployment.account_rules import AccountRules
 from infra.deployment.alert_targets import AlertTargets
 from infra.deployment.errors import DeploymentError
 from infra.deployment.hook_timeouts import Hook, too_long
-from infra.deployment.settings import read_settings
+from infra.deployment.settings import lacks_authorities, of_other_commands, read_settings
 from infra.deployment.template_files import CLUSTER, NETWORK, WORKERS, parameters, wrong_with
 from infra.deployment.typed_files import first_problems, read_toml
 from infra.image.spec import BuilderSpec, ImageChoice, read_builder
@@ -219,6 +219,10 @@ def parse_spec(
     network = read.section("network", new_network, NETWORK, NETWORK_FIELDS)
     given_settings = read.optional_table(content, "settings")
     settings = read.settings(given_settings)
+    read.wrong.extend(
+        f"settings.{name} is not for a cluster's file; it is set by {command}"
+        for name, command in of_other_commands(settings).items()
+    )
     settings |= read.restoring(content, settings)
     given_listeners = read.optional_table(content, "tell")
     listeners = read.listeners(given_listeners)
@@ -273,6 +277,14 @@ class _Reader:
     def optional_table(self, content: Table, name: str) -> dict[str, Any]:
         """Return a table at the top level of the file. A missing table counts as empty."""
         return self.table(name, content.get(name, {}))
+
+    def assignments(self, path: str, given: object) -> list[str]:
+        """Return `NAME=VALUE` for each field of a table. The first `=` ends the name."""
+        table = self.table(path, given)
+        for name, _ in _with_whole_keys(table):
+            if "=" in name:
+                self.wrong.append(f"{path} has the key {quoted(name)}; a key must not have '='")
+        return _assignments(table)
 
     def section(
         self,
@@ -508,7 +520,7 @@ class _Reader:
         boundary, role_path = (
             _text(given[name]) if name in given else None for name in ACCOUNT_FIELDS[:2]
         )
-        tags = _assignments(self.table("account.tags", given.get("tags", {})))
+        tags = self.assignments("account.tags", given.get("tags", {}))
         try:
             return AccountRules.of_options(boundary, role_path, tags)
         except DeploymentError as error:
@@ -536,7 +548,7 @@ class _Reader:
                 f"back_up_authorities is {quoted(backs_up)}; it must be true or false, without "
                 "quotation marks"
             )
-        elif restore == "snapshot" and RESTORE_FIELDS["back_up_authorities"] not in settings:
+        elif lacks_authorities({**settings, **chosen}):
             self.wrong.append(
                 'restore is "snapshot", which needs the saved keys of the authorities; add '
                 "back_up_authorities = true"
@@ -549,7 +561,7 @@ class _Reader:
     def settings(self, given: Table) -> dict[str, str]:
         """Return the table `settings` as environment variables, or none if it is invalid."""
         try:
-            return read_settings(_assignments(given))
+            return read_settings(self.assignments("settings", given))
         except DeploymentError as error:
             self.wrong.append(f"settings: {error}")
             return {}
@@ -589,11 +601,16 @@ def _is_list_of_texts(value: object) -> bool:
 
 def _assignments(table: Table) -> list[str]:
     """Return `NAME=VALUE` for each field, with the value in the form that `_text` returns."""
-    assignments = []
+    return [f"{name}={_text(value)}" for name, value in _with_whole_keys(table)]
+
+
+def _with_whole_keys(table: Table, prefix: str = "") -> Iterator[tuple[str, object]]:
+    """TOML reads `acme.team = "web"` as a table in a table. Yield it as one key with its value."""
     for name, value in table.items():
-        text = _text(value)
-        assignments.append(f"{name}={text}")
-    return assignments
+        if isinstance(value, dict) and value:
+            yield from _with_whole_keys(value, f"{prefix}{name}.")
+        else:
+            yield prefix + name, value
 
 
 def _as_list(value: Any) -> Any:

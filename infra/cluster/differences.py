@@ -62,7 +62,7 @@ def differences(
         protects = planned.parameters.get(PROTECT) == "yes" and not is_protected(stack)
         notes = what_protection_adds(description.name) if protects else ()
         if stack is None:
-            yield StackChange(name, "create", notes)
+            yield StackChange(name, "create", notes + tuple(_as_read(planned, checked)))
             continue
         changes = _changes(name, stack, planned, cloudformation) + notes
         changes += tuple(changed_tags(stack, checked.rules.tags))
@@ -75,6 +75,14 @@ def differences(
         yield StackChange(
             "manifests", "create" if checked.new else action, checked.manifest_changes
         )
+
+
+def _as_read(planned: PlannedStack, checked: Checked) -> Iterator[str]:
+    """Yield the values of a new stack that the file may spell differently."""
+    if planned.part == "cluster":
+        yield from (f"tag {key}: {value}" for key, value in checked.rules.present_tags.items())
+    if window := planned.parameters.get("RenewWindow"):
+        yield f"RenewWindow: {window}"
 
 
 def _of_pod_roles(description: ClusterSpec, checked: Checked, formation: Any) -> StackChange:

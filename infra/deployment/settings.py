@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from functions.domain.policy import Mode, Protection
+from functions.domain.policy import Mode, Protection, RestoreMode
 from functions.domain.printable import quoted
 from functions.settings import Settings
 from infra.deployment.errors import DeploymentError
@@ -24,11 +24,31 @@ CONTROL_PLANES = "REGROW_CONTROL_PLANES"
 AUTHORITIES_KEY = "REGROW_AUTHORITIES_KEY"
 OF_EXISTING_CLUSTERS = (MODE, API_SERVER, API_CA, EKS_CLUSTER, CONTROL_PLANES)
 """`install`, `protect` and `heal` choose these. Without them, Regrow would heal all groups."""
+SET_BY_COMMAND = {
+    **dict.fromkeys((API_SERVER, API_CA, EKS_CLUSTER), "`regrow install`"),
+    CONTROL_PLANES: "`regrow protect`, `regrow heal` or `regrow observe`",
+}
+"""These are only right together with what the command makes."""
 PROTECTS = "ProtectsControlPlanes"
 
 
 def protection_of(settings: Mapping[str, str]) -> Protection:
     return Protection(settings.get(CONTROL_PLANES, Protection.OFF.value))
+
+
+def of_other_commands(settings: Mapping[str, str]) -> dict[str, str]:
+    """Return the command for each of these settings that is in SET_BY_COMMAND and switched on."""
+    return {
+        name: SET_BY_COMMAND[name]
+        for name, value in settings.items()
+        if name in SET_BY_COMMAND and (name, value) != (CONTROL_PLANES, Protection.OFF.value)
+    }
+
+
+def lacks_authorities(settings: Mapping[str, str]) -> bool:
+    """Return whether Regrow must restore from snapshots, but saves no certificate authorities."""
+    read, _ = Settings.of_choices(settings)
+    return read.policy.restore is RestoreMode.SNAPSHOT and not read.authorities_key
 
 
 def rights_parameters(settings: Mapping[str, str]) -> dict[str, str]:

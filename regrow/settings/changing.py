@@ -14,7 +14,7 @@ from functions.domain.condition_rules import RULE_TAG, rule_errors
 from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG
 from functions.domain.pause_settings import invalid_pauses
 from functions.domain.printable import quoted
-from functions.domain.renewal_tags import read_renewal_tags
+from functions.domain.renewal_tags import WINDOW_TAG, read_renewal_tags, usual_spelling
 from functions.domain.repair_policy import RepairPolicy, repair_policy_of
 from functions.domain.resources import JOINS_TAG, MODE_TAG, Group
 from functions.domain.silent_hosts import MOVE_PODS_TAG
@@ -23,14 +23,7 @@ from infra.deployment.changes import Plan
 from infra.deployment.configuring import limits_changes, settings_changes
 from infra.deployment.deployed_limits import as_changes
 from infra.deployment.previous import Origin, PreviousDeployment
-from infra.deployment.settings import (
-    API_CA,
-    API_SERVER,
-    AUTHORITIES_KEY,
-    CONTROL_PLANES,
-    EKS_CLUSTER,
-    MODE,
-)
+from infra.deployment.settings import AUTHORITIES_KEY, MODE, SET_BY_COMMAND, lacks_authorities
 from infra.monitoring.limits import Limit, limits_with, read_limits
 from regrow.advice import in_code
 from regrow.existing.group_tags import tag_changes, tag_deletions
@@ -41,11 +34,10 @@ _RESTORE = "REGROW_RESTORE"
 _OF_RESTORES = (_RESTORE, "REGROW_RESTORE_WAIT_S", "REGROW_REPLACE_BROKEN_AFTER_S")
 _HEAL_OR_OBSERVE = "`regrow heal` or `regrow observe`"
 _SET_ELSEWHERE = {
-    **dict.fromkeys((API_SERVER, API_CA, EKS_CLUSTER), "`regrow install`"),
+    **SET_BY_COMMAND,
     AUTHORITIES_KEY: "back_up_authorities in the cluster's file, or `regrow protect`",
     # That command also checks the way to S3, and adds the machines' rights and the bucket's rule.
     FREQUENT_SNAPSHOTS: "the cluster's file and `regrow create`",
-    CONTROL_PLANES: "`regrow protect`, `regrow heal` or `regrow observe`",
     MODE_TAG: _HEAL_OR_OBSERVE,
     JOINS_TAG: "`regrow secure-joins`",
     HOLD_LAUNCHES_TAG: "`regrow heal --hold-launches`",
@@ -101,6 +93,9 @@ def plan_change(
 
 def _summary(entry: Entry, value: str | None) -> str:
     action = f"unsets {entry.name}" if value is None else f"sets {entry.name} to {value}"
+    usual = usual_spelling(WINDOW_TAG, value) if value and entry.name == WINDOW_TAG else ""
+    if usual not in ("", value):
+        action += f", which means {usual}"
     return f"This {action}. All other values stay."
 
 
@@ -126,7 +121,7 @@ def _refuse_without_effect(name: str, value: str | None, previous: PreviousDeplo
             f"Regrow in {previous.cluster} is older than {name}. To update it: "
             "regrow runbook upgrade"
         )
-    if (name, value) == (_RESTORE, "snapshot") and AUTHORITIES_KEY not in previous.settings:
+    if name == _RESTORE and lacks_authorities({**previous.settings, name: value}):
         raise click.ClickException(
             f"{name}=snapshot needs back_up_authorities = true in the cluster's file."
         )

@@ -8,7 +8,9 @@ import pytest
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.renewal_tags import EXAMPLES, MAX_AGE_TAG, PERCENT_TAG, WINDOW_TAG
+from infra.cluster.checking import check
 from infra.cluster.cluster_spec import parse_spec
+from infra.cluster.differences import differences
 from infra.deployment.errors import DeploymentError
 from tests.integration.deploy.conftest import World
 from tests.integration.deploy.test_create import described, made
@@ -61,3 +63,14 @@ def test_the_tags_follow_the_file_and_a_file_without_them_keeps_those_of_the_ope
         "db": {MAX_AGE_TAG: "7d"},
         "control-plane": {},
     }
+
+
+def test_the_plan_of_a_new_cluster_shows_how_windows_and_tags_were_read(world: World) -> None:
+    site = world.site
+    web = {"renew_window": "sat 10pm-4am utc"}
+    spec = described(site, "read", workers={"web": web}, account={"tags": {"a": {"b": "c"}}})
+    stacks = differences(spec, check(spec, site, print), site.client("cloudformation"))
+    assert [line for stack in stacks for line in stack.changes] == [
+        "tag a.b: c",
+        "RenewWindow: Sat 22:00-04:00 UTC",
+    ]

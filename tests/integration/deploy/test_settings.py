@@ -78,6 +78,11 @@ def test_a_setting_changes_alone_and_without_new_code(user: User) -> None:
     assert (variables(user), user.code()) == (before, code)
 
 
+def test_the_plan_shows_how_a_window_was_read(user: User) -> None:
+    line = "settings set regrow:renew-window 'weekends 10pm-4am utc' --group web --dry-run"
+    assert "Sat Sun 22:00-04:00 UTC" in " ".join(user.computer.run(line).stdout.split())
+
+
 def test_older_functions_get_the_name_that_they_know(user: User) -> None:
     version = variables(user)[0]["REGROW_VERSION"]
     change_variables(user, REGROW_VERSION="")

@@ -56,12 +56,42 @@ def test_the_example_file_of_a_released_version_switches_no_restore_on() -> None
             {"restore": "snapshot", "back_up_authorities": True},
             "add back_up_authorities = true",
         ),
+        (
+            {"settings": {"REGROW_RESTORE": "snapshot"}},
+            {"settings": {"REGROW_RESTORE": "snapshot", "REGROW_AUTHORITIES_KEY": "alias/own"}},
+            "add back_up_authorities = true",
+        ),
+        (
+            {"settings": {"REGROW_CONTROL_PLANES": "heal"}},
+            {"settings": {"REGROW_CONTROL_PLANES": "off"}},
+            "REGROW_CONTROL_PLANES is not for a cluster's file.* `regrow protect`",
+        ),
+        (
+            {"settings": {"REGROW_API_SERVER": "https://api.test"}},
+            {"settings": {"REGROW_MODE": "observe"}},
+            "REGROW_API_SERVER is not for a cluster's file.* `regrow install`",
+        ),
     ],
 )
 def test_a_wrong_choice_about_restores_is_refused(wrong, right, message):
     parse_spec(SMALLEST | right)
     with pytest.raises(DeploymentError, match=message):
         parse_spec(SMALLEST | wrong)
+
+
+def test_a_key_with_dots_is_one_key_even_without_quotation_marks() -> None:
+    dotted = {"acme": {"team": "web", "cost": {"center": 7}}}
+    found = parse_spec(
+        SMALLEST | {"account": {"tags": dotted}, "workers": {"web": {"labels": dotted}}}
+    )
+    assert found.rules.tags == {"acme.team": "web", "acme.cost.center": "7"}
+    assert found.workers["web"]["NodeLabels"] == "acme.team=web,acme.cost.center=7"
+
+
+def test_only_the_value_of_a_tag_may_have_an_equals_sign() -> None:
+    assert parse_spec(SMALLEST | {"account": {"tags": {"a": "b=c"}}}).rules.tags == {"a": "b=c"}
+    with pytest.raises(DeploymentError, match=r"account\.tags has the key 'a=b'"):
+        parse_spec(SMALLEST | {"account": {"tags": {"a=b": "c"}}})
 
 
 def test_values_that_the_example_does_not_mark_as_examples_are_the_defaults() -> None:
