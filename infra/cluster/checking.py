@@ -29,7 +29,7 @@ from infra.cluster.images import (
     refuse_old_control_planes,
 )
 from infra.cluster.living_machines import refuse_living_machines
-from infra.cluster.manifests import load, refuse_other_addresses
+from infra.cluster.manifests import load, refuse_other_addresses, refuse_unfit_pools
 from infra.cluster.network_pods import refuse_untolerated_taints
 from infra.cluster.zones import choose_zones, zones_of
 from infra.deployment import template_files
@@ -160,10 +160,15 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
         with problems.collected():
             roles.template(description.name, url, pod_roles, rules)
             roles.refuse_missing_policies(pod_roles, session.client("iam"), say)
+    own_network = defaults(template_files.NETWORK) | description.network
+    vpc_cidr = vpc.get("VpcCidr") if description.subnets else own_network["Cidr"]
     manifests = []
     for source in description.manifests:
         with problems.collected():
             manifests.append(load(source, say))
+            # A running cluster cannot give up its pool.
+            if new and vpc_cidr:
+                refuse_unfit_pools(manifests[-1], description.pod_network, vpc_cidr)
             if description.pod_network and source == description.pod_network.source:
                 refuse_other_addresses(description.pod_network, manifests[-1])
                 refuse_untolerated_taints(manifests[-1], description.workers)

@@ -9,25 +9,22 @@ import tempfile
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Iterator
 from dataclasses import dataclass, field
-from ipaddress import IPv4Network
+from ipaddress import IPv4Network, ip_network
 from pathlib import Path
-
-import yaml
 
 from functions.domain.printable import excerpt
 from infra.cluster.add_ons import FLANNEL, PodNetwork, Source
+from infra.cluster.manifest_syntax import at, documents, entries, is_text, objects_in, text
 from infra.deployment.build_folder import cache
 from infra.deployment.errors import DeploymentError
 from infra.deployment.progress import Say
 
 LARGEST_MIB = 16
 _LARGEST = LARGEST_MIB << 20
-DEEPEST = 200
 SILENCE_S = 30.0
 DOWNLOAD_S = 300.0
-_LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+_OF_FLANNEL = ("data", "net-conf.json")
 
 
 @dataclass(frozen=True)
@@ -38,6 +35,12 @@ class Manifest:
     @property
     def sha256(self) -> str:
         return hashlib.sha256(self.content).hexdigest()
+
+    def objects(self) -> list[object]:
+        try:
+            return [one for _, document in documents(self.content) for one in objects_in(document)]
+        except DeploymentError as error:
+            raise DeploymentError(f"{self.source} {error}") from error
 
 
 def load(source: Source, say: Say) -> Manifest:
@@ -57,12 +60,11 @@ def refuse_other_addresses(network: PodNetwork, manifest: Manifest) -> None:
     """flannel ends at once if a Node's addresses are outside the network in its own settings."""
     if network.name != FLANNEL:
         return
-    texts = (event.value for event in _events(manifest.content) if hasattr(event, "value"))
-    # This stops behind the key, so that the next text is its value.
-    if "net-conf.json" not in texts:
+    settings = next(filter(None, (text(one, *_OF_FLANNEL) for one in manifest.objects())), None)
+    if settings is None:
         return
     try:
-        own = IPv4Network(json.loads(next(texts, ""))["Network"], strict=False)
+        own = IPv4Network(json.loads(settings)["Network"], strict=False)
     except (ValueError, KeyError, TypeError) as error:
         raise DeploymentError(
             f"{network.source} has no valid Network in flannel's net-conf.json"
@@ -72,6 +74,38 @@ def refuse_other_addresses(network: PodNetwork, manifest: Manifest) -> None:
             f"pod_network.cidr is {network.cidr}, but flannel's manifest has the Network {own}. "
             "Use that as cidr, or save the manifest, change it and name it with path"
         )
+
+
+def refuse_unfit_pools(manifest: Manifest, network: PodNetwork | None, vpc_cidr: str) -> None:
+    """Cilium takes its pool as it is. Calico's operator refuses one outside kubeadm's podSubnet."""
+    for one in manifest.objects():
+        name = (text(one, "apiVersion"), text(one, "kind"), text(one, "metadata", "name"))
+        if name == ("v1", "ConfigMap", "cilium-config"):
+            has_pool = text(one, "data", "ipam") == "cluster-pool"
+            cidrs = text(one, "data", "cluster-pool-ipv4-cidr").split() if has_pool else []
+            for pool in _ipv4_pools(cidrs, manifest):
+                if pool.overlaps(IPv4Network(vpc_cidr)):
+                    raise DeploymentError(
+                        f"{manifest.source} gives Cilium the pool {pool}, which overlaps the VPC, "
+                        f"{vpc_cidr}. Choose another pool, or ipam.mode=kubernetes"
+                    )
+        elif network and name == ("operator.tigera.io/v1", "Installation", "default"):
+            pools = entries(one, "spec", "calicoNetwork", "ipPools")
+            for pool in _ipv4_pools([text(entry, "cidr") for entry in pools], manifest):
+                if not pool.subnet_of(IPv4Network(network.cidr)):
+                    raise DeploymentError(
+                        f"{manifest.source} gives Calico the pool {pool}, which is not within "
+                        f"pod_network.cidr, {network.cidr}. Change one of the two"
+                    )
+
+
+def _ipv4_pools(cidrs: list[str], manifest: Manifest) -> list[IPv4Network]:
+    try:
+        pools = [ip_network(cidr, strict=False) for cidr in cidrs]
+    except ValueError as error:
+        cause = excerpt(str(error), 200)
+        raise DeploymentError(f"{manifest.source} has an invalid pool: {cause}") from error
+    return [pool for pool in pools if isinstance(pool, IPv4Network)]
 
 
 def _read(file: Path) -> bytes:
@@ -152,49 +186,32 @@ def download(url: str) -> bytes:
     return bytes(content)
 
 
-def _events(content: bytes) -> Iterator[yaml.Event]:
-    """Only parse, because PyYAML cannot construct all values that Kubernetes accepts."""
-    try:
-        yield from yaml.parse(content, _LOADER)
-    except yaml.MarkedYAMLError as error:
-        line = f" in line {error.problem_mark.line + 1}" if error.problem_mark else ""
-        raise DeploymentError(f"is not valid YAML{line}: {excerpt(str(error.problem))}") from error
-    except yaml.YAMLError as error:
-        raise DeploymentError("is not text in UTF-8 or UTF-16") from error
-
-
 def _refuse_other_than_objects(content: bytes) -> None:
-    """This catches a web page or a file of values. Kubernetes itself checks the objects."""
-    documents = list(_documents(content))
-    if not documents:
+    """This catches a web page or a file of values. Kubernetes itself checks each kind's fields."""
+    found = documents(content)
+    if not found:
         raise DeploymentError("is empty")
-    for line, keys in documents:
-        if not {"apiVersion", "kind"} <= keys and "<<" not in keys:
+    for line, document in found:
+        place = f"in the document at line {line}"
+        if not (text(document, "apiVersion") and text(document, "kind")):
             raise DeploymentError(
-                f"has no apiVersion and kind in the document at line {line}; it must have only "
-                "objects of Kubernetes"
+                f"has no apiVersion and kind {place}; it must have only objects of Kubernetes"
             )
+        if text(document, "apiVersion").startswith("kustomize.config.k8s.io/"):
+            raise DeploymentError("is a kustomization; render it with `kubectl kustomize`")
+        for one in objects_in(document):
+            _refuse_wrong_metadata(at(one, "metadata"), place)
 
 
-def _documents(content: bytes) -> Iterator[tuple[int, set[str]]]:
-    """Yield the first line and the keys of each document that is not empty."""
-    depth = line = 0
-    is_mapping = False
-    entries: list[str] = []
-    for event in _events(content):
-        if isinstance(event, yaml.NodeEvent):
-            value = getattr(event, "value", None)
-            if depth == 0 and value not in ("", "null", "~"):
-                line = event.start_mark.line + 1 if event.start_mark else 1
-                is_mapping = isinstance(event, yaml.MappingStartEvent)
-            elif depth == 1 and is_mapping:
-                entries.append(value or "")
-        if isinstance(event, yaml.CollectionStartEvent):
-            depth += 1
-            if depth > DEEPEST:
-                raise DeploymentError(f"is nested more than {DEEPEST} levels deep")
-        elif isinstance(event, yaml.CollectionEndEvent):
-            depth -= 1
-        elif isinstance(event, yaml.DocumentEndEvent) and line:
-            yield line, set(entries[::2])
-            line, entries = 0, []
+def _refuse_wrong_metadata(metadata: object, place: str) -> None:
+    texts = {name: at(metadata, name) for name in ("name", "namespace")}
+    for name in ("labels", "annotations"):
+        if isinstance(pairs := at(metadata, name), dict):
+            texts |= {f"{name}.{key}": value for key, value in pairs.items()}
+    for name, value in texts.items():
+        if not is_text(value):
+            raise DeploymentError(
+                f"has no text as metadata.{excerpt(name)} {place}; put the value in quotation marks"
+            )
+    if not texts["name"]:
+        raise DeploymentError(f"has an object with no metadata.name {place}")

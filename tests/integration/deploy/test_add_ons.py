@@ -62,6 +62,35 @@ def test_the_file_of_init_passes_the_check(site: Site, monkeypatch: pytest.Monke
     assert (done.exit_code, "workers.gpu.taints has a=b:NoExecute" in done.stderr) == (1, True)
 
 
+CILIUM = """{apiVersion: v1, kind: ConfigMap, metadata: {name: cilium-config},
+  data: {ipam: %s, cluster-pool-ipv4-cidr: %s}}"""
+CALICO = """{apiVersion: operator.tigera.io/v1, kind: Installation, metadata: {name: default},
+  spec: {calicoNetwork: {ipPools: [{cidr: "fd00::/48"}, {cidr: %s}]}}}"""
+
+
+@pytest.mark.parametrize(
+    ("wrong", "right", "cause"),
+    [
+        (
+            CILIUM % ("cluster-pool", "10.0.0.0/8"),
+            [CILIUM % ("kubernetes", "10.0.0.0/8"), CILIUM % ("cluster-pool", "172.20.0.0/16")],
+            "Cilium the pool 10.0.0.0/8, which overlaps the VPC",
+        ),
+        (CALICO % "192.168.0.0/16", [CALICO % "10.244.0.0/17"], "Calico the pool 192.168.0.0/16"),
+    ],
+    ids=["Cilium", "Calico"],
+)
+def test_the_pool_of_a_new_clusters_network_must_fit(
+    world: World, wrong: str, right: list[str], cause: str
+) -> None:
+    site = world.site
+    tag_as_new(site)
+    for text in right:
+        check(with_network(site, "pool", add_ons=[{"text": text}]), site.session, print)
+    with pytest.raises(DeploymentError, match=cause):
+        check(with_network(site, "pool", add_ons=[{"text": wrong}]), site.session, print)
+
+
 def test_the_image_must_know_add_ons_and_have_the_named_version(world: World) -> None:
     site = world.site
     with pytest.raises(DeploymentError, match="too old for pod_network and add_ons"):

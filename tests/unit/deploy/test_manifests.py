@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+import shutil
+import subprocess
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
@@ -15,6 +18,7 @@ from tests.integration.functions.answering import Answer, answering, closed_port
 
 GOOD = b"apiVersion: v1\nkind: Namespace\nmetadata: {name: a}\n"
 DIGEST = sha256(GOOD).hexdigest()
+AS_JSON = b'{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a"}}\n'
 
 
 @pytest.fixture(autouse=True)
@@ -83,18 +87,67 @@ def test_a_file_must_exist_and_have_the_checksum_if_one_is_given(tmp_path):
         load(replace(source, sha256="0" * 64), print)
 
 
-@pytest.mark.parametrize(
-    "content",
-    [
-        b"---\n# nothing\n---\n" + GOOD + b"---\n" + GOOD + b"---\n",
-        GOOD.replace(b"\n", b"\r\n").decode().encode("utf-16"),
-        b'{\n\t"apiVersion": "v1",\n\t"kind": "List",\n\t"items": []\n}',
-        GOOD + b"enum: [=, &a 1, &a 2]\n",
-    ],
-    ids=["empty documents", "Windows", "JSON", "not constructed"],
-)
-def test_what_kubectl_reads_is_passed_on_unchanged(tmp_path, content):
-    assert read(tmp_path, content) == content
+def with_metadata(fields: bytes) -> bytes:
+    return GOOD.replace(b"name: a", fields)
+
+
+USABLE = {
+    "empty documents": b"---\n# nothing\n---\n" + GOOD + b"---\n" + GOOD + b"---\n",
+    "Windows": GOOD.replace(b"\n", b"\r\n").decode().encode("utf-16"),
+    "JSON": b'{\n\t"apiVersion": "v1",\n\t"kind": "List",\n\t"items": [%s]\n}' % AS_JSON,
+    "several objects in JSON": AS_JSON + AS_JSON,
+    "not constructed": GOOD + b"enum: [=, &a 1, &a 2]\n",
+    "alias": b"own: &own {name: a}\n" + with_metadata(b"<<: *own"),
+    "texts": with_metadata(
+        b"name: a, annotations: {a: '1', b: !!str 1, c: 1.2.3, d: 2026-01-01, e: 12e4567}"
+    ),
+    "Flux": GOOD.replace(b"v1", b"kustomize.toolkit.fluxcd.io/v1").replace(
+        b"Namespace", b"Kustomization"
+    ),
+}
+UNREADABLE = {
+    "template": (with_metadata(b"name: {{ .Release.Name }}"), "line 3.*helm template"),
+    "alias": (GOOD + b"a: &a 1\n---\n" + GOOD + b"b: *a\n", "undefined alias in line 9"),
+    "number": (with_metadata(b"name: a, annotations: {port: 9090}"), "annotations.port"),
+    "truth value": (with_metadata(b"name: a, labels: {tls: yes}"), "labels.tls"),
+    "number in JSON": (AS_JSON + AS_JSON.replace(b'"a"', b"1"), "metadata.name .* line 2"),
+}
+UNUSABLE = UNREADABLE | {
+    "no name": (with_metadata(b"generateName: a"), "no metadata.name"),
+    "no name in a list": (b"{apiVersion: v1, kind: PodList, items: [{}]}", "no metadata.name"),
+    "kustomization": (GOOD.replace(b"v1", b"kustomize.config.k8s.io/v1"), "kubectl kustomize"),
+}
+
+
+@pytest.mark.parametrize("case", USABLE)
+def test_what_kubectl_reads_is_passed_on_unchanged(tmp_path, case):
+    assert read(tmp_path, USABLE[case]) == USABLE[case]
+
+
+@pytest.mark.parametrize("case", UNUSABLE)
+def test_what_kubectl_would_not_apply_is_refused(tmp_path, case):
+    content, cause = UNUSABLE[case]
+    with pytest.raises(DeploymentError, match=rf"^add_ons\[2\] .*{cause}"):
+        read(tmp_path, content)
+
+
+@pytest.mark.skipif(not shutil.which("kubectl"), reason="needs kubectl")
+def test_the_real_kubectl_reads_the_same_manifests(tmp_path, monkeypatch):
+    def reads(content: bytes) -> bool:
+        command = ["kubectl", "annotate", "--local", "-f", "-", "-o", "name", "own=yes"]
+        return not subprocess.run(command, input=content, timeout=60, check=False).returncode
+
+    with answering(Answer(404)) as server:
+        config = {
+            "clusters": [{"name": "a", "cluster": {"server": server.url}}],
+            "contexts": [{"name": "a", "context": {"cluster": "a"}}],
+            "current-context": "a",
+        }
+        (tmp_path / "config").write_text(json.dumps(config))
+        monkeypatch.setenv("KUBECONFIG", str(tmp_path / "config"))
+        monkeypatch.setenv("HOME", str(tmp_path))
+        assert [case for case, content in USABLE.items() if not reads(content)] == []
+        assert [case for case, (content, _) in UNREADABLE.items() if reads(content)] == []
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,8 @@ OF_FLANNEL = "{operator: Exists, effect: NoSchedule}"
 
 
 def workload(pod: str, kind: str = "DaemonSet") -> str:
-    return f"{{apiVersion: apps/v1, kind: {kind}, spec: {{template: {{spec: {{{pod}}}}}}}}}"
+    top = f"apiVersion: apps/v1, kind: {kind}, metadata: {{name: a}}"
+    return f"{{{top}, spec: {{template: {{spec: {{{pod}}}}}}}}}"
 
 
 def manifest(*documents: str) -> Manifest:
