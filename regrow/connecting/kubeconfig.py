@@ -83,11 +83,15 @@ def _keep_copy(file: Path, content: bytes) -> Path:
 def _parsed(content: bytes) -> yaml.MappingNode:
     """No error repeats a part of the file, because it has secrets."""
     try:
-        root = yaml.compose(content, yaml.SafeLoader) or yaml.compose(_EMPTY, yaml.SafeLoader)
+        documents = list(yaml.compose_all(content, yaml.SafeLoader))
     except (yaml.YAMLError, RecursionError) as error:
         mark = getattr(error, "problem_mark", None)
         line = f" (line {mark.line + 1})" if mark else ""
         raise ValueError(f"it is not one valid YAML document{line}") from None
+    filled = [document for document in documents if document.value != ""]
+    root = filled[0] if filled else yaml.compose(_EMPTY, yaml.SafeLoader)
+    if len(filled) > 1:
+        raise ValueError("it is not one valid YAML document, but several")
     if not isinstance(root, yaml.MappingNode) or _text(root, "kind") not in ("Config", None):
         raise ValueError("it is not a kubeconfig")
     return root

@@ -100,6 +100,13 @@ def test_a_file_that_is_not_understood_stays_as_it_is(tmp_path, content, cause):
     assert (list(tmp_path.iterdir()), file.read_text()) == ([file], content)
 
 
+def test_an_empty_document_at_the_end_is_dropped(tmp_path):
+    for name, text in {"plain": OTHERS, "ended": OTHERS + "---\n"}.items():
+        (tmp_path / name).write_text(text)
+        add(tmp_path / name)
+    assert (tmp_path / "ended").read_text() == (tmp_path / "plain").read_text()
+
+
 def test_the_lock_of_kubectl_is_respected(tmp_path):
     file, lock = tmp_path / "config", tmp_path / "config.lock"
     lock.touch()
