@@ -207,19 +207,23 @@ def source(name: str, entry: str, key: str) -> tuple[Requirement, ...]:
     """Return apt's file for this source, and the key that signs its packages.
 
     `entry` is a line of sources.list without `deb`. `key` is the name of the key's file, which is
-    beside the packages. A source on this machine's own disk is trusted without a key.
+    beside the packages. A source on this machine's own disk is trusted without a key. If the
+    entry's options in brackets say how apt trusts the source, Regrow adds no key either.
     """
     file = Path(f"/etc/apt/sources.list.d/regrow-{name}.list")
+    options: list[str] = []
+    if bracketed := re.fullmatch(r"\s*\[([^]]*)\]\s*(\S.*)", entry):
+        options, entry = bracketed[1].split(), bracketed[2]
     url = entry.split()[0]
-    if url.startswith("file:"):
-        return (File(file, f"deb [trusted=yes] {entry}\n"),)
-    keyring = Path(f"/etc/apt/keyrings/regrow-{name}.asc")
-    key_url = f"{url.rstrip('/')}/{key}"
-    signed_entry = f"deb [signed-by={keyring}] {entry}\n"
-    return (
-        Download(keyring, key_url),
-        File(file, signed_entry),
-    )
+    names_trust = any(one.startswith(("signed-by=", "trusted=yes")) for one in options)
+    keys: list[Download] = []
+    if not names_trust and url.startswith("file:"):
+        options.append("trusted=yes")
+    elif not names_trust:
+        keyring = Path(f"/etc/apt/keyrings/regrow-{name}.asc")
+        keys.append(Download(keyring, f"{url.rstrip('/')}/{key}"))
+        options.append(f"signed-by={keyring}")
+    return (*keys, File(file, f"deb [{' '.join(options)}] {entry}\n"))
 
 
 def of_the_machine(image: Image) -> tuple[Requirement, ...]:

@@ -97,6 +97,18 @@ def test_packages_are_signed_by_kubernetes_and_docker_unless_they_come_from_this
     assert sources(on_disk)[0] == "deb [trusted=yes] file:/srv ./"
 
 
+def test_a_mirror_keeps_its_options_and_may_name_its_own_key() -> None:
+    def first(entry: str) -> str:
+        return sources(prepare_image.Versions("1.36.3", kubernetes_source=entry))[0]
+
+    entry, key = "[ arch=amd64 ] https://mirror.test/ /", "/etc/apt/keyrings/regrow-kubernetes.asc"
+    assert first(entry) == f"deb [arch=amd64 signed-by={key}] https://mirror.test/ /"
+    download, _ = prepare_image.source("kubernetes", entry, "gpg")
+    assert download == Download(Path(key), "https://mirror.test/gpg")
+    own = "[signed-by=/usr/share/keyrings/own.gpg] https://mirror.test/ /"
+    assert (first(own), len(prepare_image.source("kubernetes", own, "gpg"))) == (f"deb {own}", 1)
+
+
 def test_an_upgrade_of_systemd_does_not_change_the_routes_of_pods() -> None:
     (file,) = [
         one
