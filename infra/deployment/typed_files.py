@@ -20,6 +20,7 @@ _TOO_DEEP = f"it is nested more than {DEEPEST} levels deep"
 _KEY_PART = r"""[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+'"""
 # tomllib needs quadratic time and memory for a key such as a.b.c, so it must not see a long one.
 _LONG_DOTTED_KEY = re.compile(rf"(?:\.[ \t]*+(?:{_KEY_PART})[ \t]*+){{{DEEPEST}}}")
+_BARE_VALUE = re.compile(r"[^=]*+=[ \t]*+\w")
 
 
 class TypedFloat(float):
@@ -86,9 +87,12 @@ def _cause(error: ValueError, text: str) -> str:
     cause = excerpt(problem, 200) + at + position
     if found := re.search(r"line (\d+),? column (\d+)", position):
         line, column = map(int, found.groups())
-        character = text.split("\n")[line - 1][column - 1 : column]
+        typed = text.split("\n")[line - 1]
+        character = typed[column - 1 : column]
         if not character.isascii():
             cause += f"; the character there is {unicodedata.name(character, ascii(character))}"
+        elif problem.startswith(("Expected newline", "Invalid value")) and _BARE_VALUE.match(typed):
+            cause += '; a text or a version needs quotation marks, as in "1.36.3"'
     return cause
 
 

@@ -52,6 +52,12 @@ def test_a_character_from_a_web_page_is_named(saved, read, text, character):
     assert refusal(read, saved(text)).endswith(f"the character there is {character}")
 
 
+@pytest.mark.parametrize("version", ["1.36.3", "v1.36"])
+def test_a_version_without_quotation_marks_gets_a_hint(saved, version):
+    assert read_spec(saved(f'kubernetes = "{version}"\n{CLUSTER}')).kubernetes
+    assert "quotation marks" in refusal(read_spec, saved(f"kubernetes = {version}\n{CLUSTER}"))
+
+
 def test_the_code_page_of_a_value_is_not_guessed(saved):
     text = CLUSTER + '[tell]\nemail = "jörg@example.org"'
     assert read_spec(saved(text)).listeners.email == "jörg@example.org"
