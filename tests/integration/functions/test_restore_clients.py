@@ -155,7 +155,13 @@ def test_an_action_is_sent_with_its_number_and_answers_the_state():
         3, Phase.RESTORED, "", 0, Database(True, 7, NOW), "c0ffee", ("NOSPACE",)
     )
     assert state == MachineState(
-        True, True, False, VERSIONS, restored, "x" * 300, guards_served_data=False
+        True,
+        True,
+        False,
+        VERSIONS,
+        restored,
+        "x" * 80 + " ... " + "x" * 215,
+        guards_served_data=False,
     )
 
 
