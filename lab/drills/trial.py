@@ -55,6 +55,8 @@ def play_every_scene(drill: ExistingDrill) -> None:
     report = _report(drill)
     others = [name for name, scene in _scenes(report).items() if scene["result"] != "passed"]
     drill.findings.append(judge_none("every scene has passed", others))
+    denied = [one["id"] for one in report["questions"] if one["answer"] == "no"]
+    drill.findings.append(judge_none("no question has the answer no", denied))
     by_command = report["removal"]["by_command"]
     drill.findings.append(judge_none("the function alone removes the trial", by_command))
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
@@ -34,7 +35,7 @@ class Outcome:
 
     name: str
     fault: str
-    unfinished: str = "the trial ended before it"
+    unfinished: str = "the trial has not come so far"
     findings: list[Finding] = field(default_factory=list)
     timeline: Timeline = field(default_factory=lambda: Timeline(lambda _: None))
     alerts: Sequence[Alert] = ()
@@ -132,10 +133,14 @@ def _note(scene: Mapping[str, Any]) -> str:
 def _table(rows: Iterable[tuple[str, str, str, str]]) -> str:
     lines = (
         f'<tr><td>{escape(name)}</td><td><b class="{_COLOURS.get(result, "")}">{result}</b></td>'
-        f"<td>{escape(text)} <span>{escape(note)}</span></td></tr>"
+        f"<td>{_with_code(text)} <span>{note and '· '}{_with_code(note)}</span></td></tr>"
         for name, result, text, note in rows
     )
     return f'<table class="wide">{"".join(lines)}</table>'
+
+
+def _with_code(text: str) -> str:
+    return re.sub(r"`([^`]+)`", r"<code>\1</code>", escape(text))
 
 
 def _removal(removal: Mapping[str, Any] | None) -> Iterator[str]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -30,6 +31,7 @@ from regrow.trial.questions import Answers
 HEALS_WITHIN_S = 660.0
 CONTROL_PLANES = "control-plane"
 _EVERY_S = 2.0
+_SHOWN_EVERY_S = 30.0
 
 
 class BrokenPromiseError(Exception):
@@ -65,7 +67,19 @@ class Scene(Observation):
         every_s: float = _EVERY_S,
     ) -> tuple[Finding, ...]:
         limit_s = min(within_s, self.cluster.seconds_left())
-        found = super().until(judge_all, within_s=limit_s, every_s=every_s)
+        began_s = shown_s = time.monotonic()
+
+        def judge_and_show() -> tuple[Finding, ...]:
+            nonlocal shown_s
+            found, now_s = judge_all(), time.monotonic()
+            awaited = [one.promise for one in found if not one.kept]
+            if awaited and now_s - shown_s >= _SHOWN_EVERY_S:
+                shown_s = now_s
+                waited = f"waiting, {now_s - began_s:.0f} of at most {limit_s:.0f} s"
+                self.show(": ".join(filter(None, (waited, awaited[0]))))
+            return found
+
+        found = super().until(judge_and_show, within_s=limit_s, every_s=every_s)
         self.cluster.seconds_left()
         return found
 

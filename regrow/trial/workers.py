@@ -51,19 +51,25 @@ def silence_a_worker(scene: Scene) -> None:
     before = scene.begin(scene.busiest_worker(), "taking down the network interface of")
     script = f"setsid -f python3 -c {shlex.quote(_INTERFACE_DOWN)} < /dev/null > /dev/null 2>&1"
     scene.shell(before.victim, script)
-    scene.require(
-        scene.until(lambda: (judge_pods(before, scene.state()),), within_s=_STATELESS_MOVE_WITHIN_S)
-    )
     ec2, seen = scene.cluster.client("ec2"), set[str]()
 
-    def is_repaired() -> bool:
+    def read_status() -> None:
         for one in ec2.describe_instance_status(InstanceIds=[before.victim])["InstanceStatuses"]:
             seen.add(one["InstanceStatus"]["Status"])
-        node = scene.witness.nodes.get(before.victim)
-        return node is None or "booted" in scene.timeline.milestones
 
+    def judge_move() -> tuple[Finding]:
+        read_status()
+        return (judge_pods(before, scene.state()),)
+
+    def is_repaired() -> bool:
+        read_status()
+        return before.victim not in scene.witness.nodes or "booted" in scene.timeline.milestones
+
+    scene.require(scene.until(judge_move, within_s=_STATELESS_MOVE_WITHIN_S))
     repaired = scene.expect("it is replaced or rebooted", is_repaired, within_s=_REPAIRED_WITHIN_S)
-    scene.answers.give("status-checks", "impaired" in seen, ", ".join(sorted(seen)))
+    # A replacement may come between two reads, and then says nothing about the checks.
+    if "impaired" in seen or before.victim in scene.witness.nodes:
+        scene.answers.give("status-checks", "impaired" in seen, ", ".join(sorted(seen)))
     scene.require([repaired])
 
 
