@@ -67,7 +67,7 @@ def interrupt(drill: ExistingDrill) -> None:
             process.send_signal(signal.SIGINT)
 
     with _compared(drill):
-        type_command(drill, *_TRIAL, exit_code=130, hear=hear)
+        type_command(drill, *_TRIAL, "--only", "worker", exit_code=130, hear=hear)
     results = [scene["result"] for scene in _scenes(_report(drill)).values()]
     is_honest = results == ["passed"] + ["not tried"] * (len(results) - 1)
     drill.findings.append(Finding("only the creation has passed", is_honest, ", ".join(results)))
