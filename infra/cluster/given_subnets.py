@@ -12,7 +12,13 @@ from infra.cluster.cluster_spec import ClusterSpec
 from infra.deployment.errors import DeploymentError
 from infra.deployment.lookups import if_allowed
 from infra.deployment.progress import Say
-from infra.deployment.way_out import lack_s3_endpoint, refuse_closed_subnets
+from infra.deployment.way_out import (
+    CALLED_BY_FUNCTIONS,
+    lack_s3_endpoint,
+    refuse_closed_subnets,
+    refuse_vpc_without_dns,
+)
+from infra.workloads.spec import OFF
 
 
 def check_subnets(
@@ -25,6 +31,8 @@ def check_subnets(
     - `vpc_of` refuses the subnets.
     - The addresses of the pods or of the API do not fit the VPC.
     - The functions could not reach AWS from the subnets.
+    - The machines of a new cluster could not. An existing cluster must still get its updates, so
+      `account_warnings` names the endpoints that it lacks.
     """
     vpc = vpc_of(description.subnets, ec2)
     answer = ec2.describe_subnets(SubnetIds=[description.subnets[0]])
@@ -35,8 +43,26 @@ def check_subnets(
     if wrong:
         raise DeploymentError("; ".join(wrong))
     with if_allowed(say):
-        refuse_closed_subnets(description.subnets, vpc["VpcId"], ec2)
+        services = CALLED_BY_FUNCTIONS if current else called_services(description)
+        refuse_closed_subnets(description.subnets, vpc["VpcId"], ec2, services)
+    with if_allowed(say):
+        refuse_vpc_without_dns(vpc["VpcId"], ec2)
     return vpc
+
+
+def called_services(description: ClusterSpec) -> frozenset[str]:
+    """Return the services for which Regrow's own network would have endpoints.
+
+    `ec2messages` is left out, because newer regions lack it and the SSM Agent can do without.
+    """
+    services = CALLED_BY_FUNCTIONS | {"monitoring", "s3", "ssmmessages"}
+    if description.cluster.get("SurviveZones") == "true":
+        services |= {"arc-zonal-shift"}
+    if description.workloads.repositories:
+        services |= {"ecr.api", "ecr.dkr"}
+    if description.workloads.identity != OFF:
+        services |= {"sts"}
+    return services
 
 
 def affordable_settings(description: ClusterSpec, ec2: Any, warn: Say) -> dict[str, str]:

@@ -13,8 +13,11 @@ from infra.cluster.add_ons import FLANNEL
 from infra.cluster.addresses import nodes_in
 from infra.cluster.checking import Checked
 from infra.cluster.cluster_spec import ClusterSpec
+from infra.cluster.given_subnets import called_services
 from infra.deployment import template_files
+from infra.deployment.lookups import if_allowed
 from infra.deployment.template_files import defaults
+from infra.deployment.way_out import endpoint_warnings
 from infra.workloads import admission
 
 
@@ -36,6 +39,17 @@ def warnings_about(spec: ClusterSpec, checked: Checked) -> list[str]:
         _no_admission(spec, checked),
     )
     return [text for text in found if text]
+
+
+def account_warnings(spec: ClusterSpec, checked: Checked, session: Any) -> list[str]:
+    """Return what in the account may keep machines from booting."""
+    ec2 = session.client("ec2")
+    found: list[str] = []
+    if spec.subnets:
+        with if_allowed(found.append):
+            vpc = checked.vpc["VpcId"]
+            found += endpoint_warnings(spec.subnets, vpc, ec2, called_services(spec))
+    return found
 
 
 def expiry_warnings(cluster: str, dynamodb: Any, now: datetime) -> list[str]:

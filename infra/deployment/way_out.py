@@ -1,11 +1,12 @@
-"""Checks whether functions can reach AWS from the user's own subnets."""
+"""Checks whether functions and machines can reach AWS from the user's own subnets."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence, Set
 from typing import Any
 
 from infra.deployment.errors import DeploymentError
+from infra.deployment.lookups import listed
 
 INTERNET = "0.0.0.0/0"
 """The destination of the default route for IPv4."""
@@ -18,29 +19,82 @@ Machines call more services, but in a public subnet they may have a public addre
 """
 
 
-def refuse_closed_subnets(subnets: Sequence[str], vpc: str, ec2: Any) -> None:
+def refuse_closed_subnets(
+    subnets: Sequence[str], vpc: str, ec2: Any, services: Set[str] = CALLED_BY_FUNCTIONS
+) -> None:
     """Raise DeploymentError for subnets from which functions cannot reach AWS.
 
     Lambda gives functions in a VPC no public address, so they cannot use an internet gateway
     (Lambda developer guide, "Enable internet access for VPC-connected Lambda functions"). They can
     use VPC endpoints.
 
-    So a subnet needs a route out, or its VPC needs an endpoint for each service in
-    CALLED_BY_FUNCTIONS. A VPC of another account is accepted, because its endpoints are hidden.
+    So a subnet needs a route out, or its VPC needs an endpoint for each of the `services`. A VPC of
+    another account is accepted, because its endpoints are hidden.
     """
-    tables = _route_tables(subnets, vpc, ec2)
-    closed = [subnet for subnet, table in tables.items() if _has_no_way_out(table)]
+    closed = _closed(subnets, vpc, ec2)
     if not closed:
         return
-    with_endpoint = {one["ServiceName"].rpartition(".")[2] for one in _endpoints(vpc, ec2)}
-    missing = CALLED_BY_FUNCTIONS - with_endpoint
+    endpoints = _endpoints(vpc, ec2)
+    missing = [service for service in sorted(services) if not _of_service(service, endpoints)]
     if missing and not _is_of_another_account(vpc, ec2):
-        subnet_ids = ", ".join(closed)
-        services = ", ".join(sorted(missing))
         raise DeploymentError(
-            f"network.subnets has {subnet_ids}, from where functions cannot reach AWS, "
+            f"network.subnets has {', '.join(closed)}, from where functions cannot reach AWS, "
             "because they have no public address. Use subnets with a NAT gateway, or give the VPC "
-            f"endpoints of {services}"
+            f"endpoints of {', '.join(missing)}"
+        )
+
+
+def refuse_vpc_without_dns(vpc: str, ec2: Any) -> None:
+    """Raise DeploymentError if Amazon's resolver is off, and the DHCP options name no other."""
+    if _is_of_another_account(vpc, ec2) or _is_on("enableDnsSupport", vpc, ec2):
+        return
+    options = ec2.describe_vpcs(VpcIds=[vpc])["Vpcs"][0]["DhcpOptionsId"]
+    servers = listed(
+        ec2,
+        "describe_dhcp_options",
+        "DhcpOptions[].DhcpConfigurations[] | [?Key == 'domain-name-servers'].Values[].Value",
+        {"dhcp-options-id": [options]},
+    )
+    if set(servers) <= {"AmazonProvidedDNS"}:
+        raise DeploymentError(
+            f"network.subnets are in {vpc}, which has no DNS, so that nothing there finds AWS. "
+            "Turn on its attribute enableDnsSupport, or name a DNS server in its DHCP options"
+        )
+
+
+def endpoint_warnings(
+    subnets: Sequence[str], vpc: str, ec2: Any, services: Set[str] = CALLED_BY_FUNCTIONS
+) -> Iterator[str]:
+    """Yield why subnets without a route out may not reach the endpoints of these services.
+
+    Missing private DNS is no reason to refuse, because the user's own DNS may have the names.
+    """
+    closed = _closed(subnets, vpc, ec2)
+    if not closed or _is_of_another_account(vpc, ec2):
+        return
+    tables = {table["RouteTableId"] for table in closed.values()}
+    endpoints = _endpoints(vpc, ec2)
+    has_dns = all(_is_on(one, vpc, ec2) for one in ("enableDnsSupport", "enableDnsHostnames"))
+    unreached, unnamed = [], []
+    for service in sorted(services):
+        found = _of_service(service, endpoints)
+        interfaces = [one for one in found if one["VpcEndpointType"] == "Interface"]
+        if tables <= {table for one in found for table in one.get("RouteTableIds", ())}:
+            continue
+        if not interfaces:
+            unreached.append(service)
+        elif not (has_dns and any(one.get("PrivateDnsEnabled") for one in interfaces)):
+            unnamed.append(service)
+    if unreached:
+        yield (
+            f"No endpoint of {', '.join(unreached)} serves all of {', '.join(closed)}. Add the "
+            "endpoints. A gateway endpoint must be in the route table of each subnet."
+        )
+    if unnamed:
+        yield (
+            f"The endpoints of {', '.join(unnamed)} have no private DNS, so nothing in {vpc} finds "
+            "them unless your own DNS has their names. Turn on their private DNS, and the VPC's "
+            "attributes enableDnsSupport and enableDnsHostnames."
         )
 
 
@@ -55,6 +109,21 @@ def lack_s3_endpoint(subnets: Sequence[str], vpc: str, ec2: Any) -> bool:
     return any(
         one["RouteTableId"] not in served for one in _route_tables(subnets, vpc, ec2).values()
     )
+
+
+def _closed(subnets: Sequence[str], vpc: str, ec2: Any) -> dict[str, Mapping[str, Any]]:
+    """Return the route table of each subnet that has no route out."""
+    tables = _route_tables(subnets, vpc, ec2)
+    return {subnet: table for subnet, table in tables.items() if _has_no_way_out(table)}
+
+
+def _of_service(service: str, endpoints: Sequence[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    return [one for one in endpoints if one["ServiceName"].endswith(f".{service}")]
+
+
+def _is_on(attribute: str, vpc: str, ec2: Any) -> bool:
+    answer = ec2.describe_vpc_attribute(VpcId=vpc, Attribute=attribute)
+    return bool(answer[attribute[0].upper() + attribute[1:]]["Value"])
 
 
 def _route_tables(subnets: Sequence[str], vpc: str, ec2: Any) -> dict[str, Mapping[str, Any]]:

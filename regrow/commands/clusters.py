@@ -168,10 +168,9 @@ def _notes_on_creating(
 def check(account: Account, file: Path, output: str) -> None:
     """Check FILE and the account as `create` does, and change nothing."""
     from infra.cluster.given_subnets import affordable_settings
-    from infra.cluster.warnings import warnings_about
 
     spec, checked = _checked(file)
-    warnings = warnings_about(spec, checked) + _expiry_warnings(account, spec, checked)
+    warnings = _warnings(account, spec, checked)
     with deployment_errors():
         affordable_settings(spec, account.client("ec2"), warnings.append)
     result = {"cluster": spec.name, "new": checked.new, "zones": list(checked.zones)}
@@ -194,6 +193,14 @@ def diff(account: Account, file: Path, output: str) -> None:
     for warning in _expiry_warnings(account, spec, checked):
         click.echo(f"Warning: {printable_lines(warning)}", err=True)
     sys.exit(1 if has_differences else 0)
+
+
+def _warnings(account: Account, spec: ClusterSpec, checked: Checked) -> list[str]:
+    from infra.cluster.warnings import account_warnings, warnings_about
+
+    with deployment_errors():
+        found = warnings_about(spec, checked) + account_warnings(spec, checked, account)
+    return found + _expiry_warnings(account, spec, checked)
 
 
 def _expiry_warnings(account: Account, spec: ClusterSpec, checked: Checked) -> list[str]:

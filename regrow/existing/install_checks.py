@@ -18,7 +18,8 @@ from functions.domain.resources import OWN_HOOK_PREFIX
 from infra.deploy import reject_ended_runtime
 from infra.deployment.chalice_project import Network
 from infra.deployment.errors import DeploymentError
-from infra.deployment.way_out import refuse_closed_subnets
+from infra.deployment.lookups import if_allowed
+from infra.deployment.way_out import endpoint_warnings, refuse_closed_subnets
 from regrow.advice import follow_up
 from regrow.errors import NotReadError, UserMustActError, aws_errors
 from regrow.existing.aws_rights import denied_actions
@@ -255,6 +256,10 @@ def _outgoing_network(network: Network | None, api_url: str, ec2: Any) -> Iterat
         yield Check("fail", text, fix)
         return
     yield Check("ok", f"the functions run in {subnet_ids} with {security_group_ids}")
+    notes: list[str] = []
+    with if_allowed(notes.append):
+        notes += endpoint_warnings(network.subnet_ids, vpc, ec2)
+    yield from (Check("note", text) for text in notes)
 
 
 def _kubelet_port(cluster: ExistingCluster, ec2: Any) -> Check:

@@ -8,6 +8,7 @@ from botocore.stub import ANY, Stubber
 from moto import mock_aws
 
 from infra.deployment.chalice_project import Network
+from infra.deployment.way_out import CALLED_BY_FUNCTIONS
 from regrow.errors import UserMustActError
 from regrow.existing import installing
 from regrow.existing.cluster import ApiServer, ExistingCluster
@@ -75,6 +76,19 @@ def test_the_refusal_of_public_subnets_names_the_alternative(public_subnet, api,
     assert check.result == "fail"
     assert "regrow install --subnet-ids A,B --security-group-ids SG" in check.fix
     assert ("regrow install --subnet-ids none" in check.fix) is offered
+
+
+def test_endpoints_without_private_dns_get_a_note(public_subnet):
+    ec2 = boto3.client("ec2", "us-east-1")
+    vpc = ec2.describe_subnets(SubnetIds=[public_subnet])["Subnets"][0]["VpcId"]
+    for service in CALLED_BY_FUNCTIONS:
+        name = f"com.amazonaws.us-east-1.{service}"
+        ec2.create_vpc_endpoint(VpcId=vpc, ServiceName=name, VpcEndpointType="Interface")
+    network = Network((public_subnet,), ("sg-1",))
+    _, note = network_checks(network, PRIVATE_API, ec2)
+    assert (note.result, "have no private DNS" in note.text) == ("note", True)
+    ec2.modify_vpc_attribute(VpcId=vpc, EnableDnsHostnames={"Value": True})
+    assert [check.result for check in network_checks(network, PRIVATE_API, ec2)] == ["ok"]
 
 
 @pytest.mark.parametrize(("api", "result"), [(PUBLIC_API, "note"), (PRIVATE_API, "fail")])

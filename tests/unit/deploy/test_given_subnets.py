@@ -11,11 +11,16 @@ import boto3
 import pytest
 from moto import mock_aws
 
-from infra.cluster.checking import read_cluster_file
-from infra.cluster.cluster_spec import parse_spec
-from infra.cluster.given_subnets import affordable_settings, check_subnets
+from infra.cluster.checking import Checked, read_cluster_file
+from infra.cluster.cluster_spec import ClusterSpec, parse_spec
+from infra.cluster.given_subnets import affordable_settings, called_services, check_subnets
+from infra.cluster.planned_stacks import network_stack
+from infra.cluster.warnings import account_warnings
 from infra.deployment.errors import DeploymentError
+from infra.deployment.template_files import NETWORK
 from infra.deployment.way_out import CALLED_BY_FUNCTIONS, refuse_closed_subnets
+
+ZONES = ("us-east-1a", "us-east-1b", "us-east-1c")
 
 
 @dataclass(frozen=True)
@@ -38,12 +43,28 @@ class Vpc:
         gateway = self.ec2.create_nat_gateway(SubnetId=self.subnets[0], ConnectivityType="private")
         self.route_out(NatGatewayId=gateway["NatGateway"]["NatGatewayId"])
 
-    def check(self, **fields: str) -> dict[str, str]:
-        """Check a cluster with these fields in the subnets."""
+    def described(self, **fields: Any) -> ClusterSpec:
         usual = {"name": "mine", "image": "ami-1", "workers": {"worker": {}}}
         network = {"subnets": list(self.subnets)}
-        description = parse_spec({**usual, "network": network, **fields})
-        return check_subnets(description, self.ec2, print)
+        return parse_spec({**usual, "network": network, **fields})
+
+    def check(self, **fields: str) -> dict[str, str]:
+        """Check a cluster with these fields in the subnets."""
+        return check_subnets(self.described(**fields), self.ec2, print)
+
+    def add_endpoint(self, service: str, kind: str = "Interface", **options: Any) -> None:
+        name = f"com.amazonaws.us-east-1.{service}"
+        self.ec2.create_vpc_endpoint(
+            VpcId=self.id, ServiceName=name, VpcEndpointType=kind, **options
+        )
+
+    def turn(self, attribute: str, *, on: bool) -> None:
+        self.ec2.modify_vpc_attribute(VpcId=self.id, **{attribute: {"Value": on}})
+
+    def warnings(self) -> list[str]:
+        checked = Checked(False, {}, {}, {"VpcId": self.id})
+        session = boto3.Session("test", "test", region_name="us-east-1")
+        return account_warnings(self.described(), checked, session)
 
 
 @pytest.fixture
@@ -72,10 +93,77 @@ def test_subnets_without_any_way_out_are_refused_until_the_vpc_has_endpoints(vpc
     with pytest.raises(DeploymentError, match=f"network.subnets has {vpc.subnets[0]}, ") as refused:
         vpc.check()
     _, _, missing = str(refused.value).partition("endpoints of ")
-    assert set(missing.split(", ")) == CALLED_BY_FUNCTIONS
+    assert set(missing.split(", ")) == CALLED_BY_FUNCTIONS | {"monitoring", "s3", "ssmmessages"}
     for service in missing.split(", "):
         vpc.ec2.create_vpc_endpoint(VpcId=vpc.id, ServiceName=f"com.amazonaws.us-east-1.{service}")
     vpc.check()
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {},
+        {"survive_zones": True},
+        {"pod_identity": "prepare"},
+        {"ecr": ["arn:aws:ecr:us-east-1:123456789012:repository/shop"]},
+    ],
+    ids=str,
+)
+def test_given_subnets_need_the_endpoints_of_regrows_own_network(vpc, fields):
+    spec = vpc.described(network={"way_out": "endpoints"}, **fields)
+    stack = network_stack(spec, Checked(True, {}, {}, zones=ZONES))
+    boto3.client("cloudformation", "us-east-1").create_stack(
+        StackName="network",
+        TemplateBody=NETWORK.read_text(),
+        Parameters=[{"ParameterKey": k, "ParameterValue": v} for k, v in stack.parameters.items()],
+    )
+    own = {one["ServiceName"] for one in vpc.ec2.describe_vpc_endpoints()["VpcEndpoints"]}
+    needed = {*called_services(spec), "ec2messages"}
+    assert own == {f"com.amazonaws.us-east-1.{service}" for service in needed}
+
+
+def test_an_existing_cluster_is_only_warned_of_endpoints_that_its_machines_lack(vpc):
+    vpc.turn("EnableDnsHostnames", on=True)
+    for service in CALLED_BY_FUNCTIONS:
+        vpc.add_endpoint(service)
+    with pytest.raises(DeploymentError, match=r"endpoints of monitoring, s3, ssmmessages$"):
+        vpc.check()
+    check_subnets(vpc.described(), vpc.ec2, print, {"ClusterName": "mine"})
+    (warning,) = vpc.warnings()
+    assert warning.startswith("No endpoint of monitoring, s3, ssmmessages serves")
+
+
+def test_endpoints_that_no_name_or_route_leads_to_get_a_warning(vpc):
+    for service in called_services(vpc.described()) - {"s3"}:
+        vpc.add_endpoint(service, PrivateDnsEnabled=service != "sqs")
+    vpc.add_endpoint("s3", "Gateway")
+    assert "The endpoints of autoscaling, dynamodb, " in vpc.warnings()[1]
+    vpc.turn("EnableDnsHostnames", on=True)
+    unreached, unnamed = vpc.warnings()
+    assert unreached.startswith("No endpoint of s3 serves")
+    assert unnamed.startswith("The endpoints of sqs have no private DNS")
+    of_vpc = [{"Name": "vpc-id", "Values": [vpc.id]}]
+    (table,) = vpc.ec2.describe_route_tables(Filters=of_vpc)["RouteTables"]
+    vpc.add_endpoint("s3", "Gateway", RouteTableIds=[table["RouteTableId"]])
+    vpc.add_endpoint("sqs", PrivateDnsEnabled=True)
+    assert vpc.warnings() == []
+
+
+def test_a_vpc_without_amazons_resolver_is_refused_until_it_names_another(vpc):
+    def name_server(server):
+        servers = [{"Key": "domain-name-servers", "Values": [server]}]
+        options = vpc.ec2.create_dhcp_options(DhcpConfigurations=servers)["DhcpOptions"]
+        vpc.ec2.associate_dhcp_options(DhcpOptionsId=options["DhcpOptionsId"], VpcId=vpc.id)
+
+    vpc.route_through_nat()
+    name_server("AmazonProvidedDNS")
+    vpc.check()
+    vpc.turn("EnableDnsSupport", on=False)
+    with pytest.raises(DeploymentError, match="which has no DNS"):
+        vpc.check()
+    name_server("10.5.1.53")
+    vpc.check()
+    assert vpc.warnings() == []
 
 
 def test_an_internet_gateway_is_no_way_out_for_functions(vpc):
