@@ -16,8 +16,6 @@ from functions.domain.resources import Instance, InstanceId, InstanceState, Node
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
 from functions.reconcile.ports import Ec2
 
-_ZONE_LABEL = "topology.kubernetes.io/zone"
-
 
 def without_others(cluster: ClusterSnapshot) -> ClusterSnapshot:
     """Leave out the control planes, unless a group or an instance has Regrow's tags for them.
@@ -145,7 +143,7 @@ def _row(
         etcd_pod = "missing" if not ready else "ready" if is_ready and all(ready) else "not-ready"
     return {
         "machine": machine,
-        "zone": (instance and instance.zone) or (node.labels.get(_ZONE_LABEL) if node else None),
+        "zone": (instance and instance.zone) or (node.zone if node else None),
         "group": instance.group if instance else None,
         "node": node.name if node else None,
         "ready": is_ready,

@@ -93,11 +93,37 @@ def _notice_of(event: ScheduledEvent, received_at: datetime) -> Notice:
     return Notice(Cause.MAINTENANCE, event.code, received_at, event.not_before)
 
 
+def open_unmanaged_nodes(
+    nodes: Iterable[Node],
+    matched: Mapping[InstanceId, Node],
+    groups: Iterable[Group],
+    known: Iterable[InstanceId],
+) -> dict[InstanceId, Node]:
+    """Return the workers' Nodes that accept any pod and that Regrow does not manage.
+
+    Regrow manages the members of `groups` and the `known` machines. `matched` has the Node of each
+    machine. A Node that names no instance has its own name as the key.
+
+    A tainted Node does not count. It may be reserved for other pods, or Karpenter may be about to
+    remove it.
+    """
+    managed = {*known, *(member.id for group in groups for member in group.members)}
+    machine_of = {node.name: machine for machine, node in matched.items()}
+    found = {
+        machine_of.get(node.name) or node.instance or InstanceId(node.name): node
+        for node in nodes
+        if node.ready and not node.unschedulable and not node.control_plane
+        if all(taint.effect == "PreferNoSchedule" for taint in node.taints)
+    }
+    return {machine: node for machine, node in found.items() if machine not in managed}
+
+
 def workers_that_can_take_pods(
     machine: InstanceId,
     groups: Iterable[Group],
     schedulable: Mapping[InstanceId, bool],
     scheduled: Mapping[InstanceId, tuple[ScheduledEvent, ...]],
+    unmanaged: Iterable[InstanceId] = (),
 ) -> frozenset[InstanceId]:
     """Return the other workers that will accept pods while this machine is away.
 
@@ -109,7 +135,8 @@ def workers_that_can_take_pods(
     must leave at least half of all workers. Otherwise only workers without maintenance count.
 
     `schedulable` says whether the Node of each instance accepts pods. A worker without an entry
-    does not count. `scheduled` has EC2's scheduled events of each instance.
+    does not count. `scheduled` has EC2's scheduled events of each instance. `unmanaged` are the
+    keys of `open_unmanaged_nodes`. Regrow never drains those, so their ids give no order.
     """
     own = _first_event(scheduled.get(machine, ()))
     until = own.not_before + MAINTENANCE_WINDOW if own else None
@@ -117,17 +144,18 @@ def workers_that_can_take_pods(
     other_workers = workers - {machine}
     candidates = {worker for worker in other_workers if schedulable.get(worker, False)}
     in_maintenance = set()
-    for worker in candidates:
+    open_nodes = candidates.union(unmanaged)
+    for worker in open_nodes:
         events = scheduled.get(worker, ())
         if any(_overlaps(event, until) for event in events):
             in_maintenance.add(worker)
-    staying = frozenset(candidates - in_maintenance)
+    staying = frozenset(open_nodes - in_maintenance)
     if own is None:
         return staying
     drained_later = {worker for worker in candidates if worker > machine}
     available = staying | drained_later
     comes_back = _notice_of(own, own.not_before).runs_on
-    if comes_back or _are_half(available, workers):
+    if comes_back or _are_half(available, workers | available):
         return available
     return staying
 
@@ -178,8 +206,8 @@ def _too_few_schedulable(facts: Facts, condition: str, *, needs_half: bool = Tru
         reason = facts.other_workers.reason
         return f"Regrow cannot tell whether other workers accept its pods ({reason})"
     groups = () if isinstance(facts.fleet, Unknown) else facts.fleet.groups
-    workers = workers_in_service(groups)
     others = facts.other_workers
+    workers = workers_in_service(groups) | others
     are_enough = not needs_half or _are_half(others, workers)
     if others and are_enough:
         return None

@@ -547,6 +547,11 @@ class Node:
         return CONTROL_PLANE_LABEL in self.labels
 
     @property
+    def zone(self) -> str | None:
+        """Return the zone in the Node's label, which only a cloud provider or the user sets."""
+        return self.labels.get("topology.kubernetes.io/zone")
+
+    @property
     def managed_by_eks(self) -> bool:
         """Return whether EKS Auto Mode runs the instance. EC2 may hide such instances."""
         return self.labels.get("eks.amazonaws.com/compute-type") == "auto"

@@ -36,7 +36,7 @@ from functions.domain.facts import (
     read_or_unknown,
 )
 from functions.domain.health import find_problem, problem_conditions
-from functions.domain.interruptions import workers_that_can_take_pods
+from functions.domain.interruptions import open_unmanaged_nodes, workers_that_can_take_pods
 from functions.domain.join_records import Invitation, JoinRecord
 from functions.domain.node_matching import match_nodes
 from functions.domain.notice import Cause, Notice, ScheduledEvent
@@ -115,6 +115,8 @@ class ClusterSnapshot:
     control_plane_nodes: tuple[Node, ...] = ()
     # Nodes of other workers that Regrow does not manage, such as those of Karpenter.
     others_workers: tuple[Node, ...] = ()
+    # See `open_unmanaged_nodes`. Unlike `others_workers`, they need not match an instance.
+    open_unmanaged: Mapping[InstanceId, Node] = field(default_factory=dict)
     # Nodes whose providerID names no instance in a form that Regrow can read.
     unreadable_nodes: tuple[Node, ...] = ()
     # Why a required part could not be read. That part is empty here.
@@ -322,9 +324,11 @@ def read_cluster(ports: Ports, cluster: str, *, now: datetime) -> ClusterSnapsho
     )
     managed = _without_untagged(snapshot, ports)
     left_out = [node for machine, node in snapshot.nodes.items() if machine not in managed]
+    known = (*snapshot.instances, *snapshot.records)
     snapshot = replace(
         snapshot,
         nodes=managed,
+        open_unmanaged=open_unmanaged_nodes(every_node, matched, groups, known),
         control_plane_nodes=tuple(node for node in every_node if node.control_plane),
         others_workers=tuple(node for node in left_out if not node.control_plane),
     )
@@ -605,7 +609,9 @@ def _other_workers(
     schedulable = cluster.schedulable_nodes
     if node and node.has_rebalance_notice_only and not has_event:
         schedulable = cluster.schedulable_without_notice
-    return workers_that_can_take_pods(machine, cluster.groups, schedulable, cluster.scheduled)
+    return workers_that_can_take_pods(
+        machine, cluster.groups, schedulable, cluster.scheduled, cluster.open_unmanaged
+    )
 
 
 def _renewed_at(node: Node | None, cluster: ClusterSnapshot) -> datetime | Absent | Unknown:

@@ -23,7 +23,11 @@ from functions.domain.facts import (
     read_or_unknown,
 )
 from functions.domain.health import find_problem
-from functions.domain.interruptions import workers_in_service, workers_that_can_take_pods
+from functions.domain.interruptions import (
+    open_unmanaged_nodes,
+    workers_in_service,
+    workers_that_can_take_pods,
+)
 from functions.domain.leases import SILENT_AFTER, unreachable_key
 from functions.domain.node_matching import match_nodes, may_hide, was_updated_since
 from functions.domain.notice import Cause, Notice, ScheduledEvent
@@ -486,9 +490,14 @@ def _other_workers(facts: Facts, ports: Ports) -> frozenset[InstanceId]:
     nodes = [node for node in ports.kubernetes.nodes() if not node.unschedulable]
     if has_rebalance_notice_only:
         nodes = [node for node in nodes if not node.has_rebalance_notice_only]
-    schedulable = readiness(nodes, ports.store.records())
+    records = ports.store.records()
+    schedulable = readiness(nodes, records)
+    own = {facts.instance_id: facts.node} if isinstance(facts.node, Node) else {}
+    matched = {**match_nodes(nodes, (), records, {}), **own}
+    known = (facts.instance_id, *(record.instance for record in records))
+    unmanaged = open_unmanaged_nodes(nodes, matched, groups, known)
     events = ports.ec2.all_scheduled_events()
-    return workers_that_can_take_pods(facts.instance_id, groups, schedulable, events)
+    return workers_that_can_take_pods(facts.instance_id, groups, schedulable, events, unmanaged)
 
 
 def _no_worker_will_come(facts: Facts) -> bool:

@@ -73,6 +73,7 @@ def cordon_steps(record: ZoneRecord, facts: ZoneFacts) -> Iterator[ZoneStep]:
         for member in group.members
         if member.in_service and cluster.schedulable_nodes.get(member.id)
     }
+    open_zones |= {node.zone for node in cluster.open_unmanaged.values() if node.zone}
     avoided = {one.zone for one in record.shifts if one.is_applied and one.reports_trouble}
     for group in facts.worker_groups:
         shift = record.applied_shift(group.arn)
