@@ -239,7 +239,9 @@ def _explain(
         known_history = () if isinstance(history, Unknown) else history
         return explained_report(explained, known_history)
     overview = explain_cluster(admin.ports, settings, now=now)
-    return overview_report(overview, admin.ports.ec2, cluster=settings.cluster, at=now)
+    return overview_report(
+        overview, admin.ports.ec2, cluster=settings.cluster, at=now, api_server=settings.api_server
+    )
 
 
 def _pause(

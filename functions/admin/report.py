@@ -14,6 +14,7 @@ from functions.admin.restore_report import restore_report
 from functions.admin.shown import to_json_data
 from functions.control_planes.upkeep.findings import Expiry, expiries
 from functions.domain.alerts import Finding
+from functions.domain.api_address import api_address_warnings
 from functions.domain.assess import missing_capacity
 from functions.domain.facts import UNTIL_CORRECTED, Pause, Unknown
 from functions.domain.policy import Policy
@@ -70,7 +71,9 @@ def explained_report(
     return report
 
 
-def overview_report(overview: Overview, ec2: Ec2, *, cluster: str, at: datetime) -> dict[str, Any]:
+def overview_report(
+    overview: Overview, ec2: Ec2, *, cluster: str, at: datetime, api_server: str = ""
+) -> dict[str, Any]:
     """Return a summary of each machine, and what concerns several machines, such as pauses.
 
     - `held`: why Regrow does nothing at all, or None.
@@ -85,6 +88,7 @@ def overview_report(overview: Overview, ec2: Ec2, *, cluster: str, at: datetime)
     - `renewals`: the latest renewal of each group. It is None if the table could not be read.
     - `zones`: an impaired zone, the zonal shifts, Regrow's standby workers, and risks.
     - `upkeep`: what expires on the control planes, the earliest first. None if it is not known.
+    - `api_warnings`: the risks of `api_server`, the address that `regrow install` has set.
     """
     snapshot = overview.cluster
     every_join = [join for joins in snapshot.joins.values() for join in joins]
@@ -133,6 +137,7 @@ def overview_report(overview: Overview, ec2: Ec2, *, cluster: str, at: datetime)
         "renewals": renewals_report(overview.renewals),
         "upkeep": _upkeep(overview.upkeep, overview) if overview.upkeep else None,
         "zones": _zones(snapshot, planes.get("control_planes"), at),
+        "api_warnings": api_address_warnings(api_server, snapshot.control_plane_nodes),
     }
 
 

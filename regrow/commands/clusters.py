@@ -109,13 +109,18 @@ def create(
     if confirmation.dry_run:
         planned = _checked(file, new_image=new_image)
         _show_differences(*planned, output)
-        click.echo(f"\n{notes}\n\n{_cost(*planned)}", err=True)
+        plan = [notes, _as_warnings(_warnings(account, *planned)), _cost(*planned)]
+        click.echo("\n" + "\n\n".join(filter(None, plan)), err=True)
         return
     if confirmation.asks_at_terminal:
         planned = _checked(file, new_image=new_image)
-        plan = [_as_text(_differences(*planned)), notes, _cost(*planned)]
+        warnings = _as_warnings(_warnings(account, *planned))
+        plan = [_as_text(_differences(*planned)), notes, warnings, _cost(*planned)]
         confirmation.about(account).ask("\n\n".join(filter(None, plan)))
     elif not previous.functions:
+        with _failing_with_one():
+            if warnings := _as_warnings(_warnings(account, *_checked(file, new_image=new_image))):
+                click.echo(warnings, err=True)
         click.echo(_cost(spec), err=True)
     progress = Progress()
     waits = spec.pod_network is not None if wait is None else wait
@@ -190,25 +195,23 @@ def diff(account: Account, file: Path, output: str) -> None:
     """
     spec, checked = _checked(file)
     has_differences = _show_differences(spec, checked, output)
-    for warning in _expiry_warnings(account, spec, checked):
-        click.echo(f"Warning: {printable_lines(warning)}", err=True)
+    if warnings := _warnings(account, spec, checked):
+        click.echo(_as_warnings(warnings), err=True)
     sys.exit(1 if has_differences else 0)
 
 
 def _warnings(account: Account, spec: ClusterSpec, checked: Checked) -> list[str]:
-    from infra.cluster.warnings import account_warnings, warnings_about
+    from infra.cluster.warnings import account_warnings, expiry_warnings, warnings_about
 
     with deployment_errors():
         found = warnings_about(spec, checked) + account_warnings(spec, checked, account)
-    return found + _expiry_warnings(account, spec, checked)
+    if not checked.new:
+        found += expiry_warnings(spec.name, account.client("dynamodb"), datetime.now(UTC))
+    return found
 
 
-def _expiry_warnings(account: Account, spec: ClusterSpec, checked: Checked) -> list[str]:
-    from infra.cluster.warnings import expiry_warnings
-
-    if checked.new:
-        return []
-    return expiry_warnings(spec.name, account.client("dynamodb"), datetime.now(UTC))
+def _as_warnings(warnings: list[str]) -> str:
+    return printable_lines("\n".join(f"Warning: {text}" for text in warnings))
 
 
 def _show_differences(spec: ClusterSpec, checked: Checked, output: str) -> bool:

@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 import click
 from kubernetes import client
 
+from functions.domain.api_address import api_address_warnings
 from functions.domain.printable import printable_lines
 from functions.domain.resources import OWN_HOOK_PREFIX
 from infra.deploy import reject_ended_runtime
@@ -78,6 +79,7 @@ def checks(cluster: ExistingCluster, api: Any, account: Account) -> Iterator[Che
     python_version = sys.version_info[:2]
     yield from _python(account.session, python_version)
     yield from _access(cluster.api.eks)
+    yield from _api_address(cluster)
     ec2 = account.client("ec2")
     yield from _outgoing_network(cluster.network, cluster.api.url, ec2)
     yield _kubelet_port(cluster, ec2)
@@ -219,6 +221,12 @@ def _access(eks: EksCluster | None) -> Iterator[Check]:
         )
     elif eks:
         yield Check("ok", f"EKS cluster {eks.name}: the functions log in with their own roles")
+
+
+def _api_address(cluster: ExistingCluster) -> Iterator[Check]:
+    with_address = follow_up("regrow", "install", "--api", "HOST:PORT")
+    for warning in api_address_warnings(cluster.api.url, cluster.nodes):
+        yield Check("note", warning, f"Name a load balancer: {with_address}")
 
 
 def _outgoing_network(network: Network | None, api_url: str, ec2: Any) -> Iterator[Check]:

@@ -227,6 +227,10 @@ def _status(overview: Answer, region: str, installed: bool) -> Iterator[Renderab
     for warning in overview.get("zones", {}).get("warnings", ()):
         yield ""
         yield f"Warning: {warning}"
+    for warning in overview.get("api_warnings", ()):
+        yield ""
+        yield f"Warning: {warning}"
+        yield f"Name a load balancer: {follow_up('regrow', 'install', '--api', 'HOST:PORT')}"
     for alert in (one for one in _alerts(overview) if one is not zone):
         yield ""
         yield Text(f"Alert: {alert['subject']}", style="bold")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import boto3
 import pytest
 from botocore.stub import ANY, Stubber
@@ -12,6 +14,7 @@ from infra.deployment.way_out import CALLED_BY_FUNCTIONS
 from regrow.errors import UserMustActError
 from regrow.existing import installing
 from regrow.existing.cluster import ApiServer, ExistingCluster
+from regrow.existing.install_checks import _api_address as address_checks
 from regrow.existing.install_checks import (
     _aws_rights as aws_rights_check,
 )
@@ -26,7 +29,7 @@ from regrow.existing.install_checks import (
 from regrow.existing.installing import _await_machines as await_machines
 from regrow.installation import Account, Installation
 from tests.integration.functions.answering import Answer, answer_json, answering
-from tests.unit.functions.builders import ONE, group
+from tests.unit.functions.builders import ONE, THREE, TWO, control_plane_node, group
 
 PRIVATE_API, PUBLIC_API = "https://10.0.0.10:6443", "https://api.example.com:6443"
 HEALTHY = answer_json({"held": None, "machines": [{"machine": ONE}]})
@@ -49,6 +52,16 @@ def cluster(*groups, network=None):
 def test_a_group_that_seems_to_be_managed_by_code_gets_a_note(tags, noted):
     results = [check.result for check in group_checks(cluster(group(tags=tags)))]
     assert results == ["note"] * noted
+
+
+def test_an_api_at_the_address_of_one_control_plane_gets_a_note():
+    nodes = tuple(map(control_plane_node, (ONE, TWO, THREE)))
+    balanced = replace(cluster(), nodes=nodes)
+    assert list(address_checks(balanced)) == []
+    api = ApiServer(f"https://{nodes[1].addresses[0]}:6443", "YQ==")
+    (check,) = address_checks(replace(balanced, api=api))
+    assert (check.result, TWO in check.text) == ("note", True)
+    assert "regrow install --api HOST:PORT" in check.fix
 
 
 @pytest.fixture

@@ -166,6 +166,19 @@ def test_a_control_plane_of_the_user_is_found_by_the_address_of_the_api():
     assert f"control plane {host} is stopped" in stopped_sweep_alert(world, settings)
 
 
+@pytest.mark.parametrize(
+    ("count", "is_own_address", "warns"), [(3, True, True), (3, False, False), (1, True, False)]
+)
+def test_status_warns_if_the_api_is_one_of_several_control_planes(
+    status, count, is_own_address, warns
+):
+    world = a_cluster(2, volumes=False, control_planes=count)
+    first = next(one for one in world.nodes.values() if one.control_plane)
+    host = first.addresses[0] if is_own_address else "api.example.com"
+    overview = explained(world, replace(SETTINGS, api_server=f"https://{host}:6443"))
+    assert (f"one control plane, {first.name}." in " ".join(status(overview).split())) is warns
+
+
 def test_only_a_refusal_of_kubernetes_points_to_the_credentials():
     world = a_cluster(2, volumes=False)
     without_api(world, f"{KUBERNETES_REFUSES} the credentials to list Nodes: 401 Unauthorized")

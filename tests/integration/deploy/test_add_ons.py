@@ -91,6 +91,20 @@ def test_the_pool_of_a_new_clusters_network_must_fit(
         check(with_network(site, "pool", add_ons=[{"text": wrong}]), site.session, print)
 
 
+def test_create_shows_the_warnings_of_check(site: Site, tmp_path: Path) -> None:
+    file = tmp_path / "risky.toml"
+
+    def warnings(zones: int, *command: str) -> list[str]:
+        lines = ['name = "risky"', f'image = "{site.image()}"', f"network.zones = {zones}"]
+        file.write_text("\n".join([*lines, "[workers.worker]"]))
+        done = CliRunner().invoke(main, [*command, str(file)], catch_exceptions=False)
+        assert done.exit_code == 0, done.output
+        return [line for line in done.output.splitlines() if "One zone holds" in line]
+
+    assert warnings(2, "create", "--dry-run") == warnings(2, "check") != []
+    assert warnings(3, "create", "--dry-run") == []
+
+
 def test_the_image_must_know_add_ons_and_have_the_named_version(world: World) -> None:
     site = world.site
     with pytest.raises(DeploymentError, match="too old for pod_network and add_ons"):
