@@ -6,6 +6,8 @@ from datetime import datetime
 from math import ceil
 from typing import Any
 
+from botocore.exceptions import ClientError
+
 from functions.clients.state_store import StateStore
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.zones import zone_warning
@@ -49,7 +51,29 @@ def account_warnings(spec: ClusterSpec, checked: Checked, session: Any) -> list[
         with if_allowed(found.append):
             vpc = checked.vpc["VpcId"]
             found += endpoint_warnings(spec.subnets, vpc, ec2, called_services(spec))
+    if checked.new:
+        found += ebs_key_warnings(ec2, session.client("kms"))
     return found
+
+
+def ebs_key_warnings(ec2: Any, kms: Any) -> list[str]:
+    """Warn if the account encrypts all new volumes with a customer managed key.
+
+    See the Auto Scaling guide, "Required AWS KMS key policy for use with encrypted volumes".
+    """
+    try:
+        if not ec2.get_ebs_encryption_by_default()["EbsEncryptionByDefault"]:
+            return []
+        key_id = ec2.get_ebs_default_kms_key_id()["KmsKeyId"]
+        key = kms.describe_key(KeyId=key_id)["KeyMetadata"]
+    except ClientError as error:
+        return [f"The default key of EBS was not checked: {error}"]
+    if key["KeyManager"] == "AWS":
+        return []
+    return [
+        f"EBS encrypts with your own key {key_id}. Machines start only if its policy lets the role "
+        "AWSServiceRoleForAutoScaling use the key and create grants."
+    ]
 
 
 def expiry_warnings(cluster: str, dynamodb: Any, now: datetime) -> list[str]:

@@ -1,12 +1,16 @@
-"""`regrow check` warns of a cluster that would lose its quorum with one zone."""
+"""`regrow check` warns of a zone that holds the quorum, and of the account's key for EBS."""
 
 from __future__ import annotations
 
+import re
+
+import boto3
 import pytest
+from botocore.stub import Stubber
 
 from infra.cluster.checking import Checked
 from infra.cluster.cluster_spec import parse_spec
-from infra.cluster.warnings import warnings_about
+from infra.cluster.warnings import ebs_key_warnings, warnings_about
 
 FILE = {"name": "mine", "image": "ami-0123456789abcdef0", "workers": {"worker": {}}}
 
@@ -35,3 +39,25 @@ def test_given_subnets_count_as_zones_for_the_default_of_three(subnets, warnings
     given = [f"subnet-0123456789abcdef{number}" for number in range(subnets)]
     spec = parse_spec(FILE | {"network": {"subnets": given}})
     assert len(warnings_about(spec, Checked(True, {}, {}))) == warnings
+
+
+@pytest.mark.parametrize(
+    ("manager", "said"),
+    [
+        ("AWS", []),
+        ("CUSTOMER", ["EBS encrypts with your own key alias/disks"]),
+        (None, ["The default key of EBS was not checked"]),
+    ],
+)
+def test_a_customer_key_as_the_default_of_ebs_gets_a_warning(manager, said):
+    session = boto3.Session("test", "test", region_name="us-east-1")
+    ec2, kms = session.client("ec2"), session.client("kms")
+    with Stubber(ec2) as of_ec2, Stubber(kms) as of_kms:
+        of_ec2.add_response("get_ebs_encryption_by_default", {"EbsEncryptionByDefault": True})
+        of_ec2.add_response("get_ebs_default_kms_key_id", {"KmsKeyId": "alias/disks"})
+        if manager:
+            key = {"KeyMetadata": {"KeyId": "1", "KeyManager": manager}}
+            of_kms.add_response("describe_key", key, {"KeyId": "alias/disks"})
+        else:
+            of_kms.add_client_error("describe_key", "AccessDeniedException")
+        assert [re.split("[.:]", text)[0] for text in ebs_key_warnings(ec2, kms)] == said
