@@ -12,9 +12,9 @@ from functions.admin.explain import Explanation, Overview
 from functions.admin.renewal_report import is_kept, outdated_report, renewals_report, window_report
 from functions.admin.restore_report import restore_report
 from functions.admin.shown import to_json_data
+from functions.control_planes.api_outage import api_address_warnings
 from functions.control_planes.upkeep.findings import Expiry, expiries
 from functions.domain.alerts import Finding
-from functions.domain.api_address import api_address_warnings
 from functions.domain.assess import missing_capacity
 from functions.domain.facts import UNTIL_CORRECTED, Pause, Unknown
 from functions.domain.policy import Policy

@@ -1,13 +1,13 @@
-"""Say what EC2 knows about the control planes while the Kubernetes API does not answer."""
+"""Say what would silence the Kubernetes API, and what EC2 knows while it does not answer."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.resources import Instance, InstanceState
+from functions.domain.resources import Instance, InstanceState, Node
 from functions.errors import KUBERNETES_SILENT
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes
 from functions.reconcile.ports import Ports
@@ -38,6 +38,19 @@ def explain_outage(cluster: ClusterSnapshot, ports: Ports, settings: Settings) -
     hosts = [instance for instance in found if instance.vpc in vpcs]
     states = _states(hosts, ports) if hosts else f"no instance has the address {address}"
     return f"{error}, and EC2 says: {states}"
+
+
+def api_address_warnings(url: str, nodes: Iterable[Node]) -> list[str]:
+    """Warn if the URL leads to only one of several control planes. Names are not resolved."""
+    host = urlsplit(url).hostname or ""
+    planes = [node for node in nodes if node.control_plane]
+    owners = [node.name for node in planes if host in map(str.lower, node.addresses)]
+    if len(planes) < 2 or len(owners) != 1:
+        return []
+    return [
+        f"The API's address {url} belongs to one control plane, {owners[0]}. If that machine "
+        "fails and the address does not move, Regrow cannot read the cluster and heals nothing."
+    ]
 
 
 def _address(url: str) -> str | None:

@@ -13,7 +13,7 @@ from urllib.parse import urlsplit
 import click
 from kubernetes import client
 
-from functions.domain.api_address import api_address_warnings
+from functions.control_planes.api_outage import api_address_warnings
 from functions.domain.printable import printable_lines
 from functions.domain.resources import OWN_HOOK_PREFIX
 from infra.deploy import reject_ended_runtime
