@@ -14,7 +14,7 @@ from botocore.exceptions import ClientError
 from functions.clients.aws import error_code, read_pages, read_tags, translate_errors
 from functions.clients.launch_templates import launch_options, template_version
 from functions.domain.lifecycle_hooks import LifecycleHook
-from functions.domain.renewal import Refresh
+from functions.domain.renewal import Refresh, refresh_preferences
 from functions.domain.resources import (
     API_TARGET_GROUP_TAG,
     CLUSTER_TAG,
@@ -177,16 +177,9 @@ class AutoScalingClient:
         return None
 
     def start_refresh(self, group: str, *, extra_percent: int, skips_matching: bool) -> str:
-        preferences = {
-            # Auto Scaling launches first only if the maximum is given, even if that is 100.
-            "MinHealthyPercentage": 100,
-            "MaxHealthyPercentage": 100 + extra_percent,
-            # The launch hook sets the pace. The default would be the health check's grace period.
-            "InstanceWarmup": 0,
-            "SkipMatching": skips_matching,
-            "ScaleInProtectedInstances": "Ignore",
-            "StandbyInstances": "Ignore",
-        }
+        preferences = refresh_preferences(
+            extra_percent=extra_percent, skips_matching=skips_matching
+        )
         with translate_errors("Auto Scaling", "StartInstanceRefresh"):
             answer = self._client.start_instance_refresh(
                 AutoScalingGroupName=group, Preferences=preferences

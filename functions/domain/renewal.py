@@ -146,6 +146,19 @@ class Refresh:
         )
 
 
+def refresh_preferences(*, extra_percent: int, skips_matching: bool) -> dict[str, int | str]:
+    return {
+        # Auto Scaling launches first only if the maximum is given, even if that is 100.
+        "MinHealthyPercentage": 100,
+        "MaxHealthyPercentage": 100 + extra_percent,
+        # The launch hook sets the pace. The default would be the health check's grace period.
+        "InstanceWarmup": 0,
+        "SkipMatching": skips_matching,
+        "ScaleInProtectedInstances": "Ignore",
+        "StandbyInstances": "Ignore",
+    }
+
+
 @dataclass(frozen=True)
 class Evicted:
     """The Ready pods that a drain began to evict `at` that time, counted by `Pod.workload`."""

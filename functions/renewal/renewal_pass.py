@@ -243,11 +243,7 @@ class _Pass:
         if move.protect:
             ports.autoscaling.protect(name, move.protect, protected=True)
         if move.starts_refresh and move.renewal.attempt:
-            ports.autoscaling.start_refresh(
-                name,
-                extra_percent=facts.tags.percent or 0,
-                skips_matching=move.renewal.attempt.skips_matching,
-            )
+            self._start_refresh(move.renewal.attempt, facts)
         if move.terminate:
             ports.autoscaling.terminate_for_replacement(move.terminate, name)
         for machine in move.forget_evicted:
@@ -258,6 +254,16 @@ class _Pass:
             ports.queues.enqueue_now(QueuedRequest(request, key))
         if move.then:
             self._save(move.then)
+
+    def _start_refresh(self, attempt: Attempt, facts: RenewalFacts) -> None:
+        try:
+            self.ports.autoscaling.start_refresh(
+                facts.group.name,
+                extra_percent=facts.tags.percent or 0,
+                skips_matching=attempt.skips_matching,
+            )
+        except ConfigurationError as error:
+            raise ConfigurationError(workers.refused_start(str(error), attempt, facts)) from error
 
     def _save(self, renewal: Renewal) -> None:
         before = self.renewals.get(renewal.group)

@@ -6,12 +6,14 @@ worker only when an old one may leave. `plans/extra_worker.py` is the side of th
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from datetime import timedelta
 
 from functions.domain.facts import Phase
 from functions.domain.outdated import Outdated, OutdatedBy
-from functions.domain.renewal import Attempt, Refresh, Renewal, Stage
+from functions.domain.printable import command_line
+from functions.domain.renewal import Attempt, Refresh, Renewal, Stage, refresh_preferences
 from functions.domain.resources import InstanceId
 from functions.reconcile.plan import SOON
 from functions.renewal import rules
@@ -19,8 +21,9 @@ from functions.renewal.facts import Move, RenewalFacts
 from functions.renewal.successors import wait_for_pods
 
 TAINTS_A_PASS = 100
-# This is before the alert about a call that keeps failing, so that the operator gets only one.
-_STARTS_WITHIN = timedelta(minutes=4)
+# This leaves the operator time to start the refresh, after the alert that the call keeps failing.
+_STARTS_WITHIN = timedelta(hours=1)
+_BY_HAND = ". Regrow sets the pace if you start the refresh yourself"
 # Auto Scaling may list a new refresh late.
 _LISTED_WITHIN = timedelta(seconds=30)
 # The shortest launch hook that Regrow accepts times out after 200 minutes, in spite of heartbeats.
@@ -57,6 +60,18 @@ def _prepare(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
     return Move(renewal, SOON, taint=taints, protect=protect, starts_refresh=True)
 
 
+def refused_start(error: str, attempt: Attempt, facts: RenewalFacts) -> str:
+    """Auto Scaling may check the caller's right to launch machines, which no function has."""
+    preferences = refresh_preferences(
+        extra_percent=facts.tags.percent or 0, skips_matching=attempt.skips_matching
+    )
+    start = ("aws", "autoscaling", "start-instance-refresh")
+    options = ("--auto-scaling-group-name", facts.group.name, "--preferences")
+    command = command_line(*start, *options, json.dumps(preferences, separators=(",", ":")))
+    until = attempt.started_at + _STARTS_WITHIN
+    return f"{error.rstrip('.')}{_BY_HAND}. Before {until:%F %TZ}, run: {command}"
+
+
 def own_refresh(attempt: Attempt, latest: Refresh | None) -> Refresh | None:
     if latest is None or latest.id == attempt.previous_refresh:
         return None
@@ -71,9 +86,8 @@ def go_on(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
             reason = "its instance refresh is no longer the group's latest"
             return Move(renewal.at_stage(Stage.WAITING, reason, now))
         if now - attempt.started_at >= _STARTS_WITHIN:
-            return Move(
-                renewal.failed(f"the instance refresh did not start: {renewal.reason}", now)
-            )
+            error = renewal.reason.partition(_BY_HAND)[0]
+            return Move(renewal.failed(f"the instance refresh did not start: {error}", now))
         return _prepare(renewal, attempt, facts)
     is_holding = any(machine not in attempt.released for machine in _joined(facts))
     held_since = (attempt.held_since or now) if is_holding else None

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import shlex
 from dataclasses import replace
 from datetime import timedelta
 
@@ -12,7 +14,7 @@ from functions.domain.facts import Pause, Unknown
 from functions.domain.lifecycle_hooks import TERMINATE_HOOK, LifecycleHook
 from functions.domain.outdated import Launch, Launches
 from functions.domain.policy import Mode
-from functions.domain.renewal import Stage
+from functions.domain.renewal import Stage, refresh_preferences
 from functions.domain.repair_policy import RepairAction
 from functions.domain.requests import ALL_RENEWALS, ReconcileRequest
 from functions.domain.resources import VERSION_TAG, Transition
@@ -21,7 +23,7 @@ from tests.faults.driving import one_pass
 from tests.faults.operating import alerts_in_status, change_group, come_back_after, command
 from tests.faults.renewals import IMAGE, NEW, OLD, Renewing, aged_cluster, minutes, outdated_cluster
 from tests.unit.functions.builders import CLUSTER, SETTINGS, WORKERS, machine
-from tests.unit.functions.fake_world import Call
+from tests.unit.functions.fake_world import Call, InstanceRefresh
 from tests.unit.functions.fakes import desk_of
 from tests.unit.functions.worlds import add_group, add_worker, kill
 
@@ -353,7 +355,7 @@ def test_a_refresh_that_the_operator_cancels_is_not_started_again() -> None:
     )
 
 
-def test_a_denied_start_is_undone_and_reported_with_its_error() -> None:
+def with_denied_start() -> Renewing:
     def deny(call: Call) -> None:
         if call.method == "start_refresh":
             raise ConfigurationError("StartInstanceRefresh: AccessDenied")
@@ -361,9 +363,32 @@ def test_a_denied_start_is_undone_and_reported_with_its_error() -> None:
     scene = aged_cluster()
     scene.world.before = deny
     scene.request()
+    return scene
+
+
+def test_after_a_denied_start_the_operator_starts_the_refresh_and_regrow_paces_it() -> None:
+    scene = with_denied_start()
+    scene.run(minutes(50))
+    ((_, text),) = scene.world.alerts
+    line = scene.renewal.reason.partition("run: ")[2]
+    assert f"{line}\n" in text
+    *words, preferences = shlex.split(line)
+    assert " ".join(words) == (
+        f"aws autoscaling start-instance-refresh --auto-scaling-group-name {WORKERS} --preferences"
+    )
+    assert json.loads(preferences) == refresh_preferences(extra_percent=0, skips_matching=False)
+    scene.world.refreshes[WORKERS] = InstanceRefresh("by-hand", {ONE, TWO, THREE}, 0)
     scene.run_to_rest()
+    assert (scene.renewal.stage, scene.old_left()) == (Stage.FINISHED, [THREE])
+    scene.run(minutes(3))
+    assert (scene.most_unready, scene.protected(), alerts_in_status(scene)) == (1, [], [])
+
+
+def test_a_denied_start_is_undone_after_an_hour_and_reported_with_its_error() -> None:
+    scene = with_denied_start()
+    scene.run_to_rest(minutes(65))
     assert scene.renewal.reason.endswith("did not start: StartInstanceRefresh: AccessDenied")
-    assert (scene.alerts, scene.protected()) == (["renewal-failed"], [])
+    assert (scene.alerts, scene.protected()) == (["keeps-failing", "renewal-failed"], [])
 
 
 @pytest.mark.parametrize(

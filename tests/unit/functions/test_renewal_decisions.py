@@ -291,7 +291,7 @@ def test_the_stage_of_a_renewal_follows_its_refresh():
             stage,
             words,
         )
-    unstarted = Attempt(NOW - minutes(4), previous_refresh="own")
+    unstarted = Attempt(NOW - minutes(60), previous_refresh="own")
     assert workers.go_on(renewal(), unstarted, facts(now=NOW - MOMENT)).starts_refresh
     assert_is(workers.go_on(renewal(), unstarted, facts()), Stage.FAILED, "did not start")
 
