@@ -267,6 +267,18 @@ def test_a_retained_voter_that_never_got_a_node_makes_room_for_its_successor():
     assert world.groups[CONTROL_PLANES].is_complete
 
 
+def test_the_second_hook_of_a_retained_control_plane_is_completed():
+    cluster = Cluster.of(3, ASK)
+    listed_as(cluster.world, THIRD, "Terminating:Retained")
+    cluster.run(10 * MINUTE)
+    assert cluster.done("remove member") == [THIRD]
+    assert THIRD not in cluster.done("complete hook")
+    listed_as(cluster.world, THIRD, "Terminating:Wait")
+    cluster.run(2 * MINUTE)
+    assert THIRD in cluster.done("complete hook")
+    assert cluster.done("remove member") == [THIRD]
+
+
 def test_explain_shows_that_a_held_voter_leaves_before_its_hook_ends():
     cluster = protected(3, joins=False)
     group_terminates(cluster, SECOND, THIRD)

@@ -197,13 +197,11 @@ class GroupsBackend(HookCalls):
         launched.
 
         Raise ScalingActivityInProgress if the member is already leaving. Only a retained member can
-        be terminated then, and only without `should_decrement`.
+        be terminated then, and only without `should_decrement`. Its terminate hooks run again.
         """
         with self.lock:
             member = self.managed(instance_id)
-            if member.lifecycle_state == RETAINED and not should_decrement:
-                return self.lifecycle.end_retained(member)
-            if member.leaving:
+            if member.leaving and (should_decrement or member.lifecycle_state != RETAINED):
                 raise AutoscalingClientError(
                     "ScalingActivityInProgress",
                     f"Instance {instance_id} is already being terminated.",

@@ -125,19 +125,6 @@ class Lifecycle:
         self._wake(member.auto_scaling_group.name)
         return member.activity
 
-    def end_retained(self, member: Member) -> Activity:
-        """Terminate a retained instance. Its terminate hooks have already ended."""
-        activity = self.activity_log.begin(
-            member.auto_scaling_group,
-            f"Terminating EC2 instance: {member.instance_id}",
-            f"retained instance {member.instance_id} was terminated in response to a user request.",
-            member,
-        )
-        member.activity = activity
-        # If the instance has already ended, this finishes the activity and clears the field.
-        self._proceed_to_end(member)
-        return activity
-
     def machine_ended(self, member: Member) -> None:
         """Remove a member whose machine EC2 reported as terminated.
 

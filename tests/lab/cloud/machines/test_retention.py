@@ -1,6 +1,6 @@
 """A group with a retention policy keeps an instance whose terminate hook is abandoned.
 
-The instance stays until it is terminated explicitly.
+The instance stays until it is terminated explicitly, which runs the hook again.
 """
 
 from __future__ import annotations
@@ -42,9 +42,13 @@ def test_an_abandoned_instance_keeps_running_and_is_replaced(aws: Aws) -> None:
     assert instance_id not in {each["InstanceId"] for each in replaced}
     assert (len(replaced), fleet.group()["DesiredCapacity"]) == (1, 1)
     never(lambda: aws.state(instance_id) != "running")
-    fleet.api.terminate_instance_in_auto_scaling_group(
-        InstanceId=instance_id, ShouldDecrementDesiredCapacity=False
-    )
+    for result in ("ABANDON", "CONTINUE"):
+        assert fleet.wait_state("Terminating:Retained") == instance_id
+        fleet.api.terminate_instance_in_auto_scaling_group(
+            InstanceId=instance_id, ShouldDecrementDesiredCapacity=False
+        )
+        assert fleet.wait_state("Terminating:Wait") == instance_id
+        fleet.complete("leave", result, InstanceId=instance_id)
     eventually(lambda: aws.state(instance_id) == "terminated")
     eventually(lambda: fleet.ids() == {each["InstanceId"] for each in replaced})
 
