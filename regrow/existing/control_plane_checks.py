@@ -12,7 +12,7 @@ from functions.domain.resources import Instance
 from regrow.advice import follow_up
 from regrow.errors import UserMustActError
 from regrow.existing.cluster import ConnectedCluster
-from regrow.existing.control_plane_programs import AGENT_FIX, online, running
+from regrow.existing.control_plane_programs import AGENT_FIX, WAKE_AGENT, online, running
 from regrow.existing.control_plane_roles import MachineRole, roles_of
 from regrow.existing.install_checks import Check
 from regrow.existing.launch_templates import templates_of
@@ -132,7 +132,7 @@ def _agents(cluster: ConnectedCluster, roles: Mapping[str, MachineRole]) -> Iter
         elif role.has_policy:
             yield Check("fail", silent, AGENT_FIX)
         else:
-            fix = "The plan gives its role the rights for that. The SSM Agent must run there."
+            fix = f"The plan gives its role the rights for that, and then waits.\n{WAKE_AGENT}"
             yield Check("note", silent, fix)
 
 

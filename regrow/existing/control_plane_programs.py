@@ -8,6 +8,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
+import click
+
 from functions.domain.resources import Instance, InstanceId, InstanceState
 from infra.deployment import machine_programs, run_command
 from infra.deployment.changes import Action, Change
@@ -16,12 +18,19 @@ from infra.deployment.progress import Say
 from infra.node.plain_pods import PROGRAMS, STATE
 from regrow.errors import UserMustActError
 
+# The pattern also matches the unit of the snap, which Ubuntu has.
+WAKE_AGENT = (
+    "An SSM Agent that had no rights sleeps for up to half an hour. To wake it, run on the "
+    "machine:\nsudo systemctl restart '*amazon-ssm-agent.service'"
+)
 AGENT_FIX = (
-    "Install and start the SSM Agent there and in the image. It must reach Systems Manager on TCP "
-    "port 443. If it runs already, restart it, so that it uses the rights of its role."
+    f"{WAKE_AGENT}\nIf the agent is missing, install it there and in the image. It must reach "
+    "Systems Manager on TCP port 443."
 )
 _FOLDERS = (f"/{PROGRAMS}", f"/{STATE}")
-_AGENTS_WITHIN_S = 90.0
+_AGENTS_WITHIN_S = 90
+# An agent sleeps for 25 to 30 minutes (aws/amazon-ssm-agent, getEc2LongSleepDuration).
+_AGENTS_WAKE_WITHIN_MIN = 35
 _ASK_EVERY_S = 3.0
 
 
@@ -38,19 +47,23 @@ def online(machines: Sequence[InstanceId], ssm: Any) -> set[str]:
     return set(pages.search("InstanceInformationList[?PingStatus == 'Online'].InstanceId"))
 
 
-def delivery(cluster: str, machines: Sequence[InstanceId], ssm: Any, *, is_new: bool) -> Change:
+def delivery(
+    cluster: str, machines: Sequence[InstanceId], ssm: Any, *, is_new: bool, asks: bool
+) -> Change:
     """Only a machine knows whether it has the programs. So they are sent in any case."""
     return Change(
         Action.CREATE if is_new else Action.CHECK,
         f"programs on {', '.join(machines)}",
-        partial(_deliver, cluster, machines, ssm),
+        partial(_deliver, cluster, machines, ssm, asks=asks),
         [f"files below {_FOLDERS[0]}; each machine says what it lacks"],
     )
 
 
-def _deliver(cluster: str, machines: Sequence[InstanceId], ssm: Any, say: Say) -> None:
+def _deliver(
+    cluster: str, machines: Sequence[InstanceId], ssm: Any, say: Say, *, asks: bool
+) -> None:
     """Raise an error with all that any machine lacks."""
-    reached = _await_agents(machines, ssm, say)
+    reached = await_agents(machines, ssm, say, asks=asks)
     problems = []
     for machine in machines:
         lacks = [f"Systems Manager does not reach it. {AGENT_FIX}"]
@@ -61,12 +74,19 @@ def _deliver(cluster: str, machines: Sequence[InstanceId], ssm: Any, say: Say) -
     _refuse("These control planes lack something:", problems)
 
 
-def _await_agents(machines: Sequence[InstanceId], ssm: Any, say: Say) -> set[str]:
-    """An agent may have got its rights just now."""
-    deadline = time.monotonic() + _AGENTS_WITHIN_S
+def await_agents(machines: Sequence[InstanceId], ssm: Any, say: Say, *, asks: bool) -> set[str]:
+    """An agent may have got its rights just now. With `asks`, offer to wait until it wakes."""
     reached = online(machines, ssm)
-    if missing := [machine for machine in machines if machine not in reached]:
-        say(f"waiting up to {_AGENTS_WITHIN_S:.0f} s for the SSM Agent of {', '.join(missing)}")
+    missing = ", ".join(machine for machine in machines if machine not in reached)
+    if not missing:
+        return reached
+    say(f"Systems Manager does not reach {missing} yet. {WAKE_AGENT}")
+    wait_s, wait = _AGENTS_WITHIN_S, f"{_AGENTS_WITHIN_S} s"
+    long_wait = f"{_AGENTS_WAKE_WITHIN_MIN} min"
+    if asks and click.confirm(f"Wait up to {long_wait}?", default=True, err=True):
+        wait_s, wait = 60 * _AGENTS_WAKE_WITHIN_MIN, long_wait
+    say(f"waiting up to {wait} for the SSM Agent of {missing}")
+    deadline = time.monotonic() + wait_s
     while len(reached) < len(machines) and time.monotonic() < deadline:
         time.sleep(_ASK_EVERY_S)
         reached = online(machines, ssm)

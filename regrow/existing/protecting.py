@@ -81,7 +81,8 @@ def protect(
     require_checks(f"the control planes of {cluster.name}", checks(cluster, profiles, roles))
     if back_up_authorities is None:
         back_up_authorities = AUTHORITIES_KEY in cluster.previous.settings
-    plan = _plan(cluster, roles.values(), back_up_authorities=back_up_authorities)
+    asks = confirmation.asks_at_terminal
+    plan = _plan(cluster, roles.values(), back_up_authorities=back_up_authorities, asks=asks)
     confirmation.about(target.account, cluster.place).approve(plan)
     carry_out(plan)
     if not plan.is_empty:
@@ -100,7 +101,11 @@ def protect(
 
 
 def _plan(
-    cluster: ConnectedCluster, roles: Iterable[MachineRole], *, back_up_authorities: bool
+    cluster: ConnectedCluster,
+    roles: Iterable[MachineRole],
+    *,
+    back_up_authorities: bool,
+    asks: bool,
 ) -> Plan:
     name, account, previous = cluster.name, cluster.account, cluster.previous
     is_new = previous.protection is Protection.OFF
@@ -118,7 +123,7 @@ def _plan(
         *_stack_changes(cluster, _STACK, documents, {"ClusterName": name, STAGE: stage.value}),
         *programs,
         *attachments(roles, account.client("iam")),
-        delivery(name, machines, account.client("ssm"), is_new=is_new or bool(programs)),
+        delivery(name, machines, account.client("ssm"), is_new=is_new or bool(programs), asks=asks),
         *rights_changes(previous, PROTECTS, {CONTROL_PLANES: stage.value}),
         *_tag_changes(cluster),
         *settings_changes(previous, {CONTROL_PLANES: stage.value, AUTHORITIES_KEY: key}),

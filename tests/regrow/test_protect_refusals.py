@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import boto3
 import pytest
+from click.testing import CliRunner
 from moto.core.responses import ActionResult
 from moto.ssm.responses import SimpleSystemManagerResponse
 
@@ -14,7 +15,7 @@ from functions.domain.resources import CLUSTER_TAG, ROLE_TAG
 from regrow.errors import UserMustActError
 from regrow.existing.connecting import connect_cluster
 from regrow.existing.control_plane_checks import checks, profiles_of, refuse_other_kinds
-from regrow.existing.control_plane_programs import program_removals
+from regrow.existing.control_plane_programs import await_agents, program_removals
 from regrow.existing.control_plane_roles import roles_of
 from regrow.existing.eks import EksCluster
 from regrow.installation import Account, Target
@@ -160,6 +161,8 @@ def test_each_lack_of_a_machine_is_named_with_its_fix(account, agents):
     assert found("fail") == []
     notes = "\n".join(found("note"))
     assert f"does not reach {machine}: The plan gives its role the rights" in notes
+    assert "up to half an hour" in notes
+    assert "sudo systemctl restart '*amazon-ssm-agent.service'" in notes
     assert "workers have the role nodes too" in notes
     iam = boto3.client("iam", REGION)
     allowed = {"Effect": "Allow", "Action": "s3:PutObject", "Resource": "*"}
@@ -167,9 +170,31 @@ def test_each_lack_of_a_machine_is_named_with_its_fix(account, agents):
     policy = iam.create_policy(PolicyName="regrow-prod-control-planes", PolicyDocument=document)
     iam.attach_role_policy(RoleName="nodes", PolicyArn=policy["Policy"]["Arn"])
     (no_agent,) = found("fail")
-    assert f"does not reach {machine}: Install and start the SSM Agent" in no_agent
+    assert f"does not reach {machine}: An SSM Agent that had no rights" in no_agent
+    assert "install it there and in the image" in no_agent
     agents.append(machine)
     assert found("fail") == []
+
+
+@pytest.mark.parametrize(
+    ("is_asked", "answer", "wait"),
+    [(True, "\n", "35 min"), (True, "n\n", "90 s"), (False, "", "90 s")],
+)
+def test_a_user_at_a_terminal_may_wait_until_a_sleeping_agent_wakes(agents, is_asked, answer, wait):
+    (machine,) = (one.id for one in connected().control_plane_instances)
+    ssm, said = boto3.client("ssm", REGION), list[str]()
+
+    def say(text):
+        said.append(text)
+        if text.startswith("waiting"):
+            agents.append(machine)
+
+    with CliRunner().isolation(input=answer):
+        assert await_agents([machine], ssm, say, asks=is_asked) == {machine}
+        # Nobody is asked about an agent that is connected. The input has no second answer.
+        assert await_agents([machine], ssm, say, asks=is_asked) == {machine}
+    assert "systemctl restart" in said[0]
+    assert said[1:] == [f"waiting up to {wait} for the SSM Agent of {machine}"]
 
 
 @pytest.mark.usefixtures("agents")
