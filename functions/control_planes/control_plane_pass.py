@@ -103,6 +103,7 @@ from functions.reconcile.plan import (
 from functions.reconcile.planner import make_plan, plan_heartbeats
 from functions.reconcile.plans.joining import has_open_join
 from functions.reconcile.ports import Ports
+from functions.reconcile.steps.etcd import snapshot_interval
 from functions.settings import Settings
 
 _OTHERS_WAIT = PassResult((), SOON, "other control planes wait for their turn")
@@ -300,7 +301,7 @@ def decisions(
         yield from _healing_decisions(cluster, state, managed, ports, settings, now)
     else:
         yield from _closing_decisions(cluster, managed, settings, now)
-    plan = plan_snapshot(state, settings.snapshot_every)
+    plan = plan_snapshot(state, snapshot_interval(state.snapshot, ports, settings, at=now))
     if plan.steps:
         verdict = Verdict(VerdictKind.HEALTHY, "there is nothing else to do")
         snapshot = _cluster_decision(plan, verdict, managed, ports, settings, now)

@@ -21,6 +21,7 @@ from functions.domain.restore import NoRemedy, Remedy, RemedyKind, Restore, Stag
 
 _WHILE_SEEN = Recurrence(THE_CLUSTER, timedelta(seconds=90))
 _SHOW = "To see the evidence and what is possible: regrow restore"
+AUTHORITIES_NOT_SAVED = "authorities-not-saved"
 
 
 def outlook(decision: Restore | NoRemedy) -> str:
@@ -179,4 +180,4 @@ def authorities_not_saved(reason: str, valid_for: timedelta) -> AlertMessage:
     )
     subject = "The certificate authorities are not saved"
     recurrence = Recurrence(THE_CLUSTER, valid_for)
-    return AlertMessage("authorities-not-saved", subject, text, DAY, WARNING, recurrence)
+    return AlertMessage(AUTHORITIES_NOT_SAVED, subject, text, DAY, WARNING, recurrence)

@@ -60,6 +60,13 @@ def is_worth_recording(snapshot: Snapshot, last: StoredSnapshot | None) -> bool:
     return not (is_worse and snapshot.key.endswith(_EXTRA))
 
 
+def awaits_authorities(newest: StoredSnapshot | Unknown | None) -> bool:
+    """Return whether a new machine could restore the snapshot, once the authorities are saved."""
+    if not isinstance(newest, StoredSnapshot):
+        return False
+    return newest.versions is not None and not newest.authorities_saved
+
+
 def with_saved_authorities(snapshot: Snapshot, last: StoredSnapshot | None) -> Snapshot:
     """Saved key pairs are never overwritten, so they serve each later snapshot that needs them."""
     is_saved = bool(last and last.authorities_saved and last.authorities == snapshot.authorities)

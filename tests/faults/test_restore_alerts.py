@@ -100,18 +100,42 @@ def test_a_stage_that_lasts_is_reported_with_the_error_of_the_machine() -> None:
     assert "restore-stuck" in in_status(world)
 
 
-def test_authorities_that_cannot_be_saved_cause_an_alert_and_the_snapshot_counts() -> None:
+def with_denied_backup() -> World:
     def deny(call: Call) -> None:
         if call.method == "back_up_authorities":
             raise ConfigurationError("SSM SendCommand: AccessDenied")
 
     world = a_plane()
     world.before = deny
-    run(world, 1)
+    return world
+
+
+def test_authorities_are_saved_without_an_alert_soon_after_kms_honours_the_keys_tag() -> None:
+    world = with_denied_backup()
+    world.lasting_snapshot = None
+    run(world, 5)
+    world.before = lambda _: None
+    run(world, 4)
+    assert world.disks.are_authorities_saved
+    taken = set(world.snapshots)
+    run(world, 30)
+    assert (world.alerts, set(world.snapshots)) == ([], taken)
+    assert world.lasting_snapshot
+    assert world.lasting_snapshot.authorities_saved
+
+
+def test_authorities_that_cannot_be_saved_cause_an_alert_and_the_snapshot_counts() -> None:
+    world = with_denied_backup()
+    run(world, 9)
+    assert world.alerts == []
+    run(world, 5)
     (text,) = sent(world, "authorities-not-saved")
     assert "AccessDenied" in text
-    assert "authorities-not-saved" in in_status(world)
-    assert world.snapshots
+    taken = set(world.snapshots)
+    run(world, 30)
+    assert taken
+    assert set(world.snapshots) == taken
+    assert in_status(world) == {"authorities-not-saved"}
     world.before = lambda _: None
     run(world, 62)
     assert world.disks.are_authorities_saved

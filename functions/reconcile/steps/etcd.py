@@ -11,7 +11,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from functions.domain import alert_texts, quorum, restore_texts
-from functions.domain.etcd import RunningSnapshot, Snapshot
+from functions.domain.etcd import RunningSnapshot, Snapshot, StoredSnapshot
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.join_records import Admission
 from functions.domain.lasting_snapshots import (
@@ -19,15 +19,17 @@ from functions.domain.lasting_snapshots import (
     lasting_key,
     why_worse,
 )
+from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.resources import InstanceId
 from functions.domain.snapshots import (
     SNAPSHOT_ENDS_WITHIN,
+    awaits_authorities,
     is_worth_recording,
     snapshot_key,
     with_saved_authorities,
 )
 from functions.errors import ConfigurationError, PermanentError, RefusedError, RetryableError
-from functions.reconcile.notify import notify
+from functions.reconcile.notify import notify, notify_if_lasting
 from functions.reconcile.plan import (
     LATER,
     SOON,
@@ -46,6 +48,10 @@ from functions.settings import Settings
 # The lock on etcd's membership lasts longer than any pass.
 LEASE = timedelta(seconds=60)
 _SNAPSHOT_AGAIN_AFTER = timedelta(minutes=1)
+# KMS may need five minutes to honour the tag of a new key (KMS guide, tag-authorization.html).
+# The role of the machines depends on that tag.
+_AUTHORITIES_TRIED_FOR = timedelta(minutes=10)
+_AUTHORITIES_AGAIN_AFTER = timedelta(minutes=3)
 _UPLOAD_VALID_FOR = timedelta(minutes=1)
 _CLUSTER_ID_KEPT = timedelta(days=36_500)
 
@@ -282,9 +288,28 @@ def _back_up_authorities(
         why = saved.reason if isinstance(saved, Unknown) else "they have changed meanwhile"
         problem = f"{machine} could not save the certificate authorities: {why}"
     ports.log.info("authorities_not_saved", reason=problem)
-    if not snapshot.authorities_saved:
-        message = restore_texts.authorities_not_saved(problem, settings.snapshot_every)
+    if snapshot.authorities_saved:
+        return
+    every = settings.snapshot_every
+    message = restore_texts.authorities_not_saved(problem, every)
+    if not snapshot.versions:
         notify(ports, message, now=at)
+        return
+    lasting = _AUTHORITIES_TRIED_FOR
+    notify_if_lasting(ports, message, now=at, lasting=lasting, recurs_within=2 * every)
+    again = ReconcileRequest(ALL_CONTROL_PLANES, "the certificate authorities are not saved")
+    ports.queues.enqueue_later(again, now=at, after=_AUTHORITIES_AGAIN_AFTER)
+
+
+def snapshot_interval(
+    newest: StoredSnapshot | Unknown | None, ports: Ports, settings: Settings, *, at: datetime
+) -> timedelta:
+    """Return a short interval while the authorities are not saved, until the alert is sent."""
+    if not (settings.authorities_key and awaits_authorities(newest)):
+        return settings.snapshot_every
+    alert = restore_texts.AUTHORITIES_NOT_SAVED
+    sent_at = read_or_unknown(lambda: ports.store.flag_set_at(alert, now=at))
+    return _AUTHORITIES_AGAIN_AFTER if sent_at is None else settings.snapshot_every
 
 
 def report_blocked(step: BlockedByEtcd, ports: Ports, *, at: datetime) -> MustWait:
