@@ -205,14 +205,7 @@ class AutoScalingClient:
 
     def launch_error(self, group: str, *, since: datetime) -> str | None:
         with translate_errors("Auto Scaling", "DescribeScalingActivities"):
-            answer = self._client.describe_scaling_activities(
-                AutoScalingGroupName=group, MaxRecords=1
-            )
-        for activity in answer["Activities"]:
-            is_launch = activity.get("Description", "").startswith("Launching")
-            if is_launch and activity["StatusCode"] == "Failed" and activity["StartTime"] >= since:
-                return str(activity.get("StatusMessage", "Auto Scaling gives no reason"))
-        return None
+            return read_launch_error(self._client, group, since=since)
 
     def suspend_launch(self, group: str, reason: str, *, until: datetime) -> None:
         """Suspend launches in the group, after tagging it with the end of the suspension.
@@ -312,6 +305,24 @@ class BatchAutoScalingClient(AutoScalingClient):
             if group not in self._hooks_by_group:
                 self._hooks_by_group[group] = self.own_hooks(group)
             return self._hooks_by_group[group]
+
+
+def read_launch_error(client: Any, group: str, *, since: datetime) -> str | None:
+    """Return the error of the newest finished launch, if it began since then and has failed.
+
+    Running activities come first, and then the others, the newest first. A page may be empty (Auto
+    Scaling API reference, DescribeScalingActivities). Raises botocore's errors.
+    """
+    pages = client.get_paginator("describe_scaling_activities").paginate(AutoScalingGroupName=group)
+    for activity in (one for page in pages for one in page["Activities"]):
+        if activity["StatusCode"] not in ("Successful", "Failed", "Cancelled"):
+            continue
+        if activity["StartTime"] < since:
+            break
+        if activity.get("Description", "").startswith("Launching"):
+            reason = str(activity.get("StatusMessage", "Auto Scaling gives no reason"))
+            return None if activity["StatusCode"] == "Successful" else reason
+    return None
 
 
 @contextmanager

@@ -202,7 +202,7 @@ class AutoScaling(Protocol):
         """Set the protection from scale-in. All instances must be in service or in standby."""
 
     def launch_error(self, group: str, *, since: datetime) -> str | None:
-        """Return the error if the group's latest activity is a launch that failed since then."""
+        """Return the error of the newest finished launch, if it began since then and has failed."""
 
     def suspend_process(self, group: str, process: str) -> None: ...
 

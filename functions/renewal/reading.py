@@ -30,7 +30,9 @@ def with_failed_launches(facts: RenewalFacts, attempt: Attempt, ports: Ports) ->
     failed = frozenset(one.instance for one in ports.store.failed_launches(now=facts.now))
     error = None
     if not facts.pending:
-        error = ports.autoscaling.launch_error(facts.group.name, since=attempt.started_at)
+        # Auto Scaling also cancels the launch of a worker that has joined, and is lost while held.
+        since = attempt.held_since or attempt.started_at
+        error = ports.autoscaling.launch_error(facts.group.name, since=since)
     return replace(facts, failed_launches=failed, launch_error=error)
 
 

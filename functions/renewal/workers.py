@@ -91,6 +91,9 @@ def go_on(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
         return _prepare(renewal, attempt, facts)
     is_holding = any(machine not in attempt.released for machine in _joined(facts))
     held_since = (attempt.held_since or now) if is_holding else None
+    if not facts.pending:
+        # After a held worker is lost, only the launches since this time count as failed.
+        held_since = attempt.held_since
     launching = tuple(machine for machine in facts.pending if machine not in _joined(facts))
     attempt = replace(attempt, refresh=refresh.id, launching=launching, held_since=held_since)
     renewal = replace(renewal, attempt=attempt)

@@ -8,6 +8,8 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
+from functions.clients.autoscaling import read_launch_error
+
 GROUP = "AWS::AutoScaling::AutoScalingGroup"
 IN_PROGRESS = ("CREATE_IN_PROGRESS", "UPDATE_IN_PROGRESS", "DELETE_IN_PROGRESS")
 """The states with which a change of a stack begins."""
@@ -58,7 +60,7 @@ class Reports:
                 yield describe_event(event)
 
     def _failed_launches(self, stack: Mapping[str, Any]) -> Iterator[str]:
-        """Yield the newest failed scaling activity of each group in the stack.
+        """Yield the failure of the newest finished launch of each group in the stack.
 
         Activities from before the stack's latest change are ignored.
         """
@@ -73,14 +75,9 @@ class Reports:
 
 
 def failed_launch(autoscaling: Any, group: str, began: datetime) -> str | None:
-    """Return a message about the group's newest failed scaling activity since `began`, or None."""
-    answer = autoscaling.describe_scaling_activities(AutoScalingGroupName=group)
-    for activity in answer["Activities"]:
-        has_failed = activity["StatusCode"] == "Failed"
-        if has_failed and activity["StartTime"] >= began:
-            reason = activity["StatusMessage"]
-            return f"{group} cannot launch instances: {reason}"
-    return None
+    """Return a message if the group's newest finished launch since `began` has failed."""
+    reason = read_launch_error(autoscaling, group, since=began)
+    return None if reason is None else f"{group} cannot launch instances: {reason}"
 
 
 def latest_change(events: StackEvents, first: tuple[str, ...]) -> StackEvents:

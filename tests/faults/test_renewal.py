@@ -515,7 +515,13 @@ def test_a_new_worker_that_dies_while_it_boots_stops_the_renewal() -> None:
 def test_a_waiting_worker_that_is_lost_is_no_failed_launch() -> None:
     scene = with_held_worker(outdated_cluster())
     scene.run(timedelta(seconds=20))
-    kill(scene.world, *scene.held())
+    world, (lost,) = scene.world, scene.held()
+    kill(world, lost)
+    # Auto Scaling takes a while to launch the next one.
+    world.cancelled_launch = world.instances[lost].launched_at
+    world.refreshes[WORKERS].status = "Pending"
+    scene.run(minutes(2))
+    world.cancelled_launch, world.refreshes[WORKERS].status = None, "InProgress"
     scene.successors_start = True
     scene.run_to_rest()
     assert (scene.renewal.stage, scene.old_left()) == (Stage.FINISHED, [])

@@ -32,9 +32,10 @@ class Activity:
         """Store the subnet and zone of the activity's machine."""
         self.details = {"Subnet ID": subnet_id, "Availability Zone": zone}
 
-    def end(self, failure: str | None = None) -> None:
+    def end(self, failure: str | None = None, *, is_cancelled: bool = False) -> None:
         """End the activity. It was successful, unless `failure` gives a reason."""
-        self.status_code = "Successful" if failure is None else "Failed"
+        failed = "Cancelled" if is_cancelled else "Failed"
+        self.status_code = "Successful" if failure is None else failed
         self.status_message = failure or ""
         self.progress = 100
         self.end_time = utcnow()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from moto.core.utils import utcnow
 
 from lab.cloud.events.payloads import (
+    LAUNCHING,
     ActivityEvent,
     LifecycleActionEvent,
     Location,
@@ -80,9 +81,9 @@ class ActivityLog:
         """End the activity and announce its result.
 
         It was successful, unless `failure` gives a reason. `member` is None if EC2 refused the
-        launch, so that there is no machine.
+        launch, so that there is no machine. A failed launch that had a machine is Cancelled.
         """
-        activity.end(failure)
+        activity.end(failure, is_cancelled=member is not None and transition == LAUNCHING)
         news = ActivityEvent(
             activity_id=activity.activity_id,
             request_id=activity.request_id,

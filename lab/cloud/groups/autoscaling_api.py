@@ -167,7 +167,7 @@ class GroupsResponse(AutoScalingResponse):
         return self._paged("AutoScalingInstances", entries, "InstanceId")
 
     def describe_scaling_activities(self) -> ActionResult:
-        """Return one page of activities, the newest first.
+        """Return one page of activities: the running ones first, and then the newest first.
 
         The request may limit them to one group, or to certain ids. The activities of a deleted
         group are still listed.
@@ -176,6 +176,7 @@ class GroupsResponse(AutoScalingResponse):
         with self._groups.lock:
             activity_log = self._groups.lifecycle.activity_log
             activities = activity_log.activities[::-1]
+            activities.sort(key=lambda activity: activity.end_time is not None)
             if name := self._get_param("AutoScalingGroupName"):
                 activities = [activity for activity in activities if activity.group_name == name]
             if ids := self._get_param("ActivityIds", []):

@@ -133,7 +133,8 @@ class Refresher:
         for activity in reversed(self._lifecycle.activity_log.activities):
             if activity.start_time < refresh.progressed_at:
                 break
-            if activity.group_name == refresh.group.name and activity.status_code == "Failed":
+            has_failed = activity.status_code in ("Failed", "Cancelled")
+            if activity.group_name == refresh.group.name and has_failed:
                 return f"{activity.description} failed: {activity.status_message}"
         return None
 

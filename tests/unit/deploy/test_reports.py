@@ -25,9 +25,9 @@ def event(resource, status, reason=None, type_="AWS::AutoScaling::AutoScalingGro
     }
 
 
-def activity(status, message="", *, minutes=1):
+def activity(status, message="", *, minutes=1, does="Launching a new EC2 instance"):
     at = BEGAN + timedelta(minutes=minutes)
-    return {"StatusCode": status, "StatusMessage": message, "StartTime": at}
+    return {"StatusCode": status, "StatusMessage": message, "StartTime": at, "Description": does}
 
 
 class Account:
@@ -52,9 +52,14 @@ class Account:
         role = {"ResourceType": "AWS::IAM::Role", "PhysicalResourceId": "regrow-mine-worker"}
         return {"StackResources": [role, group]}
 
-    def describe_scaling_activities(self, AutoScalingGroupName):  # noqa: N803
+    def get_paginator(self, operation):
+        assert operation == "describe_scaling_activities"
+        return self
+
+    def paginate(self, AutoScalingGroupName):  # noqa: N803
+        """A page may be empty although others follow."""
         assert AutoScalingGroupName == GROUP
-        return {"Activities": self.activities}
+        return [{"Activities": []}, *({"Activities": [one]} for one in self.activities)]
 
 
 def said_of(account):
@@ -70,6 +75,21 @@ def test_a_group_that_gets_no_machine_is_reported_once_with_the_newest_reason():
         [activity("InProgress"), activity("Failed", QUOTA), activity("Failed", "older")]
     )
     assert said_of(account) == [f"{GROUP} cannot launch instances: {QUOTA}"]
+
+
+@pytest.mark.parametrize(
+    ("activities", "is_reported"),
+    [
+        ([activity("Cancelled", QUOTA)], True),
+        ([activity("InProgress", minutes=-1), activity("Failed", QUOTA)], True),
+        ([activity("Successful", does="Terminating"), activity("Failed", QUOTA)], True),
+        ([activity("Successful"), activity("Failed", QUOTA)], False),
+        ([activity("Failed", QUOTA, does="Terminating")], False),
+    ],
+)
+def test_the_newest_finished_launch_decides(activities, is_reported):
+    expected = [f"{GROUP} cannot launch instances: {QUOTA}"] if is_reported else []
+    assert said_of(Account(activities)) == expected
 
 
 def test_a_failure_from_before_this_change_is_not_reported():
@@ -89,7 +109,7 @@ def test_resources_that_failed_are_reported_in_the_order_in_which_they_failed():
 
 def test_a_deployment_that_may_not_read_scaling_activities_continues_and_reports_it_once():
     class Denied(Account):
-        def describe_scaling_activities(self, AutoScalingGroupName):  # noqa: N803
+        def paginate(self, AutoScalingGroupName):  # noqa: N803
             raise ClientError(
                 {"Error": {"Code": "AccessDenied", "Message": GROUP}}, "DescribeScalingActivities"
             )

@@ -230,6 +230,8 @@ class World:
     is_renewing: bool = False
     # If true, EC2 has no capacity for new instances.
     sold_out: bool = False
+    # When the newest finished launch began, if it was cancelled.
+    cancelled_launch: datetime | None = None
     # The UIDs of Nodes that remain after they are deleted.
     finalized: set[str] = field(default_factory=set)
     # The expiry time of each flag, such as the flag that an alert was already sent.

@@ -575,6 +575,8 @@ class FakeAutoScaling(_Edge):
 
     def launch_error(self, group: str, *, since: datetime) -> str | None:
         with self.call("launch_error") as world:
+            if world.cancelled_launch and world.cancelled_launch >= since:
+                return "The launch was given up."
             return "InsufficientInstanceCapacity" if world.sold_out else None
 
     def suspend_process(self, group: str, process: str) -> None:

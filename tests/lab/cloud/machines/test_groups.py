@@ -209,7 +209,7 @@ def test_a_failed_launch_is_reported_and_repeated(aws: Aws) -> None:
     fleet.wait_in_service(1)
     outcomes = [activity["StatusCode"] for activity in fleet.activities()]
     assert outcomes[0] == "Successful"
-    assert "Failed" in outcomes
+    assert "Cancelled" in outcomes
 
 
 def test_events_about_launch_and_termination_have_the_documented_form(aws: Aws) -> None:

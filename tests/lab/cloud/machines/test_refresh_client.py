@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
+
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.renewal import Refresh
 from functions.domain.resources import InstanceId
+from tests.lab.cloud.machines.fleet import Fleet
 from tests.lab.cloud.machines.rig import Aws, eventually
 from tests.lab.cloud.machines.test_refresh import ended, outdated, states
 
@@ -38,3 +41,17 @@ def test_a_cancellation_may_be_repeated(aws: Aws) -> None:
     assert ended(fleet) == "Cancelled"
     client.cancel_refresh(fleet.name)
     eventually(lambda: [member["InstanceId"] for member in fleet.members()] == old)
+
+
+def test_a_running_termination_does_not_hide_a_cancelled_launch(aws: Aws) -> None:
+    fleet = Fleet.of(aws, 1)
+    (old,) = fleet.wait_in_service(1)
+    fleet.put_hook("join", "LAUNCHING")
+    fleet.put_hook("leave", "TERMINATING")
+    client, began = AutoScalingClient(fleet.api), fleet.activities()[0]["StartTime"]
+    assert client.launch_error(fleet.name, since=began) is None
+    fleet.api.set_instance_health(InstanceId=old["InstanceId"], HealthStatus="Unhealthy")
+    fleet.complete("join", "ABANDON", InstanceId=fleet.wait_state("Pending:Wait"))
+    assert client.launch_error(fleet.name, since=began) == "The launch was given up."
+    assert client.launch_error(fleet.name, since=datetime.now(UTC)) is None
+    assert [one["StatusCode"] for one in fleet.activities()[-2:]] == ["Cancelled", "Successful"]
