@@ -57,14 +57,18 @@ def account_warnings(spec: ClusterSpec, checked: Checked, session: Any) -> list[
 
 
 def ebs_key_warnings(ec2: Any, kms: Any) -> list[str]:
-    """Warn if the account encrypts all new volumes with a customer managed key.
+    """Regrow encrypts all disks, so the default key applies even without encryption by default.
 
     See the Auto Scaling guide, "Required AWS KMS key policy for use with encrypted volumes".
     """
     try:
-        if not ec2.get_ebs_encryption_by_default()["EbsEncryptionByDefault"]:
+        is_default = ec2.get_ebs_encryption_by_default()["EbsEncryptionByDefault"]
+        # An account without any key has none of its own.
+        if not is_default and not kms.list_keys(Limit=1)["Keys"]:
             return []
         key_id = ec2.get_ebs_default_kms_key_id()["KmsKeyId"]
+        if key_id.endswith("alias/aws/ebs"):
+            return []
         key = kms.describe_key(KeyId=key_id)["KeyMetadata"]
     except ClientError as error:
         return [f"The default key of EBS was not checked: {error}"]

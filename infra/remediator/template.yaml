@@ -350,7 +350,7 @@ Resources:
         - autoscaling:RecordLifecycleActionHeartbeat
         - autoscaling:SuspendProcesses
         - autoscaling:ResumeProcesses
-        # A refresh with another launch template also needs ec2:RunInstances, which no function has.
+        # If AWS also demands ec2:RunInstances, which no function has, the operator starts the refresh.
         - autoscaling:StartInstanceRefresh
         - autoscaling:CancelInstanceRefresh
         - autoscaling:SetInstanceProtection

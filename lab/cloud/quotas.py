@@ -1,4 +1,4 @@
-"""Lambda's GetAccountSettings, which moto lacks. The quota is AWS's default, and not enforced."""
+"""The account's settings that moto lacks. Lambda's quota is AWS's default, and not enforced."""
 
 from __future__ import annotations
 
@@ -6,6 +6,9 @@ import json
 from typing import Any
 
 from moto.awslambda import urls
+from moto.core.responses import ActionResult
+from moto.ec2.responses.elastic_block_store import ElasticBlockStore
+from moto.kms.models import kms_backends
 
 
 def _account_settings(*_: Any) -> tuple[int, dict[str, str], str]:
@@ -13,6 +16,15 @@ def _account_settings(*_: Any) -> tuple[int, dict[str, str], str]:
     return 200, {"Content-Type": "application/json"}, json.dumps({"AccountLimit": limit})
 
 
+def _default_key(self: Any) -> ActionResult:
+    """moto describes even the key of AWS as a customer's, so its alias stands for it."""
+    key, aws_key = self.ec2_backend.default_kms_key_id, "alias/aws/ebs"
+    kms = kms_backends[self.current_account][self.region]
+    is_of_aws = not key or (kms.alias_exists(aws_key) and kms.describe_key(aws_key).arn == key)
+    return ActionResult({"KmsKeyId": aws_key if is_of_aws else key})
+
+
 def install() -> None:
     """Call this before the server is created."""
     urls.url_paths[r"{0}/2016-08-19/account-settings/?$"] = _account_settings
+    ElasticBlockStore.get_ebs_default_kms_key_id = _default_key

@@ -14,6 +14,7 @@ from infra.cluster import image_features
 from infra.cluster.checking import check
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.cluster.differences import differences
+from infra.cluster.warnings import ebs_key_warnings
 from infra.create import make_stacks
 from infra.deployment.errors import DeploymentError
 from regrow.cli import main
@@ -137,3 +138,12 @@ def test_a_cluster_gets_its_pod_subnet_only_at_its_creation(world: World) -> Non
     for changed in (with_network(site, "pods", "10.245.0.0/16"), described(site, "pods")):
         with pytest.raises(DeploymentError, match=r"10\.244\.0\.0/16 in the existing cluster"):
             check(changed, site.session, print)
+
+
+def test_a_default_key_of_ones_own_gets_a_warning_without_encryption_by_default(world):
+    ec2, kms = world.site.client("ec2"), world.site.client("kms")
+    key = kms.create_key()["KeyMetadata"]["Arn"]
+    assert ebs_key_warnings(ec2, kms) == []
+    ec2.modify_ebs_default_kms_key_id(KmsKeyId=key)
+    (warning,) = ebs_key_warnings(ec2, kms)
+    assert key in warning
