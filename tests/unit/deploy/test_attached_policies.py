@@ -66,7 +66,7 @@ def test_a_stack_is_deleted_although_users_have_attached_policies(account: Any) 
 
 
 def test_machines_are_released_again_while_their_stack_is_being_deleted(account):
-    formation, releases = account.client("cloudformation"), []
+    formation, releases = account.client("cloudformation"), list[int]()
     formation.create_stack(StackName=STACK, TemplateBody=json.dumps(TEMPLATE))
 
     def wait_for_a_late_machine(parsed, **_):
