@@ -57,10 +57,14 @@ def of(session: Any) -> set[str]:
     images = session.client("ec2").describe_images(Owners=["self"])["Images"]
     found |= {one["ImageId"] for one in images}
     kms = session.client("kms")
-    for key in kms.list_keys()["Keys"]:
-        about = kms.describe_key(KeyId=key["KeyId"])["KeyMetadata"]
-        if about["KeyManager"] == "CUSTOMER":
-            found.add(f"key {about['KeyId']}: {about['KeyState']}")
+    # moto describes the keys of AWS, such as that of EBS, as a customer's.
+    aliases = kms.list_aliases()["Aliases"]
+    of_aws = {
+        one.get("TargetKeyId") for one in aliases if one["AliasName"].startswith("alias/aws/")
+    }
+    for key in {one["KeyId"] for one in kms.list_keys()["Keys"]} - of_aws:
+        about = kms.describe_key(KeyId=key)["KeyMetadata"]
+        found.add(f"key {key} ({about['Description']}): {about['KeyState']}")
     return found
 
 
