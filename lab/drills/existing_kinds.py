@@ -156,8 +156,8 @@ KINDS = {
         ),
         ExistingKind(
             "trial-stopped",
-            "`regrow trial` gets Ctrl-C in its first scene",
-            "no scene counts as passed, and the account is as before",
+            "`regrow trial` gets Ctrl-C in its second scene",
+            "only the first scene counts as passed, and the account is as before",
             trial.interrupt,
             trial.account_for_trial,
         ),

@@ -55,22 +55,22 @@ def play_every_scene(drill: ExistingDrill) -> None:
     report = _report(drill)
     others = [name for name, scene in _scenes(report).items() if scene["result"] != "passed"]
     drill.findings.append(judge_none("every scene has passed", others))
-    denied = [one["id"] for one in report["questions"] if one["answer"] == "no"]
-    drill.findings.append(judge_none("no question has the answer no", denied))
     by_command = report["removal"]["by_command"]
     drill.findings.append(judge_none("the function alone removes the trial", by_command))
 
 
 def interrupt(drill: ExistingDrill) -> None:
     def hear(line: str, process: _Process) -> None:
-        if "`regrow drill` terminates i-" in line:
+        if "shrinking the group by" in line:
             process.send_signal(signal.SIGINT)
 
+    only = ("--only", "silent-host", "--only", "scale-in")
     with _compared(drill):
-        type_command(drill, *_TRIAL, "--only", "worker", exit_code=130, hear=hear)
-    results = [scene["result"] for scene in _scenes(_report(drill)).values()]
-    is_honest = results == ["passed"] + ["not tried"] * (len(results) - 1)
-    drill.findings.append(Finding("only the creation has passed", is_honest, ", ".join(results)))
+        type_command(drill, *_TRIAL, *only, exit_code=130, hear=hear)
+    scenes = _scenes(_report(drill))
+    tried = {name: one["result"] for name, one in scenes.items() if one["result"] != "not tried"}
+    is_honest = tried == {"create": "passed", "silent-host": "passed"}
+    drill.findings.append(Finding("only finished scenes have a result", is_honest, f"{tried}"))
 
 
 def kill_during_the_creation(drill: ExistingDrill) -> None:
@@ -168,6 +168,8 @@ def _report(drill: ExistingDrill) -> dict[str, Any]:
     drill.findings.append(judge_none("the report has nothing private", _PRIVATE.findall(page)))
     (data,) = re.findall(r'<script type="application/json"[^>]*>(.*?)</script>', page, re.DOTALL)
     report: dict[str, Any] = json.loads(data)
+    denied = [one["id"] for one in report["questions"] if one["answer"] == "no"]
+    drill.findings.append(judge_none("no question has the answer no", denied))
     source = report["source"]
     drill.findings.append(Finding("it says that it is simulated", source == "simulation", source))
     return report
