@@ -64,7 +64,9 @@ def of(session: Any) -> set[str]:
     }
     for key in {one["KeyId"] for one in kms.list_keys()["Keys"]} - of_aws:
         about = kms.describe_key(KeyId=key)["KeyMetadata"]
-        found.add(f"key {key} ({about['Description']}): {about['KeyState']}")
+        # KMS deletes no key before a week is over. It costs nothing meanwhile.
+        if about["KeyState"] != "PendingDeletion":
+            found.add(f"key {key} ({about['Description']})")
     return found
 
 

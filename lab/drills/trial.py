@@ -138,9 +138,7 @@ def _compared(drill: ExistingDrill) -> Iterator[set[str]]:
     before = inventory.of(session)
     yield before
     after = inventory.of(session)
-    # KMS deletes no key before a week is over.
-    new = sorted(one for one in after - before if "PendingDeletion" not in one)
-    drill.findings.append(judge_none("nothing of the trial is left", new))
+    drill.findings.append(judge_none("nothing of the trial is left", sorted(after - before)))
     drill.findings.append(judge_none("all else is unchanged", sorted(before - after)))
 
 

@@ -114,8 +114,7 @@ def test_a_trial_touches_nothing_of_a_cluster_with_a_similar_name(world, tmp_pat
     eventually(is_removed, 60)
     after = inventory.of(site.session)
     assert errors == []
-    assert {one for one in after - before if "PendingDeletion" not in one} == set()
-    assert before - after == set()
+    assert after == before
 
 
 @pytest.mark.parametrize("name", ["prod", SIMILAR, "trial-"])
