@@ -134,7 +134,9 @@ def _play(script: Script, scene: Scene, outcome: Outcome, report: Report) -> boo
     except NotTriedError as error:
         unfinished = str(error)
     whole = scene.until(scene.judge_whole, within_s=within_s)
-    denials = judge_none("AWS refuses the functions nothing", scene.cluster.denials(since))
+    denials = judge_none(
+        "the functions have the rights that they need", scene.cluster.denials(since)
+    )
     # The refusal comes first, because it is the likely cause of all else.
     outcome.findings.insert(0, denials)
     outcome.findings.extend(whole)

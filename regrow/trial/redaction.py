@@ -19,7 +19,8 @@ _ALIASES = {
 }
 _ALIASED = re.compile("|".join(f"(?P<{kind}>{one})" for kind, one in _ALIASES.items()), re.I)
 _SECRET = re.compile(
-    r"-----BEGIN|\b(?:AKIA|ASIA|AROA|AIDA)[A-Z0-9]{12,}|\beyJ[\w-]{10,}|\b[a-z0-9]{6}\.[a-z0-9]{16}\b"
+    r"-----BEGIN|\b(?:AKIA|ASIA|AROA|AIDA)[A-Z0-9]{12,}|\beyJ[\w-]{10,}"
+    r"|\b[a-z0-9]{6}\.[a-z0-9]{16}\b"
     r"|[0-9a-f]{40,}|(?<![\w+/])(?=[\w+/]*\d)(?=[\w+/]*[A-Z])(?=[\w+/]*[a-z])[A-Za-z0-9+/]{40,}"
 )
 """Keys as PEM, ids of logins, tokens of service accounts and of kubeadm, and long random texts."""
