@@ -175,8 +175,10 @@ class HookResource(CloudFormationModel):
         )
 
     def delete(self, account_id: str, region_name: str) -> None:
+        """CloudFormation accepts that the hook is gone already."""
         backend = _backend(account_id, region_name)
-        if self.group_name in backend.autoscaling_groups:
+        has_group = self.group_name in backend.autoscaling_groups
+        if has_group and backend.hooks_of(self.group_name, [self.name]):
             backend.delete_lifecycle_hook(self.group_name, self.name)
 
 
