@@ -64,6 +64,8 @@ def interrupt(drill: ExistingDrill) -> None:
         if "shrinking the group by" in line:
             process.send_signal(signal.SIGINT)
 
+    # A shell's background job ignores SIGINT, and the trial would inherit that.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     only = ("--only", "silent-host", "--only", "scale-in")
     with _compared(drill):
         type_command(drill, *_TRIAL, *only, exit_code=130, hear=hear)

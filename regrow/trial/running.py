@@ -138,7 +138,9 @@ def _private_names(account: Account) -> Iterator[str]:
 
 def _play_and_remove(cluster: TrialCluster, scripts: Sequence[Script], report: Report) -> int:
     for ending in (signal.SIGTERM, signal.SIGHUP):
-        signal.signal(ending, signal.default_int_handler)
+        # `nohup` ignores SIGHUP, so that the trial outlasts its terminal.
+        if signal.getsignal(ending) is not signal.SIG_IGN:
+            signal.signal(ending, signal.default_int_handler)
     is_interrupted = False
     try:
         play_all(cluster, scripts, report)
