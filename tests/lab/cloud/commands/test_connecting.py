@@ -297,7 +297,7 @@ def test_each_obstacle_is_named_and_no_kubeconfig_is_written(computer, control_p
     monkeypatch.setenv("PATH", str(computer.home))
     assert "needs AWS's session-manager-plugin" in computer.connect(exit_code=3).output
     monkeypatch.setenv("PATH", str(session_manager.ensure() / "old"))
-    assert "version 1.2.398.0, but AWS needs 1.2.764.0" in computer.connect(exit_code=3).output
+    assert "version 1.2.0.0, but AWS needs 1.2.764.0" in computer.connect(exit_code=3).output
     assert not (computer.home / "config").exists()
 
 
