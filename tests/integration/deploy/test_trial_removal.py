@@ -11,7 +11,7 @@ from botocore.exceptions import ClientError
 from infra.deployment.account_rules import AccountRules
 from infra.deployment.stack import ensure_stack
 from infra.deployment.template_files import INFRA, resources
-from infra.trial import names
+from infra.trial import names, stacks
 from infra.trial.remover import Remover
 from infra.trial.stacks import TEMPLATE, existing_trials, tag_the_rest
 from lab.drills import inventory
@@ -115,6 +115,26 @@ def test_a_trial_touches_nothing_of_a_cluster_with_a_similar_name(world, tmp_pat
     after = inventory.of(site.session)
     assert errors == []
     assert after == before
+
+
+def test_the_command_removes_what_the_function_cannot(world, monkeypatch):
+    monkeypatch.setattr(stacks, "_FAILS_FOR_S", 0)
+    site = world.site
+    site.image()
+    inventory.add_foreign(site.session)
+    before = inventory.of(site.session)
+    role_of_function(site)
+
+    def refuse(**_):
+        raise ClientError({"Error": {"Code": "ServiceException"}}, "Invoke")
+
+    site.session.events.register("before-call.lambda.Invoke", refuse)
+    made(site, described(site, TRIAL, account={"tags": {names.TAG: TRIAL}}))
+    removal = stacks.remove_trial(TRIAL, site.session, print)
+    assert f"the group regrow-{TRIAL}-control-plane" in removal.by_command
+    assert "ServiceException" in removal.errors[0]
+    assert removal.left == []
+    assert inventory.of(site.session) == before
 
 
 @pytest.mark.parametrize("name", ["prod", SIMILAR, "trial-"])
