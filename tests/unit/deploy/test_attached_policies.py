@@ -68,10 +68,11 @@ def test_a_stack_is_deleted_although_users_have_attached_policies(account: Any) 
 def test_machines_are_released_again_while_their_stack_is_being_deleted(account):
     formation, releases = account.client("cloudformation"), list[int]()
     formation.create_stack(StackName=STACK, TemplateBody=json.dumps(TEMPLATE))
+    waits = iter([True])
 
     def wait_for_a_late_machine(parsed, **_):
         for stack in parsed.get("Stacks", ()):
-            if stack["StackStatus"] == "DELETE_COMPLETE" and len(releases) < 2:
+            if stack["StackStatus"] == "DELETE_COMPLETE" and next(waits, False):
                 stack["StackStatus"] = "DELETE_IN_PROGRESS"
 
     formation.meta.events.register("after-call.*.DescribeStacks", wait_for_a_late_machine)
