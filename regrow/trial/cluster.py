@@ -23,6 +23,7 @@ from infra.deployment import names as resource_names
 from infra.deployment.account_rules import AccountRules
 from infra.deployment.lookups import listed
 from infra.trial import names
+from infra.trial.remover import FUNCTIONS
 from regrow.checks.news import machines_of
 from regrow.checks.writer import ApiServer
 from regrow.connecting.connection import Connection
@@ -140,7 +141,7 @@ class TrialCluster:
     def denials(self, since: datetime) -> list[str]:
         """Return the refusals of AWS that the functions have logged."""
         logs, found = self.client("logs"), set[str]()
-        for function in ("intake", "remediate", "sweep", "drill", "read", "mint", "approve"):
+        for function in FUNCTIONS:
             group = f"/aws/lambda/{resource_names.function(self.name, function)}"
             pages = logs.get_paginator("filter_log_events").paginate(
                 logGroupName=group, startTime=int(since.timestamp() * 1000)
