@@ -468,7 +468,13 @@ def test_a_group_with_a_machine_in_standby_can_be_removed(world):
     )
     assert state() == "Standby"
     release_machines(group, autoscaling)
-    assert state().startswith("Terminating")
+    eventually(
+        lambda: (
+            not autoscaling.describe_auto_scaling_instances(InstanceIds=[machine])[
+                "AutoScalingInstances"
+            ]
+        )
+    )
 
 
 def test_a_group_that_is_released_launches_nothing_and_holds_nothing(world):
