@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import statistics
 import subprocess
-import sys
 import time
 
 from lab.bench import Say
 from lab.cluster import Cluster, wait_for
 from lab.drills.many_nodes import Crowd, crowd
+from lab.drills.terminal import REGROW
 
 MACHINES = 100
 """The fake machines that are added to the cluster's own machines."""
@@ -17,11 +17,10 @@ _ROUNDS = 5
 """The timed runs of each command. One more run before them warms the command up."""
 _MESSAGE_COUNTS = ("ApproximateNumberOfMessages", "ApproximateNumberOfMessagesNotVisible")
 """The queue of passes counts as empty if both of these attributes are 0."""
-_REGROW = (sys.executable, "-m", "regrow")
 _COMMANDS = {
-    "regrow_help_s": (*_REGROW, "--help"),
-    "regrow_status_s": (*_REGROW, "status"),
-    "regrow_machines_s": (*_REGROW, "machines"),
+    "regrow_help_s": (*REGROW, "--help"),
+    "regrow_status_s": (*REGROW, "status"),
+    "regrow_machines_s": (*REGROW, "machines"),
     "kubectl_get_nodes_s": ("kubectl", "get", "nodes"),
 }
 """The timed commands, by the name of their figure in figures.json."""

@@ -5,11 +5,8 @@ Regrow observes the cluster or heals it, and is removed at the end.
 
 from __future__ import annotations
 
-import os
 import re
-import signal
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -25,11 +22,11 @@ from lab import plain
 from lab.cloud.compute.instances import FIRST_ADDRESS
 from lab.cluster import COMES_WITHIN_S, Cluster
 from lab.drills.actions import WORKLOAD
+from lab.drills.terminal import REGROW, Process, follow, kill
 from lab.paths import WorldError
 from regrow.checks.findings import Finding, judge_none
 from regrow.checks.timeline import Timeline
 
-_REGROW = (sys.executable, "-m", "regrow")
 _STEP = re.compile(r"\] (creat|updat|delet|check)ing .*")
 _MOST_STEPS = 60
 _REPLICAS = 20
@@ -60,7 +57,7 @@ class ExistingDrill:
         command = " ".join(["regrow", *arguments])
         started = time.monotonic()
         done = subprocess.run(
-            [*_REGROW, *arguments],
+            [*REGROW, *arguments],
             env=self.cluster.environment,
             stdin=subprocess.DEVNULL,
             capture_output=True,
@@ -108,29 +105,20 @@ class ExistingDrill:
     def _kill_at(self, is_reached: Callable[[str], bool], arguments: Sequence[str]) -> str | None:
         """Return None if the command was killed at such a line, and its output if it succeeded."""
         command = " ".join(["regrow", *arguments])
-        shown = []
-        with subprocess.Popen(
-            [*_REGROW, *arguments],
-            env=self.cluster.environment,
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            process_group=0,
-        ) as process:
-            try:
-                for line in process.stdout or ():
-                    if is_reached(line):
-                        self.timeline.note(f"{command} is killed after: {line.strip()}")
-                        return None
-                    shown.append(line)
-                process.wait()
-            finally:
-                if process.returncode is None:
-                    os.killpg(process.pid, signal.SIGKILL)
-        output = "".join(shown)
-        if process.returncode:
-            raise WorldError(f"`{command}` ended with {process.returncode}:\n{output}")
+        is_killed = False
+
+        def hear(line: str, process: Process) -> None:
+            nonlocal is_killed
+            if not is_killed and is_reached(line):
+                kill(process)
+                is_killed = True
+                self.timeline.note(f"{command} is killed after: {line.strip()}")
+
+        code, output = follow([*REGROW, *arguments], self.cluster.environment, hear)
+        if is_killed:
+            return None
+        if code:
+            raise WorldError(f"`{command}` ended with {code}:\n{output}")
         return output
 
     def check(self, promise: str, holds: Callable[[], bool]) -> None:

@@ -6,8 +6,6 @@ safeguard would hide the failure of another, the drill takes the first away.
 
 from __future__ import annotations
 
-import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
@@ -24,6 +22,7 @@ from lab.drills.hanging import signal_part, without_agent
 from lab.drills.lease_checks import LeaseChecks, close_breakers
 from lab.drills.many_nodes import instances
 from lab.drills.operating import host_is_mended, network_fails
+from lab.drills.terminal import REGROW, follow
 from lab.drills.unhealthy import LEASES, Leases, forget_tries
 from lab.linux.cgroups import Cgroup
 from lab.network import firewall
@@ -287,8 +286,5 @@ def _machines(cluster: Cluster) -> dict[str, str]:
 
 def _status(cluster: Cluster) -> str:
     """Return the output of `regrow status` in one line. It exits with 1 for a problem."""
-    command = [sys.executable, "-m", "regrow", "status", "--cluster", cluster.name]
-    done = subprocess.run(
-        command, env=cluster.environment, stdout=subprocess.PIPE, text=True, check=False
-    )
-    return " ".join(done.stdout.split())
+    _, output = follow([*REGROW, "status", "--cluster", cluster.name], cluster.environment)
+    return " ".join(output.split())

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
-import subprocess
 import sys
 from collections.abc import Callable, Mapping
 from hashlib import sha256
@@ -18,6 +18,7 @@ from lab.building.workloads import METRICS_MANIFEST, build_with_workloads
 from lab.cluster import Cluster, empty_world, enter
 from lab.drills import served
 from lab.drills.existing import ExistingDrill
+from lab.drills.terminal import Process, follow
 from lab.paths import CHECKOUT, WorldError
 from lab.progress import Progress
 from regrow.checks.findings import Finding, judge_none
@@ -77,7 +78,8 @@ def _install_package() -> None:
         otherwise=otherwise,
     )
     install = ["pip", "install", "--python", python, "--reinstall-package", "regrow"]
-    run([*uv, *install, str(CHECKOUT)], otherwise=otherwise)
+    # From a folder, uv builds the wheel and installs that.
+    run([*uv, *install, os.environ.get("PACKAGE") or str(CHECKOUT)], otherwise=otherwise)
 
 
 def _fill_cache(cluster: _UsersCluster) -> None:
@@ -127,31 +129,23 @@ def type_command(
     drill: ExistingDrill,
     *arguments: str,
     exit_code: int = 0,
-    hear: Callable[[str, subprocess.Popen[str]], None] | None = None,
+    hear: Callable[[str, Process], None] | None = None,
     variables: Mapping[str, str] | None = None,
 ) -> str:
     """Run the installed command in the user's folder. Show each line, and return them all."""
     environment = {**drill.cluster.environment, **(variables or {})}
     typed = " ".join(["regrow", *arguments])
     drill.timeline.note(f"$ {typed}")
-    lines = []
-    with subprocess.Popen(
-        ["regrow", *arguments],
-        cwd=environment["HOME"],
-        env=environment,
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-    ) as process:
-        for line in process.stdout or ():
-            drill.timeline.note(f"  {line.rstrip()}")
-            lines.append(line)
-            if hear:
-                hear(line, process)
-    if process.returncode != exit_code:
-        raise WorldError(f"`{typed}` ended with {process.returncode}.")
-    return "".join(lines)
+
+    def show(line: str, process: Process) -> None:
+        drill.timeline.note(f"  {line}")
+        if hear:
+            hear(line, process)
+
+    code, output = follow(["regrow", *arguments], environment, show, folder=environment["HOME"])
+    if code != exit_code:
+        raise WorldError(f"`{typed}` ended with {code}.")
+    return output
 
 
 def _judge_dns(cluster: Cluster) -> list[Finding]:

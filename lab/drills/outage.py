@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
-import sys
-import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -17,6 +14,7 @@ from lab.cluster import Cluster, wait_for
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import ControlPlanes, control_planes
 from lab.drills.stolen_token import run_in
+from lab.drills.terminal import REGROW, follow
 from regrow.checks.findings import Finding, judge_none
 from regrow.checks.observer import within
 from regrow.checks.outage_findings import judge_kept, judge_same_pods, judge_same_processes
@@ -39,29 +37,15 @@ def stored_restore(cluster: Cluster) -> dict[str, Any]:
 
 
 def regrow(drill: DrillContext, *arguments: str, within_s: float = 3600) -> Finding:
-    """Run the operator's command, without a kubeconfig, and show what it prints.
-
-    Kill it after `within_s`, because a command that follows Regrow has no time limit of its own.
-    """
-    cluster = drill.cluster
-    environment = {**cluster.environment, "KUBECONFIG": "/dev/null"}
+    """Run the operator's command, without a kubeconfig, and show what it prints."""
     typed = " ".join(["regrow", *arguments])
     drill.timeline.note(typed)
-    with subprocess.Popen(
-        [sys.executable, "-m", "regrow", *arguments, "--cluster", cluster.name],
-        env=environment,
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-    ) as command:
-        limit = threading.Timer(within_s, command.kill)
-        limit.daemon = True
-        limit.start()
-        for line in command.stdout or ():
-            drill.show(f"    {line.rstrip()}")
-        limit.cancel()
-    code = command.returncode
+    code, _ = follow(
+        [*REGROW, *arguments, "--cluster", drill.cluster.name],
+        {**drill.cluster.environment, "KUBECONFIG": "/dev/null"},
+        lambda line, _: drill.show(f"    {line}"),
+        within_s=within_s,
+    )
     return Finding(f"`{typed}` succeeded", code == 0, f"exit code {code}")
 
 

@@ -7,7 +7,6 @@ import os
 import re
 import shutil
 import signal
-import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -23,6 +22,7 @@ from lab.drills import inventory
 from lab.drills.existing import ExistingDrill
 from lab.drills.from_nothing import type_command
 from lab.drills.recipes import account_for_recipes
+from lab.drills.terminal import Process
 from lab.progress import Progress
 from regrow.checks.findings import Finding, judge_none
 
@@ -31,7 +31,6 @@ _REPORT = "report.html"
 _TRIAL = ("trial", "--yes", "--html", _REPORT)
 _PRIVATE = re.compile(r"123456789012|arn:aws|\b10\.\d+\.\d+\.\d+|BEGIN [A-Z]|\beyJ")
 _MISSING_RIGHT = "arc-zonal-shift:ListManagedResources"
-_Process = subprocess.Popen[str]
 
 
 def account_for_trial(name: str, *, delays: str, progress: Progress) -> Cluster:
@@ -60,7 +59,7 @@ def play_every_scene(drill: ExistingDrill) -> None:
 
 
 def interrupt(drill: ExistingDrill) -> None:
-    def hear(line: str, process: _Process) -> None:
+    def hear(line: str, process: Process) -> None:
         if "shrinking the group by" in line:
             process.send_signal(signal.SIGINT)
 
@@ -79,7 +78,7 @@ def kill_during_the_creation(drill: ExistingDrill) -> None:
     """The drill moves the deadline forward, and then only watches."""
     cluster = drill.cluster
 
-    def hear(_: str, process: _Process) -> None:
+    def hear(_: str, process: Process) -> None:
         groups = cluster.client("autoscaling").describe_auto_scaling_groups()["AutoScalingGroups"]
         if process.poll() is None and any(one["Instances"] for one in groups):
             children = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
@@ -109,7 +108,7 @@ def kill_during_the_creation(drill: ExistingDrill) -> None:
 def refuse_fis_and_a_right(drill: ExistingDrill) -> None:
     iam, planted = drill.cluster.client("iam"), list[str]()
 
-    def hear(line: str, _: _Process) -> None:
+    def hear(line: str, _: Process) -> None:
         if line.startswith("spot: not tried"):
             denial = {"Effect": "Deny", "Action": _MISSING_RIGHT, "Resource": "*"}
             policy = json.dumps({"Version": "2012-10-17", "Statement": [denial]})

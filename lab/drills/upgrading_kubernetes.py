@@ -10,9 +10,6 @@ import io
 import json
 import re
 import shutil
-import subprocess
-import sys
-import threading
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -27,6 +24,7 @@ from lab.drills.context import DrillContext, DrillResult
 from lab.drills.etcd_witness import judge_voters
 from lab.drills.existing import ExistingDrill
 from lab.drills.requests import counting
+from lab.drills.terminal import REGROW, Process, follow
 from lab.machines import image_store, stock
 from lab.paths import PROGRAMS
 from lab.progress import Progress
@@ -170,25 +168,11 @@ def _offer_new_version(drill: DrillContext, machines: set[str], control_planes: 
 
 
 def _regrow(drill: DrillContext, *arguments: str) -> int:
-    """Run the command, show its output as it comes, and return its exit code."""
-    with subprocess.Popen(
-        [sys.executable, "-m", "regrow", *arguments],
-        env=drill.cluster.environment,
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-    ) as process:
-        timer = threading.Timer(_WITHIN_S, process.kill)
-        timer.start()
-        try:
-            for line in process.stdout or ():
-                drill.news.read()
-                drill.show(f"  {line.rstrip()}")
-            return process.wait()
-        finally:
-            timer.cancel()
-            process.kill()
+    def show(line: str, _: Process) -> None:
+        drill.news.read()
+        drill.show(f"  {line}")
+
+    return follow([*REGROW, *arguments], drill.cluster.environment, show, within_s=_WITHIN_S)[0]
 
 
 def _judge_pods(cluster: Cluster) -> Finding:
