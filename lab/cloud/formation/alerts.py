@@ -14,6 +14,8 @@ from moto.cloudwatch.utils import make_arn_for_alarm
 from moto.core.common_models import CloudFormationModel
 from moto.sns.models import Topic, sns_backends
 
+from lab.cloud.formation.typed import Typed
+
 SUBSCRIPTION_ATTRIBUTES = (
     "DeliveryPolicy",
     "FilterPolicy",
@@ -24,8 +26,11 @@ SUBSCRIPTION_ATTRIBUTES = (
 )
 
 
-class AlarmResource(CloudFormationModel):
+class AlarmResource(Typed, CloudFormationModel):
     """`AWS::CloudWatch::Alarm` on one metric or one expression."""
+
+    TYPE = "AWS::CloudWatch::Alarm"
+    NAMED_BY = "AlarmName"
 
     def __init__(self, name: str, arn: str) -> None:
         self.name = name
@@ -34,14 +39,6 @@ class AlarmResource(CloudFormationModel):
     @property
     def physical_resource_id(self) -> str:
         return self.name
-
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return "AlarmName"
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::CloudWatch::Alarm"
 
     @classmethod
     def has_cfn_attr(cls, attr: str) -> bool:
@@ -107,8 +104,10 @@ class AlarmResource(CloudFormationModel):
         cloudwatch_backends[account_id][region_name].delete_alarms([self.name])
 
 
-class SubscriptionResource(CloudFormationModel):
+class SubscriptionResource(Typed, CloudFormationModel):
     """`AWS::SNS::Subscription`. Its `key` is the topic's ARN, the endpoint and the protocol."""
+
+    TYPE = "AWS::SNS::Subscription"
 
     def __init__(self, arn: str, key: tuple[str, str, str]) -> None:
         self.arn = arn
@@ -117,14 +116,6 @@ class SubscriptionResource(CloudFormationModel):
     @property
     def physical_resource_id(self) -> str:
         return self.arn
-
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return ""
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::SNS::Subscription"
 
     @classmethod
     def create_from_cloudformation_json(
@@ -168,19 +159,14 @@ class SubscriptionResource(CloudFormationModel):
         sns_backends[account_id][region_name].unsubscribe(self.arn)
 
 
-class TopicResource(CloudFormationModel):
+class TopicResource(Typed, CloudFormationModel):
     """`AWS::SNS::Topic`.
 
     moto creates the topic, but an update keeps the topic and its subscriptions.
     """
 
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return "TopicName"
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::SNS::Topic"
+    TYPE = "AWS::SNS::Topic"
+    NAMED_BY = "TopicName"
 
     @classmethod
     def has_cfn_attr(cls, attr: str) -> bool:

@@ -18,6 +18,8 @@ from moto.s3 import models as s3_models
 from moto.s3.exceptions import S3ClientError
 from moto.s3.models import FakeBucket, S3Backend, s3_backends
 
+from lab.cloud.formation.typed import Typed
+
 _KNOWN = frozenset(
     (
         "BucketEncryption",
@@ -47,16 +49,9 @@ class Bucket(FakeBucket):
         return PermissionResult.NEUTRAL
 
 
-class BucketResource(CloudFormationModel):
-    """`AWS::S3::Bucket`."""
-
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return "BucketName"
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::S3::Bucket"
+class BucketResource(Typed, CloudFormationModel):
+    TYPE = "AWS::S3::Bucket"
+    NAMED_BY = "BucketName"
 
     @classmethod
     def has_cfn_attr(cls, attr: str) -> bool:
@@ -115,8 +110,8 @@ class BucketResource(CloudFormationModel):
         )
 
 
-class BucketPolicyResource(CloudFormationModel):
-    """`AWS::S3::BucketPolicy`."""
+class BucketPolicyResource(Typed, CloudFormationModel):
+    TYPE = "AWS::S3::BucketPolicy"
 
     def __init__(self, bucket: str) -> None:
         self.bucket = bucket
@@ -124,14 +119,6 @@ class BucketPolicyResource(CloudFormationModel):
     @property
     def physical_resource_id(self) -> str:
         return self.bucket
-
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return ""
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::S3::BucketPolicy"
 
     @classmethod
     def create_from_cloudformation_json(

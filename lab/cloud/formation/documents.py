@@ -12,17 +12,14 @@ from typing import Any
 from moto.core.common_models import CloudFormationModel
 from moto.ssm.models import Document, SimpleSystemManagerBackend, ssm_backends
 
+from lab.cloud.formation.typed import Typed
 
-class DocumentResource(CloudFormationModel):
+
+class DocumentResource(Typed, CloudFormationModel):
     """`AWS::SSM::Document`. Its content may be a mapping, and both update methods work."""
 
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return "Name"
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::SSM::Document"
+    TYPE = "AWS::SSM::Document"
+    NAMED_BY = "Name"
 
     @classmethod
     def create_from_cloudformation_json(

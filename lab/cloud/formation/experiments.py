@@ -8,18 +8,14 @@ from typing import Any
 from moto.core.common_models import CloudFormationModel
 from moto.fis.models import fis_backends
 
+from lab.cloud.formation.typed import Typed
 
-class ExperimentResource(CloudFormationModel):
+
+class ExperimentResource(Typed, CloudFormationModel):
+    TYPE = "AWS::FIS::ExperimentTemplate"
+
     def __init__(self, template_id: str) -> None:
         self.physical_resource_id = template_id
-
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return ""
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::FIS::ExperimentTemplate"
 
     @classmethod
     def create_from_cloudformation_json(

@@ -11,17 +11,14 @@ from typing import Any
 from moto.awslambda.models import LambdaBackend, LambdaFunction, lambda_backends
 from moto.core.common_models import CloudFormationModel
 
+from lab.cloud.formation.typed import Typed
 
-class FunctionResource(CloudFormationModel):
+
+class FunctionResource(Typed, CloudFormationModel):
     """`AWS::Lambda::Function`. moto creates the function, and this class adds `RecursiveLoop`."""
 
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return "FunctionName"
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::Lambda::Function"
+    TYPE = "AWS::Lambda::Function"
+    NAMED_BY = "FunctionName"
 
     @classmethod
     def has_cfn_attr(cls, attr: str) -> bool:
@@ -62,19 +59,13 @@ class FunctionResource(CloudFormationModel):
         _backend(account_id, region_name).delete_function(resource_name)
 
 
-class AsynchronousCalls(CloudFormationModel):
+class AsynchronousCalls(Typed, CloudFormationModel):
     """`AWS::Lambda::EventInvokeConfig`. Its physical id is `<function>|$LATEST`."""
+
+    TYPE = "AWS::Lambda::EventInvokeConfig"
 
     def __init__(self, function: str) -> None:
         self.physical_resource_id = f"{function}|$LATEST"
-
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return ""
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::Lambda::EventInvokeConfig"
 
     @classmethod
     def create_from_cloudformation_json(

@@ -12,6 +12,7 @@ from typing import Any, cast
 from moto.autoscaling.models import FakeAutoScalingGroup, autoscaling_backends
 from moto.core.common_models import CloudFormationModel
 
+from lab.cloud.formation.typed import Typed
 from lab.cloud.groups.autoscaling import GroupsBackend
 from lab.cloud.groups.group import Group
 
@@ -35,20 +36,15 @@ def await_deleted_groups(account_id: str, region_name: str) -> None:
         time.sleep(0.05)
 
 
-class GroupResource(CloudFormationModel):
+class GroupResource(Typed, CloudFormationModel):
     """`AWS::AutoScaling::AutoScalingGroup`.
 
     The group has its hooks before its first machine is launched. An update changes the group in
     place.
     """
 
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return "AutoScalingGroupName"
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::AutoScaling::AutoScalingGroup"
+    TYPE = "AWS::AutoScaling::AutoScalingGroup"
+    NAMED_BY = "AutoScalingGroupName"
 
     @classmethod
     def create_from_cloudformation_json(
@@ -121,8 +117,9 @@ class GroupResource(CloudFormationModel):
         return group
 
 
-class HookResource(CloudFormationModel):
-    """`AWS::AutoScaling::LifecycleHook`."""
+class HookResource(Typed, CloudFormationModel):
+    TYPE = "AWS::AutoScaling::LifecycleHook"
+    NAMED_BY = "LifecycleHookName"
 
     def __init__(self, name: str, group_name: str) -> None:
         self.name = name
@@ -131,14 +128,6 @@ class HookResource(CloudFormationModel):
     @property
     def physical_resource_id(self) -> str:
         return self.name
-
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return "LifecycleHookName"
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::AutoScaling::LifecycleHook"
 
     @classmethod
     def create_from_cloudformation_json(

@@ -21,6 +21,7 @@ from lab.cloud.access.authority import Authority
 from lab.cloud.access.policies import Decision
 from lab.cloud.compute.ec2 import MachinesBackend
 from lab.cloud.compute.instances import MachineInstance
+from lab.cloud.formation.typed import Typed
 
 _TERMINATE = "arn:aws:scheduler:::aws-sdk:ec2:terminateInstances"
 
@@ -29,16 +30,8 @@ def _ec2(account_id: str, region_name: str) -> MachinesBackend:
     return cast(MachinesBackend, ec2_backends[account_id][region_name])
 
 
-class InstanceResource(CloudFormationModel):
-    """`AWS::EC2::Instance`."""
-
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return ""
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::EC2::Instance"
+class InstanceResource(Typed, CloudFormationModel):
+    TYPE = "AWS::EC2::Instance"
 
     @classmethod
     def has_cfn_attr(cls, attr: str) -> bool:
@@ -78,11 +71,14 @@ class InstanceResource(CloudFormationModel):
         return instance
 
 
-class ScheduleResource(CloudFormationModel):
+class ScheduleResource(Typed, CloudFormationModel):
     """`AWS::Scheduler::Schedule`, for one time in UTC and for the target that terminates instances.
 
     Source: EventBridge Scheduler user guide, "Schedule types" and "Using universal targets".
     """
+
+    TYPE = "AWS::Scheduler::Schedule"
+    NAMED_BY = "Name"
 
     def __init__(self, name: str, properties: dict[str, Any], ec2: MachinesBackend) -> None:
         self.physical_resource_id = name
@@ -93,14 +89,6 @@ class ScheduleResource(CloudFormationModel):
             raise ValidationError(message=f"The local AWS schedules only at(…) with {_TERMINATE}")
         due = datetime.fromisoformat(once[1]).replace(tzinfo=UTC)
         self._timer = ec2.timers.after((due - datetime.now(UTC)).total_seconds(), self._terminate)
-
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return "Name"
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::Scheduler::Schedule"
 
     @classmethod
     def create_from_cloudformation_json(

@@ -9,9 +9,13 @@ from typing import Any
 from moto.core.common_models import CloudFormationModel
 from moto.kms.models import Key, kms_backends
 
+from lab.cloud.formation.typed import Typed
 
-class KeyResource(CloudFormationModel):
+
+class KeyResource(Typed, CloudFormationModel):
     """`AWS::KMS::Key`, for symmetric encryption."""
+
+    TYPE = "AWS::KMS::Key"
 
     def __init__(self, key: Key, properties: dict[str, Any]) -> None:
         self.key = key
@@ -24,14 +28,6 @@ class KeyResource(CloudFormationModel):
             {"TagKey": tag["Key"], "TagValue": tag["Value"]} for tag in properties.get("Tags", [])
         ]
         kms_backends[key.account_id][key.region].tagger.tag_resource(key.id, tags)
-
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return ""
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::KMS::Key"
 
     @classmethod
     def has_cfn_attr(cls, attr: str) -> bool:

@@ -17,20 +17,17 @@ from moto.elbv2.models import (
     elbv2_backends,
 )
 
+from lab.cloud.formation.typed import Typed
 
-class LoadBalancerResource(CloudFormationModel):
+
+class LoadBalancerResource(Typed, CloudFormationModel):
     """`AWS::ElasticLoadBalancingV2::LoadBalancer`.
 
     This class applies its type, subnet mappings, attributes and tags.
     """
 
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return "Name"
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::ElasticLoadBalancingV2::LoadBalancer"
+    TYPE = "AWS::ElasticLoadBalancingV2::LoadBalancer"
+    NAMED_BY = "Name"
 
     @classmethod
     def has_cfn_attr(cls, attr: str) -> bool:
@@ -76,16 +73,11 @@ class LoadBalancerResource(CloudFormationModel):
         return _with_attributes(backend, original_resource, cloudformation_json["Properties"])
 
 
-class TargetGroupResource(CloudFormationModel):
+class TargetGroupResource(Typed, CloudFormationModel):
     """`AWS::ElasticLoadBalancingV2::TargetGroup`, with its attributes, targets and tags."""
 
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return "Name"
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::ElasticLoadBalancingV2::TargetGroup"
+    TYPE = "AWS::ElasticLoadBalancingV2::TargetGroup"
+    NAMED_BY = "Name"
 
     @classmethod
     def has_cfn_attr(cls, attr: str) -> bool:
@@ -154,19 +146,13 @@ class TargetGroupResource(CloudFormationModel):
         _backend(account_id, region_name).delete_target_group(resource_name)
 
 
-class ListenerResource(CloudFormationModel):
+class ListenerResource(Typed, CloudFormationModel):
     """`AWS::ElasticLoadBalancingV2::Listener`.
 
     moto creates it, and this class deletes it with its stack.
     """
 
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return ""
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::ElasticLoadBalancingV2::Listener"
+    TYPE = "AWS::ElasticLoadBalancingV2::Listener"
 
     @classmethod
     def create_from_cloudformation_json(

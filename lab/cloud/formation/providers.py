@@ -9,19 +9,14 @@ from moto.core.common_models import CloudFormationModel
 from moto.iam.models import iam_backends
 
 from lab.cloud.access.web_identity import keys_of
+from lab.cloud.formation.typed import Typed
 
 
-class ProviderResource(CloudFormationModel):
+class ProviderResource(Typed, CloudFormationModel):
+    TYPE = "AWS::IAM::OIDCProvider"
+
     def __init__(self, arn: str) -> None:
         self.physical_resource_id = arn
-
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return ""
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::IAM::OIDCProvider"
 
     @classmethod
     def create_from_cloudformation_json(

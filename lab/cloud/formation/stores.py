@@ -14,6 +14,8 @@ from moto.dynamodb.models import dynamodb_backends
 from moto.dynamodb.models.table import Table
 from moto.sqs.models import Queue, sqs_backends
 
+from lab.cloud.formation.typed import Typed
+
 QUEUE_ATTRIBUTES = (
     "ContentBasedDeduplication",
     "DelaySeconds",
@@ -27,16 +29,11 @@ QUEUE_ATTRIBUTES = (
 )
 
 
-class QueueResource(CloudFormationModel):
+class QueueResource(Typed, CloudFormationModel):
     """`AWS::SQS::Queue`. moto creates the queue. An update changes its attributes in place."""
 
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return "QueueName"
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::SQS::Queue"
+    TYPE = "AWS::SQS::Queue"
+    NAMED_BY = "QueueName"
 
     @classmethod
     def has_cfn_attr(cls, attr: str) -> bool:
@@ -86,8 +83,10 @@ class QueueResource(CloudFormationModel):
         )
 
 
-class QueuePolicyResource(CloudFormationModel):
+class QueuePolicyResource(Typed, CloudFormationModel):
     """`AWS::SQS::QueuePolicy`: one policy for all queues that it names."""
+
+    TYPE = "AWS::SQS::QueuePolicy"
 
     def __init__(self, name: str, queues: list[str]) -> None:
         self.name = name
@@ -96,14 +95,6 @@ class QueuePolicyResource(CloudFormationModel):
     @property
     def physical_resource_id(self) -> str:
         return self.name
-
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return ""
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::SQS::QueuePolicy"
 
     @classmethod
     def create_from_cloudformation_json(
@@ -144,19 +135,14 @@ class QueuePolicyResource(CloudFormationModel):
                 backend.set_queue_attributes(queue, {"Policy": ""})
 
 
-class TableResource(CloudFormationModel):
+class TableResource(Typed, CloudFormationModel):
     """`AWS::DynamoDB::Table`, with its time to live and point-in-time recovery.
 
     An update may change both.
     """
 
-    @staticmethod
-    def cloudformation_name_type() -> str:
-        return "TableName"
-
-    @staticmethod
-    def cloudformation_type() -> str:
-        return "AWS::DynamoDB::Table"
+    TYPE = "AWS::DynamoDB::Table"
+    NAMED_BY = "TableName"
 
     @classmethod
     def has_cfn_attr(cls, attr: str) -> bool:
