@@ -73,11 +73,6 @@ def plan_image(spec: ImageSpec, session: Any) -> PlannedImage:
     return PlannedImage(spec, stock, job, fingerprint, _own_image(fingerprint, ec2))
 
 
-def ensure_image(spec: ImageSpec, session: Any, say: Say) -> str:
-    """Return the id of an image with exactly this content. Build it if there is none."""
-    return carry_out(plan_image(spec, session), session, say)
-
-
 def carry_out(plan: PlannedImage, session: Any, say: Say) -> str:
     """Return the id of the planned image. The builder is removed, however the build ends."""
     say(str(plan))

@@ -19,7 +19,7 @@ from infra.image.building import (
     FINGERPRINT_TAG,
     OPTIONS_TAG,
     PlannedImage,
-    ensure_image,
+    carry_out,
     plan_image,
 )
 from infra.image.for_cluster import (
@@ -38,6 +38,10 @@ from tests.lab.cloud.machines.rig import Aws, eventually
 from tests.unit.deploy.test_network_pods import workload
 
 SPEC = ImageSpec("1.36.3")
+
+
+def ensure_image(spec, session, say):
+    return carry_out(plan_image(spec, session), session, say)
 
 
 @pytest.fixture(autouse=True)

@@ -17,6 +17,7 @@ from infra.image.builder import Builder, stack_name, stack_parameters
 from infra.image.remote import Job, ScriptError, Shell
 from infra.image.spec import BuilderSpec, ImageSpec
 from lab.paths import CHECKOUT
+from tests.lab.cloud.machines.test_images import ensure_image
 from tests.lab.cloud.worlds.conftest import Session, Site
 
 SPEC = ImageSpec("1.34")
@@ -80,7 +81,7 @@ def no_builder_is_left(site: Site) -> Iterator[None]:
 
 
 def ensure(site: Site, spec: ImageSpec = SPEC, say: Callable[[str], None] = print) -> str:
-    return site.inside(building.ensure_image, spec, Session(), say)
+    return site.inside(ensure_image, spec, Session(), say)
 
 
 def command(site: Site, *options: str) -> subprocess.Popen[str]:
@@ -152,7 +153,7 @@ def test_a_second_run_finishes_what_a_killed_one_began(site: Site, step: str) ->
     first: list[str] = []
     second: list[str] = []
     with pytest.raises(Killed):
-        site.inside(building.ensure_image, SPEC, DyingSession(step), first.append)
+        site.inside(ensure_image, SPEC, DyingSession(step), first.append)
     image_id = ensure(site, say=second.append)
     assert [(one["ImageId"], one["State"]) for one in built_images(site)] == [
         (image_id, "available")
