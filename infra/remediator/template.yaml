@@ -1,4 +1,6 @@
 # CloudFormation takes at most 51,200 bytes without S3, so a level is indented by one space only.
+# docs/security.md says what each role is for. `Resource: "*"` without a condition is for actions
+# that have no resource-level permissions.
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
  What Regrow's functions stand on, for one cluster: queues with dead letters, the table, the alarms' topic, and a role
@@ -97,9 +99,7 @@ Resources:
    MessageRetentionPeriod: 1209600
    SqsManagedSseEnabled: true
 
- # EventBridge, Auto Scaling and topics send their messages here. Regrow also sends its requests
- # for later passes. The queue is a standard queue for two reasons. Hooks cannot send to a FIFO
- # queue, and a FIFO queue cannot delay a single message.
+ # Hooks cannot send to a FIFO queue, and a FIFO queue cannot delay a single message.
  InboxQueue:
   Type: AWS::SQS::Queue
   Properties:
@@ -137,8 +137,6 @@ Resources:
         - !Sub arn:${AWS::Partition}:sns:${AWS::Region}:${AWS::AccountId}:*
         - !Sub arn:${AWS::Partition}:events:${AWS::Region}:${AWS::AccountId}:rule/*
 
- # An account has many events of machines and alarms. The rule passes on only those that may need a
- # pass.
  EventRule:
   Type: AWS::Events::Rule
   DependsOn: InboxPolicy
@@ -225,8 +223,6 @@ Resources:
    Protocol: https
    Endpoint: !Ref WebhookUrl
 
- # AWS itself forwards alerts from the topic to the Slack channel. So this needs no function and no
- # secret URL.
  SlackChannel:
   Type: AWS::Chatbot::SlackChannelConfiguration
   Condition: HasSlack
@@ -240,7 +236,6 @@ Resources:
    # Without this policy, the channel would have administrator access.
    GuardrailPolicies: [!Sub "arn:${AWS::Partition}:iam::aws:policy/AWSDenyAll"]
 
- # The Slack channel only receives alerts, so its role has no permissions.
  SlackRole:
   Type: AWS::IAM::Role
   Condition: HasSlack
@@ -286,7 +281,6 @@ Resources:
         Action: lambda:InvokeFunction
         Resource: !Sub arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:regrow-${ClusterName}-remediate
 
- # Hooks that send to the inbox name this role as their RoleARN.
  InboxSenderRole:
   Type: AWS::IAM::Role
   Properties:
@@ -337,7 +331,6 @@ Resources:
       Version: "2012-10-17"
       Statement:
       # These calls show whether a hook holds a machine, and whether a renewal can launch one.
-      # Describe calls do not support resource-level permissions.
       - Effect: Allow
         Action: [autoscaling:DescribeAutoScalingInstances, autoscaling:DescribeScalingActivities, ec2:DescribeImages]
         Resource: "*"
@@ -359,8 +352,7 @@ Resources:
         # The resource of this action is the group.
         - autoscaling:TerminateInstanceInAutoScalingGroup
         Resource: "*"
-        Condition:
-         StringEquals: {"autoscaling:ResourceTag/regrow:cluster": !Ref ClusterName}
+        Condition: {StringEquals: {"autoscaling:ResourceTag/regrow:cluster": !Ref ClusterName}}
       # Only these two tags may change. Other tags say which cluster a group belongs to, and
       # what its machines may become.
       - Effect: Allow
@@ -373,8 +365,7 @@ Resources:
       - Effect: Allow
         Action: [ec2:GetConsoleOutput, ec2:RebootInstances]
         Resource: !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:instance/*
-        Condition:
-         StringEquals: {"ec2:ResourceTag/regrow:cluster": !Ref ClusterName}
+        Condition: {StringEquals: {"ec2:ResourceTag/regrow:cluster": !Ref ClusterName}}
       # This call skips the shutdown of a dead host. It reaches only workers in a group, which
       # the function may also terminate through Auto Scaling.
       - Effect: Allow
@@ -397,8 +388,7 @@ Resources:
         - elasticloadbalancing:RegisterInstancesWithLoadBalancer
         - elasticloadbalancing:DeregisterInstancesFromLoadBalancer
         Resource: "*"
-        Condition:
-         StringEquals: {"aws:ResourceTag/regrow:cluster": !Ref ClusterName}
+        Condition: {StringEquals: {"aws:ResourceTag/regrow:cluster": !Ref ClusterName}}
       - Effect: Allow
         # IAM checks each item of a transaction.
         Action: [dynamodb:PutItem, dynamodb:UpdateItem, dynamodb:DeleteItem]
@@ -410,8 +400,7 @@ Resources:
       - Effect: Allow
         Action: dynamodb:PutItem
         Resource: !GetAtt Table.Arn
-        Condition:
-         ForAllValues:StringEquals: {"dynamodb:LeadingKeys": [brake]}
+        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [brake]}}
       - {Effect: Allow, Action: "sns:Publish", Resource: !Ref Topic}
    # The function may send only these documents, and only to machines of this cluster. IAM
    # cannot limit a document to some of the machines. But the documents for control planes find
@@ -430,9 +419,7 @@ Resources:
       - Effect: Allow
         Action: ssm:SendCommand
         Resource: !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:instance/*
-        Condition:
-         StringEquals: {"ssm:resourceTag/regrow:cluster": !Ref ClusterName}
-      # This action does not support resource-level permissions.
+        Condition: {StringEquals: {"ssm:resourceTag/regrow:cluster": !Ref ClusterName}}
       - {Effect: Allow, Action: "ssm:GetCommandInvocation", Resource: "*"}
 
  SweepRole:
@@ -459,13 +446,11 @@ Resources:
       - Effect: Allow
         Action: dynamodb:PutItem
         Resource: !GetAtt Table.Arn
-        Condition:
-         ForAllValues:StringEquals: {"dynamodb:LeadingKeys": [machine, said, aside, brake, observed, snapshot-timer, "history#cluster"]}
+        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [machine, said, aside, brake, observed, snapshot-timer, "history#cluster"]}}
       - Effect: Allow
         Action: dynamodb:DeleteItem
         Resource: !GetAtt Table.Arn
-        Condition:
-         ForAllValues:StringEquals: {"dynamodb:LeadingKeys": [said, aside, abandoned]}
+        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [said, aside, abandoned]}}
       - {Effect: Allow, Action: "sns:Publish", Resource: !Ref Topic}
       - Effect: Allow
         Action: lambda:InvokeFunction
@@ -477,8 +462,7 @@ Resources:
       - Effect: Allow
         Action: autoscaling:ResumeProcesses
         Resource: "*"
-        Condition:
-         StringEquals: {"autoscaling:ResourceTag/regrow:cluster": !Ref ClusterName}
+        Condition: {StringEquals: {"autoscaling:ResourceTag/regrow:cluster": !Ref ClusterName}}
       - Effect: Allow
         Action: autoscaling:DeleteTags
         Resource: "*"
@@ -519,13 +503,11 @@ Resources:
      PolicyDocument:
       Version: "2012-10-17"
       Statement:
-      # Describe calls do not support resource-level permissions.
       - {Effect: Allow, Action: "autoscaling:DescribeAutoScalingInstances", Resource: "*"}
       - Effect: Allow
         Action: autoscaling:TerminateInstanceInAutoScalingGroup
         Resource: "*"
-        Condition:
-         StringEquals: {"autoscaling:ResourceTag/regrow:cluster": !Ref ClusterName}
+        Condition: {StringEquals: {"autoscaling:ResourceTag/regrow:cluster": !Ref ClusterName}}
    - PolicyName: put-dead-letters-back
      PolicyDocument:
       Version: "2012-10-17"
@@ -543,16 +525,12 @@ Resources:
       - Effect: Allow
         Action: dynamodb:PutItem
         Resource: !GetAtt Table.Arn
-        Condition:
-         ForAllValues:StringEquals: {"dynamodb:LeadingKeys": [pause, invitation, restore-request, renewal-request]}
+        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [pause, invitation, restore-request, renewal-request]}}
       - Effect: Allow
         Action: dynamodb:DeleteItem
         Resource: !GetAtt Table.Arn
-        Condition:
-         ForAllValues:StringEquals: {"dynamodb:LeadingKeys": [pause, restore-request]}
+        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [pause, restore-request]}}
 
- # The function `read` answers `regrow status` and similar commands. It can change nothing, neither
- # in AWS nor in the cluster.
  ReadRole:
   Type: AWS::IAM::Role
   Properties:
@@ -585,7 +563,6 @@ Resources:
           kms:ViaService: !Sub ssm.${AWS::Region}.amazonaws.com
           kms:EncryptionContext:PARAMETER_ARN: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/kubeconfig/read
 
- # Attach this policy to the role of users who may see everything and change nothing.
  ReadPolicy:
   Type: AWS::IAM::ManagedPolicy
   Properties:
@@ -600,8 +577,6 @@ Resources:
     # The command finds the clusters of an account by the names of their functions.
     - {Effect: Allow, Action: "lambda:ListFunctions", Resource: "*"}
 
- # The function `mint` makes a join token and leaves it for one instance. It can read neither the
- # token nor the parameter again, and it approves no certificate.
  MintRole:
   Type: AWS::IAM::Role
   Properties:
@@ -623,7 +598,6 @@ Resources:
      PolicyDocument:
       Version: "2012-10-17"
       Statement:
-      # Describe calls do not support resource-level permissions.
       - Effect: Allow
         Action:
         - ec2:DescribeInstances
@@ -655,19 +629,16 @@ Resources:
       - Effect: Allow
         Action: dynamodb:Query
         Resource: !GetAtt Table.Arn
-        Condition:
-         ForAllValues:StringEquals: {"dynamodb:LeadingKeys": [join, approval]}
+        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [join, approval]}}
       # The function reads which machines `remediate` and the operator have admitted.
       - Effect: Allow
         Action: dynamodb:GetItem
         Resource: !GetAtt Table.Arn
-        Condition:
-         ForAllValues:StringEquals: {"dynamodb:LeadingKeys": [admission, control-plane, invitation, restore]}
+        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [admission, control-plane, invitation, restore]}}
       - Effect: Allow
         Action: dynamodb:PutItem
         Resource: !GetAtt Table.Arn
-        Condition:
-         ForAllValues:StringEquals: {"dynamodb:LeadingKeys": [join]}
+        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [join]}}
    - PolicyName: kubernetes-identity
      PolicyDocument:
       Version: "2012-10-17"
@@ -683,8 +654,6 @@ Resources:
           kms:ViaService: !Sub ssm.${AWS::Region}.amazonaws.com
           kms:EncryptionContext:PARAMETER_ARN: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/kubeconfig/mint
 
- # The function `approve` approves only certificates of machines that have their own token. It can
- # make no token.
  ApproveRole:
   Type: AWS::IAM::Role
   Properties:
@@ -706,7 +675,6 @@ Resources:
      PolicyDocument:
       Version: "2012-10-17"
       Statement:
-      # Describe calls do not support resource-level permissions.
       - Effect: Allow
         Action: [ec2:DescribeInstances, autoscaling:DescribeAutoScalingGroups, autoscaling:DescribeWarmPool]
         Resource: "*"
@@ -717,18 +685,15 @@ Resources:
       - Effect: Allow
         Action: dynamodb:Query
         Resource: !GetAtt Table.Arn
-        Condition:
-         ForAllValues:StringEquals: {"dynamodb:LeadingKeys": [join, approval, machine]}
+        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [join, approval, machine]}}
       - Effect: Allow
         Action: dynamodb:GetItem
         Resource: !GetAtt Table.Arn
-        Condition:
-         ForAllValues:StringEquals: {"dynamodb:LeadingKeys": [key, invitation]}
+        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [key, invitation]}}
       - Effect: Allow
         Action: dynamodb:PutItem
         Resource: !GetAtt Table.Arn
-        Condition:
-         ForAllValues:StringEquals: {"dynamodb:LeadingKeys": [approval, key]}
+        Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [approval, key]}}
    - PolicyName: kubernetes-identity
      PolicyDocument:
       Version: "2012-10-17"
@@ -744,7 +709,6 @@ Resources:
           kms:ViaService: !Sub ssm.${AWS::Region}.amazonaws.com
           kms:EncryptionContext:PARAMETER_ARN: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/kubeconfig/approve
 
- # The function `webhook` posts alerts to an incoming webhook. No other function may read its URL.
  WebhookRole:
   Type: AWS::IAM::Role
   Properties:
@@ -816,10 +780,8 @@ Resources:
     - Effect: Deny
       Action: ssm:SendCommand
       Resource: !Sub arn:${AWS::Partition}:ec2:*:*:instance/*
-      Condition:
-       StringNotEquals: {"ssm:resourceTag/regrow:role": control-plane}
+      Condition: {StringNotEquals: {"ssm:resourceTag/regrow:role": control-plane}}
 
- # Until `regrow protect`, an observing Regrow runs nothing on any machine.
  NoCommands:
   Type: AWS::IAM::Policy
   Condition: SendsNoCommands
@@ -831,8 +793,6 @@ Resources:
     Statement:
     - {Effect: Deny, Action: ["ssm:SendCommand", "ssm:GetCommandInvocation"], Resource: "*"}
 
- # If the operator lets Regrow heal single groups, its functions can change nothing in all other
- # groups.
  HealedGroupsOnly:
   Type: AWS::IAM::Policy
   Condition: HealsByGroup
@@ -857,13 +817,11 @@ Resources:
       - autoscaling:SuspendProcesses
       - autoscaling:TerminateInstanceInAutoScalingGroup
       Resource: "*"
-      Condition:
-       StringNotEquals: {"autoscaling:ResourceTag/regrow:mode": heal}
+      Condition: {StringNotEquals: {"autoscaling:ResourceTag/regrow:mode": heal}}
     - Effect: Deny
       Action: [ec2:RebootInstances, ec2:StartInstances, ec2:StopInstances, ec2:TerminateInstances]
       Resource: "*"
-      Condition:
-       StringNotEquals: {"ec2:ResourceTag/regrow:mode": heal}
+      Condition: {StringNotEquals: {"ec2:ResourceTag/regrow:mode": heal}}
 
  # On an existing cluster, no control plane renews the functions' identities. So the sweep renews
  # them.
@@ -890,7 +848,6 @@ Resources:
        StringLike:
         kms:EncryptionContext:PARAMETER_ARN: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/kubeconfig/*
 
- # When Regrow decides who joins an existing cluster, `mint` and `approve` renew their own tokens.
  RenewMintToken:
   Type: AWS::IAM::Policy
   Condition: IsInstalled
@@ -931,8 +888,6 @@ Resources:
         kms:ViaService: !Sub ssm.${AWS::Region}.amazonaws.com
         kms:EncryptionContext:PARAMETER_ARN: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/kubeconfig/approve
 
- # Several functions share each of the following policies. This one lets them request a pass for a
- # machine.
  AskForPasses:
   Type: AWS::IAM::Policy
   Properties:
@@ -943,7 +898,6 @@ Resources:
     Statement:
     - {Effect: Allow, Action: "sqs:SendMessage", Resource: !GetAtt PassQueue.Arn}
 
- # These functions run in the VPC, where the Kubernetes API is.
  StandInTheVpc:
   Type: AWS::IAM::Policy
   Properties:
@@ -982,8 +936,6 @@ Resources:
         - !Sub arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:regrow-${ClusterName}-mint
         - !Sub arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:regrow-${ClusterName}-approve
 
- # These functions read the state of machines and groups. Describe calls do not support
- # resource-level permissions.
  Observe:
   Type: AWS::IAM::Policy
   Properties:
@@ -1011,8 +963,6 @@ Resources:
     Statement:
     - {Effect: Allow, Action: ["arc-zonal-shift:ListManagedResources", "ec2:DescribeAvailabilityZones"], Resource: "*"}
 
- # These functions read which load balancers a leaving machine still serves, whether its group is
- # being refreshed, and what that would launch. The sweep does not need this.
  LookCloser:
   Type: AWS::IAM::Policy
   Properties:
@@ -1046,8 +996,6 @@ Resources:
     Statement:
     - {Effect: Allow, Action: "elasticloadbalancing:DescribeTags", Resource: "*"}
 
- # These functions explain control planes. They read etcd's members and announced Spot
- # interruptions. The document changes nothing.
  ReadEtcdMembers:
   Type: AWS::IAM::Policy
   Properties:
@@ -1066,7 +1014,6 @@ Resources:
        StringEquals:
         ssm:resourceTag/regrow:cluster: !Ref ClusterName
         ssm:resourceTag/regrow:role: control-plane
-    # These actions do not support resource-level permissions.
     - Effect: Allow
       Action: [ssm:GetCommandInvocation, ec2:DescribeSpotInstanceRequests]
       Resource: "*"
@@ -1111,8 +1058,7 @@ Resources:
     - Effect: Allow
       Action: [ssm:AddTagsToResource, ssm:RemoveTagsFromResource]
       Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/authorities/*
-      Condition:
-       ForAllValues:StringEquals: {"aws:TagKeys": [InstanceArn]}
+      Condition: {"ForAllValues:StringEquals": {"aws:TagKeys": [InstanceArn]}}
 
  LendSnapshots:
   Type: AWS::IAM::Policy
@@ -1134,7 +1080,6 @@ Resources:
       Action: s3:DeleteObjectTagging
       Resource: !Sub arn:${AWS::Partition}:s3:::regrow-${ClusterName}-${AWS::AccountId}-snapshots/etcd/*
 
- # After `regrow protect`, these functions find out what is left of etcd.
  InspectProtected:
   Type: AWS::IAM::Policy
   Condition: Protects
@@ -1148,7 +1093,6 @@ Resources:
       Action: ssm:SendCommand
       Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:document/regrow-${ClusterName}-inspect
 
- # `remediate` brings Regrow's programs to new control planes, and restores etcd on a survivor.
  ProtectEtcd:
   Type: AWS::IAM::Policy
   Condition: Protects
@@ -1164,7 +1108,6 @@ Resources:
       - !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:document/regrow-${ClusterName}-programs
       - !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:document/regrow-${ClusterName}-restore
 
- # These functions read the identity for the Kubernetes API that a control plane has published.
  KubernetesIdentity:
   Type: AWS::IAM::Policy
   Properties:
@@ -1184,7 +1127,6 @@ Resources:
         kms:ViaService: !Sub ssm.${AWS::Region}.amazonaws.com
         kms:EncryptionContext:PARAMETER_ARN: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/kubeconfig/remediate
 
- # These functions read Regrow's records, because AWS and Kubernetes do not have this data.
  ReadTable:
   Type: AWS::IAM::Policy
   Properties:

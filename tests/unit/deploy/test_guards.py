@@ -11,6 +11,7 @@ import pytest
 
 from infra.deployment.template_files import (
     CLUSTER,
+    LARGEST_BYTES,
     NETWORK,
     REMEDIATOR,
     SNAPSHOTS,
@@ -228,3 +229,9 @@ def test_a_network_without_internet_has_an_endpoint_for_every_service_called_fro
 @EVERY
 def test_cloudformation_accepts_the_template_without_a_bucket(template: Path) -> None:
     assert len(template.read_bytes()) <= 51_200  # CloudFormation user guide, "Quotas"
+
+
+@EVERY
+def test_a_template_has_room_for_a_right_that_aws_turns_out_to_demand(template: Path) -> None:
+    """If this fails, give the new feature a stack of its own, as the zones and the upkeep have."""
+    assert len(template.read_bytes()) <= LARGEST_BYTES - 2048
