@@ -59,11 +59,16 @@ if TYPE_CHECKING:
 INTAKES_AT_ONCE = 2
 # The names of the queues contain the cluster's name, and Chalice needs them at deployment.
 CLUSTER = os.environ.get("REGROW_CLUSTER", "")
-if not CLUSTER and sys.argv[0].endswith("/chalice"):
-    sys.exit(
-        "This stage is not configured yet. Run `regrow deploy --cluster NAME` or "
-        "`regrow create FILE` first, then `chalice deploy --stage NAME`."
-    )
+if sys.argv[0].endswith("/chalice"):
+    if not CLUSTER:
+        sys.exit(
+            "This stage is not configured yet. Run `regrow deploy --cluster NAME` or "
+            "`regrow create FILE` first, then `chalice deploy --stage NAME`."
+        )
+    # Only a checkout has this package.
+    from infra.deployment.checkout import refuse_downgrade_by_chalice
+
+    refuse_downgrade_by_chalice(CLUSTER)
 
 app = Chalice(app_name="regrow")
 

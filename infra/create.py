@@ -33,6 +33,7 @@ from infra.deployment import template_files
 from infra.deployment.emptying import release_machines
 from infra.deployment.errors import DeploymentError, refuse_windows
 from infra.deployment.names import stack as stack_name
+from infra.deployment.previous import read_previous
 from infra.deployment.progress import Progress, Say
 from infra.deployment.stack import (
     Watch,
@@ -43,6 +44,7 @@ from infra.deployment.stack import (
     standing,
 )
 from infra.deployment.template_files import defaults
+from infra.deployment.version import version_of
 from infra.image.for_cluster import images_of, with_images, with_new_image
 from infra.workloads import leftovers
 from infra.workloads.identity import apply_pod_roles, remove_pod_roles
@@ -80,6 +82,7 @@ def create(
     build: Path | None = None,
     progress: Progress | None = None,
     watch: Watch | None = None,
+    allow_downgrade: bool = False,
 ) -> Created:
     """Create the described cluster, or update it to match the description.
 
@@ -99,6 +102,8 @@ def create(
     progress = progress or Progress()
     refuse_windows()
     functions.reject_ended_runtime(session, sys.version_info[:2])
+    previous = read_previous(description.name, session)
+    previous.refuse_downgrade(version_of(source), allowed=allow_downgrade)
     description = with_as_many_control_planes(description, session)
     if "ImageId" not in description.cluster:
         # A mistake in the file must not wait for the build of an image.
@@ -123,6 +128,7 @@ def create(
             settings=affordable_settings(description, session.client("ec2"), progress.say),
             rules=description.rules,
             progress=progress,
+            allow_downgrade=allow_downgrade,
         )
     # The operator may add the missing rights by hand and never run this command again. So set the
     # groups' sizes now.

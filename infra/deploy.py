@@ -45,6 +45,7 @@ from infra.deployment.settings import (
 )
 from infra.deployment.stack import describe, remove_stack
 from infra.deployment.verify import Deployed
+from infra.deployment.version import version_of
 from infra.monitoring.limits import Limit, read_limits
 
 
@@ -94,6 +95,7 @@ def deploy(
     rules: AccountRules | None = None,
     progress: Progress | None = None,
     approve: Callable[[Plan], None] | None = None,
+    allow_downgrade: bool = False,
 ) -> Deployment:
     """Deploy this cluster's functions and alarms, as the checkout has them now.
 
@@ -108,14 +110,15 @@ def deploy(
 
     `approve` gets the Plan before anything changes, and may end the deployment with an error.
 
-    Raises DeploymentError if a step fails, or if the user deploys this stack from files of
-    `regrow install --write`. RolesMissingError comes only at the end, after all other steps.
+    Raises DeploymentError if a step fails, if a newer version is deployed, or if the user deploys
+    this stack from files of `regrow install --write`. RolesMissingError comes only at the end.
     """
     progress = progress or Progress()
     project = project_of(cluster, build, source)
     reject_ended_runtime(session, sys.version_info[:2])
     with single_deployment(project):
         previous = read_previous(cluster, session)
+        previous.refuse_downgrade(version_of(source), allowed=allow_downgrade)
         if CONTROL_PLANES in kept_settings and CONTROL_PLANES in previous.settings:
             kept_settings = (*kept_settings, AUTHORITIES_KEY)
         if settings is not None:

@@ -9,12 +9,18 @@ from __future__ import annotations
 
 import json
 import shutil
+import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
+import boto3
+import click
+
 from infra.deployment.chalice_project import Project
 from infra.deployment.errors import DeploymentError
+from infra.deployment.previous import read_previous
+from infra.deployment.version import own_version
 
 
 def share_stage(project: Project, checkout: Path) -> None:
@@ -59,6 +65,18 @@ def forget_stage(stage: str, checkout: Path) -> None:
     removed = configuration.get("stages", {}).pop(stage, None)
     if removed:
         _write(checkout, configuration)
+
+
+def refuse_downgrade_by_chalice(cluster: str) -> None:
+    """End `chalice deploy` if the cluster has a newer version. Other commands of chalice go on."""
+    running = click.get_current_context()
+    if running.command.name != "deploy":
+        return
+    session = boto3.Session(profile_name=running.params["profile"])
+    try:
+        read_previous(cluster, session).refuse_downgrade(own_version())
+    except DeploymentError as refusal:
+        sys.exit(str(refusal))
 
 
 def _share_records(own: Path, shared: Path) -> None:

@@ -6,6 +6,7 @@ because an installation or a removal may have been interrupted.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum, auto
@@ -27,7 +28,7 @@ from infra.deployment.errors import DeploymentError
 from infra.deployment.function_configuration import Configuration
 from infra.deployment.settings import API_SERVER, MODE, SETTINGS, protection_of
 from infra.deployment.stack import Stack, outputs, parameters_of, standing
-from infra.deployment.version import VERSION_VARIABLE, is_older
+from infra.deployment.version import DOWNGRADE_VARIABLE, VERSION_VARIABLE, is_older
 from infra.monitoring.limits import Limit, limits_with
 
 
@@ -145,11 +146,13 @@ class PreviousDeployment:
                 "`regrow install --write`; the README beside them says how to change it"
             )
 
-    def refuse_downgrade(self, version: str) -> None:
-        if is_older(version, than=self.version):
+    def refuse_downgrade(self, version: str, *, allowed: bool = False) -> None:
+        allowed = allowed or os.environ.get(DOWNGRADE_VARIABLE) == "yes"
+        if not allowed and is_older(version, than=self.version):
             raise DeploymentError(
                 f"{self.cluster} has Regrow {self.version}, which is newer than {version}. "
-                "Update this command, or go back with --allow-downgrade."
+                "Get the newer one, or go back with --allow-downgrade. Commands without that "
+                f"option need {DOWNGRADE_VARIABLE}=yes."
             )
 
     @property

@@ -14,6 +14,8 @@ from pathlib import Path
 RELEASE = "0.1.0"
 VERSION_VARIABLE = "REGROW_VERSION"
 """The functions' variable with the version that was deployed."""
+DOWNGRADE_VARIABLE = "REGROW_ALLOW_DOWNGRADE"
+"""With `yes`, each way to deploy may replace a newer version."""
 PROJECT = Path(__file__).resolve().parents[2]
 _VERSION = re.compile(r"(?P<release>\d{1,9}(?:\.\d{1,9})*)(?:\+(?P<time>\d{14})\b)?")
 

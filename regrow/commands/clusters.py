@@ -101,8 +101,7 @@ def create(
         spec = with_new_image(spec) if new_image else spec
         session = session_of_environment()
         previous = read_previous(spec.name, session)
-        if not allow_downgrade:
-            previous.refuse_downgrade(own_version())
+        previous.refuse_downgrade(own_version(), allowed=allow_downgrade)
         if warning := other_version_note(spec, session):
             click.echo(warning, err=True)
         notes = "\n".join(_notes_on_creating(spec, previous, session.client("ec2")))
@@ -128,7 +127,12 @@ def create(
         waiter = Waiter(account, spec.name, progress.say) if waits else None
         watch = waiter.boots.watch if waiter else None
         created = clusters.create(
-            spec, session=session, build=build_dir, progress=progress, watch=watch
+            spec,
+            session=session,
+            build=build_dir,
+            progress=progress,
+            watch=watch,
+            allow_downgrade=allow_downgrade,
         )
         if waiter:
             waiter.wait(patience)
@@ -397,8 +401,6 @@ def deploy(
     from infra import deploy as functions
     from infra.deployment.account_rules import AccountRules
     from infra.deployment.build_folder import project_of
-    from infra.deployment.previous import read_previous
-    from infra.deployment.version import version_of
 
     if bool(name) == bool(cluster):
         raise click.UsageError("Name the cluster once, as NAME or with --cluster.")
@@ -417,8 +419,8 @@ def deploy(
             confirmation.ask_for_name(cluster, what)
             functions.remove(cluster, session=session, source=source, build=build_dir)
             return
-        if not allow_downgrade:
-            read_previous(cluster, session).refuse_downgrade(version_of(source))
         approve = partial(confirmation.approve, scripts_go_on=True)
-        deployment = functions.deploy(cluster, approve=approve, **arguments)
+        deployment = functions.deploy(
+            cluster, approve=approve, allow_downgrade=allow_downgrade, **arguments
+        )
     click.echo(deployment.to_json() if output == "json" else functions.table(deployment))

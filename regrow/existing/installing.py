@@ -67,8 +67,7 @@ def install(target: Target, options: Options, confirmation: Confirmation) -> Non
     cluster = _connect(target, options)
     previous = cluster.previous
     previous.refuse_files()
-    if not options.allow_downgrade:
-        previous.refuse_downgrade(own_version())
+    previous.refuse_downgrade(own_version(), allowed=options.allow_downgrade)
     cluster = _checked(cluster, options)
     progress = Progress()
     project = project_of(cluster.name, None)
@@ -156,7 +155,9 @@ def write(target: Target, options: Options, folder: Path, confirmation: Confirma
             "With --write, your own tool sets the boundary, the path and the tags: give the stack "
             "the parameters PermissionsBoundary and RolePath, and its tags."
         )
-    cluster = _checked(_connect(target, options), options)
+    cluster = _connect(target, options)
+    cluster.previous.refuse_downgrade(own_version(), allowed=options.allow_downgrade)
+    cluster = _checked(cluster, options)
     plan = f"This writes files into {folder}. It changes nothing in the account or in the cluster."
     confirmation.about(target.account, cluster.place).show(plan)
     write_files(cluster, target.account, folder, options.alarm_email or "")

@@ -13,6 +13,7 @@ from pathlib import Path
 import boto3
 import pytest
 
+from infra.deployment.version import RELEASE
 from tests.integration.deploy.computer import Computer, computer, copy_of_regrow
 from tests.integration.deploy.history import commit_at
 from tests.integration.deploy.recorded import Recorded, planned, recorded
@@ -56,7 +57,7 @@ def user(tmp_path_factory: pytest.TempPathFactory) -> Iterator[User]:
 
 def test_install_names_its_cost_and_that_nobody_gets_alerts(user: User) -> None:
     plan = user.runs_as_planned(INSTALL)
-    assert "REGROW_VERSION: not set -> 0.1.0+20300601120000.g" in plan
+    assert f"REGROW_VERSION: not set -> {RELEASE}+20300601120000.g" in plan
     assert "8 USD a month" in plan
     assert "nobody will get alerts" in plan
     assert "Warning: alerts have no receiver" in user.computer.run(INSTALL, 0).stderr
@@ -157,14 +158,14 @@ def test_an_older_command_heals_without_building_and_downgrades_only_with_the_fl
     code = user.code()
     with computer(copy, **user.world.of_functions) as colleagues:
         colleague = User(user.world, colleagues, copy)
-        assert "The functions have the version 0.1.0+20300601" in colleague.runs_as_planned(
+        assert f"The functions have the version {RELEASE}+20300601" in colleague.runs_as_planned(
             "heal web"
         )
         colleague.runs_as_planned("observe web")
         status = colleagues.run("status", exit_code=None).stderr
-        assert "This command has the version 0.1.0+20300101" in status
+        assert f"This command has the version {RELEASE}+20300101" in status
         assert not (copy / "cache").exists()
-        for line in (INSTALL, DEPLOY):
+        for line in (INSTALL, DEPLOY, f"{INSTALL} --write files"):
             assert "--allow-downgrade" in colleagues.run(f"{line} --yes", 1).stderr
         assert user.world.changed() == set()
         assert user.code() == code
