@@ -11,6 +11,8 @@ from lab.bench import Figures
 
 COMMIT = "94c637ea"
 """The released commit to which the limits with a factor refer."""
+NOISE = 1.1
+"""The factor for any other commit. Beyond it, a row has become slower."""
 LEAST_RUNS = 3
 
 
@@ -93,8 +95,10 @@ def misses(row: Row, figures: Figures) -> list[str]:
         most = limit.most
         origin = ""
         if limit.times:
-            most *= figures[limit.times][row.judged]
-            origin = f" ({limit.most:g} times the {limit.times}'s)"
+            other = figures[limit.times]
+            factor = limit.most if other.get("id", COMMIT) == COMMIT else NOISE
+            most = factor * other[row.judged]
+            origin = f" ({factor:g} times the {limit.times}'s)"
         if own > most:
             missed.append(
                 f"the {row.judged} is {own:g} {row.unit}, more than {most:g} {row.unit}{origin}"

@@ -45,6 +45,13 @@ def test_a_burst_must_keep_both_factors(commit_s, peer_s, missed):
     assert [reason.split()[-1] for reason in reasons] == [f"{who}'s)" for who in missed]
 
 
+@pytest.mark.parametrize(("own_s", "is_slower"), [(1.1, False), (1.2, True)])
+def test_beside_a_later_release_a_row_must_only_not_be_slower(own_s, is_slower):
+    figures = measured(regrow=[own_s], commit=[1])
+    figures["commit"]["id"] = "80c4c5e1"
+    assert bool(misses(ROWS["cold-start"], figures)) == is_slower
+
+
 def test_the_taint_is_judged_by_its_worst_run():
     assert not misses(ROWS["taint"], measured(regrow=[1, 1, 1, 1, 2]))
     assert misses(ROWS["taint"], measured(regrow=[1, 1, 1, 1, 2.1]))
