@@ -20,6 +20,7 @@ from typing import Any
 import boto3
 
 from infra.deployment.package import fetch_requirements
+from infra.deployment.version import DOWNGRADE_VARIABLE
 from lab.building import build, emulator
 from lab.building.cache import cache_root
 from lab.building.services import FLANNEL_MANIFEST, build_with_services
@@ -248,9 +249,12 @@ def up(
     services: bool = False,
     zones: int = ZONES,
     code: Path | None = None,
+    creator: Path = CHECKOUT,
     progress: Progress,
 ) -> Cluster:
-    """Start a world, deploy Regrow and create a cluster. `code` is another checkout for its image.
+    """Start a world, deploy Regrow and create a cluster.
+
+    `code` is another checkout for its image, and `creator` the one that creates it.
 
     Return when all Nodes are Ready and all machines are in service. If anything fails, stop the
     world, so that no command finds an incomplete cluster. The logs stay.
@@ -271,7 +275,7 @@ def up(
             control_planes=control_planes,
             zones=zones,
         )
-        create(cluster, description, progress)
+        create(cluster, description, progress, creator)
         wait_until_ready(cluster, machines=machines, progress=progress)
     except BaseException:
         world.down()
@@ -428,11 +432,12 @@ def _lifecycle_states(cluster: Cluster) -> list[str]:
     return [member["LifecycleState"] for group in cluster.groups() for member in group["Instances"]]
 
 
-def create(cluster: Cluster, description: str, progress: Progress) -> None:
+def create(
+    cluster: Cluster, description: str, progress: Progress, checkout: Path = CHECKOUT
+) -> None:
     """Create the cluster with the command that a user runs. Show the output only if it fails."""
     description_file(cluster).write_text(description)
-    with progress.watching(lambda: "deploying"):
-        _run_create(cluster)
+    create_again(cluster, progress, checkout)
 
 
 def create_again(cluster: Cluster, progress: Progress, checkout: Path) -> None:
@@ -464,6 +469,8 @@ def _run_create(cluster: Cluster, *options: str, checkout: Path = CHECKOUT) -> N
     environment = {**os.environ, **cluster.world.environment()}
     # The packages of this checkout must not replace those of another one.
     environment.pop("PYTHONPATH", None)
+    if checkout != CHECKOUT:
+        environment[DOWNGRADE_VARIABLE] = "yes"
     done = subprocess.run(
         [*command, *options],
         cwd=checkout,

@@ -164,6 +164,13 @@ def _registration(settings: dict[str, Any]) -> dict[str, Any]:
     }
 
 
+def own_registration(cluster: Cluster) -> str:
+    """Return the document that gives `kubeadm init` the settings of the join script."""
+    settings = image_settings(cluster.kubernetes, services=cluster.services)
+    init = {"kind": "InitConfiguration", "nodeRegistration": _registration(settings)}
+    return f"---\n{json.dumps({'apiVersion': 'kubeadm.k8s.io/v1beta4', **init})}\n"
+
+
 def _configuration(
     cluster: Cluster, settings: dict[str, Any], address: str, own: dict[str, Any]
 ) -> str:

@@ -126,8 +126,11 @@ def _cluster(
             services=kind.services,
             zones=kind.zones,
             code=checkout_of(RELEASED) if kind.released_image else None,
+            creator=checkout_of(RELEASED) if kind.released_stacks else CHECKOUT,
             progress=progress,
         )
+    if kind.released_stacks:
+        raise WorldError(f"This drill makes its own cluster: end world {name!r} with `make down`.")
     cluster = local_cluster.enter(world)
     _require_same_setup(cluster, name, delays)
     if kind.services and not cluster.services:

@@ -14,6 +14,7 @@ from lab.drills.own_certificates import renew_when_allowed
 from lab.drills.own_cluster import one_control_plane, play_scenes, three_control_planes
 from lab.drills.own_control_planes import lose_control_planes
 from lab.drills.own_expired_token import refresh_three, renew_the_only_one
+from lab.drills.own_no_survivor import rebuild_by_hand
 from lab.drills.own_quorum_lost import lose_the_quorum
 from lab.drills.own_stale_survivor import restore_beside_a_newer_snapshot
 from lab.drills.pod_roles import give_roles, world_for_pod_roles
@@ -96,6 +97,13 @@ KINDS = {
             "one etcd member stops before a snapshot; then the other two control planes die",
             "`regrow restore` shows the age of both, and restores the snapshot",
             partial(play_scenes, scenes=restore_beside_a_newer_snapshot),
+            three_control_planes,
+        ),
+        ExistingKind(
+            "own-no-survivor",
+            "all three control planes of such a cluster die, and the operator follows the run-book",
+            "its commands bring back the snapshot, and Regrow then completes the cluster",
+            partial(play_scenes, scenes=rebuild_by_hand),
             three_control_planes,
         ),
         ExistingKind(

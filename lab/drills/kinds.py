@@ -9,6 +9,7 @@ from functools import partial
 
 from lab.cluster import CONTROL_PLANES, WORKERS, ZONES, Cluster
 from lab.drills import expiring, false_alarms, member_dead, renewing, restoring, zones
+from lab.drills.by_hand import restore_by_hand
 from lab.drills.condition import report_a_condition
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import let_two_go, lose_one, lose_the_leader, lose_two_at_once
@@ -31,7 +32,7 @@ from lab.drills.silent_host import cut_off_and_return, lose_a_silent_host
 from lab.drills.stopping import stop_and_start
 from lab.drills.storm import interrupt_many
 from lab.drills.unhealthy import cut_off_a_worker, freeze_a_kubelet, lose_a_host
-from lab.drills.upgrading import upgrade
+from lab.drills.upgrading import upgrade, upgrade_released_cluster
 from lab.drills.upgrading_kubernetes import upgrade_kubernetes
 from lab.drills.volume import lose_a_volumes_machine
 from lab.versions import UPGRADED_FROM, UPGRADED_TO
@@ -48,8 +49,8 @@ class Kind:
     `services` that it needs kube-proxy, CoreDNS and flannel.
     `upgrades_kubernetes` says that the world begins with an older version, and `deploys_released`
     that the drill deploys the released version of Regrow. With `released_image`, the machines of
-    a new world have the programs of that version. After a drill with `ends_world`, the cluster is
-    of no use for another.
+    a new world have the programs of that version. With `released_stacks`, that version also creates
+    the cluster. After a drill with `ends_world`, the cluster is of no use for another.
     """
 
     name: str
@@ -64,6 +65,7 @@ class Kind:
     upgrades_kubernetes: bool = False
     deploys_released: bool = False
     released_image: bool = False
+    released_stacks: bool = False
     zones: int = ZONES
     ends_world: bool = False
 
@@ -359,6 +361,16 @@ _ALL = (
         deploys_released=True,
     ),
     Kind(
+        "from-release",
+        "a released version has made the cluster, and a worker is killed while Regrow is upgraded",
+        "the upgrade outdates no machine, and this version heals the cluster with its old image",
+        upgrade_released_cluster,
+        deploys_released=True,
+        released_image=True,
+        released_stacks=True,
+        ends_world=True,
+    ),
+    Kind(
         "upgrade-kubernetes",
         f"Kubernetes is upgraded from {UPGRADED_FROM.minor} to {UPGRADED_TO.minor} by `regrow "
         "upgrade`, which is killed once",
@@ -470,6 +482,16 @@ _ALL = (
         go_back,
         with_lines(*AS_INIT),
         storage=True,
+    ),
+    Kind(
+        "by-hand",
+        "two control planes die and later all three, while Regrow is paused",
+        "the run-book's commands restore etcd from a survivor and from a snapshot, and Regrow then "
+        "completes the cluster",
+        restore_by_hand,
+        control_planes=3,
+        workers=1,
+        ends_world=True,
     ),
     Kind(
         "member-dead",

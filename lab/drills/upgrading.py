@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import io
+import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace
@@ -15,12 +16,13 @@ from lab.drills import setup
 from lab.drills.actions import change_template, invoke_drill, suspended
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.many_nodes import instances
+from lab.drills.outage import regrow
 from lab.paths import CHECKOUT, CODE_TAG, VERSION_TAG
 from lab.progress import Progress
-from lab.releases import RELEASES
+from lab.releases import RELEASED_VARIABLE, RELEASES
 from regrow.checks.findings import REPLICAS, Finding, before_kill
 
-RELEASED = RELEASES[-1]
+RELEASED = os.environ.get(RELEASED_VARIABLE) or RELEASES[-1]
 
 
 def upgrade(drill: DrillContext) -> DrillResult:
@@ -70,9 +72,20 @@ def upgrade(drill: DrillContext) -> DrillResult:
     # Later drills use the programs of this version on each machine.
     drill.show(f"replacing {newest}, which has the released version's image")
     setup.replace(cluster, drill.witness, newest, within_s=drill.healed_within_s)
-    before, after = launched
-    stays = Finding("the upgrade outdates no machine", before == after, f"versions {after}")
-    return DrillResult(victim, (*findings, keeps_its_image, stays))
+    return DrillResult(victim, (*findings, keeps_its_image, _judge_current(*launched)))
+
+
+def upgrade_released_cluster(drill: DrillContext) -> DrillResult:
+    cluster = drill.cluster
+    before, victim = _launch_templates(cluster), min(cluster.members()[0])
+    findings = _lose(drill, victim, partial(_deploy, cluster, CHECKOUT), f"from {RELEASED}")
+    status = regrow(drill, "status", "--wait", within_s=drill.healed_within_s)
+    current = _judge_current(before, _launch_templates(cluster))
+    return DrillResult(victim, (*findings, status, current))
+
+
+def _judge_current(before: list[str], after: list[str]) -> Finding:
+    return Finding("the upgrade outdates no machine", before == after, f"versions {after}")
 
 
 def _launch_templates(cluster: Cluster) -> list[str]:

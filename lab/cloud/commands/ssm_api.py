@@ -10,6 +10,7 @@ from typing import Any, cast
 from urllib.parse import urlsplit
 
 from moto.core.responses import ActionResult, EmptyResult
+from moto.ec2.models import ec2_backends
 from moto.ssm import urls as ssm_urls
 from moto.ssm.models import ssm_backends
 from moto.ssm.responses import SimpleSystemManagerResponse
@@ -111,15 +112,24 @@ class CommandsResponse(SimpleSystemManagerResponse):
         return EmptyResult()
 
     def describe_instance_information(self) -> ActionResult:
-        """DescribeInstanceInformation, with only the filters in `_INFORMATION_FILTERS`."""
+        """DescribeInstanceInformation, by tags or with the filters in `_INFORMATION_FILTERS`."""
         self._refuse(("InstanceInformationFilterList",))
         filters = {entry["Key"]: entry["Values"] for entry in self._get_param("Filters", [])}
-        if unknown := filters.keys() - _INFORMATION_FILTERS.keys():
+        by_tags = all(name.startswith("tag:") for name in filters)
+        if not by_tags and (unknown := filters.keys() - _INFORMATION_FILTERS.keys()):
             raise NotKnownHereError(f"the filter {sorted(unknown)[0]}")
-        nodes = self._commands.nodes()
-        for name, values in filters.items():
-            field = _INFORMATION_FILTERS[name]
-            nodes = [node for node in nodes if node[field] in values]
+        ec2 = ec2_backends[self.current_account][self.region]
+
+        def value(node: Mapping[str, Any], name: str) -> object:
+            if by_tags:
+                return ec2.tags[node["InstanceId"]].get(name.removeprefix("tag:"))
+            return node[_INFORMATION_FILTERS[name]]
+
+        nodes = [
+            node
+            for node in self._commands.nodes()
+            if all(value(node, name) in values for name, values in filters.items())
+        ]
         return ActionResult({"InstanceInformationList": nodes})
 
     def start_session(self) -> ActionResult:

@@ -32,7 +32,7 @@ HOST = "127.0.0.1"
 UP_WITHIN_S = 300.0
 RESTORES = commands(CHECKOUT / "docs/runbooks/etcd.md", "etcdutl snapshot")
 RESTORES = [command for command in RESTORES if " restore " in command]
-"""The run-book's own commands: for a control plane that is left, and for a new one."""
+"""The run-book's own commands: for a control plane that is left, and for new ones."""
 
 
 def write_pki(folder: Path) -> Path:

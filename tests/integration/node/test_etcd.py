@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -18,6 +19,7 @@ from infra.node.failures import AwsError, NodeError
 from infra.node.signing import Credentials
 from infra.node.snapshots import Snapshots, verified
 from lab.building import build
+from lab.drills.run_book import blocks
 from lab.progress import Progress
 from lab.versions import ETCD, chosen_etcd
 from tests.integration.node.etcd_members import RESTORES, Members, etcd_members, write_pki
@@ -214,6 +216,20 @@ def test_a_full_database_raises_an_alarm_and_makes_its_member_unhealthy(etcd: Me
     assert "refused" in etcd.at("one").remove(two, etcd.processes["two"].peer_url)
 
 
+def test_the_run_book_frees_a_full_database(etcd: Members) -> None:
+    etcd.found("one", "two", quota_backend_bytes=str(4 << 20))
+    assert not all(etcd.put("one", 200_000) for _ in range(100))
+    (steps,) = blocks("A member has raised NOSPACE")
+    environment = {
+        "PATH": f"{PROGRAMS}:/usr/bin:/bin",
+        "ETCDCTL_ENDPOINTS": etcd.processes["one"].client_url,
+    }
+    script = steps.replace("/etc/kubernetes/pki/etcd", str(etcd.pki))
+    subprocess.run(["bash", "-ec", script], env=environment, check=True)
+    assert seen(etcd.at("one"))["alarms"] == []
+    assert etcd.put("one", 200_000)
+
+
 def test_a_snapshot_is_verified_uploaded_encrypted_and_can_restore_a_cluster(
     etcd: Members, aws: str, tmp_path: Path
 ) -> None:
@@ -277,7 +293,7 @@ def test_each_restore_of_the_run_book_gives_the_cluster_a_new_id(etcd, tmp_path)
         etcd.restore("one", snapshot, command)
         assert etcd.ctl("one", "get", "key", "--print-value-only").stdout.strip() == "v" * 10
         ids.add(seen(etcd.at("one"))["cluster_id"])
-    assert len(ids) == 3
+    assert len(ids) == len(RESTORES) + 1 > 2
 
 
 def test_a_damaged_snapshot_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

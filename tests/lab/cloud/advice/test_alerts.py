@@ -20,11 +20,13 @@ from functions.sweep.stuck import _by_force
 from infra.deployment.alert_targets import unconfirmed
 from infra.deployment.chalice_project import Network
 from infra.deployment.template_files import SNAPSHOTS
+from lab.drills.run_book import blocks
 from lab.paths import CHECKOUT
 from regrow.existing.kubelet_port import missing_rules
 from tests.lab.cloud.advice.shell import follow, paste
 from tests.lab.cloud.machines.fleet import Fleet
 from tests.lab.cloud.machines.rig import eventually
+from tests.lab.cloud.machines.test_retention import RETAIN
 from tests.unit.functions.builders import NOW, SETTINGS, facts, instance
 
 ELSEWHERE = "eu-west-1"
@@ -194,10 +196,24 @@ def test_the_run_book_removes_the_bucket_with_all_versions_of_snapshots(aws):
     for key in ("etcd/lasting/1/a.db", "etcd/lasting/1/a.db", "etcd/2.db"):
         s3.put_object(Bucket=bucket, Key=key, Body=b"Secrets")
     s3.delete_object(Bucket=bucket, Key="etcd/2.db")
-    page = (CHECKOUT / "docs/runbooks/etcd.md").read_text()
-    script = page.partition("### Remove snapshots")[2].split("```")[1]
-    paste([script.replace("BUCKET", bucket).replace("CLUSTER", "prod")], aws)
+    paste(blocks("Remove snapshots", BUCKET=bucket, CLUSTER="prod"), aws)
     eventually(lambda: not s3.list_buckets()["Buckets"])
+
+
+def test_the_run_book_ends_a_retained_machine(aws):
+    fleet = Fleet.of(aws, 1, InstanceLifecyclePolicy=RETAIN)
+    machine = fleet.wait_in_service(1)[0]["InstanceId"]
+    fleet.put_hook("regrow-terminate", "TERMINATING", 3600, DefaultResult="ABANDON")
+    fleet.api.set_instance_health(InstanceId=machine, HealthStatus="Unhealthy")
+    fleet.wait_state("Terminating:Wait")
+    fleet.complete("regrow-terminate", "ABANDON", InstanceId=machine)
+    fleet.wait_state("Terminating:Retained")
+    heading = "A machine stays as Terminating:Retained"
+    terminate, complete = blocks(heading, INSTANCE=machine, GROUP=fleet.name)
+    paste([terminate], aws)
+    fleet.wait_state("Terminating:Wait")
+    paste([complete], aws)
+    eventually(lambda: aws.state(machine) == "terminated")
 
 
 def test_the_run_book_deletes_dead_letters(aws):

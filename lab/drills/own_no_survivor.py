@@ -1,0 +1,81 @@
+"""The drill `own-no-survivor`: a protected cluster is rebuilt by its run-book."""
+
+from __future__ import annotations
+
+from lab import plain
+from lab.drills.control_plane import kill
+from lab.drills.own_cluster import OwnCluster
+from lab.drills.restore_setup import await_regular_snapshot, stored_snapshot
+from lab.drills.run_book import Operator, blocks
+from lab.drills.writer import writing
+from lab.plain_group import GROUP
+from regrow.checks.outage_findings import judge_kept
+
+
+def rebuild_by_hand(cluster: OwnCluster) -> None:
+    drill, aws = cluster.drill, cluster.drill.cluster
+    drill.regrow("install", "--yes")
+    drill.regrow("protect", "--back-up-authorities", "--yes")
+    drill.regrow("heal", GROUP, "--yes")
+    cluster.await_whole()
+    with cluster.without_denials(), writing(aws, keeps_each=True) as writer:
+        cluster.wait("ten writes are confirmed", lambda: len(writer.confirmed()) >= 10)
+        saved = writer.confirmed()
+        await_regular_snapshot(aws)
+        lost = cluster.machines()
+        kill(aws, lost)
+        drill.timeline.note("all control planes are terminated", milestone="terminated")
+        cluster.wait("their group launches others", lambda: bool({*cluster.machines()} - {*lost}))
+        before = len(writer.confirmed())
+        _follow_the_run_book(cluster, lost)
+        cluster.wait("the cluster takes writes", lambda: len(writer.confirmed()) > before)
+        cluster.wait("three control planes vote", lambda: _is_whole(cluster), within_s=600)
+        cluster.wait("the worker is Ready", drill.is_whole)
+        cluster.wait("no trouble is left", lambda: " · healthy" in drill.regrow("status"))
+    found = writer.found()
+    cluster.judge(judge_kept("every write before the snapshot exists", saved, found))
+    cluster.judge(judge_kept("no later write is lost", writer.confirmed()[before:], found))
+
+
+def _follow_the_run_book(cluster: OwnCluster, lost: list[str]) -> None:
+    drill, aws = cluster.drill, cluster.drill.cluster
+    operator = Operator(aws, drill.timeline.note)
+    machine = min({*cluster.machines()} - {*lost})
+    cluster.wait("the new machine runs its join script", lambda: _waits(cluster, machine))
+    drill.regrow("pause", "--for", "4h", "--reason", "restoring etcd", "--yes")
+    # The local image hides etcd's tools, but the world has those of the release.
+    install = "cat > /usr/local/bin/etcdutl; chmod +x /usr/local/bin/etcdutl"
+    aws.world.shell(machine, install, stdin=aws.programs / "etcdutl")
+    aws.world.shell(machine, "pkill -f '/var/lib/cloud/[i]nstance'")
+    key = stored_snapshot(aws)["key"]["S"]
+    operator.download(key, machine, "/root/etcd.db")
+    operator.download(f"{key}.json", machine, "/root/etcd.json")
+    register, fetch, unpack, configure, start = blocks(
+        "No protected control plane is left",
+        CLUSTER=aws.name,
+        INSTANCE=machine,
+        ARN=aws.group(GROUP)["TargetGroupARNs"][0],
+        NODE=drill.node_of(machine),
+        ADDRESS=drill.instance(machine)["PrivateIpAddress"],
+    )
+    operator.on_computer(register)
+    operator.on_machine(machine, unpack, pasted=operator.on_computer(fetch))
+    operator.on_machine(machine, configure)
+    operator.on_machine(machine, "cat >> /root/init.yaml", pasted=plain.own_registration(aws))
+    operator.on_machine(machine, start)
+    drill.regrow("resume", "--yes")
+
+
+def _waits(cluster: OwnCluster, machine: str) -> bool:
+    return bool(cluster.drill.cluster.world.shell(machine, "ls /tmp/kubeadm.json"))
+
+
+def _is_whole(cluster: OwnCluster) -> bool:
+    """`OwnCluster.is_whole` would ask for the exit code of the script that the operator ended."""
+    members, _ = cluster.drill.cluster.members(GROUP)
+    state = cluster.etcd.last
+    if list(members.values()) != ["InService"] * 3 or state is None:
+        return False
+    names = sorted(map(cluster.drill.node_of, members))
+    voters = sorted(member.name for member in state.voters)
+    return voters == names and cluster.nodes() == dict.fromkeys(names, "Ready")
