@@ -16,7 +16,7 @@ export PYTHONPYCACHEPREFIX ?= $(or $(REGROW_CACHE),$(HOME)/.cache/regrow)/byteco
 VENV := .venv
 MUTATION := build/mutation
 DOCS := build/docs
-PAGES := README.md CONTRIBUTING.md docs events lab/bench/README.md lab/bench/comparing/rows.py
+PAGES := README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md docs events lab/bench/README.md lab/bench/comparing/rows.py
 RUN := $(VENV)/bin/python
 LOCAL := $(RUN) -m regrow local
 
@@ -27,7 +27,7 @@ OF_ITS_OWN := tests/e2e/test_leftovers.py
 NEIGHBOURS := tests/e2e/test_neighbours.py
 
 .PHONY: help python drill test test-all programs lint unit clients released healing integration e2e e2e_control_planes drills \
-	integration_aws integration_kubernetes rare_faults rare_workers rare_control_planes large_clusters existing_clusters old_etcd renewals upkeep zones workloads trials new_clusters upgrades stock_linux debian_tools mutation docs up status down clean shell create deploy bench
+	integration_aws integration_kubernetes rare_faults rare_workers rare_control_planes large_clusters existing_clusters old_etcd renewals upkeep zones workloads trials new_clusters upgrades released_clusters from_git release stock_linux debian_tools mutation docs up status down clean shell create deploy bench
 
 help: ## what there is to do
 	@grep -hE '^[a-z0-9_-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-18s %s\n", $$1, $$2}'
@@ -59,6 +59,9 @@ test: $(VENV)/complete ## what must hold before a change lands
 
 test-all: $(VENV)/complete ## every test, in parts; it continues where it stopped (PARTS="unit drill-renew": only these)
 	@$(RUN) tests/parts.py $(PARTS)
+
+release: $(VENV)/complete ## after make test-all: raise the version, record it, build the wheel and tag (VERSION=1.2.3)
+	@$(RUN) -m tests.release "$(VERSION)"
 
 # Build the programs before any test, because the first build takes minutes.
 # A test that took so long would count as hanging.
@@ -127,6 +130,8 @@ drills: ## what takes minutes and hardly ever changes
 	@$(MAKE) --no-print-directory trials
 	@$(MAKE) --no-print-directory new_clusters
 	@$(MAKE) --no-print-directory upgrades
+	@$(MAKE) --no-print-directory released_clusters
+	@$(MAKE) --no-print-directory from_git
 
 rare_faults: programs
 	$(VENV)/bin/pytest --numprocesses=2 -m before_release tests/faults tests/regrow
@@ -152,14 +157,15 @@ large_clusters:
 existing_clusters:
 	@$(MAKE) $(IN_TURN) drill-observed drill-own-join drill-same-address drill-secure-joins drill-terraform \
 		drill-renew-installed drill-own-control-planes drill-own-quorum-lost drill-own-renew-one drill-own-refresh \
-		drill-own-stale-survivor
+		drill-own-stale-survivor drill-own-no-survivor
 
 renewals:
 	@$(MAKE) $(IN_TURN) drill-renew drill-renew-blocked drill-renew-worker-dies drill-renew-never-joins \
 		drill-renew-window drill-renew-control-planes
 
 upkeep:
-	@$(MAKE) $(IN_TURN) drill-certificates drill-certificates-expired drill-etcd-full drill-own-certificates drill-go-back
+	@$(MAKE) $(IN_TURN) drill-certificates drill-certificates-expired drill-etcd-full drill-own-certificates drill-go-back \
+		drill-by-hand
 
 zones:
 	@$(MAKE) $(IN_TURN) drill-zone-dark drill-zone-half-dark drill-zone-returns drill-zone-dark-alone
@@ -200,6 +206,13 @@ old_etcd: $(VENV)/complete
 # This drill builds its own Kubernetes versions, so it does not need `programs`.
 upgrades: $(VENV)/complete
 	$(LOCAL) drill upgrade-kubernetes --world drills-upgrade
+
+released_clusters: programs
+	for commit in $$($(RUN) -c 'from lab.releases import RELEASES; print(*RELEASES)'); do \
+		RELEASED=$$commit $(LOCAL) drill from-release --world from-$$commit || exit; done
+
+from_git: programs
+	PACKAGE=git+file://$$PWD $(LOCAL) drill from-nothing --world from-git
 
 stock_linux: programs debian_tools
 	$(RUN) -m tests.stock_linux.guest

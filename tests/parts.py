@@ -21,9 +21,11 @@ CHECKOUT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(CHECKOUT))
 
 from lab.building.cache import cache_root  # noqa: E402
+from lab.releases import RELEASED_VARIABLE  # noqa: E402
 from lab.versions import ETCD_VARIABLE, OFFERED, VARIABLE, chosen  # noqa: E402
 
 PASSED = cache_root() / "test-all"
+OTHER_DRILLS = ("old_etcd", "upgrades", "released_clusters", "from_git")
 RUN_ONCE = (
     "lint",
     "docs",
@@ -31,8 +33,7 @@ RUN_ONCE = (
     "released",
     "integration_aws",
     "rare_faults",
-    "old_etcd",
-    "upgrades",
+    *OTHER_DRILLS,
     "stock_linux",
 )
 RUN_ON_ONE_VERSION = (
@@ -65,7 +66,20 @@ TESTS_ON_CLUSTERS = {
 }
 """The folder that pytest runs in each of these parts. Each test there gets a pass of its own."""
 HELPERS = ("tests/conftest.py", "tests/e2e/", "tests/lab/local/worlds/")
-VARIABLES_IN_KEY = (ETCD_VARIABLE, "REGROW_E2E_WORLD", "PYTEST_ADDOPTS")
+VARIABLES_IN_KEY = (
+    ETCD_VARIABLE,
+    RELEASED_VARIABLE,
+    "PACKAGE",
+    "REGROW_E2E_WORLD",
+    "PYTEST_ADDOPTS",
+)
+PAGES_OF_DRILLS = {
+    # The package contains the run-books.
+    "drill-from-nothing": "docs/runbooks/",
+    "drill-by-hand": "docs/runbooks/etcd.md",
+    "drill-own-no-survivor": "docs/runbooks/etcd.md",
+    "drill-recipes": "docs/workloads.md",
+}
 
 
 def main() -> int:
@@ -78,16 +92,17 @@ def main() -> int:
     parts = parts_of(selected, [kubernetes.minor for kubernetes in versions])
     results = []
     for number, (target, kubernetes) in enumerate(parts, 1):
-        name = f"{target} on Kubernetes {kubernetes}" if kubernetes else target
-        key = f"{kubernetes}-{key_of(target, os.environ)}"
-        passed = PASSED / f"{target}-{key}"
+        name, passed = _name(target, kubernetes), pass_of(target, kubernetes, os.environ)
         if not passed.exists():
             print(f"part {number} of {len(parts)}: {name}", flush=True)
             began = time.monotonic()
             done = subprocess.run(
                 ["make", target, f"{VARIABLE}={kubernetes}"],
                 cwd=CHECKOUT,
-                env={**os.environ, "REGROW_E2E_PASSED": str(PASSED / f"tests-{key}")},
+                env={
+                    **os.environ,
+                    "REGROW_E2E_PASSED": str(PASSED / f"tests{passed.name.removeprefix(target)}"),
+                },
                 check=False,
             )
             if done.returncode == 0:
@@ -96,6 +111,20 @@ def main() -> int:
     for name, result in results:
         print(f"{result:>10}  {name}")
     return 1 if any(result == "FAILED" for _, result in results) else 0
+
+
+def without_a_pass() -> list[str]:
+    """Return the parts that have not passed on this code with their default variables."""
+    parts = parts_of(TARGETS, [kubernetes.minor for kubernetes in OFFERED])
+    return [_name(*part) for part in parts if not pass_of(*part, {}).exists()]
+
+
+def pass_of(target: str, kubernetes: str, environment: Mapping[str, str]) -> Path:
+    return PASSED / f"{target}-{kubernetes}-{key_of(target, environment)}"
+
+
+def _name(target: str, kubernetes: str) -> str:
+    return f"{target} on Kubernetes {kubernetes}" if kubernetes else target
 
 
 def parts_of(selected: Sequence[str], versions: Sequence[str]) -> list[tuple[str, str]]:
@@ -138,11 +167,10 @@ def files_of(target: str) -> list[str]:
 
 
 def _matters(name: str, target: str) -> bool:
-    if not (target.startswith("drill-") or target in (*TESTS_ON_CLUSTERS, "old_etcd", "upgrades")):
+    if not (target.startswith("drill-") or target in (*TESTS_ON_CLUSTERS, *OTHER_DRILLS)):
         return target != "lint" or not name.endswith(".md")
-    if name.startswith("docs/runbooks/"):
-        # This drill builds the package, which contains the run-books.
-        return target == "drill-from-nothing"
+    if name.startswith(PAGES_OF_DRILLS.get(target, ())):
+        return True
     if name.startswith("tests/"):
         folder = TESTS_ON_CLUSTERS.get(target)
         is_helper = name.startswith(HELPERS) and not Path(name).name.startswith("test_")

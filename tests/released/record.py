@@ -1,11 +1,7 @@
 """Record what users of a released commit rely on, as one JSON file for each kind of interface.
 
-1. Add the commit to lab/releases.py.
-2. Export it with `git archive`, and copy that file and this folder into the export.
-3. In the export, run `python -m tests.released.record COMMIT`.
-4. Copy the new folder tests/released/COMMIT back.
-
-A record has only what the earlier records lack.
+`make release` runs this on the commit that it releases. A record has only
+what the earlier records lack.
 """
 
 from __future__ import annotations

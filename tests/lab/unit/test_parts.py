@@ -25,6 +25,8 @@ ON_CLUSTERS = ("e2e", "rare_control_planes", "drill-renew")
         ("unit", "docs/settings.md"),
         ("rare_faults", "docs/existing-cluster.md"),
         ("released", "docs/settings.md"),
+        ("drill-recipes", "docs/workloads.md"),
+        ("drill-own-no-survivor", "docs/runbooks/etcd.md"),
     ],
 )
 def test_a_part_depends_on_the_pages_that_its_tests_read(part, page):
@@ -71,7 +73,9 @@ def test_a_part_on_a_cluster_imports_no_file_that_its_key_ignores(part):
     assert reached - files == set()
 
 
-@pytest.mark.parametrize("variable", ["ETCD", "REGROW_E2E_WORLD", "PYTEST_ADDOPTS"])
+@pytest.mark.parametrize(
+    "variable", ["ETCD", "RELEASED", "PACKAGE", "REGROW_E2E_WORLD", "PYTEST_ADDOPTS"]
+)
 def test_a_pass_does_not_count_for_another_etcd_cluster_or_selection(variable):
     assert key_of("e2e", {variable: "other"}) != key_of("e2e", {})
 

@@ -1,0 +1,75 @@
+"""`make release` releases only what has passed every test."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from infra.deployment.version import RELEASE
+from tests.parts import CHECKOUT
+from tests.release import UNRELEASED, obstacles
+
+NEXT = "999.0.0"
+READY = {"version": NEXT, "changed": "", "changelog": f"# Changes\n{UNRELEASED}", "untested": []}
+PASS_ALL = """
+from tests.parts import PASSED, TARGETS, OFFERED, parts_of, pass_of
+PASSED.mkdir(parents=True)
+for part in parts_of(TARGETS, [one.minor for one in OFFERED]):
+    pass_of(*part, {}).touch()
+"""
+
+
+@pytest.mark.parametrize(
+    ("wrong", "said"),
+    [
+        ({"version": ""}, "three numbers"),
+        ({"version": "v999.0.0"}, "three numbers"),
+        ({"version": "999.0"}, "three numbers"),
+        ({"version": RELEASE}, "not newer"),
+        ({"changed": " M app.py"}, "not committed:\n M app.py"),
+        ({"changelog": "# Changes\n\n## 0.1.0\n"}, "no section `## Unreleased`"),
+        ({"untested": ["e2e"]}, "It lacks e2e."),
+    ],
+)
+def test_each_obstacle_of_a_release_is_named(wrong, said):
+    assert obstacles(**READY) == []
+    (found,) = obstacles(**READY | wrong)
+    assert said in found
+
+
+@pytest.mark.before_release
+def test_tested_code_is_raised_recorded_built_and_tagged(tmp_path):
+    clone = tmp_path / "clone"
+    names = {f"GIT_{who}_NAME": "Test" for who in ("AUTHOR", "COMMITTER")}
+    variables = os.environ | names | {"EMAIL": "test@example.org", "REGROW_CACHE": str(tmp_path)}
+
+    def run(*command, code=0):
+        done = subprocess.run(command, cwd=clone, env=variables, capture_output=True, text=True)
+        assert done.returncode == code, done.stdout[-3000:] + done.stderr[-3000:]
+        return done.stdout + done.stderr
+
+    def commit(file, text):
+        (clone / file).write_text(text)
+        run("git", "add", file)
+        run("git", "commit", "--message", "Change a file")
+
+    subprocess.run(["git", "clone", "--quiet", "--no-tags", CHECKOUT, clone], check=True)
+    release = (sys.executable, "-m", "tests.release", NEXT)
+    commit("CHANGELOG.md", READY["changelog"])
+    run(sys.executable, "-c", PASS_ALL)
+    commit("functions/untested.py", "")
+    assert "has not passed on this code" in run(*release, code=1)
+    assert run("git", "tag") == ""
+
+    run("git", "reset", "--hard", "HEAD~")
+    run(*release)
+    tagged = run("git", "rev-parse", f"v{NEXT}^{{commit}}")[:8]
+    (wheel,) = (clone / "build/release").glob("*.whl")
+    assert wheel.name.startswith(f"regrow-{NEXT}+")
+    assert f".g{tagged}-" in wheel.name
+    assert run(sys.executable, "-m", "regrow", "--version").startswith(f"regrow, version {NEXT}+")
+    assert tagged in (clone / "lab/releases.py").read_text()
+    assert (clone / "tests/released" / tagged / "stored.json").exists()
+    assert f"## {NEXT}" in (clone / "CHANGELOG.md").read_text()
+    assert run("git", "status", "--short") == ""
