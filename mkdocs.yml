@@ -30,33 +30,12 @@ markdown_extensions:
 not_in_nav: /README.md
 nav:
   - Index: docs/index.md
-  - Decide:
-      - docs/questions.md
-      - docs/comparison.md
+  - Start here:
       - docs/behaviour.md
-      - docs/limitations.md
-      - docs/trial.md
-      - docs/promises.md
-      - lab/bench/README.md
-      - Calls and costs: docs/calls.md
-  - Install:
       - docs/choosing.md
-      - docs/existing-cluster.md
-      - docs/protecting.md
-      - docs/terraform.md
-      - docs/install.md
-      - docs/images.md
-      - docs/add-ons.md
-      - docs/workloads.md
-      - docs/connecting.md
-      - docs/kubeconfig.md
-  - Operate:
       - docs/commands.md
-      - docs/settings.md
-      - docs/pauses.md
-      - docs/upkeep.md
       - docs/alerts.md
-      - docs/monitoring.md
+      - docs/limitations.md
   - Run-books:
       - docs/runbooks/stuck-case.md
       - docs/runbooks/etcd.md
@@ -64,32 +43,45 @@ nav:
       - docs/runbooks/certificates.md
       - docs/runbooks/credentials.md
       - docs/runbooks/upgrade.md
-  - Security:
+  - Guides:
+      - docs/questions.md
+      - docs/trial.md
+      - docs/existing-cluster.md
+      - docs/protecting.md
+      - docs/terraform.md
+      - docs/install.md
+      - docs/connecting.md
+      - docs/workloads.md
+      - docs/images.md
+  - Reference:
+      - CHANGELOG.md
+      - docs/settings.md
+      - docs/monitoring.md
+      - docs/upkeep.md
+      - docs/kubeconfig.md
       - docs/security.md
-      - docs/rights.md
+      - SECURITY.md
       - docs/joining.md
-      - docs/join-attacks.md
+      - docs/rights.md
+      - docs/calls.md
+      - lab/bench/README.md
+      - docs/promises.md
+      - events/README.md
   - How it works:
       - docs/how-it-works/overview.md
-      - docs/how-it-works/proof.md
       - docs/how-it-works/dead-workers.md
       - docs/how-it-works/draining.md
-      - docs/how-it-works/silent-hosts.md
-      - docs/how-it-works/zones.md
       - docs/how-it-works/unhealthy-machines.md
-      - docs/how-it-works/joining.md
-      - docs/how-it-works/control-planes.md
+      - docs/how-it-works/zones.md
+      - docs/how-it-works/launches.md
       - docs/how-it-works/renewal.md
-      - docs/how-it-works/restoring.md
+      - docs/how-it-works/control-planes.md
       - docs/how-it-works/protected-control-planes.md
-      - docs/how-it-works/programs.md
+      - docs/how-it-works/restoring.md
       - docs/how-it-works/events-and-sweep.md
-      - events/README.md
   - Develop:
-      - docs/local.md
-      - docs/local-aws.md
-      - docs/drills.md
       - CONTRIBUTING.md
       - docs/architecture.md
+      - docs/local.md
+      - docs/drills.md
       - docs/testing.md
-      - docs/mutation.md

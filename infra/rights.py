@@ -29,9 +29,9 @@ _OF_ALL_ARNS = ("arn:${AWS::Partition}:", "${AWS::Region}:${AWS::AccountId}:")
 """The page leaves out these parts of ARNs, so that its tables stay narrow."""
 _HEAD = """# Permissions
 
-This page lists every permission of Regrow in AWS and in the cluster. `python -m infra.rights`
-writes it from `infra/*/template.yaml` and `infra/kubernetes/`. These files say why each permission
-is needed. [calls.md](calls.md) has the reason for each call.
+This reference lists every permission of Regrow in AWS and in the cluster. `python -m infra.rights`
+writes it from `infra/*/template.yaml` and `infra/kubernetes/`. [calls.md](calls.md) has the reason
+for each call.
 
 The local AWS applies the same policies. So a missing permission fails a drill. A test fails if a
 function has a permission in AWS that it never uses.

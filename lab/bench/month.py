@@ -178,7 +178,7 @@ def _introduction(delays: str, cases: _Cases) -> Iterator[str]:
     yield "# Calls"
     yield ""
     yield (
-        "`python -m bench --calls` writes this page. It counts the calls to AWS in a world's "
+        "`python -m bench --calls` writes this reference. It counts the calls to AWS in a world's "
         "`trail.log`."
     )
     yield (
