@@ -363,7 +363,7 @@ _ALL = (
     Kind(
         "from-release",
         "a released version has made the cluster, and a worker is killed while Regrow is upgraded",
-        "the upgrade outdates no machine, and this version heals the cluster with its old image",
+        "the upgrade ends no machine, and this version heals the cluster with its old image",
         upgrade_released_cluster,
         deploys_released=True,
         released_image=True,

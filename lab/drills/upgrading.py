@@ -20,7 +20,7 @@ from lab.drills.outage import regrow
 from lab.paths import CHECKOUT, CODE_TAG, VERSION_TAG
 from lab.progress import Progress
 from lab.releases import RELEASED_VARIABLE, RELEASES
-from regrow.checks.findings import REPLICAS, Finding, before_kill
+from regrow.checks.findings import REPLICAS, Finding, before_kill, judge_none
 
 RELEASED = os.environ.get(RELEASED_VARIABLE) or RELEASES[-1]
 
@@ -72,20 +72,20 @@ def upgrade(drill: DrillContext) -> DrillResult:
     # Later drills use the programs of this version on each machine.
     drill.show(f"replacing {newest}, which has the released version's image")
     setup.replace(cluster, drill.witness, newest, within_s=drill.healed_within_s)
-    return DrillResult(victim, (*findings, keeps_its_image, _judge_current(*launched)))
+    before, after = launched
+    stays = Finding("the upgrade outdates no machine", before == after, f"versions {after}")
+    return DrillResult(victim, (*findings, keeps_its_image, stays))
 
 
 def upgrade_released_cluster(drill: DrillContext) -> DrillResult:
+    """The machines of an early release become outdated, because their user data differs."""
     cluster = drill.cluster
-    before, victim = _launch_templates(cluster), min(cluster.members()[0])
+    victim = min(cluster.members()[0])
+    others = drill.witness.nodes.keys() - {victim}
     findings = _lose(drill, victim, partial(_deploy, cluster, CHECKOUT), f"from {RELEASED}")
     status = regrow(drill, "status", "--wait", within_s=drill.healed_within_s)
-    current = _judge_current(before, _launch_templates(cluster))
-    return DrillResult(victim, (*findings, status, current))
-
-
-def _judge_current(before: list[str], after: list[str]) -> Finding:
-    return Finding("the upgrade outdates no machine", before == after, f"versions {after}")
+    stay = judge_none("all other machines stay", others - drill.witness.nodes.keys(), "all")
+    return DrillResult(victim, (*findings, status, stay))
 
 
 def _launch_templates(cluster: Cluster) -> list[str]:
