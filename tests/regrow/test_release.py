@@ -3,6 +3,7 @@
 import os
 import subprocess
 import sys
+from typing import Any
 
 import pytest
 
@@ -11,7 +12,12 @@ from tests.parts import CHECKOUT
 from tests.release import UNRELEASED, obstacles
 
 NEXT = "999.0.0"
-READY = {"version": NEXT, "changed": "", "changelog": f"# Changes\n{UNRELEASED}", "untested": []}
+READY: dict[str, Any] = {
+    "version": NEXT,
+    "changed": "",
+    "changelog": f"# Changes\n{UNRELEASED}",
+    "untested": [],
+}
 PASS_ALL = """
 from tests.parts import PASSED, TARGETS, OFFERED, parts_of, pass_of
 PASSED.mkdir(parents=True)

@@ -13,6 +13,7 @@ from moto.ec2.models import ec2_backends
 from infra.cluster.cluster_spec import ClusterSpec, parse_spec
 from infra.deployment.account_rules import AccountRules
 from infra.deployment.errors import DeploymentError
+from infra.deployment.progress import Say
 from infra.deployment.stack import describe, ensure_stack
 from infra.image.builder import LIFETIME, PREPARED_TAG, Builder, stack_name, stack_parameters
 from infra.image.building import (
@@ -40,7 +41,7 @@ from tests.unit.deploy.test_network_pods import workload
 SPEC = ImageSpec("1.36.3")
 
 
-def ensure_image(spec, session, say):
+def ensure_image(spec: ImageSpec, session: Any, say: Say) -> str:
     return carry_out(plan_image(spec, session), session, say)
 
 
