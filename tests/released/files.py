@@ -142,6 +142,7 @@ def stacks_of(text: str) -> Json:
     with TemporaryDirectory() as folder:
         file = Path(folder, "cluster.toml")
         file.write_text(text)
+        Path(folder, "tune.sh").write_text("true\n")
         read = read_spec(file)
     names = ("name", "cluster", "workers", "network", "settings")
     limits = {limit.name: f"{limit.bound:g} in {limit.minutes} min" for limit in read.limits}
