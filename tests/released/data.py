@@ -19,7 +19,7 @@ from typing import Any
 
 from tests.released.account import account, inbox_event
 from tests.released.kubernetes_api import Json
-from tests.released.placeholders import moved, stable
+from tests.released.placeholders import RANDOM_FIELDS, moved, stable
 from tests.released.story import story
 
 MACHINE = re.compile(r"\bi-[0-9a-f]{17}\b")
@@ -119,7 +119,11 @@ def plain(value: Any) -> Any:
 def read_texts(value: Any) -> Any:
     """Parse each text that contains a JSON object, a list of lists or a number, at any depth."""
     if isinstance(value, dict):
-        return {name: read_texts(content) for name, content in value.items()}
+        # A random text may happen to have only digits.
+        return {
+            name: content if name in RANDOM_FIELDS else read_texts(content)
+            for name, content in value.items()
+        }
     if isinstance(value, list):
         return [read_texts(content) for content in value]
     if isinstance(value, str) and (value.startswith(("{", "[[")) or value.isdecimal()):

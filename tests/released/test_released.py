@@ -21,7 +21,7 @@ import pytest
 from functions.settings import Settings
 from lab.releases import RELEASES
 from tests.released import record
-from tests.released.data import written
+from tests.released.data import plain, written
 from tests.released.files import paths, rights, stacks_of, templates
 from tests.released.kubernetes_api import Json
 from tests.released.open_work import reopened
@@ -158,6 +158,11 @@ def test_stored_items_and_queued_messages_are_understood_as_before(
 def test_open_restores_and_renewals_are_read_and_stored_again_without_loss(release: str) -> None:
     before = recorded_by(release, "open_work")
     check(before["gives"], reopened(before["items"]), "open work")
+
+
+@pytest.mark.parametrize("token", ["1234567890123456", "0123456789012345", "0123456789abcdef"])
+def test_a_random_token_is_recorded_the_same_whatever_its_characters(token: str) -> None:
+    assert plain({"by": token}) == {"by": "<random>"}
 
 
 def test_every_object_in_the_cluster_keeps_its_name_its_subjects_and_its_rights() -> None:
