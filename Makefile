@@ -89,7 +89,7 @@ clients: $(VENV)/complete ## each client against its real other side; a cluster 
 released: $(VENV)/complete ## what users of released versions rely on
 	$(VENV)/bin/pytest tests/released
 
-healing: programs ## on a real cluster: machines heal, a drain keeps to budgets, a hostile machine does not join
+healing: programs ## on a real cluster: machines heal, and a drain keeps to budgets
 	$(VENV)/bin/pytest -m every_change tests/e2e_control_planes
 
 integration: ## each client and program against its real other side

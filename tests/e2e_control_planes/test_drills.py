@@ -40,8 +40,15 @@ def broken(record: dict[str, Any]) -> list[str]:
 RARE = pytest.mark.before_release
 
 
-@pytest.mark.every_change
-@pytest.mark.parametrize("name", ["worker", "long-drain", "hostile-join"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param("worker", marks=pytest.mark.every_change),
+        pytest.param("long-drain", marks=pytest.mark.every_change),
+        # tests/unit/functions/join checks the rules behind this drill in every run.
+        "hostile-join",
+    ],
+)
 def test_drills_about_workers_succeed_in_a_cluster_with_three_control_planes(
     cluster: Cluster, name: str
 ) -> None:

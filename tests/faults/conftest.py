@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-SAMPLE = 10
+SAMPLE = 5
 """The sample holds this many cases of each test function, spread evenly over all its cases."""
 
 

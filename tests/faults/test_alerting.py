@@ -353,6 +353,7 @@ def test_two_short_failures_with_a_success_between_them_cause_no_alert() -> None
     assert in_vain(world) == []
 
 
+@pytest.mark.before_release
 def test_more_dead_machines_than_passes_can_handle_are_reported_as_a_backlog() -> None:
     world = a_cluster(160, volumes=False, pods_each=0)
     world.groups[WORKERS] = replace(

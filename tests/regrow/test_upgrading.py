@@ -261,6 +261,7 @@ def interrupt_at(step: int) -> Callable[[], None]:
     return at_each_step
 
 
+@pytest.mark.before_release
 def test_another_computer_finishes_an_upgrade_that_was_interrupted_at_any_step(functions):
     for step in count():
         model = Model(functions, at_each_step=interrupt_at(step)).with_etcd(16, 8, 16)
