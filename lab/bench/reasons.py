@@ -13,6 +13,7 @@ _REASONS: Mapping[str, Mapping[str, str]] = {
     "intake": {
         "sqs:SendMessage": "order a pass for each machine that an event names",
         "lambda:Invoke": "let `remediate` cordon a machine before its pass",
+        "sns:Publish": "pass on that an alarm has cleared",
     },
     "remediate": {
         "autoscaling:CompleteLifecycleAction": "let Auto Scaling continue with the machine",
@@ -71,6 +72,7 @@ _REASONS: Mapping[str, Mapping[str, str]] = {
         "patch nodes": "cordon or taint the Node, or undo that",
     },
     "sweep": {
+        "sns:Publish": "send an alert",
         "arc-zonal-shift:ListManagedResources": "read the zonal shifts of groups that allow them",
         "autoscaling:DescribeAutoScalingGroups": "read all groups with their instances",
         "dynamodb:GetItem": "read earlier Lease readings, and what was reported",
