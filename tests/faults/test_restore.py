@@ -91,6 +91,21 @@ def test_an_instance_is_started_as_soon_as_ec2_has_capacity_again() -> None:
     cluster.world.sold_out = False
     cluster.recover()
     assert cluster.world.disks.cluster == FIRST_CLUSTER
+    assert cluster.stage is Stage.DONE, cluster.story()
+    assert "restore-failed" not in cluster.alerts
+
+
+def test_an_instance_that_starts_late_has_ten_minutes_to_bring_the_quorum() -> None:
+    cluster = Cluster.of(1, SURVIVOR)
+    cluster.break_hosts(FIRST)
+    cluster.world.sold_out = True
+    cluster.run(12 * MINUTE)
+    cluster.world.sold_out = False
+    cluster.run_until(lambda: cluster.done("start"))
+    started_at = cluster.world.now
+    cluster.world.disks.of[FIRST].boots_until = started_at + 60 * MINUTE
+    cluster.run_until(lambda: cluster.stage is Stage.FAILED)
+    assert 10 * MINUTE <= cluster.world.now - started_at < 11 * MINUTE
 
 
 def test_a_stopped_minority_is_started_and_then_restored_from() -> None:

@@ -199,7 +199,13 @@ def _while_instances_start(
     if isinstance(remedy, Remedy) or remedy.obstacle not in may_boot:
         reason = f"starting {names(begun.machines)} was not enough: {remedy.reason}"
         return restore.entering(Stage.CANCELLED, reason, evidence.at)
-    if evidence.at - restore.stage_since >= _BOOTS_WITHIN:
+    # EC2 gives an instance a new launch time at each start.
+    starts = [
+        one.instance.launched_at
+        for one in evidence.machines
+        if one.instance and one.id in begun.machines
+    ]
+    if evidence.at - max([restore.stage_since, *starts]) >= _BOOTS_WITHIN:
         reason = f"the quorum is not back after {duration_text(_BOOTS_WITHIN)}: {remedy.reason}"
         return restore.entering(Stage.FAILED, reason, evidence.at)
     begun = replace(begun, broken_hosts=())
