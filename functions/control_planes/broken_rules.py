@@ -61,8 +61,8 @@ def announcement(machine: InstanceId, group: str, due_at: datetime) -> AlertMess
     pause = command_line("regrow", "pause", machine, "--for", "1d", "--reason", "repair")
     text = (
         f"The etcd member of {machine} does not answer, although its instance runs. All other "
-        f"members are healthy. If it still does not answer at {due_at:%H:%M:%SZ}, Regrow takes a "
-        f"snapshot and replaces the machine.\nTo keep the machine, run: {pause}"
+        f"members are healthy. If it still does not answer at {due_at:%H:%M:%SZ}, Regrow replaces "
+        f"the machine.\nTo keep the machine, run: {pause}"
     )
     subject = f"Regrow will replace the control plane {machine}"
     about = AlertAttributes(AlertKind.WARNING, machine, group)

@@ -118,9 +118,8 @@ def of_a_cluster(command: Callable[..., None]) -> Callable[..., None]:
 
 
 with_context = click.option(
-    "--context", help="The context of your kubeconfig, if Regrow is not installed."
+    "--context", help="Reach the cluster through this context of your kubeconfig."
 )
-"""For commands that also read a cluster without an installation."""
 
 
 def with_its_folder(_: click.Context, __: click.Parameter, file: Path | None) -> Path | None:

@@ -55,8 +55,8 @@ def trial(
     It shows its cost and its deadline, and asks. It touches nothing that it has not made. After the
     deadline, a function in your account removes the trial, also without this computer.
 
-    Exit code: 0 every promise was kept, 1 one was broken or something is left, 3 the trial could
-    not be finished.
+    Exit code: 0 every scene that was tried has passed, 1 one has failed or something is left,
+    3 the trial could not be finished.
     """
     from infra.deployment.account_rules import AccountRules
     from infra.image.spec import read_builder
