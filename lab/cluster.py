@@ -184,6 +184,10 @@ class Cluster:
         """Return the full name of one of Regrow's Lambda functions."""
         return f"regrow-{self.name}-{name}"
 
+    def snapshot_bucket(self) -> str:
+        account = self.client("sts").get_caller_identity()["Account"]
+        return f"regrow-{self.name}-{account}-snapshots"
+
     def topic_arn(self) -> str:
         """Return the SNS topic to which Regrow sends its alerts."""
         settings = self.client("lambda").get_function_configuration(

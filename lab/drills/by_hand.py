@@ -58,7 +58,9 @@ def _without_a_survivor(operator: Operator, planes: ControlPlanes) -> list[Findi
     lost = cluster.world.control_planes()
     copy = operator.on_machine(lost[0], blocks("Keep your own copy of the authorities")[0])
     written = planes.writer.confirmed()
-    operator.on_machine(lost[0], blocks("No snapshot could be taken", BUCKET=operator.bucket)[0])
+    operator.on_machine(
+        lost[0], blocks("No snapshot could be taken", BUCKET=operator.cluster.snapshot_bucket())[0]
+    )
     paused = regrow(planes.drill, *_PAUSE)
     planes.kill(lost)
 

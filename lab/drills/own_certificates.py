@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 from lab.drills.expiring import aged
 from lab.drills.own_cluster import OwnCluster, uninstall
+from lab.drills.run_book import Operator, blocks
 from lab.drills.upkeep import forget_dates
 from lab.plain_group import GROUP
 from regrow.checks.alerts import Subscriber
@@ -50,4 +51,9 @@ def renew_when_allowed(cluster: OwnCluster) -> None:
         cluster.await_whole(1)
     drill.timeline.note(drill.regrow("certificates"))
     cluster.judge(Finding("no machine was replaced", cluster.machines() == [machine], machine))
+    # The machine now also has the programs of the upkeep, which the run-book must not choose.
+    session = blocks("etcd needs you")[1]
+    members = Operator(aws, drill.timeline.note).on_machine(machine, f"{session}members")
+    names = [member["name"] for member in json.loads(members)["members"]]
+    cluster.judge(Finding("the run-book lists etcd", names == [drill.node_of(machine)], str(names)))
     uninstall(cluster)

@@ -105,15 +105,18 @@ class OwnCluster:
         )
         return {name: state for name, state, *_ in map(str.split, table.splitlines())}
 
-    def is_whole(self, size: int = SIZE) -> bool:
-        """Return whether the group, etcd's voters and the Nodes are the same `size` machines."""
+    def is_whole(self, size: int = SIZE, *, by_hand: str = "") -> bool:
+        """Return whether the group, etcd's voters and the Nodes are the same `size` machines.
+
+        The join script of each must have succeeded, except on the machine `by_hand`.
+        """
         cluster, state = self.drill.cluster, self.etcd.last
         members, _ = cluster.members(plain_group.GROUP)
         if list(members.values()) != ["InService"] * size or state is None or state.learners:
             return False
         names = sorted(map(self.drill.node_of, members))
         return (
-            all(plain_group.exit_code(cluster, machine) == 0 for machine in members)
+            all(plain_group.exit_code(cluster, machine) == 0 for machine in {*members} - {by_hand})
             and sorted(member.name for member in state.members) == names
             and self.nodes() == dict.fromkeys(names, "Ready")
         )
@@ -237,7 +240,7 @@ def uninstall(cluster: OwnCluster) -> None:
     others = [name for name in left if not any(part in name for part in _BACKUPS)]
     cluster.judge(judge_none("only logs and backups are left in AWS", others, "nothing else"))
     kept = snapshots(drill)
-    is_said = bucket(drill) in said
+    is_said = drill.cluster.snapshot_bucket() in said
     promise = "the snapshots stay, and `regrow uninstall` says so"
     cluster.judge(Finding(promise, bool(kept) and is_said, f"{len(kept)}; named: {is_said}"))
 
@@ -250,12 +253,9 @@ def _left_on(drill: ExistingDrill, machines: Sequence[str]) -> Iterator[str]:
     yield from (f"the policy {policy['PolicyName']}" for policy in attached["AttachedPolicies"])
 
 
-def bucket(drill: ExistingDrill) -> str:
-    account = drill.cluster.client("sts").get_caller_identity()["Account"]
-    return f"regrow-{drill.cluster.name}-{account}-snapshots"
-
-
 def snapshots(drill: ExistingDrill) -> list[str]:
     """Return the keys of the regular snapshots in the bucket, the oldest first."""
-    listing = drill.cluster.client("s3").list_objects_v2(Bucket=bucket(drill), Prefix="etcd/2")
+    listing = drill.cluster.client("s3").list_objects_v2(
+        Bucket=drill.cluster.snapshot_bucket(), Prefix="etcd/2"
+    )
     return sorted(one["Key"] for one in listing.get("Contents", ()) if one["Key"].endswith(".db"))

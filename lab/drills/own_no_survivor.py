@@ -27,9 +27,10 @@ def rebuild_by_hand(cluster: OwnCluster) -> None:
         drill.timeline.note("all control planes are terminated", milestone="terminated")
         cluster.wait("their group launches others", lambda: bool({*cluster.machines()} - {*lost}))
         before = len(writer.confirmed())
-        _follow_the_run_book(cluster, lost)
+        machine = min({*cluster.machines()} - {*lost})
+        _follow_the_run_book(cluster, machine)
         cluster.wait("the cluster takes writes", lambda: len(writer.confirmed()) > before)
-        cluster.wait("three control planes vote", lambda: _is_whole(cluster), within_s=600)
+        cluster.wait("three control planes vote", lambda: cluster.is_whole(by_hand=machine), 600)
         cluster.wait("the worker is Ready", drill.is_whole)
         cluster.wait("no trouble is left", lambda: " · healthy" in drill.regrow("status"))
     found = writer.found()
@@ -37,10 +38,9 @@ def rebuild_by_hand(cluster: OwnCluster) -> None:
     cluster.judge(judge_kept("no later write is lost", writer.confirmed()[before:], found))
 
 
-def _follow_the_run_book(cluster: OwnCluster, lost: list[str]) -> None:
+def _follow_the_run_book(cluster: OwnCluster, machine: str) -> None:
     drill, aws = cluster.drill, cluster.drill.cluster
     operator = Operator(aws, drill.timeline.note)
-    machine = min({*cluster.machines()} - {*lost})
     cluster.wait("the new machine runs its join script", lambda: _waits(cluster, machine))
     drill.regrow("pause", "--for", "4h", "--reason", "restoring etcd", "--yes")
     # The local image hides etcd's tools, but the world has those of the release.
@@ -68,14 +68,3 @@ def _follow_the_run_book(cluster: OwnCluster, lost: list[str]) -> None:
 
 def _waits(cluster: OwnCluster, machine: str) -> bool:
     return bool(cluster.drill.cluster.world.shell(machine, "ls /tmp/kubeadm.json"))
-
-
-def _is_whole(cluster: OwnCluster) -> bool:
-    """`OwnCluster.is_whole` would ask for the exit code of the script that the operator ended."""
-    members, _ = cluster.drill.cluster.members(GROUP)
-    state = cluster.etcd.last
-    if list(members.values()) != ["InService"] * 3 or state is None:
-        return False
-    names = sorted(map(cluster.drill.node_of, members))
-    voters = sorted(member.name for member in state.voters)
-    return voters == names and cluster.nodes() == dict.fromkeys(names, "Ready")

@@ -8,7 +8,7 @@ from uuid import uuid4
 from lab import plain_group
 from lab.drills.control_plane import kill
 from lab.drills.existing import ExistingDrill
-from lab.drills.own_cluster import OwnCluster, bucket, play_scenes, snapshots, uninstall
+from lab.drills.own_cluster import OwnCluster, play_scenes, snapshots, uninstall
 from lab.drills.scratch_etcd import read_from_snapshot
 from lab.drills.writer import writing
 from regrow.checks.findings import Finding
@@ -51,7 +51,7 @@ def _restore_in_scratch_etcd(cluster: OwnCluster, mark: str) -> None:
     cluster.wait("the bucket has a snapshot", lambda: bool(snapshots(drill)))
     key = snapshots(drill)[-1]
     file = drill.cluster.world.place.directory / "snapshot.db"
-    stored = drill.cluster.client("s3").get_object(Bucket=bucket(drill), Key=key)
+    stored = drill.cluster.client("s3").get_object(Bucket=drill.cluster.snapshot_bucket(), Key=key)
     file.write_bytes(stored["Body"].read())
     value = read_from_snapshot(file, "/registry/configmaps/default/mark", drill.cluster.environment)
     promise = "a scratch etcd restores that snapshot, with a ConfigMap of the cluster"

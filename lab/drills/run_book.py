@@ -31,11 +31,6 @@ class Operator:
     cluster: Cluster
     say: Callable[[str], object]
 
-    @property
-    def bucket(self) -> str:
-        account = self.cluster.client("sts").get_caller_identity()["Account"]
-        return f"regrow-{self.cluster.name}-{account}-snapshots"
-
     def on_computer(self, block: str) -> str:
         self.say(f"on the computer:\n{block}")
         environment = self.cluster.environment
@@ -63,6 +58,6 @@ class Operator:
         return world.shell(machine, "bash -eo pipefail /root/step", stdin=file, within_s=420)
 
     def download(self, key: str, machine: str, file: str) -> None:
-        steps = blocks("Download a snapshot", BUCKET=self.bucket, KEY=key)[0]
+        steps = blocks("Download a snapshot", BUCKET=self.cluster.snapshot_bucket(), KEY=key)[0]
         link = self.on_computer(steps).split()[-1]
         self.on_machine(machine, f"curl -fo {file} '{link}'")
