@@ -10,10 +10,11 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Mapping
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -36,6 +37,7 @@ STILL_FOR_S = 6.0
 
 MACHINES = 100
 """The size of the cluster in which the idle sweep is counted, real machines included."""
+_IDLE_MINUTES = 3
 _SWEPT = ("case", "machine", "join")
 """The table partitions that a sweep reads completely, with one query each."""
 
@@ -70,7 +72,7 @@ def count_cases(cluster: Cluster, cases: tuple[Case, ...], say: Say) -> dict[str
     witness = Witness(cluster.kubeconfig)
     witness.start()
     counted: dict[str, Tally] = {}
-    with rules_disabled(cluster, schedules(cluster)):
+    with _alarms_muted(cluster), rules_disabled(cluster, schedules(cluster)):
         try:
             for case in cases:
                 counted[case.name] = _count_case(cluster, case, audit, witness)
@@ -79,7 +81,19 @@ def count_cases(cluster: Cluster, cases: tuple[Case, ...], say: Say) -> dict[str
         finally:
             witness.stop()
     # This comes last, because the passes of a new cluster would count as checks of the Leases.
-    return count_idle_minute(cluster, audit) | counted
+    return count_idle_minute(cluster, audit, say) | counted
+
+
+@contextmanager
+def _alarms_muted(cluster: Cluster) -> Iterator[None]:
+    """Alarms fire while the sweep's schedule is off, and `intake` would pass on their ends."""
+    cloudwatch = cluster.client("cloudwatch")
+    names = [alarm["AlarmName"] for alarm in cloudwatch.describe_alarms()["MetricAlarms"]]
+    cloudwatch.disable_alarm_actions(AlarmNames=names)
+    try:
+        yield
+    finally:
+        cloudwatch.enable_alarm_actions(AlarmNames=names)
 
 
 def _count_case(cluster: Cluster, case: Case, audit: AuditLog, witness: Witness) -> Tally:
@@ -98,10 +112,11 @@ def _count_case(cluster: Cluster, case: Case, audit: AuditLog, witness: Witness)
         return count.read()
 
 
-def count_idle_minute(cluster: Cluster, audit: AuditLog) -> dict[str, Tally]:
+def count_idle_minute(cluster: Cluster, audit: AuditLog, say: Say) -> dict[str, Tally]:
     """Count a sweep over 100 healthy machines, and the checks of the Leases that it requests.
 
     The functions are warm, because this happens every minute. Fake machines fill the cluster up.
+    The result is the median of several minutes, by the duration of the sweep.
 
     `Count` takes each query for one read unit, which is too little for 100 machines. So the units
     of the sweep's three large queries are calculated from the sizes of their items.
@@ -113,20 +128,35 @@ def count_idle_minute(cluster: Cluster, audit: AuditLog) -> dict[str, Tally]:
     rules = [*event_rules(cluster), *schedules(cluster)]
     with rules_disabled(cluster, rules), crowd(cluster, "idle", missing) as fake_machines:
         fake_machines.make_nodes()
-        with fake_machines.beating():
+        with _alarms_muted(cluster), fake_machines.beating():
             for _ in range(2):
                 # The first sweeps also write a record for each new machine.
                 invoke_sweep(cluster)
             _until_still(cluster, _is_busy)
-            count = Count(cluster, audit)
-            wait_for("the moment for a sweep", _suits_a_sweep)
-            invoke_sweep(cluster)
-            sweep = count.read(remediate="sweep")
-            _until_still(cluster, _is_busy)
-            checks = count.read()
+            minutes = list(islice(_idle_minutes(cluster, audit, say), _IDLE_MINUTES))
+    minutes.sort(key=lambda minute: minute[0].runs["sweep"].billed_ms)
+    sweep, checks = minutes[_IDLE_MINUTES // 2]
     other_units = sweep.read_units - len(_SWEPT)
     swept_units = sum(_units_of(cluster, partition) for partition in _SWEPT)
     return {IDLE: replace(sweep, read_units=other_units + swept_units), CHECKS: checks}
+
+
+def _idle_minutes(cluster: Cluster, audit: AuditLog, say: Say) -> Iterator[tuple[Tally, Tally]]:
+    """Leave out a minute with an alert or a cold start, because a month counts it 43,200 times."""
+    for _ in range(3 * _IDLE_MINUTES):
+        count = Count(cluster, audit)
+        wait_for("the moment for a sweep", _suits_a_sweep)
+        invoke_sweep(cluster)
+        sweep = count.read(remediate="sweep")
+        _until_still(cluster, _is_busy)
+        checks = count.read()
+        has_alerted = any(call.action == "sns:Publish" for call in sweep.calls + checks.calls)
+        if has_alerted or any(runs.cold for one in (sweep, checks) for runs in one.runs.values()):
+            say(f"a minute with {'an alert' if has_alerted else 'a cold start'} does not count")
+        else:
+            say(f"{IDLE}: {sweep.calls.total()} calls in {sweep.runs['sweep'].billed_ms} ms")
+            yield sweep, checks
+    raise RuntimeError("the cluster does not become idle; see the logs of its functions")
 
 
 def _suits_a_sweep() -> bool:
