@@ -211,7 +211,9 @@ released_clusters: programs
 	for commit in $$($(RUN) -c 'from lab.releases import RELEASES; print(*RELEASES)'); do \
 		RELEASED=$$commit $(LOCAL) drill from-release --world from-$$commit || exit; done
 
+# pip installs the last commit, so a pass would say nothing about later changes.
 from_git: programs
+	@test -z "$$(git status --porcelain -- . ':!tests/passed.json')" || { echo "Commit your changes first." >&2; exit 1; }
 	PACKAGE=git+file://$$PWD $(LOCAL) drill from-nothing --world from-git
 
 stock_linux: programs debian_tools

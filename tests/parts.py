@@ -1,21 +1,24 @@
 """`make test-all` runs every test, in parts of at most an hour.
 
 A part that has passed does not run again until a file that it depends on changes. An interrupted
-run therefore continues where it stopped, also in another checkout of the same code. `make test-all`
-ends with an error unless all parts have passed. `make test-all PARTS="e2e drill-renew"` runs only
+run therefore continues where it stopped, also on another machine if you commit tests/passed.json.
+`make test-all` ends with an error unless all parts have passed. `PARTS="e2e drill-renew"` runs only
 these parts, and `KUBERNETES=1.37` runs them on this version.
 """
 
 from __future__ import annotations
 
 import hashlib
+import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
 CHECKOUT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(CHECKOUT))
@@ -24,7 +27,8 @@ from lab.building.cache import cache_root  # noqa: E402
 from lab.releases import RELEASED_VARIABLE  # noqa: E402
 from lab.versions import ETCD_VARIABLE, OFFERED, VARIABLE, chosen  # noqa: E402
 
-PASSED = cache_root() / "test-all"
+PASSED = CHECKOUT / "tests/passed.json"
+"""The last pass of each part, with the key of the code on which it ran."""
 OTHER_DRILLS = ("old_etcd", "upgrades", "released_clusters", "from_git")
 RUN_ONCE = (
     "lint",
@@ -73,9 +77,12 @@ VARIABLES_IN_KEY = (
     "REGROW_E2E_WORLD",
     "PYTEST_ADDOPTS",
 )
+OF_THE_MANUAL = ("docs/", "mkdocs.yml", "lab/bench/figures.json")
 PAGES_OF_DRILLS = {
     # The package contains the run-books.
     "drill-from-nothing": "docs/runbooks/",
+    "from_git": "docs/runbooks/",
+    "drill-own-certificates": "docs/runbooks/etcd.md",
     "drill-by-hand": "docs/runbooks/etcd.md",
     "drill-own-no-survivor": "docs/runbooks/etcd.md",
     "drill-recipes": "docs/workloads.md",
@@ -87,40 +94,54 @@ def main() -> int:
     if unknown := [one for one in selected if one not in TARGETS and not one.startswith("drill-")]:
         print(f"There is no part {', '.join(unknown)}.", file=sys.stderr)
         return 2
-    PASSED.mkdir(parents=True, exist_ok=True)
     versions = [chosen()] if os.environ.get(VARIABLE) else OFFERED
     parts = parts_of(selected, [kubernetes.minor for kubernetes in versions])
-    results = []
-    for number, (target, kubernetes) in enumerate(parts, 1):
-        name, passed = _name(target, kubernetes), pass_of(target, kubernetes, os.environ)
-        if not passed.exists():
-            print(f"part {number} of {len(parts)}: {name}", flush=True)
-            began = time.monotonic()
-            done = subprocess.run(
-                ["make", target, f"{VARIABLE}={kubernetes}"],
-                cwd=CHECKOUT,
-                env={
-                    **os.environ,
-                    "REGROW_E2E_PASSED": str(PASSED / f"tests{passed.name.removeprefix(target)}"),
-                },
-                check=False,
-            )
-            if done.returncode == 0:
-                passed.write_text(f"{(time.monotonic() - began) / 60:.1f} min\n")
-        results.append((name, passed.read_text().strip() if passed.exists() else "FAILED"))
-    for name, result in results:
+    for number, part in enumerate(parts, 1):
+        if minutes_of_pass(*part, os.environ) is None:
+            print(f"part {number} of {len(parts)}: {_name(*part)}", flush=True)
+            _run(*part)
+    results = {_name(*part): minutes_of_pass(*part, os.environ) for part in parts}
+    for name, minutes in results.items():
+        result = "FAILED" if minutes is None else f"{minutes} min"
         print(f"{result:>10}  {name}")
-    return 1 if any(result == "FAILED" for _, result in results) else 0
+    return 1 if None in results.values() else 0
+
+
+def _run(target: str, kubernetes: str) -> None:
+    key, began = key_of(target, os.environ), time.monotonic()
+    of_single_tests = cache_root() / "test-all" / f"{kubernetes}-{key}"
+    done = subprocess.run(
+        ["make", target, f"{VARIABLE}={kubernetes}"],
+        cwd=CHECKOUT,
+        env={**os.environ, "REGROW_E2E_PASSED": str(of_single_tests)},
+        check=False,
+    )
+    if key_of(target, os.environ) != key:
+        print(f"{target} does not count, because files changed while it ran.", file=sys.stderr)
+        shutil.rmtree(of_single_tests, ignore_errors=True)
+    elif done.returncode == 0:
+        store_pass(target, kubernetes, key, (time.monotonic() - began) / 60)
 
 
 def without_a_pass() -> list[str]:
     """Return the parts that have not passed on this code with their default variables."""
     parts = parts_of(TARGETS, [kubernetes.minor for kubernetes in OFFERED])
-    return [_name(*part) for part in parts if not pass_of(*part, {}).exists()]
+    return [_name(*part) for part in parts if minutes_of_pass(*part, {}) is None]
 
 
-def pass_of(target: str, kubernetes: str, environment: Mapping[str, str]) -> Path:
-    return PASSED / f"{target}-{kubernetes}-{key_of(target, environment)}"
+def minutes_of_pass(target: str, kubernetes: str, environment: Mapping[str, str]) -> float | None:
+    """Return None if the part has not passed on this code."""
+    last = _passes().get(_name(target, kubernetes))
+    return last["minutes"] if last and last["key"] == key_of(target, environment) else None
+
+
+def store_pass(target: str, kubernetes: str, key: str, minutes: float) -> None:
+    passes = _passes() | {_name(target, kubernetes): {"key": key, "minutes": round(minutes, 1)}}
+    PASSED.write_text(json.dumps(passes, indent=2, sort_keys=True) + "\n")
+
+
+def _passes() -> dict[str, Any]:
+    return json.loads(PASSED.read_text()) if PASSED.exists() else {}
 
 
 def _name(target: str, kubernetes: str) -> str:
@@ -162,7 +183,7 @@ def files_of(target: str) -> list[str]:
         capture_output=True,
         check=True,
     )
-    names = set(listed.stdout.decode().split("\0")) - {""}
+    names = set(listed.stdout.decode().split("\0")) - {"", str(PASSED.relative_to(CHECKOUT))}
     return sorted(name for name in names if _matters(name, target))
 
 
@@ -175,7 +196,7 @@ def _matters(name: str, target: str) -> bool:
         folder = TESTS_ON_CLUSTERS.get(target)
         is_helper = name.startswith(HELPERS) and not Path(name).name.startswith("test_")
         return folder is not None and (is_helper or name.startswith(folder))
-    return not name.startswith(("docs/", "mkdocs.yml")) and not name.endswith(".md")
+    return not name.startswith(OF_THE_MANUAL) and not name.endswith(".md")
 
 
 if __name__ == "__main__":

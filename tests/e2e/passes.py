@@ -20,7 +20,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 class Passes:
     def __init__(self, folder: Path) -> None:
-        folder.mkdir(exist_ok=True)
+        folder.mkdir(parents=True, exist_ok=True)
         self._folder = folder
         self._passed_phases: Counter[str] = Counter()
 

@@ -19,10 +19,9 @@ READY: dict[str, Any] = {
     "untested": [],
 }
 PASS_ALL = """
-from tests.parts import PASSED, TARGETS, OFFERED, parts_of, pass_of
-PASSED.mkdir(parents=True)
-for part in parts_of(TARGETS, [one.minor for one in OFFERED]):
-    pass_of(*part, {}).touch()
+from tests.parts import TARGETS, OFFERED, key_of, parts_of, store_pass
+for target, kubernetes in parts_of(TARGETS, [one.minor for one in OFFERED]):
+    store_pass(target, kubernetes, key_of(target, {}), 1)
 """
 
 
@@ -64,6 +63,8 @@ def test_tested_code_is_raised_recorded_built_and_tagged(tmp_path):
     release = (sys.executable, "-m", "tests.release", NEXT)
     commit("CHANGELOG.md", READY["changelog"])
     run(sys.executable, "-c", PASS_ALL)
+    run("git", "add", "tests/passed.json")
+    run("git", "commit", "--message", "Store the passes")
     commit("functions/untested.py", "")
     assert "has not passed on this code" in run(*release, code=1)
     assert run("git", "tag") == ""

@@ -3,6 +3,7 @@
 import ast
 import os
 import re
+import shutil
 import subprocess
 import sys
 from functools import cache
@@ -100,6 +101,32 @@ def test_of_the_drills_on_existing_clusters_only_one_runs_on_both_versions():
 
 def test_a_single_drill_runs_on_the_chosen_version():
     assert parts_of(["drill-renew"], ["1.37"]) == [("drill-renew", "1.37")]
+
+
+def run_unit_in(project, recipe):
+    """Return the exit code of `make test-all PARTS=unit`, and whether the part has run."""
+    (project / "tests").mkdir(parents=True, exist_ok=True)
+    shutil.copy(CHECKOUT / "tests/parts.py", project / "tests")
+    (project / "Makefile").write_text(f"unit:\n\t{recipe}\n")
+    subprocess.run(["git", "init", "--quiet"], cwd=project, check=True)
+    variables = os.environ | {"PYTHONPATH": str(CHECKOUT), "REGROW_CACHE": f"{project}-cache"}
+    command = [sys.executable, "tests/parts.py", "unit"]
+    done = subprocess.run(command, cwd=project, env=variables, capture_output=True, text=True)
+    return done.returncode, "part 1 of 1" in done.stdout
+
+
+def test_a_pass_counts_on_another_machine_but_only_for_the_same_code(tmp_path):
+    assert run_unit_in(tmp_path / "one", "true") == (0, True)
+    other = shutil.copytree(tmp_path / "one", tmp_path / "other")
+    assert run_unit_in(other, "true") == (0, False)
+    assert run_unit_in(other, "false") == run_unit_in(other, "false") == (1, True)
+
+
+def test_a_part_whose_files_change_while_it_runs_has_passed_on_neither_version(tmp_path):
+    for _ in range(2):
+        (tmp_path / "app.py").unlink(missing_ok=True)
+        assert run_unit_in(tmp_path, "touch app.py") == (1, True)
+    assert run_unit_in(tmp_path, "touch app.py") == (0, True)
 
 
 @pytest.mark.parametrize(
