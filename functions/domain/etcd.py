@@ -10,10 +10,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from functools import cached_property
+from functools import cached_property, lru_cache
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
@@ -560,8 +559,12 @@ def _host(url: str) -> str:
 
 def _ip_addresses(texts: Iterable[str]) -> frozenset[str]:
     """Return the IP addresses among these texts, without host names and empty texts."""
-    found = set()
-    for text in texts:
-        with suppress(ValueError):
-            found.add(str(ip_address(text)))
-    return frozenset(found)
+    return frozenset(filter(None, map(_ip_address, texts)))
+
+
+@lru_cache(maxsize=64)
+def _ip_address(text: str) -> str | None:
+    try:
+        return str(ip_address(text))
+    except ValueError:
+        return None

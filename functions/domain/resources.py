@@ -642,7 +642,8 @@ class Node:
     @property
     def notice(self) -> Notice | None:
         """Return the notice of AWS that Regrow has written on the Node."""
-        return Notice.from_json(self.annotations.get(NOTICE_ANNOTATION, ""))
+        text = self.annotations.get(NOTICE_ANNOTATION)
+        return Notice.from_json(text) if text else None
 
     def is_marked_for(self, notice: Notice | None, *, drains: bool, at: datetime) -> bool:
         """Return whether the Node already has the marks for this notice.
