@@ -25,7 +25,8 @@ from lab.progress import Progress
 
 WORLD = "bench-peer"
 _LEAST_KILLS = 5
-_LEAST_COLD_STARTS = 7
+_LEAST_COLD_STARTS = 31
+"""On a shared host, two cold starts of the same code can differ by half."""
 
 
 @dataclass(frozen=True)
