@@ -8,4 +8,7 @@ from __future__ import annotations
 
 from hypothesis import settings
 
+from tests.speed import speed_up
+
 settings.load_profile("ci")
+speed_up()

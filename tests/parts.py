@@ -69,7 +69,7 @@ TESTS_ON_CLUSTERS = {
     "drill-all-lost": "tests/e2e_control_planes/",
 }
 """The folder that pytest runs in each of these parts. Each test there gets a pass of its own."""
-HELPERS = ("tests/conftest.py", "tests/e2e/", "tests/lab/local/worlds/")
+HELPERS = ("tests/conftest.py", "tests/speed.py", "tests/e2e/", "tests/lab/local/worlds/")
 VARIABLES_IN_KEY = (
     ETCD_VARIABLE,
     RELEASED_VARIABLE,

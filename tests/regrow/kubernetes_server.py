@@ -147,7 +147,7 @@ def kubernetes_server(objects: Objects, kubeconfig: Path) -> Iterator[None]:
         def log_message(self, *_: object) -> None: ...
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    Thread(target=server.serve_forever, daemon=True).start()
+    Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
     context = {"cluster": "prod", "user": "anna"}
     config = {
         "apiVersion": "v1",

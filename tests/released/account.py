@@ -17,6 +17,10 @@ from uuid import uuid4
 
 from tests.released.kubernetes_api import Json, KubernetesApi, served
 from tests.released.placeholders import moved
+from tests.speed import speed_up
+
+# Some recordings run in processes without pytest.
+speed_up()
 
 CLUSTER = "drill"
 REGION = "us-east-1"

@@ -54,7 +54,7 @@ class Crash(BaseException):
     """The function is killed here; nothing after this point happens."""
 
 
-@dataclass(frozen=True)
+@dataclass(slots=True)
 class Call:
     """One call to an external service. `number` counts from 1.
 
