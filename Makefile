@@ -157,7 +157,7 @@ large_clusters:
 existing_clusters:
 	@$(MAKE) $(IN_TURN) drill-observed drill-own-join drill-same-address drill-secure-joins drill-terraform \
 		drill-renew-installed drill-own-control-planes drill-own-quorum-lost drill-own-renew-one drill-own-refresh \
-		drill-own-stale-survivor drill-own-no-survivor
+		drill-own-stale-survivor drill-own-no-survivor drill-own-terminating drill-own-last-voter
 
 renewals:
 	@$(MAKE) $(IN_TURN) drill-renew drill-renew-blocked drill-renew-worker-dies drill-renew-never-joins \

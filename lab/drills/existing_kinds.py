@@ -13,10 +13,11 @@ from lab.drills.options import change_options
 from lab.drills.own_certificates import renew_when_allowed
 from lab.drills.own_cluster import one_control_plane, play_scenes, three_control_planes
 from lab.drills.own_control_planes import lose_control_planes
-from lab.drills.own_expired_token import refresh_three, renew_the_only_one
+from lab.drills.own_expired_token import refresh_three, renew_the_only_one, save_the_last_voter
 from lab.drills.own_no_survivor import rebuild_by_hand
 from lab.drills.own_quorum_lost import lose_the_quorum
 from lab.drills.own_stale_survivor import restore_beside_a_newer_snapshot
+from lab.drills.own_terminating import restore_on_a_terminating_survivor
 from lab.drills.pod_roles import give_roles, world_for_pod_roles
 from lab.drills.real_boot import account_with_debian, create_and_strain
 from lab.drills.recipes import account_for_recipes, use_the_recipes
@@ -105,6 +106,20 @@ KINDS = {
             "its commands bring back the snapshot, and Regrow then completes the cluster",
             partial(play_scenes, scenes=rebuild_by_hand),
             three_control_planes,
+        ),
+        ExistingKind(
+            "own-terminating",
+            "two control planes of such a cluster die, and their group terminates the third",
+            "`regrow restore` brings etcd back there, and new control planes take over in time",
+            partial(play_scenes, scenes=restore_on_a_terminating_survivor),
+            three_control_planes,
+        ),
+        ExistingKind(
+            "own-last-voter",
+            "the only control plane of such a cluster is terminated by its group during a pause",
+            "an alert comes, and the run-book saves the cluster in spite of an expired token",
+            partial(play_scenes, scenes=save_the_last_voter),
+            one_control_plane,
         ),
         ExistingKind(
             "own-certificates",

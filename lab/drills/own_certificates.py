@@ -10,7 +10,6 @@ from lab.drills.own_cluster import OwnCluster, uninstall
 from lab.drills.run_book import Operator, blocks
 from lab.drills.upkeep import forget_dates
 from lab.plain_group import GROUP
-from regrow.checks.alerts import Subscriber
 from regrow.checks.findings import Finding
 
 _PKI = "/etc/kubernetes/pki"
@@ -33,7 +32,7 @@ def renew_when_allowed(cluster: OwnCluster) -> None:
     pem = aged(aws.world.shell(machine, f"cat {_PKI}/apiserver.crt"), key, _LEFT)
     aws.world.shell(machine, f"echo '{pem}' > {_PKI}/apiserver.crt")
     drill.regrow("install", "--yes")
-    alerts = Subscriber(aws.session, aws.topic_arn(), region=aws.session.region_name)
+    alerts = cluster.subscribe()
     drill.regrow("protect", "--yes")
     drill.regrow("heal", GROUP, "--yes")
     cluster.wait("an alert warns", lambda: bool(alerts.heard(name="certificates-expire")), 420)

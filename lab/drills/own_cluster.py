@@ -21,6 +21,7 @@ from lab.drills.existing import ExistingDrill, leftovers_of
 from lab.drills.stolen_token import run_in
 from lab.drills.writer import writing
 from lab.paths import WorldError
+from regrow.checks.alerts import Subscriber
 from regrow.checks.etcd import EtcdState
 from regrow.checks.findings import Finding, judge_none
 from regrow.checks.outage_findings import judge_kept
@@ -76,6 +77,21 @@ class OwnCluster:
         except ValueError as error:
             raise WorldError(f"`regrow {command[0]}` has no answer: {output}") from error
 
+    def heal(self, size: int = SIZE) -> None:
+        for command in (["install"], ["protect"], ["heal", plain_group.GROUP]):
+            self.drill.regrow(*command, "--yes")
+        self.await_whole(size)
+
+    def subscribe(self) -> Subscriber:
+        aws = self.drill.cluster
+        return Subscriber(aws.session, aws.topic_arn(), region=aws.session.region_name)
+
+    def terminate_by_group(self, machine: str) -> None:
+        self.drill.cluster.client("autoscaling").terminate_instance_in_auto_scaling_group(
+            InstanceId=machine, ShouldDecrementDesiredCapacity=False
+        )
+        self.drill.timeline.note(f"its group terminates {machine}")
+
     def judge(self, finding: Finding) -> None:
         self.drill.findings.append(finding)
         kept = "yes" if finding.kept else "NO"
@@ -128,7 +144,8 @@ class OwnCluster:
         )
         self.drill.cluster.sweep()
         self.wait("Regrow has a record of each", self._are_recorded)
-        self.wait("`regrow status` finds no trouble", self._is_healthy)
+        # It shows some alerts for three minutes after their cause.
+        self.wait("`regrow status` finds no trouble", self._is_healthy, within_s=180 + _WITHIN_S)
 
     def _are_recorded(self) -> bool:
         recorded = {item["sk"]["S"] for item in self.drill.cluster.query("machine")}

@@ -12,7 +12,6 @@ from lab.drills.own_cluster import SIZE, OwnCluster
 from lab.drills.targets import Targets
 from lab.paths import WorldError
 from lab.plain_group import GROUP
-from regrow.checks.alerts import Subscriber
 from regrow.checks.findings import Finding
 from regrow.checks.writer import LONGEST_GAP_S, judge_gap
 
@@ -44,7 +43,7 @@ def renew_the_only_one(cluster: OwnCluster) -> None:
 def refresh_three(cluster: OwnCluster) -> None:
     aws = cluster.drill.cluster
     old = _heal_with_expired_token(cluster, SIZE)
-    alerts = Subscriber(aws.session, aws.topic_arn(), region=aws.session.region_name)
+    alerts = cluster.subscribe()
     targets = Targets(aws.client("elbv2"), aws.group(GROUP)["TargetGroupARNs"][0])
     serving: list[int] = []
     cluster.etcd.react = lambda _: serving.append([*targets.states().values()].count("healthy"))
@@ -72,20 +71,35 @@ def refresh_three(cluster: OwnCluster) -> None:
     cluster.judge(judge_gap(writer.results(), LONGEST_GAP_S))
 
 
+def save_the_last_voter(cluster: OwnCluster) -> None:
+    """Follow the run-book's section "A needed control plane ends with its hook"."""
+    drill = cluster.drill
+    (old,) = _heal_with_expired_token(cluster, 1)
+    alerts = cluster.subscribe()
+    with cluster.without_denials(), cluster.keeping_writes("the rescue"):
+        drill.regrow("pause", "--for", "4h", "--reason", "a drill", "--yes")
+        cluster.terminate_by_group(old)
+        cluster.wait(
+            "an alert names it", lambda: bool(alerts.heard(old, name="control-plane-ends"))
+        )
+        drill.regrow("resume", "--yes")
+        stranded = _await_new_machine(cluster, [old])
+        plain_group.change_script(drill.cluster, _EXPIRED, plain.TOKEN)
+        drill.timeline.note(drill.regrow("replace", stranded, "--yes"))
+        _await_replacement(cluster, [old], 1)
+    cluster.await_whole(1)
+
+
 def _heal_with_expired_token(cluster: OwnCluster, size: int) -> list[str]:
-    for command in (["install"], ["protect"], ["heal", GROUP]):
-        cluster.drill.regrow(*command, "--yes")
-    cluster.await_whole(size)
+    cluster.heal(size)
     plain_group.change_script(cluster.drill.cluster, plain.TOKEN, _EXPIRED)
     return cluster.machines()
 
 
 def _correct_the_token(cluster: OwnCluster, stranded: str) -> None:
     plain_group.change_script(cluster.drill.cluster, _EXPIRED, plain.TOKEN)
-    cluster.drill.cluster.client("autoscaling").terminate_instance_in_auto_scaling_group(
-        InstanceId=stranded, ShouldDecrementDesiredCapacity=False
-    )
-    cluster.drill.timeline.note(f"the script has a valid token, and {stranded} is terminated")
+    cluster.drill.timeline.note("the script has a valid token")
+    cluster.terminate_by_group(stranded)
 
 
 def _expect_advice(cluster: OwnCluster, *command: str) -> None:

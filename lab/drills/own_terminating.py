@@ -1,0 +1,41 @@
+"""The drill `own-terminating`: etcd is restored on a machine that its group terminates."""
+
+from __future__ import annotations
+
+from lab.drills.control_plane import kill
+from lab.drills.own_cluster import OwnCluster
+from lab.drills.writer import writing
+from regrow.checks.findings import Finding
+from regrow.checks.outage_findings import judge_kept
+
+
+def restore_on_a_terminating_survivor(cluster: OwnCluster) -> None:
+    """Follow the run-book's section "The restored machine is terminating"."""
+    drill = cluster.drill
+    cluster.heal()
+    alerts, survivor = cluster.subscribe(), cluster.follower()
+    with cluster.without_denials(), writing(drill.cluster, keeps_each=True) as writer:
+        cluster.wait("ten writes are confirmed", lambda: len(writer.confirmed()) >= 10)
+        kill(drill.cluster, [machine for machine in cluster.machines() if machine != survivor])
+        cluster.terminate_by_group(survivor)
+        cluster.wait(
+            "Regrow has noticed the lost quorum",
+            lambda: bool(cluster.ask("status")["quorum_lost_since"]),
+        )
+        written, applied = writer.confirmed(), cluster.etcd.applied_revision(survivor)
+        drill.timeline.note(drill.regrow("restore", "--yes"))
+        cluster.wait("the report arrives", lambda: bool(alerts.heard(name="restore-finished")))
+        (report,) = alerts.heard(name="restore-finished")
+        promise = "the report says that the restored machine is terminating"
+        cluster.judge(Finding(promise, report.says(f"terminates {survivor}"), report.subject))
+        cluster.wait("the cluster takes writes", lambda: len(writer.confirmed()) > len(written))
+        cluster.wait(
+            "three new control planes vote, and the survivor has left",
+            lambda: survivor not in cluster.machines() and cluster.is_whole(),
+            within_s=600,
+        )
+    found = writer.found()
+    kept = [write for write in written if write.revision <= applied]
+    cluster.judge(judge_kept("every write that the survivor had applied exists", kept, found))
+    cluster.judge(judge_kept("no later write is lost", writer.confirmed()[len(written) :], found))
+    cluster.await_whole()
