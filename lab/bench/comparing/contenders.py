@@ -46,6 +46,7 @@ class Turns:
         self._deployed = Contender.REGROW
         self._table = f"regrow-{cluster.name}"
         self._may_purge_at = 0.0
+        self._finish_first_work()
         self._switch_regrow(on=False)
         self._first_items = self._items()
 
@@ -78,6 +79,19 @@ class Turns:
             functions.update_function_configuration(
                 FunctionName=function["FunctionName"], Environment={"Variables": variables}
             )
+
+    def _finish_first_work(self) -> None:
+        """Each turn would repeat what the table lacks, on the processors that are measured."""
+        self.cluster.sweep()
+
+        def stored() -> set[str]:
+            return {item["sk"]["S"] for item in self.cluster.query("control-plane")}
+
+        wait_for(
+            "the first snapshot of etcd and the first check of certificates",
+            lambda: stored() >= {"snapshot", "upkeep"},
+            every_s=1.0,
+        )
 
     def _prepare(self, workers: Crowd, grace_s: int) -> None:
         autoscaling = self.cluster.client("autoscaling")
