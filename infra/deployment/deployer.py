@@ -59,7 +59,7 @@ from infra.deployment.zone_rights import zone_rights_changes
 from infra.monitoring.limits import Limit
 
 COST = (
-    "For 100 machines, Regrow costs about 8 USD a month, or about 25 USD with its agents on the "
+    "For 100 machines, Regrow costs about 9 USD a month, or about 26 USD with its agents on the "
     "machines."
 )
 """docs/calls.md has the method."""

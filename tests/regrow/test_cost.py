@@ -11,6 +11,7 @@ import boto3
 import pytest
 
 from infra.cluster.cluster_spec import parse_spec
+from infra.deployment.deployer import COST
 from regrow import PROJECT
 from regrow.creating.cost import monthly_cost, regrow_usd
 from regrow.creating.prices import PriceList
@@ -127,5 +128,7 @@ def test_the_cost_of_regrow_is_that_of_the_manual():
     manual = (PROJECT / "docs" / "calls.md").read_text()
     usual = regrow_usd(machines=100, groups=2)
     assert f"| **total** | **{usual:.2f}** |" in manual
+    without_agents = float(re.findall(r"`regrow install`, the total is ([\d.]+) USD", manual)[0])
+    assert f"about {without_agents:.0f} USD a month, or about {usual:.0f} USD" in COST
     assert f"further group adds {regrow_usd(machines=100, groups=3) - usual:.2f} USD" in manual
     assert f"100 agents | {usual - regrow_usd(machines=0, groups=2):.2f} |" in manual
