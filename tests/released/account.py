@@ -15,7 +15,7 @@ from types import SimpleNamespace
 from typing import Any
 from uuid import uuid4
 
-from tests.released.kubernetes_api import Json, KubernetesApi, served
+from tests.released.kubernetes_api import Json, KubernetesApi, moment, served
 from tests.released.placeholders import moved
 from tests.speed import speed_up
 
@@ -26,7 +26,15 @@ CLUSTER = "drill"
 REGION = "us-east-1"
 # boto3 needs only this attribute of an HTTP response.
 ANSWERED = SimpleNamespace(status_code=200)
+_VALID = {"not_before": moment(-86400), "not_after": moment(364 * 86400)}
 PROGRAMS: dict[str, Json] = {
+    "status": {
+        "certificate": {"file": "apiserver.crt", **_VALID},
+        "authority": {"file": "ca.crt", **_VALID, "not_after": moment(3649 * 86400)},
+        "kubelet": {"file": "kubelet-client-current.pem", **_VALID},
+        "database": {"size": 4096, "in_use": 4096, "quota": 2**30},
+        "ended": [],
+    },
     "restart-kubelet": {"restarted": "kubelet"},
     "restart-runtime": {"restarted": "containerd"},
     "upload-certificates": {"expires_at": "2036-01-01T00:00:00+00:00"},

@@ -37,6 +37,7 @@ TEXTS = frozenset(
         "message",
         "nextSteps",
         "note",
+        "problem",
         "reason",
         "refused",
         "regrow:launch-suspended-because",
