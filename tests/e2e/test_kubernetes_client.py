@@ -79,7 +79,12 @@ def test_a_fence_cordons_and_keeps_what_others_have_tainted(
 def test_a_restore_removes_only_what_the_fence_has_added(
     scene: Scene, kubernetes: KubernetesClient, node: Callable[[], Node]
 ) -> None:
-    changed(lambda seen: kubernetes.fence(seen, at=AT), node)
+    # If Kubernetes taints the Node long after Regrow's cordon, a person has cordoned it again.
+    changed(lambda seen: kubernetes.fence(seen, at=datetime.now(UTC)), node)
+    wait_for(
+        "the taint that follows a cordon",
+        lambda: any(taint.key == "node.kubernetes.io/unschedulable" for taint in node().taints),
+    )
     changed(kubernetes.remove_marks, node)
     restored = node()
     assert not restored.unschedulable
