@@ -32,6 +32,8 @@ three_control_planes = partial(plain.up, workers=1, control_planes=SIZE)
 one_control_plane = partial(plain.up, workers=1, in_group=True)
 
 _WITHIN_S = 180.0
+_ALERT_SHOWN_S = 180.0
+"""`regrow status` shows a stored alert for this long after its cause has ended."""
 _FIND_FILES = (
     *("find", "/opt", "/etc", "/run", "/var/lib", "/usr/local", "-maxdepth", "2"),
     "-ignore_readdir_race",
@@ -137,15 +139,15 @@ class OwnCluster:
             and self.nodes() == dict.fromkeys(names, "Ready")
         )
 
-    def await_whole(self, size: int = SIZE) -> None:
+    def await_whole(self, size: int = SIZE, *, after_alert: bool = False) -> None:
         """Also wait for Regrow's own view, because it must know each machine before that dies."""
         self.wait(
             f"{size} control planes vote, and only they have Nodes", partial(self.is_whole, size)
         )
         self.drill.cluster.sweep()
         self.wait("Regrow has a record of each", self._are_recorded)
-        # It shows some alerts for three minutes after their cause.
-        self.wait("`regrow status` finds no trouble", self._is_healthy, within_s=180 + _WITHIN_S)
+        within_s = _WITHIN_S + (_ALERT_SHOWN_S if after_alert else 0)
+        self.wait("`regrow status` finds no trouble", self._is_healthy, within_s)
 
     def _are_recorded(self) -> bool:
         recorded = {item["sk"]["S"] for item in self.drill.cluster.query("machine")}

@@ -87,7 +87,7 @@ def save_the_last_voter(cluster: OwnCluster) -> None:
         plain_group.change_script(drill.cluster, _EXPIRED, plain.TOKEN)
         drill.timeline.note(drill.regrow("replace", stranded, "--yes"))
         _await_replacement(cluster, [old], 1)
-    cluster.await_whole(1)
+    cluster.await_whole(1, after_alert=True)
 
 
 def _heal_with_expired_token(cluster: OwnCluster, size: int) -> list[str]:

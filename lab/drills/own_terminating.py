@@ -38,4 +38,4 @@ def restore_on_a_terminating_survivor(cluster: OwnCluster) -> None:
     kept = [write for write in written if write.revision <= applied]
     cluster.judge(judge_kept("every write that the survivor had applied exists", kept, found))
     cluster.judge(judge_kept("no later write is lost", writer.confirmed()[len(written) :], found))
-    cluster.await_whole()
+    cluster.await_whole(after_alert=True)
