@@ -208,6 +208,19 @@ class OwnCluster:
         for finding in findings:
             self.judge(replace(finding, promise=f"{scene}: {finding.promise}"))
 
+    def await_lost_quorum(self) -> None:
+        self.wait(
+            "Regrow has noticed the lost quorum",
+            lambda: bool(self.ask("status")["quorum_lost_since"]),
+        )
+
+    def judge_restored_writes(self, writer: Writer, *, before: int, applied: int) -> None:
+        """`before` writes came before the loss, and the survivor had the revision `applied`."""
+        found, confirmed = writer.found(), writer.confirmed()
+        kept = [write for write in confirmed[:before] if write.revision <= applied]
+        self.judge(judge_kept("every write that the survivor had applied exists", kept, found))
+        self.judge(judge_kept("no later write is lost", confirmed[before:], found))
+
     @contextmanager
     def without_denials(self) -> Iterator[None]:
         log = AwsLog(self.drill.cluster.world.place.log / "aws.log")

@@ -12,7 +12,6 @@ from lab.drills.own_cluster import OwnCluster, play_scenes, snapshots, uninstall
 from lab.drills.scratch_etcd import read_from_snapshot
 from lab.drills.writer import writing
 from regrow.checks.findings import Finding
-from regrow.checks.outage_findings import judge_kept
 
 _LEFT_ALONE_S = 45.0
 """Where Regrow restores by itself, it records that within this time of noticing the loss."""
@@ -65,10 +64,7 @@ def _lose_two(cluster: OwnCluster) -> None:
         cluster.wait("ten writes are confirmed", lambda: len(writer.confirmed()) >= 10)
         kill(drill.cluster, [machine for machine in cluster.machines() if machine != survivor])
         drill.timeline.note(f"all but {survivor} are terminated", milestone="terminated")
-        cluster.wait(
-            "Regrow has noticed the lost quorum",
-            lambda: bool(cluster.ask("status")["quorum_lost_since"]),
-        )
+        cluster.await_lost_quorum()
         written, applied = writer.confirmed(), etcd.applied_revision(survivor)
         time.sleep(_LEFT_ALONE_S)
         members = {member.id for member in etcd.members_on_disk(survivor)}
@@ -84,10 +80,6 @@ def _lose_two(cluster: OwnCluster) -> None:
         drill.timeline.note(drill.regrow("restore", "--yes"))
         cluster.wait("the cluster takes writes", lambda: len(writer.confirmed()) > len(written))
         drill.timeline.note("etcd is back", milestone="writes")
-        after = len(written)
         cluster.wait("both replacements have joined", cluster.is_whole, within_s=_WHOLE_WITHIN_S)
-    found = writer.found()
-    kept = [write for write in written if write.revision <= applied]
-    cluster.judge(judge_kept("every write that the survivor had applied exists", kept, found))
-    cluster.judge(judge_kept("no later write is lost", writer.confirmed()[after:], found))
+    cluster.judge_restored_writes(writer, before=len(written), applied=applied)
     cluster.await_whole()

@@ -6,7 +6,6 @@ from lab.drills.control_plane import kill
 from lab.drills.own_cluster import OwnCluster
 from lab.drills.writer import writing
 from regrow.checks.findings import Finding
-from regrow.checks.outage_findings import judge_kept
 
 
 def restore_on_a_terminating_survivor(cluster: OwnCluster) -> None:
@@ -18,10 +17,7 @@ def restore_on_a_terminating_survivor(cluster: OwnCluster) -> None:
         cluster.wait("ten writes are confirmed", lambda: len(writer.confirmed()) >= 10)
         kill(drill.cluster, [machine for machine in cluster.machines() if machine != survivor])
         cluster.terminate_by_group(survivor)
-        cluster.wait(
-            "Regrow has noticed the lost quorum",
-            lambda: bool(cluster.ask("status")["quorum_lost_since"]),
-        )
+        cluster.await_lost_quorum()
         written, applied = writer.confirmed(), cluster.etcd.applied_revision(survivor)
         drill.timeline.note(drill.regrow("restore", "--yes"))
         cluster.wait("the report arrives", lambda: bool(alerts.heard(name="restore-finished")))
@@ -34,8 +30,5 @@ def restore_on_a_terminating_survivor(cluster: OwnCluster) -> None:
             lambda: survivor not in cluster.machines() and cluster.is_whole(),
             within_s=600,
         )
-    found = writer.found()
-    kept = [write for write in written if write.revision <= applied]
-    cluster.judge(judge_kept("every write that the survivor had applied exists", kept, found))
-    cluster.judge(judge_kept("no later write is lost", writer.confirmed()[len(written) :], found))
+    cluster.judge_restored_writes(writer, before=len(written), applied=applied)
     cluster.await_whole(after_alert=True)
