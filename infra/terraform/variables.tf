@@ -76,3 +76,9 @@ variable "tags" {
   type        = map(string)
   default     = {}
 }
+
+variable "allow_downgrade" {
+  description = "Also replace a newer version of Regrow."
+  type        = bool
+  default     = false
+}

@@ -18,6 +18,7 @@ from functions.domain.resources import CLUSTER_TAG, JOINS_TAG, MODE_TAG, Transit
 from infra.deployment import names
 from infra.deployment.chalice_project import CHECKOUT
 from infra.deployment.settings import OF_EXISTING_CLUSTERS, SETTINGS
+from infra.deployment.version import VERSION_VARIABLE, own_version
 from regrow.existing.group_tags import HOOK_TIMEOUT_S, tags_of, tags_to_heal
 
 if TYPE_CHECKING:
@@ -44,6 +45,9 @@ def write_module(cluster: ExistingCluster, folder: Path, *, account: str, region
         "account": account,
         "region": region,
         "stack": names.stack(cluster.name),
+        "version": own_version(),
+        "version_function": names.function(cluster.name, "remediate"),
+        "version_variable": VERSION_VARIABLE,
         "token_parameters": [
             names.parameter(cluster.name, f"kubeconfig/{name}") for name in accounts
         ],

@@ -13,6 +13,7 @@ from hashlib import sha256
 import pytest
 
 from infra.deployment.chalice_project import Network
+from infra.deployment.version import RELEASE, VERSION_VARIABLE, is_older, own_version
 from lab.building import opentofu
 from lab.paths import WorldError
 from regrow.existing.cluster import ApiServer, ExistingCluster
@@ -185,3 +186,29 @@ def test_variables_reach_the_stack_and_a_plan_names_wrong_ones(aws, tofu):
     elsewhere = replace(tofu, environment={**tofu.environment, "AWS_REGION": "eu-west-1"})
     with pytest.raises(WorldError, match="These files were written for the account"):
         elsewhere.run("plan")
+
+
+def test_a_plan_refuses_older_files_unless_a_downgrade_is_allowed(aws, tofu):
+    def install(version):
+        name = {"FunctionName": "regrow-prod-remediate"}
+        environment = aws.client("lambda").get_function_configuration(**name)["Environment"]
+        environment["Variables"][VERSION_VARIABLE] = version
+        aws.client("lambda").update_function_configuration(**name, Environment=environment)
+
+    tofu.configure(SOURCE, bucket="code", groups={})
+    tofu.apply()
+    for version in ("", "0.0.10", RELEASE, f"{RELEASE}+20000101000000.gabc"):
+        install(version)
+        assert not is_older(own_version(), than=version)
+        tofu.run("plan")
+    for version in (f"{RELEASE}+29990101000000.gabc", f"{RELEASE.partition('.')[0]}.100.0"):
+        install(version)
+        assert is_older(own_version(), than=version)
+        with pytest.raises(WorldError, match=re.escape(f"prod has Regrow {version},")):
+            tofu.run("plan")
+    tofu.configure(SOURCE, bucket="code", groups={}, allow_downgrade=True)
+    tofu.run("plan")
+
+    tofu.configure(SOURCE, bucket="code", groups={})
+    tofu.run("destroy", "-auto-approve")
+    assert functions(aws) == []
