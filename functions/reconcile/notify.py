@@ -69,11 +69,13 @@ def notify_if_lasting(
     seen_flag = f"seen#{key}"
     lasts_flag = f"lasts#{key}"
     try:
-        is_new = ports.store.acquire_once(seen_flag, now=now, within=recurs_within)
+        is_new = ports.store.flag_set_at(seen_flag, now=now) is None
         if is_new:
+            # This comes first, because `seen#…` alone means that the problem has lasted.
             ports.store.set_flag(lasts_flag, now=now, within=lasting)
-            return True
         ports.store.set_flag(seen_flag, now=now, within=recurs_within)
+        if is_new:
+            return True
         has_lasted = ports.store.acquire_once(lasts_flag, now=now, within=lasting)
         if not has_lasted and message.recurrence and ports.store.flag_set_at(message.key, now=now):
             _keep_active(ports, message, now=now)

@@ -19,12 +19,13 @@ from functions.reconcile.notify import (
     ALERT_WINDOW,
     MAX_SINGLE_ALERTS,
     notify,
+    notify_if_lasting,
     notify_or_raise,
     send_pending_alerts,
 )
 from functions.settings import AlertLevel
 from functions.sweep.sweep import run_sweep
-from tests.faults.driving import Drive, run_for, run_to_end
+from tests.faults.driving import Drive, at, run_for, run_to_end
 from tests.unit.functions.builders import ONE, SETTINGS, TWO, WORKERS, control_plane_node, machine
 from tests.unit.functions.fake_world import Call, World
 from tests.unit.functions.fakes import outside_of
@@ -424,3 +425,19 @@ def test_a_node_with_ever_new_problem_conditions_causes_at_most_twenty_alerts() 
         world.nodes[ONE] = replace(world.nodes[ONE], conditions=invented)
         run_for(world, timedelta(minutes=1))
     assert len(world.alerts_in_words) == 20
+
+
+@pytest.mark.parametrize("side", ["before", "after"])
+@pytest.mark.parametrize("number", [1, 2, 3])
+def test_a_failed_call_sends_no_alert_before_its_problem_has_lasted(side, number):
+    world = a_cluster(1)
+    message = AlertMessage(
+        "snapshot-overdue", "it is overdue", "why", DAY, AlertAttributes(AlertKind.REFUSED)
+    )
+    setattr(world, side, at(number, RetryableError("the table does not answer")))
+    sent = []
+    for _ in range(7):
+        notify_if_lasting(outside_of(world), message, now=world.now, lasting=timedelta(minutes=5))
+        sent.append(len(world.alerts))
+        world.now += timedelta(minutes=1)
+    assert (sent[4], sent[6]) == (0, 1)
