@@ -456,20 +456,18 @@ def remove(cluster: Cluster, progress: Progress) -> None:
         _run_create(cluster, "--remove")
 
 
+def create_arguments(cluster: Cluster) -> list[str]:
+    """Without a build folder of its own, the cluster would get a stage in the checkout."""
+    build = cluster.world.place.directory / f"deploy-{cluster.name}"
+    return [str(description_file(cluster)), "--build-dir", str(build)]
+
+
 def _run_create(cluster: Cluster, *options: str, checkout: Path = CHECKOUT) -> None:
     """Run `infra.create` from `checkout` with the cluster's description file.
 
     Raise WorldError with the command's output if the command fails.
     """
-    build_directory = cluster.world.place.directory / f"deploy-{cluster.name}"
-    command = [
-        sys.executable,
-        "-m",
-        "infra.create",
-        str(description_file(cluster)),
-        "--build-dir",
-        str(build_directory),
-    ]
+    command = [sys.executable, "-m", "infra.create", *create_arguments(cluster)]
     environment = {**os.environ, **cluster.world.environment()}
     # The packages of this checkout must not replace those of another one.
     environment.pop("PYTHONPATH", None)

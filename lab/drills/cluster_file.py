@@ -40,8 +40,7 @@ def change(drill: ExistingDrill, old: str, new: str) -> str:
     """Replace a text in the file, and return the output of `regrow create`."""
     file = description_file(drill.cluster)
     file.write_text(file.read_text().replace(old, new))
-    build = drill.cluster.world.place.directory / f"deploy-{drill.cluster.name}"
-    return drill.regrow("create", str(file), "--build-dir", str(build))
+    return drill.regrow("create", *local_cluster.create_arguments(drill.cluster))
 
 
 def check_refuses(drill: ExistingDrill, old: str, new: str, words: str) -> None:

@@ -15,6 +15,7 @@ from lab.cluster import (
     COMES_WITHIN_S,
     FLANNEL_NETWORK,
     Cluster,
+    create_arguments,
     description_file,
     empty_world,
     enter,
@@ -72,7 +73,7 @@ def account_with_debian(name: str, *, delays: str, progress: Progress) -> Cluste
 def create_and_strain(drill: ExistingDrill) -> None:
     cluster = drill.cluster
     drill.timeline.note("regrow create builds the image and boots two machines")
-    drill.regrow("create", str(description_file(cluster)))
+    drill.regrow("create", *create_arguments(cluster))
     drill.timeline.note("the cluster is created", milestone="created")
     drill.check("both Nodes are Ready", lambda: list(drill.nodes().values()) == ["Ready"] * 2)
     (worker,), _ = cluster.members()
