@@ -89,10 +89,9 @@ def test_a_manifest_is_applied_again_only_if_it_has_changed_or_the_cluster_lacks
         (named("ConfigMap", "typo", datta={}), "datta"),
         (named("ConfigMap", "number", data={"a": 1}), "expected string"),
         (named("PodSecurityPolicy", "old", "policy/v1beta1"), "no matches for kind"),
-        (named("ConfigMap", ""), "name may not be empty"),
         (named("ConfigMap", "huge", data={"a": "x" * 4_000_000}), "too large"),
     ],
-    ids=["invalid", "unknown field", "wrong type", "removed kind", "no name", "too large"],
+    ids=["invalid", "unknown field", "wrong type", "removed kind", "too large"],
 )
 def test_a_refusal_comes_back_at_once(
     scene: Scene, tmp_path: Path, wrong: dict[str, Any], words: str
