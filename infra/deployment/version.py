@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 
-RELEASE = "0.1.0"
+RELEASE = "0.2.0"
 VERSION_VARIABLE = "REGROW_VERSION"
 """The functions' variable with the version that was deployed."""
 DOWNGRADE_VARIABLE = "REGROW_ALLOW_DOWNGRADE"
