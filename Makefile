@@ -19,6 +19,12 @@ DOCS := build/docs
 PAGES := README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md docs events lab/bench/README.md lab/bench/comparing/rows.py
 RUN := $(VENV)/bin/python
 LOCAL := $(RUN) -m regrow local
+# This prints `real` if the host can run real machines, and `light` if played ones must do.
+CHOOSE := $(PYTHON) -B -m lab.host.choice
+# $(call apt,PACKAGES) installs packages as root on Debian or Ubuntu, and names them elsewhere.
+apt = if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; \
+	then apt-get update && apt-get install --yes --no-install-recommends $(1); \
+	else echo "Install these packages, then run this again: $(1)" >&2; false; fi
 
 .DEFAULT_GOAL := help
 TWO_CLUSTERS := --numprocesses=2 --dist=loadgroup --no-loadscope-reorder
@@ -26,7 +32,7 @@ BY_FILE := --numprocesses=2 --dist=loadfile
 OF_ITS_OWN := tests/e2e/test_leftovers.py
 NEIGHBOURS := tests/e2e/test_neighbours.py
 
-.PHONY: help python drill test test-all programs lint unit clients released healing integration e2e e2e_control_planes drills \
+.PHONY: help python machines drill demo test test-all light_healing light programs lint unit clients released healing integration e2e e2e_control_planes drills \
 	integration_aws integration_kubernetes rare_faults rare_workers rare_control_planes large_clusters existing_clusters old_etcd renewals upkeep zones workloads trials new_clusters upgrades released_clusters from_git release stock_linux debian_tools mutation docs up status down clean shell create deploy bench
 
 help: ## what there is to do
@@ -40,22 +46,38 @@ python:
 $(VENV)/complete: requirements.txt requirements-dev.txt | python
 	@echo "installing Python packages into $(VENV)" >&2
 	@$(PYTHON) -m venv --clear $(VENV)
-	@$(VENV)/bin/pip install --quiet --disable-pip-version-check uv
+	@$(VENV)/bin/pip install --quiet --disable-pip-version-check uv || \
+		{ echo "PyPI cannot be reached: check the network and pip's settings, then run this again." >&2; exit 1; }
 	@$(VENV)/bin/uv pip install --quiet --python $(RUN) -r requirements-dev.txt || \
 		$(VENV)/bin/pip install --disable-pip-version-check -r requirements-dev.txt
 	@touch $@
 
-# Programs are compiled while Python packages are installed. An unsuitable host stops both.
-drill: python ## lose a machine of a real cluster and watch it heal (DRILL=worker|missed|scale-in|spot|health|volume|…; docs/drills.md has them all)
-	@trap 'kill $$! 2>/dev/null; true' EXIT; trap 'exit 130' INT TERM; \
-		$(PYTHON) -m lab.building.modules & \
-		$(MAKE) --no-print-directory $(VENV)/complete && $(RUN) -m lab.host.probe >/dev/null && wait $$!
-	@$(LOCAL) drill $(DRILL) --world $(WORLD) --delays $(DELAYS)
+machines: python
+	@$(CHOOSE) machines >/dev/null
 
-test: $(VENV)/complete ## what must hold before a change lands
-	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target lint unit
-	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target clients released
-	@$(MAKE) --no-print-directory healing
+# For real machines, programs are compiled while Python packages are installed.
+drill: python ## lose a machine of a cluster and watch it heal; without root, the demo (DRILL=worker|missed|scale-in|spot|health|volume|…; docs/drills.md has them all)
+	@world=$$($(CHOOSE) drill $(DRILL)) || exit; \
+		if [ $$world = light ]; then exec $(MAKE) --no-print-directory demo; fi; \
+		trap 'kill $$! 2>/dev/null; true' EXIT; trap 'exit 130' INT TERM; \
+		$(PYTHON) -m lab.building.modules & \
+		$(MAKE) --no-print-directory $(VENV)/complete && wait $$! && \
+		exec $(LOCAL) drill $(DRILL) --world $(WORLD) --delays $(DELAYS)
+
+demo: $(VENV)/complete ## see Regrow heal played machines, without root
+	@$(RUN) -m regrow demo --delays $(DELAYS)
+
+test: python ## what must hold before a change lands
+	@set -e; world=$$($(CHOOSE) test); \
+		$(MAKE) --no-print-directory $(VENV)/complete; \
+		$(MAKE) --no-print-directory --jobs=2 --output-sync=target lint unit; \
+		$(MAKE) --no-print-directory --jobs=2 --output-sync=target clients released; \
+		$(MAKE) --no-print-directory light_healing; \
+		if [ $$world = real ]; then $(MAKE) --no-print-directory healing; else \
+			echo "Passed, with played machines. Left out, because this host cannot run real ones:"; \
+			echo "  - make healing: joins with kubeadm, a control plane that heals, a drain of real pods"; \
+			echo "  - the tests that pytest lists as skipped above"; \
+			echo "'make machines' says what this host lacks."; fi
 
 test-all: $(VENV)/complete ## every test, in parts; it continues where it stopped (PARTS="unit drill-renew": only these)
 	@$(RUN) tests/parts.py $(PARTS)
@@ -66,7 +88,7 @@ release: $(VENV)/complete ## after make test-all: raise the version, record it, 
 # Build the programs before any test, because the first build takes minutes.
 # A test that took so long would count as hanging.
 programs: $(VENV)/complete
-	@command -v zstd >/dev/null || { apt-get update && apt-get install --yes zstd; }
+	@command -v zstd >/dev/null || $(call apt,zstd)
 	@$(RUN) -m lab.building.build >/dev/null
 
 # The images have Python 3.9, which mypy no longer supports. So infra/node is checked for 3.10.
@@ -89,7 +111,13 @@ clients: $(VENV)/complete ## each client against its real other side; a cluster 
 released: $(VENV)/complete ## what users of released versions rely on
 	$(VENV)/bin/pytest tests/released
 
-healing: programs ## on a real cluster: machines heal, and a drain keeps to budgets
+light_healing: $(VENV)/complete
+	$(VENV)/bin/pytest -m every_change tests/light
+
+light: $(VENV)/complete ## the demo, and what a real scheduler does with played machines
+	$(VENV)/bin/pytest tests/light
+
+healing: machines programs ## on a real cluster: machines heal, and a drain keeps to budgets
 	$(VENV)/bin/pytest -m every_change tests/e2e_control_planes
 
 integration: ## each client and program against its real other side
@@ -108,12 +136,12 @@ integration_kubernetes: programs
 
 # Two clusters run in parallel, because clusters mostly wait.
 # A third cluster would need more inotify instances than hosts commonly allow (128).
-e2e: programs ## drills and bad input on real clusters: two, that share the tests
+e2e: machines programs ## drills and bad input on real clusters: two, that share the tests
 	$(VENV)/bin/pytest $(TWO_CLUSTERS) -m "not before_release" --ignore=$(OF_ITS_OWN) tests/e2e
 	$(VENV)/bin/pytest $(OF_ITS_OWN)
 
 # These tests run alone, because four joining machines fully use two processors.
-e2e_control_planes: programs ## drills of three control planes
+e2e_control_planes: machines programs ## drills of three control planes
 	$(VENV)/bin/pytest -m "not before_release" tests/e2e_control_planes
 
 drills: ## what takes minutes and hardly ever changes
@@ -138,11 +166,11 @@ rare_faults: programs
 	$(VENV)/bin/pytest -m before_release tests/integration/node
 
 # The test of neighbours runs alone, because its neighbour would be a third cluster.
-rare_workers: programs
+rare_workers: machines programs
 	$(VENV)/bin/pytest $(TWO_CLUSTERS) -m before_release --ignore=$(NEIGHBOURS) tests/e2e
 	$(VENV)/bin/pytest $(NEIGHBOURS)
 
-rare_control_planes: programs
+rare_control_planes: machines programs
 	$(VENV)/bin/pytest -m before_release tests/e2e_control_planes
 
 # $(call stopping,WORLD) stops this world at the end of a line, also after a failure.
@@ -182,48 +210,48 @@ new_clusters:
 # Each drill has its own world, so that the next one does not replace its logs.
 own_world = $(shell printf %.15s $(@:drill-%=%))
 
-drill-%: programs
+drill-%: machines programs
 	$(call stopping,$(own_world)) $(LOCAL) drill $* --world $(own_world)
 
-drill-own-control-planes: programs
+drill-own-control-planes: machines programs
 	$(LOCAL) drill own-control-planes --world $(own_world) --delays aws
 
-drill-certificates drill-certificates-expired drill-etcd-full: programs
+drill-certificates drill-certificates-expired drill-etcd-full: machines programs
 	$(call stopping,$(own_world)) $(LOCAL) drill $(@:drill-%=%) --world $(own_world) --control-planes 3
 
-drill-two-groups: programs
+drill-two-groups: machines programs
 	$(call stopping,$(own_world)) \
 		$(LOCAL) up --world $(own_world) --control-planes 3 --worker-groups 2 && \
 		$(LOCAL) drill worker --world $(own_world) && \
 		$(LOCAL) drill control-plane --world $(own_world)
 
-drill-all-lost: programs
+drill-all-lost: machines programs
 	$(VENV)/bin/pytest -k all-lost tests/e2e_control_planes
 
-old_etcd: $(VENV)/complete
+old_etcd: machines $(VENV)/complete
 	KUBERNETES=1.34 ETCD=3.5 $(LOCAL) drill own-quorum-lost
 
 # This drill builds its own Kubernetes versions, so it does not need `programs`.
-upgrades: $(VENV)/complete
+upgrades: machines $(VENV)/complete
 	$(LOCAL) drill upgrade-kubernetes --world drills-upgrade
 
-released_clusters: programs
+released_clusters: machines programs
 	for commit in $$($(RUN) -c 'from lab.releases import RELEASES; print(*RELEASES)'); do \
 		RELEASED=$$commit $(LOCAL) drill from-release --world from-$$commit || exit; done
 
 # pip installs the last commit, so a pass would say nothing about later changes.
-from_git: programs
+from_git: machines programs
 	@test -z "$$(git status --porcelain -- . ':!tests/passed.json')" || { echo "Commit your changes first." >&2; exit 1; }
 	PACKAGE=git+file://$$PWD $(LOCAL) drill from-nothing --world from-git
 
 stock_linux: programs debian_tools
 	$(RUN) -m tests.stock_linux.guest
 
-drill-real-boot: debian_tools
+drill-real-boot: machines debian_tools
 
 debian_tools:
 	@{ command -v qemu-system-x86_64 && command -v mmdebstrap && command -v mke2fs; } >/dev/null || \
-		{ apt-get update && apt-get install --yes --no-install-recommends qemu-system-x86 mmdebstrap debian-archive-keyring e2fsprogs; }
+		$(call apt,qemu-system-x86 mmdebstrap debian-archive-keyring e2fsprogs)
 
 $(MUTATION)/complete: requirements-mutation.txt $(VENV)/complete
 	@rm -rf $(MUTATION)
@@ -245,7 +273,7 @@ docs: $(DOCS)/complete ## the manual as a site with a search, in build/docs/site
 	$(DOCS)/venv/bin/mkdocs build --strict
 	@echo "To read it: $(PYTHON) -m http.server --bind 127.0.0.1 --directory $(DOCS)/site"
 
-up: $(VENV)/complete ## a local cluster with Regrow deployed (CONTROL_PLANES=3 WORKER_GROUPS=2: a larger one)
+up: machines $(VENV)/complete ## a local cluster with Regrow deployed (CONTROL_PLANES=3 WORKER_GROUPS=2: a larger one)
 	@$(LOCAL) up --world $(WORLD) --delays $(DELAYS) --control-planes $(CONTROL_PLANES) --worker-groups $(WORKER_GROUPS)
 
 status: $(VENV)/complete ## the worlds and their machines

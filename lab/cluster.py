@@ -271,7 +271,7 @@ def up(
             ec2 = cluster.client("ec2")
             images = [one["ImageId"] for one in ec2.describe_images(Owners=["self"])["Images"]]
             ec2.create_tags(Resources=images, Tags=[{"Key": CODE_TAG, "Value": str(code)}])
-        progress.say("a cluster and Regrow, by `python -m infra.create`")
+        progress.say("creating a cluster and deploying Regrow, with `python -m infra.create`")
         description = describe(
             cluster,
             workers=workers,
@@ -446,7 +446,7 @@ def create(
 
 def create_again(cluster: Cluster, progress: Progress, checkout: Path) -> None:
     """Deploy the same description again, with the version of Regrow in another checkout."""
-    with progress.watching(lambda: "deploying"):
+    with progress.watching(lambda: "deploying the stacks and the functions"):
         _run_create(cluster, checkout=checkout)
 
 

@@ -22,6 +22,7 @@ from lab.drills.existing import ExistingKind
 from lab.drills.kinds import KINDS, Kind
 from lab.explain import as_text
 from lab.host.probe import UnfitHostError
+from lab.light import world as light
 from lab.linux.cgroups import CgroupError
 from lab.machines.image_store import ImageStoreError
 from lab.paths import WorldError
@@ -123,7 +124,7 @@ def explain(arguments: argparse.Namespace) -> int:
 
 def remove_all(_arguments: argparse.Namespace) -> int:
     """Stop and remove every world."""
-    names = clean()
+    names = clean() + (["demo"] if light.remove(light.demo_place()) else [])
     removed = ", ".join(names)
     _say(f"removed: {removed}" if names else "nothing to remove")
     return 0

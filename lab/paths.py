@@ -235,6 +235,17 @@ def take_lock(path: Path, within_s: float = 0.0) -> int | None:
         os.close(descriptor)
 
 
+def is_up(paths: WorldPaths) -> bool:
+    """Return whether the world's lock is held, as it is while the world starts or runs."""
+    if not paths.lock.exists():
+        return False
+    lock = take_lock(paths.lock)
+    if lock is None:
+        return True
+    os.close(lock)
+    return False
+
+
 def _is_file_at(path: Path, descriptor: int) -> bool:
     """Return whether the path still leads to the open file."""
     try:

@@ -19,7 +19,7 @@ from rich.text import Text
 
 from lab import cluster as local_cluster
 from lab.cluster import Cluster
-from lab.drills.command import RECORDS
+from lab.drills.records import RECORDS
 from lab.paths import CHECKOUT, WorldError
 from lab.progress import Progress
 

@@ -22,7 +22,7 @@ from regrow.commands.certificates import certificates
 from regrow.commands.connect import connect
 from regrow.commands.image import image
 from regrow.commands.init import init
-from regrow.commands.local import local
+from regrow.commands.local import demo, local
 from regrow.commands.trial import trial
 from regrow.commands.upgrade import upgrade
 from regrow.errors import INTERRUPTED, NotReadError, deployment_errors, kubernetes_errors
@@ -69,7 +69,7 @@ SECTIONS = {
         clusters.destroy,
         clusters.deploy,
     ),
-    "Try it without AWS": (local,),
+    "Try it without AWS": (demo, local),
 }
 """The commands in the order of use, under the headings of the help."""
 
@@ -87,6 +87,7 @@ _NEED_UNIX = (
     "upgrade",
     "destroy",
     "deploy",
+    "demo",
     "local",
     "connect",
     "trial",

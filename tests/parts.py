@@ -36,6 +36,7 @@ RUN_ONCE = (
     "unit",
     "released",
     "integration_aws",
+    "light",
     "rare_faults",
     *OTHER_DRILLS,
     "stock_linux",

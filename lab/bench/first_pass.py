@@ -32,7 +32,7 @@ from moto.server import ThreadedMotoServer
 
 from functions.domain.notice import SPOT_NOTICE, Cause, Notice
 from functions.domain.requests import ReconcileRequest
-from lab.drills.many_nodes import node_of
+from lab.machines.fake_nodes import node_of
 
 PODS = 10
 _HOST = "127.0.0.1"

@@ -31,6 +31,7 @@ from lab.bench.replay import ReplayedMachines, Sample, serve
 from lab.cluster import Cluster, wait_for
 from lab.drills import many_nodes as on_paper
 from lab.drills.actions import configured, event_rules, rules_disabled
+from lab.machines.fake_nodes import node_of
 
 NODES = 5000
 """The default of the option `--nodes`."""
@@ -388,7 +389,7 @@ def _make_nodes(core: Any, instance: dict[str, Any], replayed: ReplayedMachines)
         """Create a Node like the sample's, with this machine's id and address."""
         address = replayed.machines[machine]
         copy = {**instance, "InstanceId": machine, "PrivateIpAddress": address}
-        node = on_paper.node_of(copy)
+        node = node_of(copy)
         on_paper.post(core, "/api/v1/nodes", node)
 
     sample_id = instance["InstanceId"]

@@ -6,8 +6,9 @@ from collections.abc import Sequence
 
 from lab import cluster as local_cluster
 from lab.bench import Figures
-from lab.drills.command import RECORDS, summary
+from lab.drills.command import summary
 from lab.drills.kinds import KINDS
+from lab.drills.records import RECORDS
 from lab.drills.run import run
 from lab.progress import Progress
 

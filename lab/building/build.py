@@ -108,7 +108,7 @@ def _assemble(directory: Path, kubernetes: Kubernetes, progress: Progress) -> No
     with ThreadPoolExecutor() as pool:
         fetching = pool.submit(prebuilt.fetch, packages, fetched)
         compiled = [modules.compiled(target, progress) for target in targets]
-        with progress.watching(lambda: "fetching programs from conda-forge"):
+        with progress.watching(lambda: f"fetching {prebuilt.names(packages)} from conda-forge"):
             fetching.result()
     for part in (*compiled, fetched):
         shutil.copytree(part, binaries, copy_function=_link, dirs_exist_ok=True)
@@ -116,7 +116,7 @@ def _assemble(directory: Path, kubernetes: Kubernetes, progress: Progress) -> No
     if not kubernetes.prebuilt:
         for name in _KUBE_NAMES:
             (binaries / name).symlink_to(_KUBE)
-    progress.say("Packing the image.")
+    progress.say("Packing etcd and Kubernetes into a container image.")
     kubeadm_images = image.image_names(binaries / "kubeadm", kubernetes.version)
     add_ons = (image.KUBE_PROXY, image.COREDNS)
     names = {name for name in kubeadm_images if not any(part in name for part in add_ons)}

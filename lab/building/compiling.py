@@ -27,6 +27,8 @@ class Target:
     """Without inlining, compiling takes a fifth less processor time and programs run slower."""
     pins: str = field(default="go", repr=False)
     """The file with the versions of the modules, without `.mod`. The default is `go.mod`."""
+    title: str = field(default="", repr=False)
+    """What people call these programs. The default is the name of the folder."""
 
     def flags(self) -> list[str]:
         """Return the build flags.
@@ -63,10 +65,12 @@ def compile_target(
     Raises SetupError if three attempts to fetch the modules fail, or if the compiler fails.
     """
     module = sources / target.folder
-    with progress.watching(lambda: f"{target.folder}: fetching modules"):
+    title = target.title or target.folder
+    progress.say(f"Compiling {title} from source. That takes minutes, but only once.")
+    with progress.watching(lambda: f"fetching the source of {title}"):
         listing = run(
             ["go", "list", *target.flags(), "-deps", "-f", STALE, *target.packages],
-            otherwise=f"The Go modules of {target.folder} could not be fetched: check the network, "
+            otherwise=f"The Go modules of {title} could not be fetched: check the network, "
             "or set GOPROXY to a reachable mirror, then run this again.",
             cwd=module,
             env=environment,
@@ -85,16 +89,16 @@ def compile_target(
     def describe() -> str:
         """Return the line that shows the progress."""
         if compiled == to_compile:
-            return f"{target.folder}: all packages compiled, linking"
+            return f"linking {title}"
         done = len(compiled)
         total = len(to_compile)
         percent = 100 * done // total
-        return f"{target.folder}: {done} of {total} packages, {percent} %"
+        return f"compiling {title}: {percent} %, {done} of {total} Go packages"
 
     with progress.watching(describe):
         run(
             ["go", "build", "-v", *target.flags(), "-o", f"{binaries}/", *target.packages],
-            otherwise=f"{target.folder} could not be compiled: make room if the disk or memory is "
+            otherwise=f"{title} could not be compiled: make room if the disk or memory is "
             "full, then run this again; packages that are done are kept.",
             cwd=module,
             env=environment,

@@ -62,7 +62,7 @@ def ensure(progress: Progress | None = None) -> Emulator:
 def _make(directory: Path, interpreter: Path, progress: Progress) -> None:
     """Fill the directory with the emulator, `rie`, and the Python environment, `venv`."""
     progress.say("Fetching Lambda's emulator and runtime from PyPI.")
-    with progress.watching(lambda: "emulator: downloading"):
+    with progress.watching(lambda: "fetching Lambda's emulator"):
         _fetch_rie(directory / "rie")
         _make_runtime(directory / "venv", interpreter)
 

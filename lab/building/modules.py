@@ -60,25 +60,34 @@ MACHINE = Target(
     tags=("no_btrfs", "no_devmapper", "no_tracing", "no_zfs", "nri_no_wasm"),
     # Compile faster, because the first drill on a host waits for this build.
     inlined=False,
+    title="etcd and containerd",
 )
 OTHER_ETCD = {
-    "3.7": replace(MACHINE, packages=("./etcd", *_ETCD_TOOLS), variables=(), pins="etcd-3.7"),
+    "3.7": replace(
+        MACHINE, packages=("./etcd", *_ETCD_TOOLS), variables=(), pins="etcd-3.7", title="etcd 3.7"
+    ),
 }
 """The programs that replace the etcd of MACHINE, by their minor version."""
-PATCHED_ETCD = replace(MACHINE, packages=("./etcd",), variables=(), pins="etcd-3.6")
+PATCHED_ETCD = replace(
+    MACHINE, packages=("./etcd",), variables=(), pins="etcd-3.6", title="etcd 3.6"
+)
 """The etcd that `regrow upgrade` runs between kubeadm's 3.6 and 3.7."""
 AUTHENTICATOR = Target(
     "authenticator",
     ("sigs.k8s.io/aws-iam-authenticator/cmd/aws-iam-authenticator",),
     inlined=False,
+    title="aws-iam-authenticator",
 )
 CLOUD_CONTROLLER = Target(
     "cloud_controller",
     ("k8s.io/cloud-provider-aws/cmd/aws-cloud-controller-manager",),
     inlined=False,
+    title="AWS's cloud controller",
 )
 TERMINATION_HANDLER = Target(
-    "termination_handler", ("github.com/aws/aws-node-termination-handler/cmd",)
+    "termination_handler",
+    ("github.com/aws/aws-node-termination-handler/cmd",),
+    title="the Node Termination Handler",
 )
 # It has the flags of MACHINE and most of its versions of modules, so that Go reuses those packages.
 # `lab.building.services` adds the folder flanneld.
@@ -86,12 +95,20 @@ SERVICES = Target(
     "services",
     ("./coredns", "./flanneld", "./flannel-cni", "./web", f"{_PLUGINS}/meta/portmap"),
     inlined=False,
+    title="CoreDNS and flannel",
 )
 METRICS_SERVER = "sigs.k8s.io/metrics-server"
 EBS_DRIVER = "github.com/kubernetes-sigs/aws-ebs-csi-driver"
 BALANCER_CONTROLLER = "sigs.k8s.io/aws-load-balancer-controller/v3"
-WORKLOADS = Target("workloads", ("tool",), inlined=False)
-STORAGE = Target("csi", (".", _ATTACHER), variables=(f"main.version={ATTACHER_VERSION}",))
+WORKLOADS = Target(
+    "workloads", ("tool",), inlined=False, title="metrics-server and AWS's controllers"
+)
+STORAGE = Target(
+    "csi",
+    (".", _ATTACHER),
+    variables=(f"main.version={ATTACHER_VERSION}",),
+    title="the storage driver",
+)
 
 
 def compiled(
@@ -157,6 +174,7 @@ def kubernetes_target(kubernetes: Kubernetes) -> Target:
         "kubernetes",
         variables=definitions,
         pins="go" if kubernetes == UPGRADED_TO else kubernetes.minor,
+        title=f"Kubernetes {kubernetes.version}",
     )
 
 

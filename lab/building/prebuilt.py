@@ -2,6 +2,8 @@
 
 Each package is pinned by version, build and SHA-256. The programs expect their libraries in `lib/`
 below the directory of a machine's programs.
+
+rattler is imported late, because the check of the host needs this module before it is installed.
 """
 
 from __future__ import annotations
@@ -11,15 +13,17 @@ import shutil
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-
-from rattler import BuildString, PackageRecord, RepoDataRecord, install
-from rattler.exceptions import InstallerError
+from typing import TYPE_CHECKING
 
 from lab.building.tools import SetupError
 from lab.paths import PROGRAMS
 
+if TYPE_CHECKING:
+    from rattler import RepoDataRecord
+
 CHANNEL = "https://conda.anaconda.org/conda-forge"
 _PLATFORM = "linux-64"
+_REMEDY = "check the network, then run this again."
 
 
 @dataclass(frozen=True)
@@ -58,6 +62,15 @@ KUBERNETES = (
     ),
 )
 KUBE_PROXY = replace(KUBERNETES[1], files=("bin/kube-proxy",))
+ETCD = Package(
+    "etcd",
+    "3.4.16",
+    "ha8f183a_0",
+    "0ecaf7feef2caa0eb0d9f7fb5054c40a54d269167020ec870f8697617361e8a4",
+    ("bin/etcd",),
+    archive="tar.bz2",
+)
+"""This is too old for kubeadm, but enough for an API server."""
 RUNC = (
     Package(
         "runc",
@@ -76,29 +89,18 @@ RUNC = (
 )
 
 
+def names(packages: Sequence[Package]) -> str:
+    return ", ".join(package.name for package in packages)
+
+
 def fetch(packages: Sequence[Package], binaries: Path) -> None:
     """Put the programs of the packages into `binaries`, and the libraries into `lib/` below it.
 
     Only the `files` of each package are kept. Raises SetupError if a package cannot be installed.
     """
     scratch = binaries / ".conda"
-    records = [_record(package) for package in packages]
-    try:
-        # runc runs a copy of itself from memory, so it finds libraries only by an absolute path.
-        job = install(
-            records,
-            target_prefix=scratch / "installed",
-            cache_dir=scratch / "downloaded",
-            alternative_target_prefix=PROGRAMS,
-            show_progress=False,
-        )
-        asyncio.run(job)
-    except InstallerError as error:
-        names = ", ".join(package.name for package in packages)
-        raise SetupError(
-            f"{names} could not be installed from conda-forge: check the network, then run this "
-            f"again.\n  {error}"
-        ) from error
+    # runc runs a copy of itself from memory, so it finds libraries only by an absolute path.
+    _install([_record(package) for package in packages], scratch, PROGRAMS)
     files = [file for package in packages for file in package.files]
     for file in files:
         target = binaries / file.removeprefix("bin/")
@@ -108,8 +110,53 @@ def fetch(packages: Sequence[Package], binaries: Path) -> None:
     shutil.rmtree(scratch)
 
 
+def fetch_matching(wanted: Sequence[str], binaries: Path) -> None:
+    """Install packages such as `etcd >=3.4` for this host, as conda-forge's index lists them.
+
+    This is for platforms without pinned builds. `binaries` gets a link to each program.
+    """
+    from rattler import VirtualPackage, solve
+    from rattler.exceptions import GatewayError, SolverError
+
+    host = [found.into_generic() for found in VirtualPackage.detect()]
+    try:
+        records = asyncio.run(solve([CHANNEL], wanted, virtual_packages=host))
+    except GatewayError as error:
+        raise SetupError(f"conda-forge's index could not be read: {_REMEDY}\n  {error}") from error
+    except SolverError as error:
+        raise SetupError(
+            f"conda-forge has no {', '.join(wanted)} for this host: use Linux on x86_64.\n  {error}"
+        ) from error
+    _install(records, binaries / ".conda", None)
+    shutil.rmtree(binaries / ".conda" / "downloaded")
+    for program in (binaries / ".conda" / "installed" / "bin").iterdir():
+        (binaries / program.name).symlink_to(program.relative_to(binaries))
+
+
+def _install(records: list[RepoDataRecord], folder: Path, used_from: str | None) -> None:
+    from rattler import install
+    from rattler.exceptions import InstallerError
+
+    job = install(
+        records,
+        target_prefix=folder / "installed",
+        cache_dir=folder / "downloaded",
+        alternative_target_prefix=used_from,
+        show_progress=False,
+    )
+    try:
+        asyncio.run(job)
+    except InstallerError as error:
+        listed = ", ".join(record.name.normalized for record in records)
+        raise SetupError(
+            f"{listed} could not be installed from conda-forge: {_REMEDY}\n  {error}"
+        ) from error
+
+
 def _record(package: Package) -> RepoDataRecord:
     """Describe a pinned package for rattler, so that it needs no index of the channel."""
+    from rattler import BuildString, PackageRecord, RepoDataRecord
+
     file = f"{package.name}-{package.version}-{package.build}.{package.archive}"
     build_number = package.build.rpartition("_")[2]
     record = PackageRecord(

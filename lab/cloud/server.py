@@ -16,6 +16,7 @@ from moto.moto_server.werkzeug_app import (
 from werkzeug.serving import BaseWSGIServer, make_server
 
 from lab.cloud import lookups, loop_detection, quotas, tables, zonal_shifts
+from lab.cloud.access import simulator
 from lab.cloud.access.gate import Application, Gate
 from lab.cloud.balancing import classic
 from lab.cloud.commands import ssm_api
@@ -110,7 +111,9 @@ class Cloud:
         metadata_host: str = "127.0.0.1",
         metadata_port: int = 0,
         world: WorldPaths | None = None,
+        admin_key: str = "",
     ) -> None:
+        self.admin_key = admin_key
         self.services = Services(hardware, delays, publish, world)
         self._address = (host, port)
         self._metadata_address = (metadata_host, metadata_port)
@@ -150,6 +153,7 @@ class Cloud:
         lookups.install()
         loop_detection.install()
         quotas.install()
+        simulator.install()
         zonal_shifts.install()
 
     def start(self, prepare: Callable[[str], None] = lambda _: None) -> None:
@@ -161,7 +165,9 @@ class Cloud:
         moto_app = DomainDispatcherApplication(create_backend_app)
         served = AgentApi(zonal_shifts.with_zonal_shifts(without_prices_and_shield(moto_app)))
         registry = Registry(self.services.world.storage if self.services.world else None)
-        gate = Gate(registry.with_logins(served), self.services.delays.refill_second_s)
+        gate = Gate(
+            registry.with_logins(served), self.services.delays.refill_second_s, self.admin_key
+        )
         app = Readiness(registry.with_pulls(gate))
         self._server = make_server(*self._address, app, threaded=True, request_handler=QuietHandler)
         serve = self._server.serve_forever

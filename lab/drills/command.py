@@ -9,7 +9,6 @@ from typing import Any
 
 from lab import cluster as local_cluster
 from lab.building.build import build
-from lab.building.cache import cache_root
 from lab.building.checkouts import checkout_of
 from lab.building.modules import PATCHED_ETCD, build_storage_driver, compiled
 from lab.building.services import build_with_services
@@ -17,6 +16,7 @@ from lab.cluster import Cluster
 from lab.drills import existing_kinds
 from lab.drills.existing import ExistingKind, play_drill
 from lab.drills.kinds import KINDS, Kind
+from lab.drills.records import RECORDS
 from lab.drills.run import run
 from lab.drills.upgrading import RELEASED
 from lab.paths import CHECKOUT, WorldError
@@ -25,11 +25,6 @@ from lab.versions import ETCD_VARIABLE, UPGRADED_FROM, UPGRADED_TO, VARIABLE, ch
 from lab.worlds.world import World
 from regrow.checks.page import drill_page
 from regrow.texts.page import render
-
-# An installed package has no pyproject.toml.
-_HAS_SOURCE = (CHECKOUT / "pyproject.toml").exists()
-RECORDS = CHECKOUT / "build" / "drills" if _HAS_SOURCE else cache_root() / "drills"
-"""The folder with the record and the page of each drill's last run."""
 
 
 def drill(

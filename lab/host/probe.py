@@ -16,7 +16,7 @@ from pathlib import Path
 
 from lab.building import build
 from lab.building.cache import cache_root
-from lab.host.requirements import GIB, Disk, HostFacts, problems
+from lab.host.requirements import GIB, Disk, HostFacts, light_problems, problems
 from lab.linux import inotify
 from lab.paths import state_directory
 from lab.versions import chosen
@@ -30,6 +30,7 @@ CONTROLLERS_V1 = frozenset(
 CONTROLLERS_V2 = frozenset({"cpu", "cpuset", "memory", "io", "pids"})
 CGROUPS = Path("/sys/fs/cgroup")
 CONTROLLERS_FILE_V2 = CGROUPS / "cgroup.controllers"
+MEMORY_FILE = Path("/proc/meminfo")
 STATE_BYTES = 3 * GIB
 CACHE_BYTES = 3 * GIB
 CACHE_COMPILED_BYTES = 8 * GIB
@@ -45,11 +46,16 @@ MOUNT_OVERLAY = """
 cd "$1" && mkdir upper work root &&
 mount -t overlay overlay -o lowerdir=/,upperdir=upper,workdir=work root
 """
+# This asks netlink for a bridge and a veth pair (rtnetlink(7)), before pyroute2 is installed.
 LINK_MACHINES = """
-from pyroute2 import IPRoute
-with IPRoute() as routes:
-    routes.link("add", ifname="bridge0", kind="bridge")
-    routes.link("add", ifname="veth0", kind="veth", peer="veth1")
+import os, socket, struct, sys
+NEW_LINK, CREATE_AND_ANSWER, LINK_INFO, KIND = 16, 0x605, 18, 1
+with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW) as routes:
+    for kind in (b"bridge", b"veth"):
+        link = struct.pack("16xHHHH8s", 16, LINK_INFO, 12, KIND, kind)
+        routes.send(struct.pack("IHH8x", 16 + len(link), NEW_LINK, CREATE_AND_ANSWER) + link)
+        if error := struct.unpack_from("16xi", routes.recv(4096))[0]:
+            sys.exit(os.strerror(-error))
 """
 
 
@@ -59,31 +65,39 @@ class UnfitHostError(Exception):
 
 def check() -> None:
     """Raise UnfitHostError unless a world can run on this host."""
-    facts = probe()
-    reasons = "\n".join(f"  - {problem}" for problem in problems(facts))
-    if reasons:
-        raise UnfitHostError(f"This host cannot run a local world:\n{reasons}")
+    _refuse("a local world", problems(probe()))
 
 
-def probe() -> HostFacts:
+def check_light() -> None:
+    _refuse("the demo", light_problems(probe(tries=False)))
+
+
+def _refuse(what: str, obstacles: Sequence[str]) -> None:
+    if obstacles:
+        raise UnfitHostError("\n  - ".join([f"This host cannot run {what}:", *obstacles]))
+
+
+def probe(*, tries: bool = True) -> HostFacts:
     """Collect the facts about this host that `problems` judges.
 
-    The trials need root, and all TOOLS and MODULES. Otherwise they are skipped, and their fields
-    are empty as after a success.
+    The trials need root, Linux with /proc, and all TOOLS. Otherwise, or without `tries`, they are
+    skipped, and their fields are empty as after a success.
     """
     state = state_directory()
     missing_tools = tuple(tool for tool in TOOLS if shutil.which(tool) is None)
     missing_modules = tuple(name for name in MODULES if importlib.util.find_spec(name) is None)
     is_root = os.geteuid() == 0
+    has_proc = platform.system() == "Linux" and MEMORY_FILE.exists()
+    tries = tries and is_root and has_proc
     v2 = CONTROLLERS_FILE_V2.exists()
     inotify_needed = INOTIFY_INSTANCES_V1
-    if not is_root:
+    if not tries:
         # The limit is for each user, and a world runs as root.
         inotify_needed = 0
     elif v2:
         inotify_needed = max(0, INOTIFY_INSTANCES_V2 - inotify.headroom())
     namespaces_trial = overlay_trial = network_trial = cgroup_trial = ""
-    if is_root and not missing_tools and not missing_modules:
+    if tries and not missing_tools:
         namespaces_trial = _trial(["unshare", *NAMESPACES, "true"])
         overlay_trial = _try_overlay(state)
         network_trial = _trial(["unshare", "--net", sys.executable, "-c", LINK_MACHINES])
@@ -96,15 +110,16 @@ def probe() -> HostFacts:
         python_home=Path(sys.base_prefix).resolve(),
         missing_modules=missing_modules,
         missing_tools=missing_tools,
-        glibc=build.LOADER.exists(),
+        glibc=any(Path("/").glob("lib*/ld-linux-*.so.*")),
+        proc=has_proc,
         root=is_root,
         namespaces_trial=namespaces_trial,
         overlay_trial=overlay_trial,
         network_trial=network_trial,
-        missing_controllers=_missing_controllers(v2=v2),
+        missing_controllers=_missing_controllers(v2=v2) if has_proc else (),
         cgroup_trial=cgroup_trial,
-        disks=(_disk(state, STATE_BYTES), _disk(cache_root(), _cache_bytes())),
-        memory_available_bytes=_memory_available_bytes(),
+        disks=(_disk(state, STATE_BYTES), _disk(cache_root(), _cache_bytes())) if tries else (),
+        memory_available_bytes=_memory_available_bytes() if has_proc else 0,
         inotify_free=_inotify_free(inotify_needed),
         inotify_needed=inotify_needed,
     )
@@ -155,7 +170,7 @@ def _try_cgroup(parent: Path) -> str:
 def _existing(directory: Path) -> Path:
     """Return the directory, or its nearest parent that exists. Both are on the same file system."""
     nearest_first = (directory, *directory.parents)
-    return next(path for path in nearest_first if path.is_dir())
+    return next(path for path in nearest_first if os.path.isdir(path))  # noqa: PTH112 - never raises
 
 
 def _disk(directory: Path, needed_bytes: int) -> Disk:
@@ -183,13 +198,13 @@ def _missing_controllers(*, v2: bool) -> tuple[str, ...]:
 
 
 def _memory_available_bytes() -> int:
-    """Return the memory that programs can use without swapping, as the kernel estimates it."""
-    for line in Path("/proc/meminfo").read_text().splitlines():
+    """Return the memory that programs can use without swapping, or 0 without an estimate."""
+    for line in MEMORY_FILE.read_text().splitlines():
         name, _, value = line.partition(":")
         if name == "MemAvailable":
             available_kib = int(value.split()[0])
             return available_kib * 1024
-    raise UnfitHostError("/proc/meminfo has no MemAvailable: use a newer kernel.")
+    return 0
 
 
 def _inotify_free(wanted: int) -> int:

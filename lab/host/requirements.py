@@ -32,6 +32,7 @@ class HostFacts:
     """The facts for `problems`.
 
     - `python_home`: the folder in which the interpreter is installed
+    - `proc`: whether /proc is mounted. Without it, the trials and the resources are not read
     - `glibc`: whether the host has glibc's dynamic loader
     - `…_trial`: the host's error, or an empty text if the trial worked or was skipped
     - `inotify_free`: the inotify instances that are left, counted up to `inotify_needed`
@@ -45,6 +46,7 @@ class HostFacts:
     missing_modules: tuple[str, ...]
     missing_tools: tuple[str, ...]
     glibc: bool
+    proc: bool
     root: bool
     namespaces_trial: str
     overlay_trial: str
@@ -58,19 +60,39 @@ class HostFacts:
 
 
 def problems(facts: HostFacts) -> list[str]:
-    """Return every reason why this host cannot run a world, each with its fix."""
+    """Return every reason why this host cannot run real machines, each with its fix."""
+    if (facts.system, facts.architecture) != ("Linux", "x86_64"):
+        return [f"This is {facts.system} on {facts.architecture}: use a Linux machine with x86_64."]
+    if not facts.proc:
+        return ["/proc is not mounted: mount it, or use a virtual machine."]
     return [*_platform_problems(facts), *_kernel_problems(facts), *_resource_problems(facts)]
 
 
-def _platform_problems(facts: HostFacts) -> Iterator[str]:
-    """Yield the problems with the system, with Python and with the installed programs."""
-    if (facts.system, facts.architecture) != ("Linux", "x86_64"):
-        yield f"This is {facts.system} on {facts.architecture}: use a Linux machine with x86_64."
+def light_problems(facts: HostFacts) -> list[str]:
+    """Return every reason why this host cannot even run the light world."""
+    if facts.system not in ("Linux", "Darwin"):
+        return [f"This is {facts.system}: use Linux or macOS."]
+    return list(_runtime_problems(facts))
+
+
+def _runtime_problems(facts: HostFacts) -> Iterator[str]:
     oldest, newest = PYTHONS
     if not oldest <= facts.python <= newest:
         yield (
             f"Python is {_dotted(facts.python)}: use Python {_dotted(oldest)} to {_dotted(newest)}."
         )
+    if facts.system == "Linux" and not facts.glibc:
+        yield (
+            "The C library is not glibc, which prebuilt programs need: use Debian, Ubuntu or "
+            "Fedora."
+        )
+
+
+def _platform_problems(facts: HostFacts) -> Iterator[str]:
+    """Yield the problems with the user, with Python and with the installed programs."""
+    if not facts.root:
+        yield "You are not root: run this with sudo, or as root."
+    yield from _runtime_problems(facts)
     for folder in OWN_FOLDERS:
         if facts.python_home.is_relative_to(folder):
             yield (
@@ -88,17 +110,10 @@ def _platform_problems(facts: HostFacts) -> Iterator[str]:
             f"Programs are missing ({_listed(facts.missing_tools)}): install the package "
             "util-linux."
         )
-    if not facts.glibc:
-        yield (
-            "The C library is not glibc, which prebuilt programs need: use Debian, Ubuntu or "
-            "Fedora."
-        )
 
 
 def _kernel_problems(facts: HostFacts) -> Iterator[str]:
-    """Yield the problems with privileges, namespaces, overlays, networks and control groups."""
-    if not facts.root:
-        yield "You are not root: run this with sudo, or as root."
+    """Yield the problems with namespaces, overlays, networks and control groups."""
     if facts.namespaces_trial:
         yield (
             f"Namespaces cannot be made ({facts.namespaces_trial}): in a container, start it with "

@@ -17,8 +17,7 @@ from pyroute2.netlink.nfnetlink.nftsocket import Cmp, Meta
 from pyroute2.nftables.expressions import genex, ipv4addr, verdict
 from pyroute2.nftables.main import NFTables
 
-FUNCTIONS_GID = 47077
-"""The Unix group of the functions' processes, which tells their packets from all others."""
+from lab.network.plan import FUNCTIONS_GID
 
 _DROP = 0
 _TRANSPORT_HEADER = 2

@@ -9,7 +9,12 @@ ROUTER = IPv4Address("10.77.0.1")
 AWS_ENDPOINT = IPv4Address("10.77.0.2")
 API_BALANCER = IPv4Address("10.77.1.10")
 METADATA = IPv4Address("169.254.169.254")
+LOOPBACK = "127.0.0.1"
+LOOPBACK_VPC = IPv4Network("127.77.0.0/16")
+"""The machines of a light world have these addresses, so that no packet leaves the host."""
 KUBELET_PORT = 10250
+FUNCTIONS_GID = 47077
+"""The Unix group of the functions' processes, which tells their packets from all others."""
 
 
 def vpc_of(address: IPv4Address) -> IPv4Network:

@@ -24,7 +24,7 @@ from lab.linux.cgroups import Cgroup
 from lab.machines import image_store
 from lab.machines.exec import into_machine
 from lab.machines.files import ENVIRONMENT
-from lab.paths import CHECKOUT, WorldError, WorldPaths, state_directory, take_lock
+from lab.paths import CHECKOUT, WorldError, WorldPaths, is_up, state_directory, take_lock
 from lab.versions import ETCD_VARIABLE, VARIABLE, chosen, chosen_etcd
 from lab.worlds import leftovers
 
@@ -300,17 +300,6 @@ class World:
             if manifest.is_file() and machine.pid.exists():
                 created[instance_id] = manifest.stat().st_mtime
         return sorted(created, key=created.__getitem__)
-
-
-def is_up(paths: WorldPaths) -> bool:
-    """Return whether the world's lock is held, as it is while the world starts or runs."""
-    if not paths.lock.exists():
-        return False
-    lock = take_lock(paths.lock)
-    if lock is None:
-        return True
-    os.close(lock)
-    return False
 
 
 def clean() -> list[str]:

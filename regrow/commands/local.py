@@ -1,9 +1,10 @@
-"""`regrow local` starts the local cluster, which is a separate program."""
+"""`regrow demo` and `regrow local` start the local cluster, which is a separate program."""
 
 from __future__ import annotations
 
 import importlib.util
 import os
+import platform
 import sys
 from collections.abc import Sequence
 from typing import NoReturn
@@ -14,8 +15,31 @@ from functions.domain.printable import command_line
 from regrow import PROJECT
 from regrow.errors import NOT_READ, UserMustActError
 
-_PACKAGES = ("moto", "pyroute2", "rattler")
-"""Packages of the extra `local`."""
+_PACKAGES = {"lab": ("moto", "pyroute2", "rattler"), "lab.light": ("moto", "rattler")}
+"""The packages of the extra `local` that each program needs."""
+
+
+@click.command()
+@click.option("--keep", is_flag=True, help="Leave the cluster running, for --local and kubectl.")
+@click.option(
+    "--observe", is_flag=True, help="Let Regrow only observe. The cluster then does not heal."
+)
+@click.option(
+    "--delays",
+    type=click.Choice(["instant", "aws"]),
+    default="instant",
+    help="The speed of the played AWS. Default: instant.",
+)
+def demo(*, keep: bool, observe: bool, delays: str) -> None:
+    """See Regrow heal a small cluster on this computer. It needs no root.
+
+    A worker dies, and another one is drained. Kubernetes' servers and Regrow's functions are real.
+    AWS and the machines are played. The demo ignores your AWS login and your kubeconfig.
+
+    The first run downloads some 130 MB. The exit code is 1 if the cluster does not heal.
+    """
+    flags = [flag for flag, given in (("--keep", keep), ("--observe", observe)) if given]
+    _become("lab.light", ["demo", "--delays", delays, *flags])
 
 
 # click must stop reading at the first argument. Otherwise it drops the `--` of `shell -- COMMAND`.
@@ -42,28 +66,60 @@ def run_lab(arguments: Sequence[str]) -> NoReturn:
 
 
 def _become_lab(arguments: Sequence[str]) -> NoReturn:
-    """Replace this process by `python -m lab`, the local cluster's program.
+    """Go on in the program of the demo's cluster or of real machines.
 
-    Raises ClickException if a package of the extra `local` is missing, or if the user is not root.
-    The help needs no root.
+    Raises ClickException if real machines are meant, and this host or this user cannot have any.
     """
-    missing = [name for name in _PACKAGES if importlib.util.find_spec(name) is None]
-    if missing:
-        packages = " and ".join(missing)
+    is_linux = platform.system() == "Linux"
+    has_machines = is_linux and os.geteuid() == 0
+    own = arguments[: arguments.index("--")] if "--" in arguments else arguments
+    wants_help = not {"-h", "--help"}.isdisjoint(own)
+    command = own[0] if own else ""
+    names_a_world = any(word.startswith("--w") for word in own)
+    if command in ("shell", "status", "down") and not names_a_world and _demo_is_up():
+        _become("lab.light", arguments)
+    if command == "clean" and not has_machines:
+        _become("lab.light", arguments)
+    _require_packages("lab")
+    if not has_machines and not (is_linux and wants_help):
+        # `sudo regrow` would not find a command that only the user has installed.
+        as_root = command_line(sys.executable, "-m", "regrow", *sys.argv[1:])
+        need = f"root. Run: sudo {as_root}" if is_linux else "Linux, with root."
         raise click.ClickException(
-            f"A local cluster also needs {packages}: "
+            f"The local cluster needs {need}\n"
+            "`regrow demo --keep` starts a cluster with played machines, which needs no root."
+        )
+    _become("lab", arguments)
+
+
+def _demo_is_up() -> bool:
+    """A world holds its lock while it runs."""
+    import fcntl
+
+    from infra.deployment.build_folder import cache
+
+    try:
+        with (cache() / "light" / "worlds" / "demo" / "lock").open() as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except OSError as error:
+        return isinstance(error, BlockingIOError)
+    return False
+
+
+def _require_packages(program: str) -> None:
+    if missing := [name for name in _PACKAGES[program] if importlib.util.find_spec(name) is None]:
+        raise click.ClickException(
+            f"A local cluster also needs {' and '.join(missing)}: "
             "pipx inject regrow 'regrow[local]', or pip install 'regrow[local]'."
         )
-    wants_help = not {"-h", "--help"}.isdisjoint(arguments)
-    is_root = os.geteuid() == 0
-    if not is_root and not wants_help:
-        # `sudo regrow` would not find a command that only the user has installed.
-        own_arguments = sys.argv[1:]
-        as_root = command_line(sys.executable, "-m", "regrow", *own_arguments)
-        raise click.ClickException(f"The local cluster needs root. Run: sudo {as_root}")
+
+
+def _become(program: str, arguments: Sequence[str]) -> NoReturn:
+    """Replace this process by `python -m PROGRAM`."""
+    _require_packages(program)
     environment = {**os.environ, "PYTHONPATH": _python_path()}
     # With -P, Python imports nothing from the current directory, which may be another checkout.
-    command = [sys.executable, "-P", "-m", "lab", *arguments]
+    command = [sys.executable, "-P", "-m", program, *arguments]
     os.execve(sys.executable, command, environment)  # noqa: S606
 
 

@@ -57,7 +57,7 @@ _local = click.option(
     is_eager=True,
     expose_value=False,
     callback=_run_in_local_cluster,
-    help="Use the local cluster, which `regrow local up` starts.",
+    help="Use the local cluster, which `regrow demo --keep` or `regrow local up` starts.",
 )
 # boto3 reads only AWS_DEFAULT_REGION. So it wins over AWS_REGION if a script sets both.
 _region = click.option(

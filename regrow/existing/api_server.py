@@ -29,6 +29,8 @@ _ADDRESS_OF_EKS = re.compile(r"\.eks[.-]")
 _VERSION_OF_EKS = "-eks-"
 """EKS Distro has it too, so it does not prove that AWS runs the cluster."""
 _LOOPBACK = ("127.", "localhost", "[::1]")
+_LOCAL_ACCOUNT = "123456789012"
+"""The account of the local AWS. AWS uses this number in its examples."""
 _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----([^-]+)")
 
 
@@ -116,10 +118,10 @@ def is_loopback(url: str) -> bool:
     return urlsplit(url).netloc.startswith(_LOOPBACK)
 
 
-def refuse_users_own_way(api: ApiServer) -> None:
+def refuse_users_own_way(api: ApiServer, account: Account) -> None:
     """Raise an error if the address leads to the user's own computer, or to a gateway."""
     with_address = follow_up("regrow", "install", "--api", "HOST:PORT")
-    if is_loopback(api.url):
+    if is_loopback(api.url) and not _runs_functions_here(account):
         raise click.ClickException(
             f"The cluster's API has the address {api.url}, which functions do not reach. "
             f"Name another one with `{with_address}`."
@@ -129,3 +131,10 @@ def refuse_users_own_way(api: ApiServer) -> None:
             f"The cluster publishes no address, and {api.url} seems to be a gateway, because it "
             f"has another authority. Name the API server itself with `{with_address}`."
         )
+
+
+def _runs_functions_here(account: Account) -> bool:
+    """Return whether this is the AWS of `regrow demo`, and not a tunnel to a real account."""
+    if not is_loopback(account.client("lambda").meta.endpoint_url):
+        return False
+    return bool(account.client("sts").get_caller_identity()["Account"] == _LOCAL_ACCOUNT)

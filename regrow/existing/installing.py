@@ -188,7 +188,7 @@ def sweep_now(cluster: ConnectedCluster) -> None:
 def _connect(target: Target, options: Options) -> ConnectedCluster:
     """Refuse functions of `regrow deploy`. They log in with certificates and heal all groups."""
     cluster = connect_cluster(target, address=options.address)
-    refuse_users_own_way(cluster.api)
+    refuse_users_own_way(cluster.api, target.account)
     if cluster.previous.origin is Origin.DEPLOY:
         deploy = follow_up("regrow", "deploy", "--cluster", cluster.name)
         raise UserMustActError(f"Regrow already heals {cluster.name}. To update it: {deploy}")

@@ -19,8 +19,8 @@ import pytest
 
 from lab.cluster import wait_for
 from lab.linux.cgroups import Cgroup
-from lab.paths import CHECKOUT, WorldPaths
-from lab.worlds.world import clean, is_up
+from lab.paths import CHECKOUT, WorldPaths, is_up
+from lab.worlds.world import clean
 from tests.lab.local.worlds.light import light_world
 from tests.lab.local.worlds.traces import processes_of, traces
 

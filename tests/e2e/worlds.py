@@ -18,10 +18,10 @@ from lab.building.checkouts import checkout_of
 from lab.building.modules import build_storage_driver
 from lab.cluster import COMES_WITHIN_S, Cluster
 from lab.drills.upgrading import RELEASED
-from lab.paths import CHECKOUT, WorldPaths, state_directory, take_lock
+from lab.paths import CHECKOUT, WorldPaths, is_up, state_directory, take_lock
 from lab.progress import Progress
 from lab.worlds.leftovers import remove_dead_world
-from lab.worlds.world import World, is_up
+from lab.worlds.world import World
 
 KEPT_LOGS = CHECKOUT / "build" / "e2e-logs"
 OWN_NAME = re.compile(r"e2e-(?P<pid>[0-9]+)")

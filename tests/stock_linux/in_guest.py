@@ -20,9 +20,9 @@ import pytest
 from lab.host import probe
 from lab.linux.cgroups import Cgroup
 from lab.machines.files import image_settings
-from lab.paths import state_directory
+from lab.paths import is_up, state_directory
 from lab.versions import PAUSE_IMAGE, chosen
-from lab.worlds.world import World, clean, is_up
+from lab.worlds.world import World, clean
 from tests.lab.local.worlds.light import STANDIN, LightWorld, Machine, eventually
 from tests.lab.local.worlds.traces import traces
 

@@ -44,11 +44,15 @@ class Gate:
     other key has all rights of the account's administrator: the operator, the deployment and the
     tests use such keys. A request without a key is refused, unless it has a web identity token.
 
+    With `admin_key`, only that key is the administrator's. An AWS on the host's own loopback needs
+    this, because it would run the functions of every user of the host.
+
     EC2's rate limits apply to sessions, except those of instances. So neither a drill that polls
     nor a machine that boots shares its tokens with the functions.
     """
 
-    def __init__(self, inner: Application, refill_second_s: float) -> None:
+    def __init__(self, inner: Application, refill_second_s: float, admin_key: str = "") -> None:
+        self._admin_key = admin_key
         self._refill_second_s = refill_second_s
         self._throttle = Throttle()
         self._throttle_lock = threading.Lock()
@@ -71,6 +75,8 @@ class Gate:
             refused = refusals.refusal(Kind.UNSIGNED, "", json_form)
         elif signed.access_key.startswith(TEMPORARY):
             refused = self._refusal(environ, signed)
+        elif self._admin_key and signed.access_key != self._admin_key:
+            refused = refusals.refusal(Kind.UNKNOWN_KEY, signed.service, _has_json(environ, signed))
         if refused is None:
             return self._inner(environ, start_response)
         start_response(refused.status, list(refused.headers))
@@ -82,8 +88,7 @@ class Gate:
         The key must belong to a session, the session must be current, and IAM must allow the call.
         If the local AWS cannot decide, the refusal is an internal error with the reason.
         """
-        content_type = environ.get("CONTENT_TYPE", "")
-        json_form = signed.service in ("lambda", "arc-zonal-shift") or "json" in content_type
+        json_form = _has_json(environ, signed)
         caller: Principal | None = None
         try:
             caller = principal(signed.access_key)
@@ -150,3 +155,8 @@ class Gate:
         with self._throttle_lock:
             counts = {"calls": self._throttle.calls, "throttled": self._throttle.throttled}
             return json.dumps(counts).encode()
+
+
+def _has_json(environ: dict[str, Any], signed: Signature) -> bool:
+    content_type = environ.get("CONTENT_TYPE", "")
+    return signed.service in ("lambda", "arc-zonal-shift") or "json" in content_type

@@ -24,7 +24,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Protocol, cast
 
-from lab.network.firewall import FUNCTIONS_GID
+from lab.network.plan import FUNCTIONS_GID
 
 # The initialisation does not count towards the function's timeout, as on Lambda. Lambda allows 10 s
 # for it. This limit is higher, because functions and machines share the processors of the host. A

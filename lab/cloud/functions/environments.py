@@ -26,6 +26,7 @@ from lab.cloud.functions.emulation import Answer, Emulator, Environment
 from lab.cloud.functions.function_log import FunctionLog
 from lab.cloud.functions.invocation import Invocation, LoopError, ThrottledError
 from lab.cloud.functions.packages import Packages
+from lab.cloud.functions.processes import PlainEnvironment
 from lab.cloud.functions.variables import variables
 
 log = logging.getLogger(__name__)
@@ -47,7 +48,7 @@ class _Running:
 
     id: str
     made_from: Deployed
-    environment: Environment
+    environment: Environment | PlainEnvironment
     log: FunctionLog
     access_key: str
     scratch: Path
@@ -71,7 +72,7 @@ class Functions:
         self,
         state: Path,
         endpoint: str,
-        emulator: Emulator,
+        emulator: Emulator | None,
         retry_after_s: tuple[float, float] = (60.0, 120.0),
         idle_s: float = 300.0,
     ) -> None:
@@ -79,6 +80,7 @@ class Functions:
 
         `endpoint` is the URL where functions reach AWS. `retry_after_s` has the times before the
         retries of asynchronous invocations. `idle_s` says how long a warm environment is kept.
+        Without an `emulator`, each environment is a plain process.
         """
         self._state = state
         self._endpoint = endpoint
@@ -229,14 +231,9 @@ class Functions:
         file = self._state / "log" / "functions" / f"{function.name}.log"
         function_log = FunctionLog(function.name, function.version, environment_id, file)
         environ = variables(function, self._endpoint, code, scratch, function_log.stream)
-        environment = Environment(
-            self._emulator,
-            function.handler,
-            code,
-            environ,
-            function.timeout_s,
-            function_log.line,
-        )
+        what = (function.handler, code, environ, function.timeout_s, function_log.line)
+        emulator = self._emulator
+        environment = Environment(emulator, *what) if emulator else PlainEnvironment(*what)
         access_key = environ["AWS_ACCESS_KEY_ID"]
         return _Running(environment_id, function, environment, function_log, access_key, scratch)
 

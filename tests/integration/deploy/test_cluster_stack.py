@@ -10,7 +10,7 @@ import pytest
 
 from infra.cluster.cluster_spec import parse_spec
 from infra.create import allow_scaling, make_stacks, remove
-from lab.cloud.__main__ import add_nat_gateway
+from lab.cloud.account import add_nat_gateway
 from tests.integration.deploy.conftest import World
 from tests.lab.cloud.machines.rig import eventually
 

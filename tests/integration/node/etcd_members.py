@@ -25,7 +25,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from infra.node.etcd_members import Etcd
 from infra.node.failures import NodeError
-from tests.lab.local.etcd_processes import free_ports
+from lab.light.servers import free_ports
 from tests.unit.test_docs import CHECKOUT, commands
 
 HOST = "127.0.0.1"

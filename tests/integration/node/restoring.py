@@ -29,7 +29,7 @@ from infra.node.restore import KUBE_SYSTEM, ROOT_CA, Restore
 from infra.node.restore_record import RecordFile, Request
 from infra.node.retrying import retry_until
 from infra.node.static_pods import CLIENTS, StaticPods
-from tests.lab.local.etcd_processes import free_ports
+from lab.light.servers import free_ports
 
 MACHINE = Machine(Identity("i-1", "us-east-1a", "us-east-1", "127.0.0.1"), Image(), "drill", "a:1")
 CHANGES = {"os.rename", "os.rmdir", "os.kill", "shutil.rmtree", "subprocess.Popen"}

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import json
-import socket
 import subprocess
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from http.client import HTTPException
 from pathlib import Path
@@ -16,6 +15,7 @@ from typing import Any, TypeVar
 from urllib.request import Request, urlopen
 
 from functions.domain.etcd import Etcd, EtcdMember
+from lab.light.servers import free_ports
 
 HOST = "127.0.0.1"
 WITHIN_S = 180.0
@@ -148,12 +148,3 @@ def _ask(url: str, path: str, question: dict[str, Any]) -> dict[str, Any]:
         raise OSError(f"{url} broke off: {error!r}") from error
     assert isinstance(content, dict)
     return content
-
-
-def free_ports(count: int) -> list[int]:
-    """Return free ports. All stay bound until the last is found, so that they are distinct."""
-    with ExitStack() as held:
-        sockets = [held.enter_context(socket.socket()) for _ in range(count)]
-        for one in sockets:
-            one.bind((HOST, 0))
-        return [int(one.getsockname()[1]) for one in sockets]

@@ -20,7 +20,7 @@ from botocore.auth import SigV4QueryAuth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from tests.lab.local.control_plane import Authority
+from lab.light.authority import Authority
 
 REGION = "us-east-1"
 NAME = f"sts.{REGION}.amazonaws.com"

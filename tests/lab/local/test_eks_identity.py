@@ -16,9 +16,9 @@ from functions.clients.kubernetes_api import ApiError, Credentials, KubernetesAp
 from infra.deploy import CHECKOUT
 from lab.building.build import build
 from lab.building.modules import AUTHENTICATOR, compiled
+from lab.light.servers import free_ports
 from lab.progress import Progress
 from tests.lab.local.control_plane import control_plane
-from tests.lab.local.etcd_processes import free_ports
 from tests.lab.local.sts import OWNER, REGION, sts
 
 CLUSTER = "big"

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from lab.building.emulator import ensure
+from lab.light.servers import free_ports
 from lab.progress import Progress
-from tests.lab.local.etcd_processes import free_ports
 
 HANDLER = (
     "import boto3\ndef handler(event, context):\n    return {'got': event, 'boto3': "

@@ -50,8 +50,9 @@ from lab.drills.stolen_token import (
     is_known,
     send,
 )
+from lab.light.authority import Authority
 from lab.progress import Progress
-from tests.lab.local.control_plane import Authority, ControlPlane, control_plane
+from tests.lab.local.control_plane import ControlPlane, control_plane
 from tests.unit.functions.builders import CLUSTER, NOW, ONE, TWO, member
 from tests.unit.functions.join.approve.cluster import Cluster, a_machine, a_record, lists
 

@@ -1,12 +1,12 @@
 from __future__ import annotations
 
-from ipaddress import IPv4Address, IPv4Network
+from ipaddress import IPv4Address
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from lab.cloud.__main__ import SUBNETS
+from lab.cloud.account import subnets_of
 from lab.cloud.compute.instances import FIRST_ADDRESS
 from lab.network.plan import API_BALANCER, VPC, mac, pod_subnet
 
@@ -42,6 +42,6 @@ def test_an_address_without_room_for_pods_has_no_pod_subnet(address: str) -> Non
 
 
 def test_no_machine_ever_gets_the_address_of_the_api() -> None:
-    first_subnet = IPv4Network(SUBNETS["a"])
+    first_subnet = subnets_of(VPC)["a"]
     # AWS keeps the first four addresses of each subnet.
     assert first_subnet[4] <= API_BALANCER < first_subnet[FIRST_ADDRESS]

@@ -13,7 +13,7 @@ from infra.create import allow_scaling, make_stacks
 from infra.deployment.stack import ensure_stack
 from infra.deployment.template_files import REMEDIATOR
 from lab.cloud import extension
-from lab.cloud.__main__ import add_nat_gateway
+from lab.cloud.account import add_nat_gateway
 from lab.cloud.balancing import balancer_api
 from lab.cloud.balancing.balancer import Balancer
 from lab.cloud.delays import Delays

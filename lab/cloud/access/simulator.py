@@ -1,0 +1,37 @@
+"""IAM's policy simulator, which moto lacks. It knows only actions without a resource."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from moto.core.responses import ActionResult
+from moto.iam.responses import IamResponse
+
+from lab.cloud.access.access import Access, context_of
+from lab.cloud.access.policies import Decision, decide
+from lab.cloud.access.sessions import RolePolicies
+
+
+def _simulate(self: Any) -> ActionResult:
+    """A role may do what its policies and its boundary allow. All others are administrators."""
+    principal = self._get_param("PolicySourceArn")
+    entries = self._get_param("ContextEntries", [])
+    context = context_of({entry["ContextKeyName"]: entry["ContextKeyValues"] for entry in entries})
+    roles = RolePolicies()
+    limits = [roles.of(principal), roles.boundary_of(principal)] if ":role/" in principal else []
+
+    def decision(action: str) -> str:
+        decisions = {decide(one, Access(action), context) for one in limits if one is not None}
+        if Decision.DENIED in decisions:
+            return "explicitDeny"
+        return "allowed" if decisions <= {Decision.ALLOWED} else "implicitDeny"
+
+    results = [
+        {"EvalActionName": action, "EvalResourceName": "*", "EvalDecision": decision(action)}
+        for action in self._get_param("ActionNames")
+    ]
+    return ActionResult({"EvaluationResults": results, "IsTruncated": False})
+
+
+def install() -> None:
+    IamResponse.simulate_principal_policy = _simulate

@@ -1,0 +1,168 @@
+"""`regrow demo`: install Regrow on a light cluster, play two scenes, and tell what happens."""
+
+from __future__ import annotations
+
+import json
+import sys
+import textwrap
+import time
+from collections.abc import Callable
+from datetime import UTC, datetime
+from html import escape
+from pathlib import Path
+from typing import Any
+
+from lab.building import servers
+from lab.drills.records import RECORDS
+from lab.light.cluster import WORKERS, LightCluster, fetch_programs, light_cluster
+from lab.light.scenes import HEALED_WITHIN_S, Stage, ready_pods
+from lab.paths import CHECKOUT, WorldError, WorldPaths
+from lab.progress import Progress
+from regrow.checks.alerts import Subscriber
+from regrow.checks.findings import REPLICAS
+from regrow.checks.page import drill_page
+from regrow.checks.witness import Witness
+from regrow.texts.page import document, sections
+
+REAL = (
+    f"etcd, and the API server, controller manager and scheduler of Kubernetes {servers.MINOR}. "
+    "Regrow's commands, and its deployed Lambda functions with their IAM policies and RBAC."
+)
+PLAYED = (
+    "AWS {speed}, Lambda's runtime, and the machines with their kubelets. "
+    "No container runs, and new machines join without kubeadm."
+)
+_SPEEDS = {"instant": "without its delays", "aws": "with its usual delays"}
+_TITLES = {"worker": "A worker dies", "scale-in": "A worker leaves, and is drained first"}
+_MACHINES = 3
+_READY_WITHIN_S = 300.0
+
+
+def demo(place: WorldPaths, *, delays: str, keep: bool, observe: bool, regrow: str) -> bool:
+    """Return whether the cluster has healed. `regrow` is how the user starts that command."""
+    progress = Progress()
+    played = PLAYED.format(speed=_SPEEDS[delays])
+    print("Regrow heals a small cluster on this computer, without root and without AWS.\n")
+    for label, text in (("  Real:    ", REAL), ("  Played:  ", played)):
+        print(textwrap.fill(text, 96, initial_indent=label, subsequent_indent=" " * len(label)))
+    _heading("1. A cluster starts")
+    programs = fetch_programs(progress)
+    with light_cluster(place, programs, delays) as cluster:
+        witness = Witness(cluster.world.kubeconfig)
+        try:
+            records = _play(cluster, witness, progress, delays=delays, observe=observe)
+        finally:
+            witness.stop()
+        healed = all(record["healed"] for record in records)
+        page = _write(records, played, delays=delays, healed=healed)
+        if healed:
+            checks = sum(len(record["findings"]) for record in records)
+            print(f"\nHealed: all {checks} checks have passed. Each step with its reason: {page}")
+        else:
+            _say_what_failed(records[-1], HEALED_WITHIN_S[delays], observe=observe)
+            print(f"\nNOT healed. Details: {page}\nLogs: {place.log}")
+        if keep:
+            cluster.world.keep()
+            print(_how_to_go_on(regrow, records[0]["machine"]))
+        elif healed:
+            print(f"To look around in such a cluster yourself: {regrow} demo --keep")
+    return healed
+
+
+def _play(
+    cluster: LightCluster, witness: Witness, progress: Progress, *, delays: str, observe: bool
+) -> list[dict[str, Any]]:
+    cluster.add_workers(_MACHINES)
+    witness.start()
+    with progress.watching(lambda: "waiting for the workers and their pods"):
+        _await(lambda: sum(node.ready for node in witness.nodes.values()) == _MACHINES)
+        cluster.kubectl("apply", "-f", str(CHECKOUT / "lab" / "drills" / "workload.yaml"))
+    _say(
+        f"An Auto Scaling group has {_MACHINES} workers. A Deployment has {REPLICAS} pods, and a "
+        "PodDisruptionBudget."
+    )
+
+    _heading("2. Regrow is installed, as in a real account")
+    commands = [("install", "--yes")] + ([] if observe else [("heal", WORKERS, "--yes")])
+    for command in commands:
+        _say(f"$ regrow {' '.join(command)}")
+        with progress.watching(lambda: "deploying"):
+            cluster.regrow(*command)
+    _await(lambda: ready_pods(witness).total() == REPLICAS)
+    _draw(cluster, witness)
+
+    alerts = Subscriber(cluster.session, cluster.topic_arn(), region=cluster.session.region_name)
+    stage = Stage(cluster, witness, alerts, delays, _say)
+    _heading(f"3. {_TITLES['worker']}")
+    records = [stage.terminate_a_worker()]
+    _draw(cluster, witness)
+    if records[0]["healed"]:
+        _heading(f"4. {_TITLES['scale-in']}")
+        records.append(stage.drain_a_worker())
+        _draw(cluster, witness)
+    alerts.end()
+    return records
+
+
+def _await(is_there: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + _READY_WITHIN_S
+    while not is_there():
+        if time.monotonic() > deadline:
+            raise WorldError(
+                f"The workers and their pods are not Ready after {_READY_WITHIN_S:g} s."
+            )
+        time.sleep(0.1)
+
+
+def _draw(cluster: LightCluster, witness: Witness) -> None:
+    """Print each Node with a dot for each Ready pod."""
+    zones = {one["InstanceId"]: one["AvailabilityZone"] for one in cluster.group()["Instances"]}
+    pods = ready_pods(witness)
+    dot = "●" if sys.stdout.encoding.lower() == "utf-8" else "o"
+    print()
+    for name, node in sorted(witness.nodes.items(), key=lambda item: zones.get(item[0], "")):
+        state = "Ready" if node.ready else "NotReady"
+        zone = zones.get(name, "terminated")
+        _say(f"  {name}  {zone}  {state:<8}  {pods[name]:>2} pods  {dot * pods[name]}".rstrip())
+
+
+def _say_what_failed(record: dict[str, Any], within_s: float, *, observe: bool) -> None:
+    print(f"\nThese checks have failed. The demo waits {within_s:.0f} s at most.")
+    for finding in record["findings"]:
+        if not finding["kept"]:
+            _say(f"NO  {finding['promise']} ({finding['seen']})")
+    if observe:
+        print("That is expected, because Regrow only observes. Kubernetes alone waits six minutes.")
+
+
+def _write(records: list[dict[str, Any]], played: str, *, delays: str, healed: bool) -> Path:
+    """Write the record and the page of the demo. Return the page."""
+    RECORDS.mkdir(parents=True, exist_ok=True)
+    at = datetime.now(UTC).isoformat(timespec="seconds")
+    whole = {"drill": "demo", "at": at, "delays": delays, "healed": healed, "scenes": records}
+    (RECORDS / "demo.json").write_text(json.dumps(whole, indent=2) + "\n")
+    parts = [f"<p><b>Real:</b> {escape(REAL)}</p>", f"<p><b>Played:</b> {escape(played)}</p>"]
+    for record in records:
+        title = escape(f"{_TITLES[record['drill']]}: {record['machine']}")
+        parts += [f"<h1>{title}</h1>", *sections(drill_page(record))]
+    page = RECORDS / "demo.html"
+    page.write_text(document("Regrow's demo", parts), encoding="utf-8")
+    return page
+
+
+def _how_to_go_on(regrow: str, machine: str) -> str:
+    return (
+        "\nThe cluster keeps running. Try:\n"
+        f"  {regrow} status --local\n"
+        f"  {regrow} history {machine} --local\n"
+        f"  {regrow} local shell -- kubectl get pods -o wide\n"
+        f"To stop it: {regrow} local down"
+    )
+
+
+def _heading(text: str) -> None:
+    print(f"\n{text}", flush=True)
+
+
+def _say(text: str) -> None:
+    print(f"   {text}", flush=True)
