@@ -40,7 +40,7 @@ help: ## what there is to do
 
 # Check that Python is new enough.
 python:
-	@$(PYTHON) -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' || \
+	@$(PYTHON) -B -c 'import sys, venv, ensurepip; sys.exit(sys.version_info < (3, 11))' || \
 		{ echo "Regrow needs Python 3.11 or newer with its venv module (Debian: apt-get install python3-venv)." >&2; exit 1; }
 
 $(VENV)/complete: requirements.txt requirements-dev.txt | python

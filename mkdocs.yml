@@ -82,6 +82,7 @@ nav:
   - Develop:
       - CONTRIBUTING.md
       - docs/architecture.md
+      - docs/demo.md
       - docs/local.md
       - docs/drills.md
       - docs/testing.md

@@ -7,6 +7,7 @@ import sys
 import textwrap
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from datetime import UTC, datetime
 from html import escape
 from pathlib import Path
@@ -19,14 +20,14 @@ from lab.light.scenes import HEALED_WITHIN_S, Stage, ready_pods
 from lab.paths import CHECKOUT, WorldError, WorldPaths
 from lab.progress import Progress
 from regrow.checks.alerts import Subscriber
-from regrow.checks.findings import REPLICAS
+from regrow.checks.findings import AT_LEAST_READY, REPLICAS
 from regrow.checks.page import drill_page
 from regrow.checks.witness import Witness
 from regrow.texts.page import document, sections
 
 REAL = (
     f"etcd, and the API server, controller manager and scheduler of Kubernetes {servers.MINOR}. "
-    "Regrow's commands, and its deployed Lambda functions with their IAM policies and RBAC."
+    "Regrow's commands, and its deployed Lambda functions with their own rights."
 )
 PLAYED = (
     "AWS {speed}, Lambda's runtime, and the machines with their kubelets. "
@@ -47,7 +48,9 @@ def demo(place: WorldPaths, *, delays: str, keep: bool, observe: bool, regrow: s
         print(textwrap.fill(text, 96, initial_indent=label, subsequent_indent=" " * len(label)))
     _heading("1. A cluster starts")
     programs = fetch_programs(progress)
-    with light_cluster(place, programs, delays) as cluster:
+    with ExitStack() as stack:
+        with progress.watching(lambda: "   starting Kubernetes and AWS"):
+            cluster = stack.enter_context(light_cluster(place, programs, delays))
         witness = Witness(cluster.world.kubeconfig)
         try:
             records = _play(cluster, witness, progress, delays=delays, observe=observe)
@@ -57,7 +60,7 @@ def demo(place: WorldPaths, *, delays: str, keep: bool, observe: bool, regrow: s
         page = _write(records, played, delays=delays, healed=healed)
         if healed:
             checks = sum(len(record["findings"]) for record in records)
-            print(f"\nHealed: all {checks} checks have passed. Each step with its reason: {page}")
+            print(f"\nHealed: all {checks} checks have passed.\nEach step with its reason: {page}")
         else:
             _say_what_failed(records[-1], HEALED_WITHIN_S[delays], observe=observe)
             print(f"\nNOT healed. Details: {page}\nLogs: {place.log}")
@@ -74,20 +77,20 @@ def _play(
 ) -> list[dict[str, Any]]:
     cluster.add_workers(_MACHINES)
     witness.start()
-    with progress.watching(lambda: "waiting for the workers and their pods"):
+    with progress.watching(lambda: "   waiting for the workers"):
         _await(lambda: sum(node.ready for node in witness.nodes.values()) == _MACHINES)
         cluster.kubectl("apply", "-f", str(CHECKOUT / "lab" / "drills" / "workload.yaml"))
-    _say(
-        f"An Auto Scaling group has {_MACHINES} workers. A Deployment has {REPLICAS} pods, and a "
-        "PodDisruptionBudget."
-    )
+    _say(f"An Auto Scaling group has {_MACHINES} workers, which run {REPLICAS} pods.")
+    _say(f"A PodDisruptionBudget demands that a drain leaves {AT_LEAST_READY} of them Ready.")
 
     _heading("2. Regrow is installed, as in a real account")
-    commands = [("install", "--yes")] + ([] if observe else [("heal", WORKERS, "--yes")])
-    for command in commands:
-        _say(f"$ regrow {' '.join(command)}")
-        with progress.watching(lambda: "deploying"):
-            cluster.regrow(*command)
+    commands = {"install --yes": "deploys the functions, which only observe at first"}
+    if not observe:
+        commands[f"heal {WORKERS} --yes"] = "lets them act on this group"
+    for command, effect in commands.items():
+        _say(f"$ regrow {command:<20} # {effect}")
+        with progress.watching(lambda: "   deploying"):
+            cluster.regrow(*command.split())
     _await(lambda: ready_pods(witness).total() == REPLICAS)
     _draw(cluster, witness)
 

@@ -6,6 +6,7 @@ cannot start. It ends with SIGTERM, and with its standard input unless that has 
 
 from __future__ import annotations
 
+import gc
 import json
 import logging
 import os
@@ -42,6 +43,8 @@ def main(state: str, name: str, lock: str) -> int:
         stdout=subprocess.DEVNULL,
         pass_fds=[int(lock)],
     )
+    # Python's default of 700 costs the start about a second.
+    gc.set_threshold(50_000)
     signal.signal(signal.SIGTERM, _end)
     threading.Thread(target=_end_with_owner, daemon=True).start()
     try:

@@ -27,8 +27,8 @@ HEALED_WITHIN_S = {"instant": 90.0, "aws": 240.0}
 _CHECK_EVERY_S = 0.3
 _TERMINATION = {
     "terminated": "EC2 reports that it is terminated",
-    "tainted": "Regrow marks its Node as out of service, so that Kubernetes moves the pods now",
-    "pods_ready": f"all {REPLICAS} pods run again, on the other workers",
+    "tainted": "Regrow marks its Node as out of service, so that its pods can move at once",
+    "pods_ready": f"all {REPLICAS} pods run again, on other workers",
     "node_gone": "Regrow deletes the dead Node",
     "launched": "Auto Scaling launches a replacement",
     "ready": "the replacement's Node is Ready",
@@ -36,7 +36,7 @@ _TERMINATION = {
 _DRAIN = {
     "held": "Regrow's lifecycle hook holds the instance",
     "cordoned": "Regrow cordons its Node",
-    "evicted": "Regrow begins to evict its pods, as many at once as the budget allows",
+    "evicted": "Regrow begins to evict its pods, a few at a time",
     "drained": "its last pod has left",
     "let_go": "Regrow completes the hook, and EC2 terminates the instance",
     "node_gone": "Regrow deletes its Node",
@@ -73,10 +73,7 @@ class Stage:
     def drain_a_worker(self) -> dict[str, Any]:
         scene, before = self._prepare()
         watcher = watch(scene, before.victim)
-        self.say(
-            f"The group scales in by {before.victim}, which has {len(before.pods)} pods. "
-            f"The budget demands that {AT_LEAST_READY} stay Ready."
-        )
+        self.say(f"The group scales in by {before.victim}, which has {len(before.pods)} pods.")
         scene.timeline.begin()
         self.cluster.client("autoscaling").terminate_instance_in_auto_scaling_group(
             InstanceId=before.victim, ShouldDecrementDesiredCapacity=True
@@ -90,7 +87,10 @@ class Stage:
             )
 
         record = self._follow("scale-in", scene, before, findings, _DRAIN)
-        self.say(f"At least {watcher.least_ready} pods were Ready at every moment.")
+        if least := watcher.least_ready:
+            self.say(
+                f"Never fewer than {least} pods were Ready. The budget demands {AT_LEAST_READY}."
+            )
         return record
 
     def _prepare(self) -> tuple[Observation, Before]:

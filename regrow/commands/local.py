@@ -80,7 +80,7 @@ def _become_lab(arguments: Sequence[str]) -> NoReturn:
         _become("lab.light", arguments)
     if command == "clean" and not has_machines:
         _become("lab.light", arguments)
-    _require_packages("lab")
+    _require_packages("lab" if is_linux else "lab.light")
     if not has_machines and not (is_linux and wants_help):
         # `sudo regrow` would not find a command that only the user has installed.
         as_root = command_line(sys.executable, "-m", "regrow", *sys.argv[1:])

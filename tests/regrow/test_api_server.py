@@ -6,6 +6,7 @@ The kubeconfig of these tests leads to a port of this computer, as it does behin
 from __future__ import annotations
 
 from base64 import b64encode
+from types import SimpleNamespace
 
 import boto3
 import click
@@ -72,7 +73,30 @@ def test_behind_a_gateway_the_user_names_the_address_and_the_cluster_its_authori
     answers[CLUSTER_INFO] = None
     assert api_server().is_gateway
     with pytest.raises(click.ClickException, match=r"seems to be a gateway.*--api HOST:PORT"):
-        refuse_users_own_way(ApiServer("https://teleport.example", "", is_gateway=True))
+        refuse_users_own_way(
+            ApiServer("https://teleport.example", "", is_gateway=True), Account(REGION)
+        )
     named = api_server("10.0.0.10:6443")
     assert named == ApiServer(API, encoded("big"))
-    refuse_users_own_way(named)
+    refuse_users_own_way(named, Account(REGION))
+
+
+class Reached(Account):
+    """An account with this number in `profile`, whose endpoint is in `region`."""
+
+    def client(self, service, *, attempts=2):
+        return SimpleNamespace(
+            meta=SimpleNamespace(endpoint_url=self.region),
+            get_caller_identity=lambda: {"Account": self.profile},
+        )
+
+
+def test_only_the_functions_of_the_local_aws_reach_an_api_on_loopback():
+    api = ApiServer("https://127.0.0.1:6443", AUTHORITY)
+    refuse_users_own_way(api, Reached("http://127.0.0.1:4566", DEFAULT_ACCOUNT_ID))
+    for real in (
+        Reached("https://lambda.us-east-1.amazonaws.com", DEFAULT_ACCOUNT_ID),
+        Reached("http://127.0.0.1:4566", "210987654321"),
+    ):
+        with pytest.raises(click.ClickException, match="which functions do not reach"):
+            refuse_users_own_way(api, real)

@@ -97,6 +97,9 @@ def test_a_cluster_heals_with_nothing_but_the_installed_package(
         requirement = f"{wheel}[local]"
     environment.install(requirement)
 
+    demo = environment.run("regrow", "demo")
+    assert demo.returncode == 0, demo.stdout + demo.stderr
+
     world = f"installed-{source}"
     try:
         drill = environment.run("regrow", "local", "drill", "worker", "--world", world)

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from lab.host.choice import Choice, choose
 from lab.host.requirements import GIB, Disk, HostFacts, problems
 
 GOOD = HostFacts(
@@ -16,6 +17,7 @@ GOOD = HostFacts(
     missing_modules=(),
     missing_tools=(),
     glibc=True,
+    proc=True,
     root=True,
     namespaces_trial="",
     overlay_trial="",
@@ -44,6 +46,7 @@ def test_a_host_with_exactly_the_required_resources_is_accepted() -> None:
         ({"missing_modules": ("venv",)}, "venv", "python3-venv"),
         ({"missing_tools": ("nsenter",)}, "nsenter", "util-linux"),
         ({"glibc": False}, "glibc", "Debian"),
+        ({"proc": False}, "/proc", "virtual machine"),
         ({"root": False}, "not root", "sudo"),
         (
             {"namespaces_trial": "Operation not permitted"},
@@ -68,7 +71,7 @@ def test_each_missing_requirement_is_named_in_one_sentence_with_its_remedy(
 
 
 def test_all_missing_requirements_are_reported_at_once() -> None:
-    assert len(problems(replace(GOOD, architecture="aarch64", root=False, inotify_free=0))) == 3
+    assert len(problems(replace(GOOD, glibc=False, root=False, inotify_free=0))) == 3
 
 
 def test_a_refused_namespace_is_reported_only_once() -> None:
@@ -94,3 +97,51 @@ def test_a_small_disk_is_named_even_if_the_other_is_large() -> None:
     )
     assert "/cache" in problem
     assert "/state" not in problem
+
+
+MAC = replace(GOOD, system="Darwin", architecture="arm64", glibc=False, proc=False, root=False)
+WITHOUT_MACHINES = {
+    "You are not root": replace(GOOD, root=False, missing_tools=("nsenter",)),
+    "This is Darwin on arm64": MAC,
+    "This is Linux on aarch64": replace(GOOD, architecture="aarch64"),
+    "Namespaces cannot be made (unshare: refused)": replace(
+        GOOD, namespaces_trial="unshare: refused"
+    ),
+}
+
+
+@pytest.mark.parametrize("target", ["drill worker", "drill volume", "test", "machines"])
+def test_a_suitable_host_gets_real_machines_before_its_packages_are_installed(target):
+    fresh = replace(GOOD, missing_modules=("pip", "pyroute2"))
+    assert choose(fresh, target.split(), in_ci=True) == Choice("real")
+
+
+@pytest.mark.parametrize("cause", WITHOUT_MACHINES)
+@pytest.mark.parametrize("target", ["drill worker", "test"])
+def test_another_host_gets_played_machines_and_one_sentence_with_the_cause(cause, target):
+    choice = choose(WITHOUT_MACHINES[cause], target.split(), in_ci=False)
+    assert choice.world == "light"
+    assert choice.reason.startswith(f"{cause}, so real machines cannot run here")
+    assert choice.reason.count(".") == 1
+
+
+@pytest.mark.parametrize("cause", WITHOUT_MACHINES)
+@pytest.mark.parametrize("target", ["drill volume", "test", "machines"])
+def test_ci_and_other_drills_are_refused_there_with_the_way_to_real_machines(cause, target):
+    choice = choose(WITHOUT_MACHINES[cause], target.split(), in_ci=target == "test")
+    assert not choice.world
+    assert cause in choice.reason
+    assert "root on Linux with x86_64" in choice.reason
+
+
+@pytest.mark.parametrize(
+    ("facts", "named"),
+    [
+        (replace(GOOD, glibc=False), "glibc"),
+        (replace(MAC, python=(3, 15)), "3.15"),
+        (replace(MAC, system="FreeBSD"), "use Linux or macOS"),
+    ],
+)
+def test_a_host_that_cannot_even_run_the_demo_is_refused(facts, named):
+    choice = choose(facts, ["drill", "worker"], in_ci=False)
+    assert (choice.world, named in choice.reason) == ("", True)
