@@ -15,7 +15,9 @@ os.stat = hiding(os.stat)
 """
 _MAC = """
 import platform, sys
-platform.system, platform.machine = lambda: "Darwin", lambda: "arm64"
+# pip would ask for the version of macOS.
+if "pip" not in sys.orig_argv:
+    platform.system, platform.machine = lambda: "Darwin", lambda: "arm64"
 sys.modules["pyroute2"] = None
 """
 _HOSTS = {"no proc": _NO_PROC, "mac": _NO_PROC + _MAC, "user": "import os; os.geteuid = lambda: 1"}

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -97,7 +98,7 @@ def test_the_demo_heals_beside_the_users_login_and_keeps_its_cluster_until_down(
     died, drained = json.loads((RECORDS / "demo.json").read_text())["scenes"]
     assert drained["machine"] in (RECORDS / "demo.html").read_text()
     group = int(user.place.pid.read_text())
-    assert "2 machines" in user.run("status", "--local")
+    assert re.search(r"workers +2 +2 ", user.run("status", "--local"))
     assert "terminated" in user.run("history", died["machine"], "--local")
     pods = user.run("local", "shell", "--", "kubectl", "get", "pods")
     assert pods.count("Running") == 20
