@@ -19,6 +19,8 @@ DOCS := build/docs
 PAGES := README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md docs events lab/bench/README.md lab/bench/comparing/rows.py
 RUN := $(VENV)/bin/python
 LOCAL := $(RUN) -m regrow local
+# Without WORLD, `status`, `shell` and `down` also find a cluster that the demo has kept.
+NAMED_WORLD := $(if $(filter file,$(origin WORLD)),,--world $(WORLD))
 # This prints `real` if the host can run real machines, and `light` if played ones must do.
 CHOOSE := $(PYTHON) -B -m lab.host.choice
 # $(call apt,PACKAGES) installs packages as root on Debian or Ubuntu, and names them elsewhere.
@@ -277,13 +279,13 @@ up: machines $(VENV)/complete ## a local cluster with Regrow deployed (CONTROL_P
 	@$(LOCAL) up --world $(WORLD) --delays $(DELAYS) --control-planes $(CONTROL_PLANES) --worker-groups $(WORKER_GROUPS)
 
 status: $(VENV)/complete ## the worlds and their machines
-	@$(LOCAL) status --world $(WORLD)
+	@$(LOCAL) status $(NAMED_WORLD)
 
 shell: $(VENV)/complete ## a prompt inside the world, with kubectl and AWS set
-	@$(LOCAL) shell --world $(WORLD)
+	@$(LOCAL) shell $(NAMED_WORLD)
 
 down: $(VENV)/complete ## stop the local cluster, keep its logs
-	@$(LOCAL) down --world $(WORLD)
+	@$(LOCAL) down $(NAMED_WORLD)
 
 clean: $(VENV)/complete ## stop and remove every local world
 	@$(LOCAL) clean
