@@ -19,6 +19,8 @@ DOCS := build/docs
 PAGES := README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md docs events lab/bench/README.md lab/bench/comparing/rows.py
 RUN := $(VENV)/bin/python
 LOCAL := $(RUN) -m regrow local
+# These drills need a real scheduler, but no real machines (tests/light/test_drills.py).
+LIGHT_DRILLS := renew-tainted renew-volumes zone-autoscaler
 # Without WORLD, `status`, `shell` and `down` also find a cluster that the demo has kept.
 NAMED_WORLD := $(if $(filter file,$(origin WORLD)),,--world $(WORLD))
 # This prints `real` if the host can run real machines, and `light` if played ones must do.
@@ -59,7 +61,8 @@ machines: python
 
 # For real machines, programs are compiled while Python packages are installed.
 drill: python ## lose a machine of a cluster and watch it heal; without root, the demo (DRILL=worker|missed|scale-in|spot|health|volume|…; docs/drills.md has them all)
-	@world=$$($(CHOOSE) drill $(DRILL)) || exit; \
+	@$(if $(filter $(DRILL),$(LIGHT_DRILLS)),exec $(MAKE) --no-print-directory drill-$(DRILL);) \
+		world=$$($(CHOOSE) drill $(DRILL)) || exit; \
 		if [ $$world = light ]; then exec $(MAKE) --no-print-directory demo; fi; \
 		trap 'kill $$! 2>/dev/null; true' EXIT; trap 'exit 130' INT TERM; \
 		$(PYTHON) -m lab.building.modules & \
@@ -198,7 +201,8 @@ upkeep:
 		drill-by-hand
 
 zones:
-	@$(MAKE) $(IN_TURN) drill-zone-dark drill-zone-half-dark drill-zone-returns drill-zone-dark-alone
+	@$(MAKE) $(IN_TURN) drill-zone-dark drill-zone-half-dark drill-zone-returns drill-zone-hosts-stay-dead \
+		drill-zone-dark-alone
 
 workloads:
 	@$(MAKE) $(IN_TURN) drill-options drill-pod-roles drill-ecr drill-recipes
@@ -214,6 +218,9 @@ own_world = $(shell printf %.15s $(@:drill-%=%))
 
 drill-%: machines programs
 	$(call stopping,$(own_world)) $(LOCAL) drill $* --world $(own_world)
+
+$(LIGHT_DRILLS:%=drill-%): $(VENV)/complete
+	$(VENV)/bin/pytest --capture=no tests/light/test_drills.py::test_$(subst -,_,$(@:drill-%=%))
 
 drill-own-control-planes: machines programs
 	$(LOCAL) drill own-control-planes --world $(own_world) --delays aws

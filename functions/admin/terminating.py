@@ -19,6 +19,7 @@ from functions.domain.policy import Mode
 from functions.domain.resources import Group, InstanceId, Role
 from functions.domain.restrictions import NEEDED_TO_REPLACE, Restrictions
 from functions.errors import RefusedError
+from functions.reconcile.cluster_snapshot import read_cluster
 from functions.reconcile.observe import read_facts, readiness
 from functions.settings import Settings
 
@@ -62,7 +63,7 @@ def start_drill(
         "how": "terminated with no shutdown of its operating system",
     }
     if dry_run:
-        return {"would": "drill", **answer}
+        return {"would": "drill", **answer, **_risk(worker, group, admin, settings, now)}
     admin.power_switch.terminate_without_shutdown(worker)
     return {"did": "drill", **answer}
 
@@ -93,10 +94,28 @@ def replace_machine(
         answer["how"] = "terminated without a drain"
         answer["warning"] = f"{group.name} lacks Regrow's terminate hook"
     if dry_run:
-        return {"would": "replace", **answer}
+        return {"would": "replace", **answer, **_risk(machine, group, admin, settings, now)}
     if not admin.ports.autoscaling.terminate_for_replacement(machine, group.name):
         raise RefusedError(f"{machine} is no longer InService in {group.name}")
     return {"did": "replace", **answer}
+
+
+def _risk(
+    machine: InstanceId, group: Group, admin: AdminPorts, settings: Settings, now: datetime
+) -> dict[str, str]:
+    """Return what the end of a worker may cost its pods. The operator decides about it."""
+    if group.role is not Role.WORKER:
+        return {}
+    cluster = read_cluster(admin.ports, settings.cluster, now=now)
+    if cluster.read_error:
+        return {"risk": f"Regrow cannot tell where its pods would go: {cluster.read_error}."}
+    needed = cluster.workers.ending_blocker(machine, successor=None)
+    if needed is None:
+        return {}
+    wait = "These pods wait for its replacement"
+    if cluster.nodes[machine].has_volumes_attached and len(group.zones) > 1:
+        wait += ", which Auto Scaling may launch in another zone than their volumes"
+    return {"risk": f"Note that {needed.reason}. {wait}."}
 
 
 def needed_by_etcd(

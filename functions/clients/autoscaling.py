@@ -130,6 +130,10 @@ class AutoScalingClient:
         with translate_errors("Auto Scaling", "ExitStandby"):
             self._client.exit_standby(AutoScalingGroupName=group, InstanceIds=[instance])
 
+    def set_desired_capacity(self, group: str, capacity: int) -> None:
+        with translate_errors("Auto Scaling", "SetDesiredCapacity"):
+            self._client.set_desired_capacity(AutoScalingGroupName=group, DesiredCapacity=capacity)
+
     def own_hooks(self, group: str) -> tuple[LifecycleHook, ...]:
         """Return the group's lifecycle hooks that Regrow completes."""
         return tuple(

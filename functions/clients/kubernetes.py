@@ -39,6 +39,7 @@ from functions.domain.resources import (
     OUTDATED_TAINT,
     REBOOT_DRAIN_ANNOTATION,
     REGROW_ANNOTATIONS,
+    SCALE_DOWN_ANNOTATIONS,
     SHIFTED_ANNOTATION,
     UNREACHABLE_ANNOTATION,
     VOLUMES_FINALIZER,
@@ -327,6 +328,10 @@ class KubernetesClient:
         if value:
             taints.append(Taint(OUTDATED_TAINT, "PreferNoSchedule", value))
         self._patch(node, {"spec": {"taints": _raw_taints(taints)}, "metadata": {}})
+
+    def forbid_scale_down(self, node: Node, *, forbidden: bool) -> None:
+        annotations = dict.fromkeys(SCALE_DOWN_ANNOTATIONS, "true" if forbidden else None)
+        self._patch(node, {"metadata": {"annotations": annotations}})
 
     def add_finalizer(self, node: Node) -> None:
         self._patch(node, {"metadata": {"finalizers": [VOLUMES_FINALIZER]}})

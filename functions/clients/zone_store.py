@@ -61,6 +61,8 @@ def zone_record_of(item: Item | None) -> ZoneRecord:
         terminated_at=tuple(map(datetime.fromisoformat, record["terminated_at"])),
         ended_at=_with_times(record, "ended_at")["ended_at"],
         version=record["version"],
+        swapped_at=tuple(map(datetime.fromisoformat, record.get("swapped_at", ()))),
+        outrun=tuple(record.get("outrun", ())),
     )
 
 

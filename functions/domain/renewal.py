@@ -35,7 +35,8 @@ class Attempt:
     - `outdated_count`: how many machines were outdated at its start.
     - `previous_refresh`: the id of the group's latest refresh before it. StartInstanceRefresh has
       no client token, so only this shows whose refresh runs after a lost answer.
-    - `protected`: the current workers that Regrow protects from scale-in.
+    - `protected`: the workers that Regrow protects from scale-in: current ones, and the last
+      outdated one of a zone with volumes.
     - `launching`: the new machines that had not joined at the last pass.
     - `released`: new workers whose launch hook may be completed. Others wait since `held_since`.
     - `drained_at`: since when only the successors of evicted pods are missing.

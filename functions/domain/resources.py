@@ -51,6 +51,11 @@ REBOOT_DRAIN_ANNOTATION = "regrow.dev/draining-for-reboot-since"
 UNREACHABLE_ANNOTATION = "regrow.dev/unreachable-since"
 # Since then, the operator or AWS has shifted the Node's group away from its zone.
 SHIFTED_ANNOTATION = "regrow.dev/shifted-since"
+# The Cluster Autoscaler does not remove a Node with this annotation (its FAQ).
+NO_SCALE_DOWN_ANNOTATION = "cluster-autoscaler.kubernetes.io/scale-down-disabled"
+# Regrow has set that annotation, because the Node waits for a renewal.
+HELD_ANNOTATION = "regrow.dev/held-for-renewal"
+SCALE_DOWN_ANNOTATIONS = (NO_SCALE_DOWN_ANNOTATION, HELD_ANNOTATION)
 # AWS's cloud controller deletes the Node of a terminated instance. This keeps the Node for Regrow.
 VOLUMES_FINALIZER = "regrow.dev/detach-volumes"
 

@@ -54,7 +54,8 @@ class ZonalShift:
 class Impairment:
     """A zone whose machines are silent. It is only suspected until a second check confirms it.
 
-    `recovers_since` is when half of its machines were Ready again, or when none was left.
+    `recovers_since` is when half of its machines were Ready again, or when none was left. Dead
+    hosts do not count for that.
     """
 
     zone: str
@@ -68,7 +69,8 @@ class Impairment:
 class Swap:
     """A worker leaves standby, and `replacement` is terminated for it.
 
-    `desired` is the capacity that their group has before and afterwards.
+    `desired` is the capacity that their group has before and afterwards. `replacement` is no
+    instance's id until one is chosen.
     """
 
     group: str
@@ -86,6 +88,8 @@ class ZoneRecord:
     - `standby`: when Regrow asked to put each of these workers into standby.
     - `suspended`: the groups in which Regrow has suspended AZRebalance.
     - `terminated_at`: when Regrow terminated silent standby workers, within the last hour.
+    - `swapped_at`: the same for healthy replacements.
+    - `outrun`: standby workers whose replacement has ended, but whose room another has taken.
     - `ended_at`: when the last impairment ended.
     """
 
@@ -97,6 +101,8 @@ class ZoneRecord:
     terminated_at: tuple[datetime, ...] = ()
     ended_at: datetime | None = None
     version: int = 0
+    swapped_at: tuple[datetime, ...] = ()
+    outrun: tuple[InstanceId, ...] = ()
 
     @property
     def needs_pass(self) -> bool:

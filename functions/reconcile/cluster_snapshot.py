@@ -23,6 +23,7 @@ from functions.domain.circuit_breaker import (
     Limits,
     find_open_breakers,
 )
+from functions.domain.ending_workers import Workers
 from functions.domain.etcd import ETCD, StaticPod
 from functions.domain.facts import (
     Absent,
@@ -139,6 +140,17 @@ class ClusterSnapshot:
         """Return the zone of each running machine that has a Node."""
         running = (one for one in self.instances.values() if one.state is InstanceState.RUNNING)
         return {one.id: one.zone for one in running if one.id in self.nodes}
+
+    @cached_property
+    def workers(self) -> Workers:
+        leaving = {one.id for group in self.groups for one in group.members if one.terminating}
+        nodes = {
+            machine: self.nodes[machine]
+            for machine in self.joined_zones
+            if not self.nodes[machine].control_plane and machine not in leaving
+        }
+        zones = {machine: node.zone for machine, node in self.open_unmanaged.items()}
+        return Workers({**self.open_unmanaged, **nodes}, {**zones, **self.joined_zones})
 
     @cached_property
     def rebooting(self) -> frozenset[InstanceId]:

@@ -181,6 +181,9 @@ class AutoScaling(Protocol):
     def exit_standby(self, group: str, instance: InstanceId) -> None:
         """This raises the desired capacity."""
 
+    def set_desired_capacity(self, group: str, capacity: int) -> None:
+        """Below the capacity that the group has, this lets it terminate an instance."""
+
     def own_hooks(self, group: str) -> tuple[LifecycleHook, ...]:
         """Return the group's lifecycle hooks that Regrow completes."""
 
@@ -361,6 +364,9 @@ class Kubernetes(Protocol):
 
     def set_outdated_taint(self, node: Node, value: str | None) -> None:
         """Give the Node the taint of a renewal with this value. None removes the taint."""
+
+    def forbid_scale_down(self, node: Node, *, forbidden: bool) -> None:
+        """Set or remove the annotation that keeps the Cluster Autoscaler from removing the Node."""
 
     def add_finalizer(self, node: Node) -> None:
         """Add Regrow's finalizer. The API server refuses that once the Node is being deleted."""

@@ -85,6 +85,7 @@ class RenewalFacts:
         if self.group.role is Role.CONTROL_PLANE:
             return found
         kept = {member.id for member in self.group.members if member.scale_in_protected}
+        kept -= set(renewal.attempt.protected if renewal.attempt else ())
         return {machine: why for machine, why in found.items() if machine not in kept}
 
 
@@ -101,6 +102,7 @@ class Move:
     unprotect: tuple[InstanceId, ...] = ()
     taint: tuple[tuple[Node, str], ...] = ()
     protect: tuple[InstanceId, ...] = ()
+    forbid_scale_down: tuple[Node, ...] = ()
     starts_refresh: bool = False
     terminate: InstanceId | None = None
     forget_evicted: tuple[InstanceId, ...] = ()

@@ -90,6 +90,8 @@ class _Pass:
         tainted = rules.needless_taints(cluster, self.renewals.values(), policy.mode)
         for node in tainted[: workers.TAINTS_A_PASS]:
             self.ports.kubernetes.set_outdated_taint(node, None)
+        for node in rules.no_longer_held(cluster, self.renewals.values(), policy.mode):
+            self.ports.kubernetes.forbid_scale_down(node, forbidden=False)
         if len(tainted) > workers.TAINTS_A_PASS:
             self.delays.append(SOON)
         self._set_renewing(any(renewal.needs_pass for renewal in self.renewals.values()))
@@ -242,6 +244,8 @@ class _Pass:
             ports.kubernetes.set_outdated_taint(node, value)
         if move.protect:
             ports.autoscaling.protect(name, move.protect, protected=True)
+        for node in move.forbid_scale_down:
+            ports.kubernetes.forbid_scale_down(node, forbidden=True)
         if move.starts_refresh and move.renewal.attempt:
             self._start_refresh(move.renewal.attempt, facts)
         if move.terminate:

@@ -15,6 +15,7 @@ from functions.domain.policy import Mode
 from functions.domain.printable import command_line
 from functions.domain.renewal import Attempt, Renewal, Stage
 from functions.domain.resources import (
+    HELD_ANNOTATION,
     REFRESH_PROCESS,
     Group,
     InstanceId,
@@ -321,3 +322,16 @@ def needless_taints(
             if not is_needed and may_undo(group, mode):
                 found.append(node)
     return tuple(found)
+
+
+def no_longer_held(
+    cluster: ClusterSnapshot, renewals: Iterable[Renewal], mode: Mode
+) -> Iterator[Node]:
+    """Yield the Nodes that Regrow has kept from the Cluster Autoscaler, and that now serve."""
+    attempting = {renewal.group for renewal in renewals if renewal.attempt}
+    for group in cluster.groups:
+        for member in group.members if may_undo(group, mode) else ():
+            node = cluster.nodes.get(member.id)
+            waits = member.terminating or (member.pending and group.name in attempting)
+            if node and HELD_ANNOTATION in node.annotations and not waits:
+                yield node

@@ -1,7 +1,8 @@
 """Renew a group of workers with an instance refresh, and set its pace by the launch hook. Pure.
 
 Auto Scaling terminates an old worker as soon as a new one is in service. So Regrow releases a new
-worker only when an old one may leave. `plans/extra_worker.py` is the side of the new worker.
+worker only when any old one that is not protected may leave.
+`plans/extra_worker.py` is the side of the new worker.
 """
 
 from __future__ import annotations
@@ -10,15 +11,16 @@ import json
 from dataclasses import replace
 from datetime import timedelta
 
+from functions.domain.durations import duration_text
 from functions.domain.facts import Phase
 from functions.domain.outdated import Outdated, OutdatedBy
 from functions.domain.printable import command_line
 from functions.domain.renewal import Attempt, Refresh, Renewal, Stage, refresh_preferences
-from functions.domain.resources import InstanceId
+from functions.domain.resources import NO_SCALE_DOWN_ANNOTATION, InstanceId
 from functions.reconcile.plan import SOON
 from functions.renewal import rules
 from functions.renewal.facts import Move, RenewalFacts
-from functions.renewal.successors import wait_for_pods
+from functions.renewal.successors import READY_WITHIN, wait_for_pods
 
 TAINTS_A_PASS = 100
 # This leaves the operator time to start the refresh, after the alert that the call keeps failing.
@@ -104,12 +106,16 @@ def go_on(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
         return Move(renewal.at_stage(Stage.STOPPED, reason, now))
     if held_since and now - held_since >= _LONGEST_HOLD:
         return Move(renewal.at_stage(Stage.WAITING, renewal.reason, now))
+    # A new worker is empty while it waits. Without it, the refresh would drain a busy one instead.
+    nodes = (facts.cluster.nodes.get(one) for one in facts.pending if one not in attempt.released)
+    empty = tuple(one for one in nodes if one and NO_SCALE_DOWN_ANNOTATION not in one.annotations)
     if wait := wait_for_pods(renewal, attempt, facts):
-        return wait
+        return replace(wait, forbid_scale_down=empty)
     attempt = replace(attempt, drained_at=None)
     renewal = replace(renewal, attempt=attempt)
     move = _release(renewal, attempt, facts) if refresh.is_active else _end(renewal, attempt, facts)
-    return replace(move, forget_evicted=tuple(evicted.instance for evicted in facts.evicted))
+    forgotten = tuple(evicted.instance for evicted in facts.evicted)
+    return replace(move, forget_evicted=forgotten, forbid_scale_down=() if move.wake else empty)
 
 
 def _end(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
@@ -155,10 +161,57 @@ def _release(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
         waiting = renewal.waiting_for(reason, now)
         is_eager = not renewal.remaining or bool(held and not joining)
         return Move(waiting, rules.pace(waiting, now, eager=is_eager))
+    if move := _await_successors(held, renewal, attempt, facts) or _keep_zones(
+        held, renewal, attempt, facts
+    ):
+        return move
     released = replace(renewal, attempt=replace(attempt, released=held, held_since=None))
     return Move(
         released.waiting_for(f"Regrow puts {rules.listed(held)} into service", now), SOON, wake=held
     )
+
+
+def _await_successors(
+    held: tuple[InstanceId, ...], renewal: Renewal, attempt: Attempt, facts: RenewalFacts
+) -> Move | None:
+    """A driver may taint a new Node until it has started there."""
+    now, outdated = facts.now, facts.outdated(renewal)
+    blockers = (facts.cluster.workers.successor_blocker(one, outdated) for one in held)
+    blocker = next(filter(None, blockers), None)
+    if blocker is None:
+        return None
+    if now - (attempt.held_since or now) < READY_WITHIN:
+        waiting = renewal.waiting_for(f"the new machine {blocker.reason}", now)
+        return Move(waiting, rules.pace(waiting, now, eager=True))
+    reason = f"after {duration_text(READY_WITHIN)}, the new machine {blocker.reason}"
+    return Move(renewal.failed(reason, now, blocker.advice))
+
+
+def _keep_zones(
+    held: tuple[InstanceId, ...], renewal: Renewal, attempt: Attempt, facts: RenewalFacts
+) -> Move | None:
+    """The refresh chooses the old workers itself. So protect those that must not end.
+
+    Return None if the protections are right, and enough other outdated workers are left.
+    """
+    outdated = facts.outdated(renewal)
+    needed = facts.cluster.workers.last_of_zones(outdated, at_once=len(held))
+    if needed and len(outdated) - len(needed) < len(held):
+        why = needed[min(needed)]
+        zones = {facts.cluster.zone_of(one) or "" for one in held}
+        reason = (
+            f"{why.reason}, and Auto Scaling has launched its successor in {rules.listed(zones)}"
+        )
+        return Move(renewal.failed(reason, facts.now, why.advice))
+    protected = {one.id for one in facts.group.members if one.scale_in_protected}
+    own = outdated.keys() & attempt.protected
+    if protect := tuple(sorted(needed.keys() - protected)):
+        listed = tuple(dict.fromkeys((*attempt.protected, *protect)))
+        stored = replace(renewal, attempt=replace(attempt, protected=listed))
+        return Move(stored, SOON, protect=protect)
+    if unprotect := tuple(sorted((own & protected) - needed.keys())):
+        return Move(renewal, SOON, unprotect=unprotect)
+    return None
 
 
 def wind_down(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:

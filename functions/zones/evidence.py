@@ -2,6 +2,8 @@
 
 Leases and probes must agree, and all other zones must answer both. Otherwise the fault may be a
 partition of Regrow or of the API. The Leases come from a consistent read, so etcd has a quorum.
+
+Silence that has another explanation says nothing about the zone, and gets its usual repair.
 """
 
 from __future__ import annotations
@@ -15,11 +17,15 @@ from functions.domain.resources import InstanceId
 from functions.domain.silent_hosts import Probe
 from functions.domain.zones import Impairment, silent_zones
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
+from functions.zones.facts import ZoneFacts
 
 RECOVERED_FOR = timedelta(minutes=10)
 # Without a machine, only a launch can show whether the zone works again.
 EMPTY_FOR = timedelta(minutes=30)
 _WITNESSES = 5
+# More machines than these may fail their status checks because of their data centre.
+_FEW_HOSTS = 3
+DEAD_AFTER = timedelta(hours=1)
 
 
 @dataclass(frozen=True)
@@ -31,9 +37,50 @@ class Evidence:
     unreachable: frozenset[InstanceId] = frozenset()
 
 
-def machines_to_probe(cluster: ClusterSnapshot, silent: Set[InstanceId]) -> list[InstanceId]:
+def lone_silences(facts: ZoneFacts) -> dict[str, list[InstanceId]]:
+    """Return the machines that are not Ready, for each zone in which another machine is."""
+    zone_of = facts.cluster.joined_zones
+    silent: dict[str, list[InstanceId]] = {zone_of[m]: [] for m in zone_of if facts.is_ready(m)}
+    for machine, zone in zone_of.items():
+        if zone in silent and not facts.is_ready(machine):
+            silent[zone].append(machine)
+    return silent
+
+
+def machines_to_check(silences: Mapping[str, list[InstanceId]]) -> list[InstanceId]:
+    """Return the machines whose status checks can show that only their hosts have failed."""
+    return [one for there in silences.values() if len(there) <= _FEW_HOSTS for one in there]
+
+
+def dead_hosts(
+    silences: Mapping[str, list[InstanceId]], failing: Collection[InstanceId], facts: ZoneFacts
+) -> set[InstanceId]:
+    """Return the silent machines that EC2 blames, or that their zone has outlived for an hour."""
+    silent = (one for there in silences.values() for one in there)
+    return {one for one in silent if one in failing or _silent_for(one, facts) >= DEAD_AFTER}
+
+
+def _silent_for(machine: InstanceId, facts: ZoneFacts) -> timedelta:
+    node, late = facts.cluster.nodes[machine], facts.late.get(machine)
+    since = node.readiness.since if node.readiness and not node.ready else None
+    return max(facts.now - (since or facts.now), late.unchanged_for if late else timedelta(0))
+
+
+def announced(silent: Set[InstanceId], facts: ZoneFacts) -> set[InstanceId]:
+    """Return the machines that a person had cordoned before their silence, or has paused."""
+    now, pauses = facts.now, facts.restrictions.pauses
+    return {
+        one
+        for one in silent
+        if facts.cluster.nodes[one].was_cordoned_by_others_before(now - _silent_for(one, facts))
+        or any(pause.applies_to({one}, now) for pause in pauses)
+    }
+
+
+def machines_to_probe(
+    zone_of: Mapping[InstanceId, str], silent: Set[InstanceId], cluster: ClusterSnapshot
+) -> list[InstanceId]:
     """Return the silent machines of suspicious zones, and some witnesses in each other zone."""
-    zone_of = cluster.joined_zones
     suspicious = silent_zones(zone_of, silent)
     if not suspicious:
         return []
@@ -78,7 +125,7 @@ def weigh(
 def next_impairment(
     before: Impairment | None, evidence: Evidence, ready: Collection[bool], now: datetime
 ) -> Impairment | None:
-    """`ready` says of each machine that runs in the zone of `before` whether its Node is Ready."""
+    """`ready` has the readiness of the machines in the zone of `before`, without dead hosts."""
     if before and before.zone == evidence.zone:
         is_confirmed = before.is_confirmed or now - before.since >= CHECK_EVERY
         return Impairment(before.zone, before.since, evidence.reason, is_confirmed)

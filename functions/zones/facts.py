@@ -10,7 +10,7 @@ from enum import Enum
 from functions.domain.leases import LateLease
 from functions.domain.resources import Group, GroupInstance, InstanceId, InstanceState, Role
 from functions.domain.restrictions import Restrictions
-from functions.domain.zones import ZonalShift
+from functions.domain.zones import ZonalShift, ZoneRecord
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 
 
@@ -20,6 +20,7 @@ class ZoneFacts:
     restrictions: Restrictions
     late: Mapping[InstanceId, LateLease]
     now: datetime
+    dead_hosts: frozenset[InstanceId] = frozenset()
 
     @property
     def worker_groups(self) -> Iterator[Group]:
@@ -30,6 +31,11 @@ class ZoneFacts:
 
     def members_in(self, zone: str, group: Group) -> Iterator[GroupInstance]:
         return (one for one in group.members if self.cluster.zone_of(one.id) == zone)
+
+    def is_ready(self, machine: InstanceId) -> bool:
+        """A Node stays Ready for some time after its Lease has fallen silent."""
+        node, late = self.cluster.nodes.get(machine), self.late.get(machine)
+        return node is not None and node.ready and not (late and late.is_silent)
 
     def is_terminated(self, machine: InstanceId) -> bool:
         instance = self.cluster.instances.get(machine)
@@ -50,6 +56,7 @@ class Call(Enum):
     RESUME_LAUNCH = "ResumeLaunch"
     ENTER_STANDBY = "EnterStandby"
     EXIT_STANDBY = "ExitStandby"
+    SET_CAPACITY = "SetDesiredCapacity"
     TERMINATE = "Terminate"
     TERMINATE_AND_SHRINK = "TerminateAndShrink"
 
@@ -63,3 +70,8 @@ class ZoneStep:
     reason: str
     machines: tuple[InstanceId, ...] = ()
     shift: ZonalShift | None = None
+    capacity: int = 0
+
+
+Decided = tuple[ZoneRecord, list[ZoneStep]]
+"""The record to store, and the steps that follow it."""

@@ -19,7 +19,7 @@ from functions.domain.outdated import misplaced_control_plane
 from functions.domain.policy import Policy
 from functions.domain.printable import command_line, printable
 from functions.domain.resources import Group, InstanceId, Role
-from functions.domain.zones import Impairment, ShiftKind, majority_warnings
+from functions.domain.zones import Impairment, ShiftKind, ZoneRecord, majority_warnings
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.zones.evidence import EMPTY_FOR, RECOVERED_FOR
 
@@ -40,10 +40,23 @@ def zone_findings(cluster: ClusterSnapshot, policy: Policy, now: datetime) -> It
             shifted[shift.zone, shift.kind].append(group.name)
     for (zone, kind), groups in shifted.items():
         yield Finding(_shifted(zone, kind, groups))
-    is_overdue = record.ended_at is not None and now - record.ended_at >= _RETURNS_WITHIN
-    if is_overdue and not record.impairment and (record.standby or record.swaps):
-        machines = sorted({*record.standby, *(swap.worker for swap in record.swaps)})
-        yield Finding(_return_stalled(machines), tuple(machines))
+    if record.ended_at and not record.impairment and record.standby:
+        full = [group for group in cluster.groups if _lacks_room(group, cluster)]
+        is_overdue = now - record.ended_at >= _RETURNS_WITHIN and not record.swapped_at
+        if is_overdue or full:
+            machines = sorted(record.standby)
+            yield Finding(_return_stalled(machines, full, record), tuple(machines))
+
+
+def _lacks_room(group: Group, cluster: ClusterSnapshot) -> bool:
+    """Return whether a Ready worker can return only if the group's maximum size grows."""
+    record = cluster.zones
+    waiting = [one for one in group.members if one.in_standby and one.id in record.standby]
+    return any(
+        group.min_size == group.max_size or one.id in record.outrun
+        for one in waiting
+        if cluster.schedulable_nodes.get(one.id) and group.desired + one.weight > group.max_size
+    )
 
 
 def _impaired(impairment: Impairment, cluster: ClusterSnapshot, policy: Policy) -> Finding:
@@ -65,8 +78,9 @@ def _impaired(impairment: Impairment, cluster: ClusterSnapshot, policy: Policy) 
         state = "No machine runs there" if is_empty else "The zone answers again"
         lines.append(f"{state}. If that lasts, Regrow uses it again from {until:%TZ}.")
     lines.append(
-        "Check the AWS Health Dashboard. If the zone is well, check its subnets. Pods with EBS "
-        "volumes wait for the zone, or until you terminate their instances."
+        "Check the AWS Health Dashboard. If the zone is well, check its subnets, and terminate "
+        "the instances whose hosts are dead. Pods with EBS volumes wait for the zone, or until you "
+        "terminate their instances."
     )
     about = AlertAttributes(critical=bool(voters))
     key = f"zone-impaired#{zone}#{impairment.since:%FT%T}"
@@ -109,14 +123,28 @@ def _shifted(zone: str, kind: ShiftKind, groups: list[str]) -> AlertMessage:
     return AlertMessage(f"zone-shifted#{zone}", subject, text, _REPEATED_AFTER)
 
 
-def _return_stalled(machines: list[InstanceId]) -> AlertMessage:
-    text = (
-        f"Their zone has been back for an hour, but these workers are not:\n{named(machines)}\n"
-        "Regrow keeps trying, and keeps AZRebalance suspended. It waits for pauses, shifts and "
-        "incomplete groups. It terminates no worker that is protected from scale-in, and silent "
-        "ones only within the limits of repairs. Remove the obstacle, or terminate these workers."
-    )
-    return AlertMessage("zone-return-stalled", "Workers stay in standby", text, DAY)
+def _return_stalled(
+    machines: list[InstanceId], full: list[Group], record: ZoneRecord
+) -> AlertMessage:
+    lines = [
+        f"Their zone is back, but these workers are still in standby:\n{named(machines)}",
+        "Those that are Ready run pods, but no load balancer of their group sends them requests. "
+        "Regrow keeps trying, and keeps AZRebalance suspended.",
+    ]
+    for group in full:
+        size = group.desired + sum(one.weight for one in group.members if one.id in record.standby)
+        command = command_line(
+            *("aws", "autoscaling", "update-auto-scaling-group"),
+            *("--auto-scaling-group-name", group.name, "--max-size", str(size)),
+        )
+        lines.append(f"{printable(group.name)} has no room for them. To make room, run: {command}")
+    if not full:
+        lines.append(
+            "It waits for pauses, shifts and suspended processes. It terminates no worker that is "
+            "protected from scale-in or that pods need, and silent ones only within the limits of "
+            "repairs. Remove the obstacle, or terminate these workers."
+        )
+    return AlertMessage("zone-return-stalled", "Workers stay in standby", "\n".join(lines), DAY)
 
 
 def call_failed(error: str) -> AlertMessage:

@@ -35,6 +35,33 @@ def own_shift_steps(record: ZoneRecord, facts: ZoneFacts) -> Iterator[ZoneStep]:
                 yield from _of_resource(resource, group, record, facts)
 
 
+def steps_without_facts(
+    record: ZoneRecord, facts: ZoneFacts, *, is_api_lost: bool
+) -> list[ZoneStep]:
+    """Keep the shifts while the cluster cannot be read, or its groups would replace the workers.
+
+    But a shifted load balancer may hide the only API server, as after a restore on a survivor. So
+    that shift ends with the API, even during a pause.
+    """
+    steps = []
+    for group in facts.cluster.groups:
+        own = (one for one in record.shifts if one.is_own and one.resource in shiftable(group))
+        for shift in () if facts.restrictions.observed(group) else own:
+            if is_api_lost and shift.resource != group.arn:
+                reason = "the API does not answer"
+                steps.append(ZoneStep(Call.CANCEL_SHIFT, group.name, reason, shift=shift))
+            elif shift.zone == record.impaired_zone:
+                steps += _extension(shift, group, facts)
+    return steps
+
+
+def _extension(shift: ZonalShift, group: Group, facts: ZoneFacts) -> Iterator[ZoneStep]:
+    if shift.until and shift.until - facts.now < _EXTENDED_BELOW:
+        yield ZoneStep(
+            Call.EXTEND_SHIFT, group.name, f"{shift.zone} is still impaired", shift=shift
+        )
+
+
 def _of_resource(
     resource: str, group: Group, record: ZoneRecord, facts: ZoneFacts
 ) -> Iterator[ZoneStep]:
@@ -43,8 +70,11 @@ def _of_resource(
     shifts = [shift for shift in record.shifts if shift.resource == resource]
     own = next((shift for shift in shifts if shift.is_own), None)
     if own and own.zone == zone:
-        if own.until and own.until - facts.now < _EXTENDED_BELOW:
-            yield ZoneStep(Call.EXTEND_SHIFT, group.name, f"{zone} is still impaired", shift=own)
+        if resource == group.arn or _serves_elsewhere(group, zone, facts):
+            yield from _extension(own, group, facts)
+        else:
+            reason = f"no control plane serves outside {zone}"
+            yield ZoneStep(Call.CANCEL_SHIFT, group.name, reason, shift=own)
         return
     if not facts.may_change(group):
         return
@@ -60,8 +90,15 @@ def _of_resource(
 
 def _may_shift(resource: str, group: Group, zone: str, facts: ZoneFacts) -> bool:
     """A shifted load balancer ignores the zone's targets, so it needs one elsewhere."""
-    serving = {facts.cluster.zone_of(one.id) for one in group.members if one.in_service}
-    return group.may_avoid(zone) and (resource == group.arn or bool(serving - {zone}))
+    return group.may_avoid(zone) and (
+        resource == group.arn or _serves_elsewhere(group, zone, facts)
+    )
+
+
+def _serves_elsewhere(group: Group, zone: str, facts: ZoneFacts) -> bool:
+    zone_of = facts.cluster.joined_zones
+    serving = (one.id for one in group.members if one.in_service and facts.is_ready(one.id))
+    return any(zone_of.get(one, zone) != zone for one in serving)
 
 
 def cordon_steps(record: ZoneRecord, facts: ZoneFacts) -> Iterator[ZoneStep]:

@@ -33,14 +33,24 @@ from functions.reconcile.notify import notify_of
 from functions.reconcile.plan import LATER, SOON
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
-from functions.zones import shifting, standby
-from functions.zones.evidence import Evidence, machines_to_probe, next_impairment, weigh
-from functions.zones.facts import Call, ZoneFacts, ZoneStep
+from functions.zones import returning, shifting, standby
+from functions.zones.evidence import (
+    Evidence,
+    announced,
+    dead_hosts,
+    lone_silences,
+    machines_to_check,
+    machines_to_probe,
+    next_impairment,
+    weigh,
+)
+from functions.zones.facts import Call, Decided, ZoneFacts, ZoneStep
 from functions.zones.findings import call_failed, zone_findings
 
 Clock = Callable[[], datetime]
 # A pass has 30 s.
 _LAST_CALL = timedelta(seconds=20)
+_API_LOST_AFTER = timedelta(minutes=1)
 _FAILING_FOR = timedelta(minutes=2)
 # A pass that crashed after its cordon has left pods behind. So each machine gets a second one.
 _MOVED_AGAIN_AFTER = timedelta(seconds=45)
@@ -75,11 +85,12 @@ def _run(ports: Ports, settings: Settings, clock: Clock) -> tuple[ZoneRecord, ti
     restrictions = restrictions_of(cluster, settings.cluster, settings.policy, pauses, now)
     facts = ZoneFacts(cluster, restrictions, {}, now)
     if cluster.read_error:
-        # Without the shifts, the groups would replace the machines that Regrow keeps.
-        steps = [s for s in shifting.own_shift_steps(record, facts) if s.call is Call.EXTEND_SHIFT]
+        readings = ports.store.lease_readings() if cluster.kubernetes_error else ()
+        is_api_lost = bool(readings) and now - readings[-1].at >= _API_LOST_AFTER
+        steps = shifting.steps_without_facts(record, facts, is_api_lost=is_api_lost)
         _carry_out(steps, facts, ports, clock)
         raise RetryableError(cluster.read_error)
-    facts, evidence = _hear(facts, ports, clock)
+    facts, evidence = _hear(facts, record, ports, clock)
     record, steps = _decide(record, evidence, facts, knows_shifts=not isinstance(shifts, Unknown))
     if record != stored:
         record = replace(record, version=stored.version + 1)
@@ -116,22 +127,43 @@ def _report(error: str, ports: Ports, now: datetime) -> None:
     notify_of(ports, Finding(call_failed(error), must_last=_FAILING_FOR), now=now)
 
 
-def _hear(facts: ZoneFacts, ports: Ports, clock: Clock) -> tuple[ZoneFacts, Evidence]:
+def _hear(
+    facts: ZoneFacts, record: ZoneRecord, ports: Ports, clock: Clock
+) -> tuple[ZoneFacts, Evidence]:
     """Only the checks of the Leases store their readings, so that none is overwritten here."""
     cluster, earlier, asked_at = facts.cluster, ports.store.lease_readings(), clock()
     leases = ports.kubernetes.leases()
     readings = add_reading(earlier, leases, asked_at)[:-1]
     late = late_machines(cluster, late_leases(leases, readings, asked_at))
     silent = {machine for machine, lease in late.items() if lease.is_silent} - cluster.rebooting
-    probes = probe_machines(machines_to_probe(cluster, silent), cluster, ports)
-    return replace(facts, late=late), weigh(cluster.joined_zones, silent, probes)
+    facts = replace(facts, late=late)
+    facts = replace(facts, dead_hosts=_dead_hosts(facts, ports))
+    explained = announced(silent, facts)
+    # In a zone that is known to be impaired, these machines need the same help as the others.
+    explained -= {one for one in explained if cluster.zone_of(one) == record.impaired_zone}
+    explained |= facts.dead_hosts
+    zone_of = {one: zone for one, zone in cluster.joined_zones.items() if one not in explained}
+    probes = probe_machines(machines_to_probe(zone_of, silent, cluster), cluster, ports)
+    return facts, weigh(zone_of, silent, probes)
+
+
+def _dead_hosts(facts: ZoneFacts, ports: Ports) -> frozenset[InstanceId]:
+    """If EC2 does not answer, it blames no host."""
+    silences = lone_silences(facts)
+    asked = machines_to_check(silences)
+    failing = read_or_unknown(lambda: ports.ec2.failed_status_checks(asked)) if asked else {}
+    if isinstance(failing, Unknown):
+        _report(failing.reason, ports, facts.now)
+        failing = {}
+    return frozenset(dead_hosts(silences, failing, facts))
 
 
 def _decide(
     record: ZoneRecord, evidence: Evidence, facts: ZoneFacts, *, knows_shifts: bool
-) -> standby.Decided:
+) -> Decided:
     cluster, zone = facts.cluster, record.impaired_zone
-    ready = [cluster.nodes[one].ready for one, its in cluster.joined_zones.items() if its == zone]
+    there = {one for one, its in cluster.joined_zones.items() if its == zone} - facts.dead_hosts
+    ready = [cluster.nodes[one].ready for one in there]
     impairment = next_impairment(record.impairment, evidence, ready, facts.now)
     record = replace(record, impairment=impairment)
     steps: list[ZoneStep] = []
@@ -140,7 +172,7 @@ def _decide(
         steps += shifting.resume_steps(zone, facts)
     if not knows_shifts:
         return record, steps
-    record, returns = standby.come_back(record, facts)
+    record, returns = returning.come_back(record, facts)
     entries: list[ZoneStep] = []
     if evidence.zone and evidence.zone == record.impaired_zone:
         record, entries = standby.enter(record, evidence.unreachable, facts)
@@ -198,7 +230,7 @@ def _carry_out(steps: Sequence[ZoneStep], facts: ZoneFacts, ports: Ports, clock:
             failed.add(step.group)
             _report(str(error), ports, facts.now)
         else:
-            goes_on |= step.call is Call.CANCEL_SHIFT
+            goes_on |= step.call in (Call.CANCEL_SHIFT, Call.EXIT_STANDBY)
             _write_history(step, ports, clock())
     return goes_on
 
@@ -228,6 +260,8 @@ def _call(step: ZoneStep, facts: ZoneFacts, ports: Ports) -> None:
             autoscaling.enter_standby(group, machines)
         case Call.EXIT_STANDBY, _, (machine,):
             autoscaling.exit_standby(group, machine)
+        case Call.SET_CAPACITY, _, _:
+            autoscaling.set_desired_capacity(group, step.capacity)
         case Call.TERMINATE | Call.TERMINATE_AND_SHRINK, _, (machine,):
             autoscaling.terminate(machine, group, shrinks=step.call is Call.TERMINATE_AND_SHRINK)
         case _:

@@ -349,6 +349,7 @@ Resources:
         - autoscaling:SetInstanceProtection
         - autoscaling:EnterStandby
         - autoscaling:ExitStandby
+        - autoscaling:SetDesiredCapacity
         # The resource of this action is the group.
         - autoscaling:TerminateInstanceInAutoScalingGroup
         Resource: "*"
@@ -812,6 +813,7 @@ Resources:
       - autoscaling:ExitStandby
       - autoscaling:RecordLifecycleActionHeartbeat
       - autoscaling:ResumeProcesses
+      - autoscaling:SetDesiredCapacity
       - autoscaling:SetInstanceProtection
       - autoscaling:StartInstanceRefresh
       - autoscaling:SuspendProcesses

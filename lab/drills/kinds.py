@@ -521,6 +521,14 @@ _ALL = (
         ends_world=False,
     ),
     _InThreeZones(
+        "zone-hosts-stay-dead",
+        "a dark zone returns without its control plane and one of its two workers",
+        "within 30 minutes etcd has three voters again, and no zonal shift is left",
+        zones.lose_two_hosts_with_a_zone,
+        workers=6,
+        services=False,
+    ),
+    _InThreeZones(
         "zone-dark-alone",
         "the drill zone-dark, while Regrow is paused",
         "Kubernetes alone moves the pods too, but later",

@@ -10,13 +10,14 @@ from datetime import UTC, datetime
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import control_planes
 from lab.drills.many_nodes import instances
-from lab.drills.operating import host_is_mended, network_fails, order
+from lab.drills.operating import host_dies, host_is_mended, network_fails, order
 from lab.drills.outage import regrow
 from lab.drills.requests import counting
 from regrow.checks.findings import REPLICAS, WORKLOAD_APP, Finding, judge_complete, judge_none
 from regrow.checks.outage_findings import judge_kept
 
 LIMITS_S = {"pods_ready_s": 90.0, "workers_complete_s": 180.0, "spread_again_s": 900.0}
+_WHOLE_WITHIN_S = 1800.0
 _ALONE_WITHIN_S = 600.0
 _WRITES_STOP_S = 60.0
 
@@ -30,6 +31,8 @@ class _Outage:
     workers: Mapping[str, str]
     dark: list[str]
     figures: dict[str, float | None] = field(default_factory=dict)
+    dead: list[str] = field(default_factory=list)
+    """The dark machines that do not return with their zone."""
     began_at: datetime = field(default_factory=lambda: datetime.now(UTC))
 
     def have_pods_moved(self) -> bool:
@@ -85,7 +88,7 @@ def _darkness(drill: DrillContext, leader: str | None, *, spared: int = 0) -> It
     finally:
         order(cluster, "/hosts", {"do": "lighten", "zone": zone})
         for instance in instances(cluster, outage.dark):
-            if instance["State"]["Name"] == "running":
+            if instance["State"]["Name"] == "running" and instance["InstanceId"] not in outage.dead:
                 host_is_mended(cluster, instance["InstanceId"])
         outage.began_at = datetime.now(UTC)
         drill.timeline.note(f"{zone} is back")
@@ -127,6 +130,37 @@ def lose_a_zone(drill: DrillContext, *, spared: int = 0, returns: bool = False) 
         judge_none("all machines of the zone still run", ended, ", ".join(states)),
         Finding("one alert tells of the zone", is_told, "; ".join(subjects)),
     ]
+    return DrillResult(outage.zone, tuple(findings), outage.figures)
+
+
+def lose_two_hosts_with_a_zone(drill: DrillContext) -> DrillResult:
+    """The zone returns with only one of its two workers, and without its control plane."""
+    cluster = drill.cluster
+    with control_planes(drill, check_every_s=10.0, keeps_writes=True) as planes:
+        with _darkness(drill, planes.etcd.states[-1].leader_name) as outage:
+            name, promise = "workers_complete_s", "other zones have all workers"
+            findings = [outage.measure(name, promise, outage.is_complete, LIMITS_S[name])]
+            living, *outage.dead = outage.dark
+            for machine in outage.dead:
+                host_dies(cluster, machine)
+
+        def is_whole() -> bool:
+            group = cluster.workers()
+            members = {*cluster.members()[0], *cluster.members(cluster.control_plane_group)[0]}
+            managed = cluster.client("arc-zonal-shift").list_managed_resources()["items"]
+            shifts = any(resource["zonalShifts"] for resource in managed)
+            is_left = shifts or group["SuspendedProcesses"] or members.intersection(outage.dead)
+            return not is_left and all(finding.kept for finding in planes.judge_whole())
+
+        promise = "etcd has three voters, and neither a dead host nor a shift is left"
+        findings.append(outage.measure("whole_again_s", promise, is_whole, _WHOLE_WITHIN_S))
+        findings.append(Finding("the living worker serves", living in outage.serving(), living))
+        findings += drill.until(
+            lambda: judge_complete(drill.state()), within_s=drill.healed_within_s
+        )
+        planes.end_writing(_WRITES_STOP_S)
+        confirmed = planes.writer.confirmed()
+        findings.append(judge_kept("no confirmed write is lost", confirmed, planes.writer.found()))
     return DrillResult(outage.zone, tuple(findings), outage.figures)
 
 

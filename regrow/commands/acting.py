@@ -137,7 +137,8 @@ def _terminate(
     named = machine if machine in typed else f"{machine} ({excerpt(typed)})"
     if warning := preview.get("warning"):
         manner = f"without a drain, because {warning}"
-    confirmation.ask(f"This terminates {named} of {group} {manner}.")
+    plan = f"This terminates {named} of {group} {manner}."
+    confirmation.ask(acting_text.with_risk(plan, preview))
     follows_case = wait or html is not None
     after = ""
     if follows_case:

@@ -23,8 +23,13 @@ def terminated(answer: Answer) -> str:
     machine = f"{answer['machine']} of {answer['group']}"
     if warning := answer.get("warning"):
         terminates = "would terminate" if tense == "would" else "now terminates"
-        return f"Auto Scaling {terminates} {machine} without a drain, because {warning}."
-    return _TERMINATIONS[tense, answer[tense]].format(machine)
+        text = f"Auto Scaling {terminates} {machine} without a drain, because {warning}."
+        return with_risk(text, answer)
+    return with_risk(_TERMINATIONS[tense, answer[tense]].format(machine), answer)
+
+
+def with_risk(text: str, answer: Answer) -> str:
+    return f"{text}\n{answer['risk']}" if "risk" in answer else text
 
 
 def paused(answer: Answer, cluster: str) -> str:

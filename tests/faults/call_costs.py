@@ -61,6 +61,7 @@ _ACTIONS: dict[str, dict[str, tuple[str, ...]]] = {
         "terminate": ("DescribeAutoScalingInstances", "TerminateInstanceInAutoScalingGroup"),
         "enter_standby": ("EnterStandby",),
         "exit_standby": ("ExitStandby",),
+        "set_desired_capacity": ("SetDesiredCapacity",),
         "suspend_launch": ("CreateOrUpdateTags", "SuspendProcesses"),
         "suspend_process": ("SuspendProcesses",),
         "resume_process": ("ResumeProcesses",),

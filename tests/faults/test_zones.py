@@ -79,13 +79,6 @@ def test_the_old_workers_return_with_their_zone(max_size):
     assert cluster.alerts == ["zone-impaired"]
 
 
-def test_a_group_that_cannot_change_its_size_replaces_its_standby_workers():
-    cluster, dark = replaced_elsewhere(min_size=6, max_size=6)
-    cluster.outage.end()
-    cluster.run_until(lambda: cluster.is_at_rest)
-    assert cluster.done("replace") == dark
-
-
 def test_a_worker_that_stays_silent_is_terminated_only_after_its_zone_is_back():
     cluster, (lost, back) = replaced_elsewhere()
     cluster.outage.dark.remove(lost)
@@ -282,7 +275,7 @@ def test_a_majority_in_one_zone_causes_an_alert_and_a_renewal_corrects_it(zones,
 
 CHANGES = (
     "save_zone_record", "start", "cancel", "cordon", "delete_pod", "suspend_process",
-    "resume_process", "enter_standby", "exit_standby", "terminate",
+    "resume_process", "enter_standby", "exit_standby", "terminate", "set_desired_capacity",
 )  # fmt: skip
 
 

@@ -4,15 +4,13 @@ import json
 import subprocess
 import time
 
-WITHIN_S = 180.0
 
-
-def until(seen):
+def until(seen, *, within_s=180.0, every_s=0.3):
     """Call `seen` until it returns a true value, and return that value."""
-    deadline = time.monotonic() + WITHIN_S
+    deadline = time.monotonic() + within_s
     while not (found := seen()):
-        assert time.monotonic() < deadline, f"not seen within {WITHIN_S:.0f} s"
-        time.sleep(0.3)
+        assert time.monotonic() < deadline, f"not seen within {within_s:.0f} s"
+        time.sleep(every_s)
     return found
 
 

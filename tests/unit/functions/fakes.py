@@ -75,6 +75,7 @@ from functions.domain.resources import (
     REBALANCE_PROCESS,
     REBOOT_DRAIN_ANNOTATION,
     REGROW_ANNOTATIONS,
+    SCALE_DOWN_ANNOTATIONS,
     SHIFTED_ANNOTATION,
     STANDALONE,
     UNREACHABLE_ANNOTATION,
@@ -495,6 +496,16 @@ class FakeAutoScaling(_Edge):
             self._move(group, [instance], "Pending:Wait", desired=found.desired + 1)
             world.passes.append(ReconcileRequest(instance, f"{group} launches it"))
 
+    def set_desired_capacity(self, group: str, capacity: int) -> None:
+        with self.call("set_desired_capacity") as world:
+            found = world.groups[group]
+            if not found.min_size <= capacity <= found.max_size:
+                raise RetryableError("SetDesiredCapacity: ValidationError")
+            if capacity < found.in_service:
+                world.violations.append(f"{group} was scaled in, and chooses its own machine")
+            world.effects.append(("set capacity", group))
+            world.groups[group] = replace(found, desired=capacity)
+
     def _move(self, group: str, machines: Sequence[str], state: str, *, desired: int) -> None:
         found = self.world.groups[group]
         members = (
@@ -857,6 +868,12 @@ class FakeKubernetes(_Edge):
             others = (taint for taint in node.taints if taint.key != OUTDATED_TAINT)
             own = [Taint(OUTDATED_TAINT, "PreferNoSchedule", value)] if value else []
             self._write(node, taints=(*others, *own))
+
+    def forbid_scale_down(self, node: Node, *, forbidden: bool) -> None:
+        with self.call("forbid_scale_down"):
+            own = dict.fromkeys(SCALE_DOWN_ANNOTATIONS, "true")
+            others = {key: text for key, text in node.annotations.items() if key not in own}
+            self._write(node, annotations=others | own if forbidden else others)
 
     def pods_pending(self, *, since: datetime) -> int:
         with self.call("pods_pending") as world:

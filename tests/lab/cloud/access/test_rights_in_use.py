@@ -97,6 +97,11 @@ def calls_of(edges: Edges) -> Iterator[Callable[[], Any]]:
             yield from of_a_reader(edges)
 
 
+def desired(edges: Edges) -> int:
+    groups = edges.autoscaling.groups(CLUSTER)
+    return next(group.desired for group in groups if group.name == WORKERS)
+
+
 def of_a_pass(edges: Edges) -> Iterator[Callable[[], Any]]:
     machine, autoscaling = edges.machine, edges.autoscaling
     yield lambda: autoscaling.heartbeat(machine, WORKERS, Transition.LAUNCHING)
@@ -104,6 +109,7 @@ def of_a_pass(edges: Edges) -> Iterator[Callable[[], Any]]:
     yield lambda: autoscaling.enter_standby(WORKERS, [machine])
     yield lambda: autoscaling.exit_standby(WORKERS, machine)
     yield lambda: autoscaling.complete_hooks(machine, WORKERS, Transition.LAUNCHING)
+    yield lambda: autoscaling.set_desired_capacity(WORKERS, desired(edges))
     yield lambda: commands(edges, machine).restart(machine, "kubelet")
     yield lambda: edges.load_balancing.targets(machine, (CLASSIC,))
     yield lambda: edges.load_balancing.register(machine, CLASSIC)

@@ -1,0 +1,133 @@
+"""Silence that has another explanation does not count against its zone, and each shift ends."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from functions.domain.resources import API_LOAD_BALANCER_TAG
+from functions.errors import RetryableError
+from tests.faults.operating import change_group, come_back_after
+from tests.faults.restores import MINUTE
+from tests.faults.zones import A, B, ZonalCluster
+from tests.unit.functions.builders import CLUSTER, pause
+from tests.unit.functions.worlds import CONTROL_PLANES
+
+BALANCER = "arn-of-the-api"
+
+
+def in_zone(cluster, zone=A):
+    """The control plane comes first."""
+    return [one.id for one in cluster.world.instances.values() if one.zone == zone]
+
+
+def silence(cluster, machines, *, fails_checks):
+    world = cluster.world
+    for one in machines:
+        cluster.outage.dark.discard(one)
+        world.silent.setdefault(one, world.now)
+        world.unreachable.add(one)
+        world.disks.cut_off.add(one)
+        if fails_checks:
+            world.impaired[one] = world.now + 2 * MINUTE
+
+
+def shifted(cluster):
+    return {one.resource for one in cluster.world.zones.active(cluster.world.now)}
+
+
+def is_whole(cluster, dead):
+    cluster.world.mend()
+    voters = sum(one.voter and one.healthy for one in cluster.world.etcd.values())
+    return voters == 3 and cluster.is_at_rest and set(dead).isdisjoint(cluster.world.nodes)
+
+
+@pytest.mark.parametrize("was_dark", [False, True])
+def test_two_dead_hosts_are_repaired_if_the_third_machine_of_their_zone_answers(was_dark):
+    cluster = ZonalCluster()
+    plane, living, worker = in_zone(cluster)
+    if was_dark:
+        cluster.darken(A)
+        cluster.run(4 * MINUTE)
+    silence(cluster, [plane, worker], fails_checks=True)
+    cluster.outage.end()
+    cluster.run(3 * MINUTE)
+    cluster.drive.checks_leases = False
+    assert cluster.time_until(lambda: is_whole(cluster, [plane, worker])) <= 20 * MINUTE
+    assert living in cluster.serving()
+    assert worker not in cluster.world.attachments.values()
+    assert cluster.world.violations == []
+
+
+@pytest.mark.parametrize(("workers", "fails_checks"), [(6, False), (12, True)])
+def test_other_silent_hosts_stop_counting_an_hour_after_their_silence_began(workers, fails_checks):
+    cluster = ZonalCluster(workers)
+    plane, _living, *others = in_zone(cluster)
+    silence(cluster, [plane, *others], fails_checks=fails_checks)
+    cluster.run(3 * MINUTE)
+    cluster.drive.checks_leases = False
+    for _ in range(3):
+        come_back_after(cluster, 15 * MINUTE)
+    assert shifted(cluster)
+    assert cluster.all_run([plane, *others])
+    come_back_after(cluster, 7 * MINUTE)
+    assert cluster.time_until(lambda: not shifted(cluster)) <= 11 * MINUTE
+
+
+def test_failed_status_checks_end_no_impairment_while_no_machine_of_the_zone_answers():
+    cluster = ZonalCluster()
+    machines = in_zone(cluster)
+    silence(cluster, machines, fails_checks=True)
+    cluster.run(3 * MINUTE)
+    cluster.drive.checks_leases = False
+    for _ in range(6):
+        come_back_after(cluster, 15 * MINUTE)
+    assert shifted(cluster)
+    assert cluster.all_run(machines)
+
+
+@pytest.mark.parametrize("announcement", ["cordon", "pause", None])
+def test_workers_whose_reboot_a_person_has_announced_do_not_impair_their_zone(announcement):
+    cluster = ZonalCluster()
+    world, (_, *workers) = cluster.world, in_zone(cluster)
+    for one in workers:
+        if announcement == "cordon":
+            world.nodes[one] = replace(world.nodes[one], unschedulable=True)
+        elif announcement == "pause":
+            world.pauses[one] = pause(one)
+    silence(cluster, workers, fails_checks=False)
+    cluster.run(2 * MINUTE)
+    assert ("zone-impaired" in cluster.alerts) == bool(shifted(cluster)) == (announcement is None)
+
+
+def with_shifted_api():
+    cluster = ZonalCluster()
+    change_group(cluster, CONTROL_PLANES, tags={API_LOAD_BALANCER_TAG: BALANCER})
+    cluster.darken(A)
+    cluster.run_until(lambda: BALANCER in shifted(cluster))
+    return cluster
+
+
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_the_shift_of_the_api_ends_when_the_api_is_lost_and_those_of_the_groups_stay(is_paused):
+    cluster = with_shifted_api()
+    world = cluster.world
+    if is_paused:
+        world.pauses[CLUSTER] = pause(CLUSTER)
+    cluster.lose(in_zone(cluster, B)[0])
+    assert cluster.time_until(lambda: BALANCER not in shifted(cluster)) <= 3 * MINUTE
+    assert shifted(cluster) == {group.arn for group in world.groups.values()}
+
+
+def test_a_short_failure_of_the_api_does_not_end_its_shift():
+    cluster = with_shifted_api()
+    world, until = cluster.world, cluster.world.now + 0.7 * MINUTE
+
+    def fail(call):
+        if call.service == "kubernetes" and world.now < until:
+            raise RetryableError("no answer")
+
+    world.before = fail
+    cluster.run(3 * MINUTE)
+    assert cluster.done("cancel shift") == []

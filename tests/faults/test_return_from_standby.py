@@ -1,0 +1,108 @@
+"""The return from standby ends, and costs at most one healthy worker for each that returns."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from functions.domain.resources import Taint
+from tests.faults.operating import alerts_in_status, change_group, come_back_after
+from tests.faults.restores import MINUTE
+from tests.faults.test_zones import replaced_elsewhere
+from tests.faults.zones import A, B, ZonalCluster
+from tests.unit.functions.builders import WORKERS
+
+
+def group(cluster):
+    return cluster.world.groups[WORKERS]
+
+
+def in_standby(cluster):
+    return [one.id for one in group(cluster).members if one.in_standby]
+
+
+def zone_returns(cluster, minutes=15):
+    cluster.outage.end()
+    cluster.run(MINUTE)
+    cluster.drive.checks_leases = False
+    cluster.run(minutes * MINUTE)
+
+
+def test_an_autoscaler_that_always_takes_the_room_costs_one_worker_for_each_in_standby():
+    cluster, dark = replaced_elsewhere(max_size=6)
+    cluster.world.after = lambda _: change_group(cluster, WORKERS, desired=6)
+    zone_returns(cluster, 30)
+    come_back_after(cluster, 120 * MINUTE)
+    assert (len(cluster.done("replace")), in_standby(cluster)) == (2, dark)
+    assert "--max-size 8" in cluster.text_of("zone-return-stalled")
+
+    cluster.world.after = lambda _: None
+    change_group(cluster, WORKERS, max_size=8)
+    cluster.run_until(lambda: not cluster.world.zones.record.needs_pass)
+    assert (len(cluster.done("replace")), in_standby(cluster)) == (2, [])
+    assert not group(cluster).suspended_processes
+
+
+@pytest.mark.parametrize("suspended", [(), ("AZRebalance",)])
+def test_a_group_of_fixed_size_loses_no_worker_and_its_alert_names_the_way_back(suspended):
+    sizes = {"min_size": 6, "max_size": 6}
+    cluster, dark = replaced_elsewhere(**sizes, suspended_processes=frozenset(suspended))
+    zone_returns(cluster)
+    assert (cluster.done("replace"), in_standby(cluster)) == ([], dark)
+    assert not any(cluster.world.nodes[one].unschedulable for one in dark)
+    assert alerts_in_status(cluster) == cluster.alerts[1:] == ["zone-return-stalled"]
+    assert f"{WORKERS} --max-size 8" in cluster.text_of("zone-return-stalled")
+
+    change_group(cluster, WORKERS, max_size=8)
+    cluster.run_until(lambda: not cluster.world.zones.record.needs_pass)
+    assert cluster.serving() == cluster.workers
+    assert group(cluster).suspended_processes == set(suspended)
+
+
+@pytest.mark.parametrize("sizes", [{}, {"max_size": 6}, {"min_size": 6, "max_size": 7}])
+def test_workers_return_without_any_end_if_their_replacements_never_came(sizes):
+    cluster = ZonalCluster()
+    change_group(cluster, WORKERS, **sizes)
+    cluster.world.sold_out = True
+    cluster.darken(A)
+    cluster.run_until(lambda: len(in_standby(cluster)) == 2)
+    zone_returns(cluster)
+    assert cluster.is_at_rest
+    assert (cluster.serving(), cluster.done("replace")) == (cluster.workers, [])
+
+
+@pytest.mark.parametrize("max_size", [6, 100])
+@pytest.mark.parametrize(
+    "change", [{"unschedulable": True}, {"taints": (Taint("driver", "NoSchedule"),)}]
+)
+def test_no_replacement_ends_for_a_worker_that_takes_no_pods(max_size, change):
+    cluster, (unfit, fit) = replaced_elsewhere(max_size=max_size)
+    zone_returns(cluster, 1)
+    nodes = cluster.world.nodes
+    nodes[unfit] = replace(nodes[unfit], **change)
+    cluster.run(30 * MINUTE)
+    assert len(cluster.done("replace")) == 1
+    assert fit in cluster.serving()
+    assert cluster.world.zones.record.swaps == ()
+
+
+def test_the_last_worker_of_a_zone_with_volumes_does_not_end_for_one_that_returns():
+    cluster = ZonalCluster(2)
+    world = cluster.world
+    cluster.world.groups[WORKERS] = replace(group(cluster), zones=(A, B, "us-east-1c"))
+    cluster.darken(A)
+    cluster.run_until(lambda: in_standby(cluster) and len(cluster.serving()) == 2)
+    old, replacement = sorted(cluster.serving(), key=lambda one: world.instances[one].zone)
+    world.nodes[replacement] = replace(world.nodes[replacement], has_volumes_attached=True)
+    zone_returns(cluster)
+    assert cluster.done("replace") == [old]
+
+
+def test_all_workers_return_at_once_but_only_a_few_replacements_end_in_an_hour():
+    cluster, _ = replaced_elsewhere(15)
+    zone_returns(cluster)
+    assert (in_standby(cluster), len(cluster.done("replace"))) == ([], 3)
+    come_back_after(cluster, 60 * MINUTE)
+    cluster.run_until(lambda: cluster.is_at_rest)
+    assert (len(cluster.done("replace")), cluster.alerts) == (5, ["zone-impaired"])
