@@ -26,6 +26,8 @@ _WITNESSES = 5
 # More machines than these may fail their status checks because of their data centre.
 _FEW_HOSTS = 3
 DEAD_AFTER = timedelta(hours=1)
+# If no machine of a zone answers, nothing but time tells dead hosts from a dark zone.
+ALL_DEAD_AFTER = timedelta(days=1)
 
 
 @dataclass(frozen=True)
@@ -55,9 +57,14 @@ def machines_to_check(silences: Mapping[str, list[InstanceId]]) -> list[Instance
 def dead_hosts(
     silences: Mapping[str, list[InstanceId]], failing: Collection[InstanceId], facts: ZoneFacts
 ) -> set[InstanceId]:
-    """Return the silent machines that EC2 blames, or that their zone has outlived for an hour."""
-    silent = (one for there in silences.values() for one in there)
-    return {one for one in silent if one in failing or _silent_for(one, facts) >= DEAD_AFTER}
+    """Return the silent machines that EC2 blames, or that have been silent for too long."""
+    lone = {one for there in silences.values() for one in there}
+    return {
+        one
+        for one in facts.cluster.joined_zones
+        if (one in lone and one in failing)
+        or _silent_for(one, facts) >= (DEAD_AFTER if one in lone else ALL_DEAD_AFTER)
+    }
 
 
 def _silent_for(machine: InstanceId, facts: ZoneFacts) -> timedelta:

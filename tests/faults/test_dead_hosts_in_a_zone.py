@@ -75,16 +75,20 @@ def test_other_silent_hosts_stop_counting_an_hour_after_their_silence_began(work
     assert cluster.time_until(lambda: not shifted(cluster)) <= 11 * MINUTE
 
 
-def test_failed_status_checks_end_no_impairment_while_no_machine_of_the_zone_answers():
+def test_a_zone_in_which_no_machine_answers_is_avoided_for_a_day_despite_failed_status_checks():
     cluster = ZonalCluster()
     machines = in_zone(cluster)
     silence(cluster, machines, fails_checks=True)
     cluster.run(3 * MINUTE)
     cluster.drive.checks_leases = False
-    for _ in range(6):
+    for one in machines:
+        cluster.world.silent[one] -= 23 * 60 * MINUTE
+    for _ in range(5):
         come_back_after(cluster, 15 * MINUTE)
     assert shifted(cluster)
     assert cluster.all_run(machines)
+    assert cluster.time_until(lambda: is_whole(cluster, machines)) <= 15 * MINUTE
+    assert cluster.world.violations == []
 
 
 @pytest.mark.parametrize("announcement", ["cordon", "pause", None])
