@@ -21,6 +21,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from infra import deploy as functions
 from infra.cluster.applying import apply_add_ons, apply_pod_network
+from infra.cluster.autoscaler_tags import ensure_tags
 from infra.cluster.backups import authorities_path, what_stays
 from infra.cluster.checking import Checked, check, read_cluster_file
 from infra.cluster.cluster_spec import ClusterSpec, read_spec
@@ -231,7 +232,8 @@ def allow_scaling(description: ClusterSpec, session: Any, say: Say) -> None:
     """Set the described size of every group, because the functions can let machines join now.
 
     A size that the file does not give comes from the template's default. A group that was scaled
-    later keeps its size until the count in the file changes: see `ensure_size`.
+    later keeps its size until the count in the file changes: see `ensure_size`. Only then
+    does a group get its tags for the Cluster Autoscaler.
     """
     name = description.name
     autoscaling = session.client("autoscaling")
@@ -244,7 +246,16 @@ def allow_scaling(description: ClusterSpec, session: Any, say: Say) -> None:
         least = int(workers["Minimum"])
         wanted = int(workers["DesiredCount"])
         worker_group = f"regrow-{name}-{group}"
-        ensure_size(autoscaling, worker_group, least=least, wanted=wanted, say=say)
+        is_autoscaled = group in description.autoscaled
+        ensure_size(
+            autoscaling,
+            worker_group,
+            least=least,
+            wanted=wanted,
+            say=say,
+            is_autoscaled=is_autoscaled,
+        )
+        ensure_tags(name, worker_group, description.autoscaler_tags(group), autoscaling, say)
 
 
 def worker_stacks(cluster: str, formation: Any) -> list[str]:

@@ -15,11 +15,13 @@ from typing import Any
 from functions.domain.printable import excerpt, quoted
 from functions.domain.resources import VERSION_TAG
 from infra.cluster.applying import planned_changes
+from infra.cluster.autoscaler_tags import replaced_tags
 from infra.cluster.backups import is_protected
 from infra.cluster.cluster_spec import ClusterSpec, read_spec
 from infra.cluster.given_subnets import (
     check_subnets,
 )
+from infra.cluster.group_zones import full_names
 from infra.cluster.image_features import ADD_ONS, TAG, has_feature, tag_of
 from infra.cluster.images import (
     TO_BE_BUILT,
@@ -29,11 +31,17 @@ from infra.cluster.images import (
     refuse_old_control_planes,
 )
 from infra.cluster.living_machines import refuse_living_machines
-from infra.cluster.manifests import load, refuse_other_addresses, refuse_unfit_pools
+from infra.cluster.manifests import (
+    has_ebs_volumes,
+    load,
+    refuse_other_addresses,
+    refuse_unfit_pools,
+)
 from infra.cluster.network_pods import refuse_untolerated_taints
 from infra.cluster.zones import choose_zones, zones_of
 from infra.deployment import template_files
 from infra.deployment.account_rules import AccountRules
+from infra.deployment.changes import old_and_new
 from infra.deployment.errors import DeploymentError
 from infra.deployment.progress import Say
 from infra.deployment.stack import outputs, parameters_of, standing
@@ -60,6 +68,10 @@ class Checked:
     - `manifest_changes`: the plan's lines about the pod network and the add-ons
     - `issuer`: the URL in the tokens for AWS; empty without `pod_identity`
     - `minor`: the control planes' version of Kubernetes, such as (1, 36), if `pod_roles` need it
+    - `subnet_zones`: the zone of each subnet in order, whether it is given or made
+    - `group_zones`: the full names of the zones of each group of workers that names some
+    - `tag_changes`: the plan's lines about each group's tags for the Cluster Autoscaler
+    - `has_volumes`: whether the file sets up EBS volumes for pods
     """
 
     new: bool
@@ -72,6 +84,10 @@ class Checked:
     manifest_changes: tuple[str, ...] = ()
     issuer: str = ""
     minor: tuple[int, ...] = ()
+    subnet_zones: tuple[str, ...] = ()
+    group_zones: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    tag_changes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    has_volumes: bool = False
 
 
 class Problems:
@@ -148,11 +164,17 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
             workers[group] = with_options(description, group, workers[group], session)
     vpc: Parameters = {}
     zones: tuple[str, ...] = ()
+    subnet_zones: tuple[str, ...] = ()
     with problems.collected():
         if description.subnets:
             vpc = check_subnets(description, ec2, say, parameters_of(cluster_stack or {}))
+            subnet_zones = zones_of(description.subnets, ec2)
         else:
-            zones = _zones_of_network(description, formation, ec2)
+            subnet_zones = zones = _zones_of_network(description, formation, ec2)
+    group_zones = {}
+    for group, typed in description.group_zones.items() if subnet_zones else ():
+        with problems.collected():
+            group_zones[group] = full_names(group, typed, subnet_zones, ec2.meta.region_name)
     rules = description.rules
     with problems.collected():
         rules = rules.over(cluster_stack)
@@ -177,7 +199,22 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
     snapshots_stack = _stack_of(description, "snapshots", formation)
     protects_backups = description.back_up_authorities or is_protected(snapshots_stack)
     minor = minor_of_image(cluster["ImageId"], ec2, description.kubernetes) if pod_roles else ()
-    return Checked(new, cluster, workers, vpc, zones, protects_backups, rules, changes, url, minor)
+    return Checked(
+        *(new, cluster, workers, vpc, zones, protects_backups, rules, changes, url, minor),
+        subnet_zones=subnet_zones,
+        group_zones=group_zones,
+        tag_changes=_tag_changes(description, session.client("autoscaling")),
+        has_volumes=has_ebs_volumes(manifests, pod_roles),
+    )
+
+
+def _tag_changes(description: ClusterSpec, autoscaling: Any) -> dict[str, tuple[str, ...]]:
+    changes = {}
+    for group in description.workers:
+        name, wanted = description.name, description.autoscaler_tags(group)
+        present = replaced_tags(name, f"regrow-{name}-{group}", wanted, autoscaling)
+        changes[group] = tuple(f"tag {line}" for line in old_and_new(present, wanted))
+    return changes
 
 
 def _control_planes(description: ClusterSpec, ec2: Any, say: Say, *, new: bool) -> Parameters:

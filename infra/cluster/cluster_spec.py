@@ -21,7 +21,9 @@ from functions.domain.resources import Transition
 from functions.settings import LABEL_PAIR, Settings
 from infra.cluster.add_ons import PodNetwork, Source, read_add_ons, read_pod_network
 from infra.cluster.addresses import wrong_addresses
+from infra.cluster.autoscaler_tags import too_long_keys, wanted_tags
 from infra.cluster.backups import key_alias
+from infra.cluster.group_zones import read_zones
 from infra.deployment.account_rules import AccountRules
 from infra.deployment.alert_targets import AlertTargets
 from infra.deployment.errors import DeploymentError
@@ -132,6 +134,8 @@ class ClusterSpec:
     - `kubernetes`: a version such as 1.36.3 or 1.36, or empty. Without `ImageId`, Regrow builds it
     - `image_choice`: comes from the command, not from the file
     - `options`: by the name of each group's table, such as `control_planes` or `workers.spot`
+    - `group_zones`: the zones of each group of workers that names some, such as `a` or `us-east-1a`
+    - `autoscaled`: the groups of workers with `autoscaler = true`
     """
 
     name: str
@@ -150,6 +154,11 @@ class ClusterSpec:
     image_choice: ImageChoice = ImageChoice.KEEP
     options: dict[str, Options] = field(default_factory=dict)
     workloads: Workloads = field(default_factory=Workloads)
+    group_zones: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    autoscaled: frozenset[str] = frozenset()
+
+    def autoscaler_tags(self, group: str) -> dict[str, str]:
+        return wanted_tags(self.name, self.workers[group]) if group in self.autoscaled else {}
 
     @property
     def manifests(self) -> tuple[Source, ...]:
@@ -243,6 +252,8 @@ def parse_spec(
         add_ons=read_add_ons(content.get("add_ons", []), folder, read.wrong),
         options=read.options,
         workloads=read_workloads(content, folder, read.wrong),
+        group_zones=read.group_zones,
+        autoscaled=frozenset(read.autoscaled),
     )
     read.addresses(description, deployed)
     read.hooks(description)
@@ -266,6 +277,8 @@ class _Reader:
     folder: Path
     wrong: list[str] = field(default_factory=list)
     options: dict[str, Options] = field(default_factory=dict)
+    group_zones: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    autoscaled: set[str] = field(default_factory=set)
 
     def table(self, path: str, given: object) -> dict[str, Any]:
         """Return the value if it is a table. Otherwise report it, and return an empty table."""
@@ -293,24 +306,26 @@ class _Reader:
         template: Path,
         fields: Mapping[str, str],
         options: tuple[str, ...] = (),
+        others: tuple[str, ...] = (),
     ) -> Parameters:
         """Return the template's parameters that belong to the fields of a table.
 
         `fields` maps each valid field of the table to its parameter. For example, `count = 3` of
         the control planes becomes `{"ControlPlaneCount": "3"}`. A field that is unknown or has an
         invalid value is reported and left out. The fields in `options` go to `self.options`.
+        The caller reads those in `others`.
         """
         declared = parameters(template)
         values: Parameters = {}
         table = self.table(path, given)
         if chosen := {name: table[name] for name in options if name in table}:
             self.options[path] = read_options(path, chosen, self.folder, self.wrong)
-        for name, value in _spread(_without(table, *options), fields).items():
+        for name, value in _spread(_without(table, *options, *others), fields).items():
             field_path = f"{path}.{excerpt(name)}".removeprefix(".")
             text = _text(value)
             if name not in fields:
                 valid = (
-                    (*fields, *options)
+                    (*fields, *options, *others)
                     if path
                     else (*fields, "kubernetes", *RESTORE_FIELDS, *SECTIONS)
                 )
@@ -381,7 +396,21 @@ class _Reader:
         declared = parameters(WORKERS)["GroupName"]
         if wrong := wrong_with(name, declared):
             self.wrong.append(f"{path} is not a valid name for a group; it must be {wrong}")
-        group = self.section(path, given, WORKERS, WORKER_FIELDS, OF_WORKERS)
+        table = self.table(path, given)
+        group = self.section(
+            path, table, WORKERS, WORKER_FIELDS, OF_WORKERS, ("zones", "autoscaler")
+        )
+        if "zones" in table:
+            self.group_zones[name] = read_zones(f"{path}.zones", table["zones"], self.wrong)
+        is_autoscaled = table.get("autoscaler", False)
+        if is_autoscaled is True:
+            self.autoscaled.add(name)
+            self.wrong.extend(too_long_keys(path, group))
+        elif is_autoscaled is not False:
+            self.wrong.append(
+                f"{path}.autoscaler is {quoted(is_autoscaled)}; it must be true or false, without "
+                "quotation marks"
+            )
         labels = group.get("NodeLabels", "").split(",")
         taints = group.get("NodeTaints", "").split(",")
         self.pairs(f"{path}.labels", labels)

@@ -10,7 +10,7 @@ from infra.cluster.backups import PROTECT, is_protected, what_protection_adds
 from infra.cluster.checking import Checked
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.cluster.images import TO_BE_BUILT
-from infra.cluster.planned_stacks import PlannedStack, network_stack, stacks_in
+from infra.cluster.planned_stacks import OF_NEW_NETWORK, PlannedStack, network_stack, stacks_in
 from infra.deployment import names, template_files
 from infra.deployment.changes import old_and_new
 from infra.deployment.stack import deployed_template, outputs, parameters_of, standing
@@ -22,8 +22,6 @@ from infra.deployment.stack_changes import (
 )
 from infra.workloads import roles, user_data
 
-_OF_NEW_NETWORK = "of the new network"
-"""Shown in place of the subnet ids while the network's stack does not exist."""
 _RISK_OF_OPTIONS = (
     "Warning: with a wrong option, no control plane can be replaced or restored. Renew now, "
     "while you watch"
@@ -61,6 +59,8 @@ def differences(
         stack = standing(name, cloudformation)
         protects = planned.parameters.get(PROTECT) == "yes" and not is_protected(stack)
         notes = what_protection_adds(description.name) if protects else ()
+        if group := planned.parameters.get("GroupName"):
+            notes += (*_of_zones(group, stack, planned, checked), *checked.tag_changes[group])
         if stack is None:
             yield StackChange(name, "create", notes + tuple(_as_read(planned, checked)))
             continue
@@ -83,6 +83,21 @@ def _as_read(planned: PlannedStack, checked: Checked) -> Iterator[str]:
         yield from (f"tag {key}: {value}" for key, value in checked.rules.present_tags.items())
     if window := planned.parameters.get("RenewWindow"):
         yield f"RenewWindow: {window}"
+
+
+def _of_zones(
+    group: str, stack: dict[str, Any] | None, planned: PlannedStack, checked: Checked
+) -> Iterator[str]:
+    """Say in words what the ids of a group's subnets mean."""
+    old = set(parameters_of(stack)["SubnetIds"].split(",")) if stack else set()
+    new = set(planned.parameters["SubnetIds"].split(","))
+    if old != new and group in checked.group_zones:
+        yield f"zones: {', '.join(checked.group_zones[group])}"
+        if old - new:
+            yield (
+                "Warning: Auto Scaling replaces the group's workers in other zones, and their EBS "
+                "volumes cannot follow"
+            )
 
 
 def _of_pod_roles(description: ClusterSpec, checked: Checked, formation: Any) -> StackChange:
@@ -139,12 +154,11 @@ def _stacks(
         network_stack_name = names.stack(description.name, "network")
         network = standing(network_stack_name, cloudformation)
         network_outputs = outputs(network or {})
-        subnet_ids = network_outputs.get("SubnetIds", _OF_NEW_NETWORK)
-        subnets = (subnet_ids,)
+        subnets = tuple(network_outputs.get("SubnetIds", OF_NEW_NETWORK).split(","))
     deployed = parameters_of(
         standing(names.stack(description.name, "cluster"), cloudformation) or {}
     )
-    vpc = checked.vpc or {"VpcId": deployed.get("VpcId", _OF_NEW_NETWORK)}
+    vpc = checked.vpc or {"VpcId": deployed.get("VpcId", OF_NEW_NETWORK)}
     yield from stacks_in(subnets, vpc, description, checked)
     listeners = description.listeners.parameters() | description.rules.parameters()
     yield PlannedStack("remediator", template_files.REMEDIATOR, listeners)

@@ -31,7 +31,13 @@ def allow_fewer(autoscaling: Any, name: str, *, most: int) -> None:
 
 
 def ensure_size(
-    autoscaling: Any, name: str, *, least: int, wanted: int, say: Callable[[str], None]
+    autoscaling: Any,
+    name: str,
+    *,
+    least: int,
+    wanted: int,
+    say: Callable[[str], None],
+    is_autoscaled: bool = False,
 ) -> None:
     """Give the group its described size, unless this size was applied before.
 
@@ -39,7 +45,8 @@ def ensure_size(
     The desired capacity is never below `least`. Apart from that, it depends on the tag:
 
     - If the tag has this count, the group keeps its current capacity.
-    - If the tag has another count, the group gets `wanted`, even if it shrinks.
+    - If the tag has another count, the group gets `wanted`, even if it shrinks. An autoscaled
+      group keeps its capacity, because a higher minimum in the file also needs another count.
     - If there is no tag, the group gets `wanted` or keeps a larger capacity.
     """
     answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])
@@ -48,16 +55,16 @@ def ensure_size(
     applied = tags.get(COUNT_TAG)
     current = int(group["DesiredCapacity"])
     is_applied = applied == str(wanted)
-    capacity = current if is_applied else wanted
+    capacity = current if is_applied or (is_autoscaled and applied) else wanted
     desired = max(least, capacity)
     # A group without this tag is from an older version and may have grown since.
     if applied is None:
         desired = max(current, desired)
     if (group["MinSize"], current) != (least, desired):
         say(f"group {name} wants {desired} machines, {least} at least")
-        autoscaling.update_auto_scaling_group(
-            AutoScalingGroupName=name, MinSize=least, DesiredCapacity=desired
-        )
+        # An autoscaler may have changed the capacity since it was read.
+        sizes = {"MinSize": least} | ({} if desired == current else {"DesiredCapacity": desired})
+        autoscaling.update_auto_scaling_group(AutoScalingGroupName=name, **sizes)
     if not is_applied:
         tag = {
             "ResourceId": name,

@@ -9,6 +9,7 @@ import tempfile
 import time
 import urllib.error
 import urllib.request
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Network, ip_network
 from pathlib import Path
@@ -19,12 +20,14 @@ from infra.cluster.manifest_syntax import at, documents, entries, is_text, objec
 from infra.deployment.build_folder import cache
 from infra.deployment.errors import DeploymentError
 from infra.deployment.progress import Say
+from infra.workloads.spec import PodRole
 
 LARGEST_MIB = 16
 _LARGEST = LARGEST_MIB << 20
 SILENCE_S = 30.0
 DOWNLOAD_S = 300.0
 _OF_FLANNEL = ("data", "net-conf.json")
+_EBS_DRIVER = "ebs.csi.aws.com"
 
 
 @dataclass(frozen=True)
@@ -54,6 +57,16 @@ def load(source: Source, say: Say) -> Manifest:
     except DeploymentError as error:
         raise DeploymentError(f"{source} {error}") from error
     return Manifest(source, content)
+
+
+def has_ebs_volumes(manifests: Sequence[Manifest], roles: Sequence[PodRole]) -> bool:
+    """Look for the driver's role, its CSIDriver or a StorageClass. Many CRDs only mention it."""
+    return any("/ebs-csi-" in role.service_account for role in roles) or any(
+        _EBS_DRIVER in (text(one, "provisioner"), text(one, "metadata", "name"))
+        for manifest in manifests
+        if _EBS_DRIVER.encode() in manifest.content
+        for one in manifest.objects()
+    )
 
 
 def refuse_other_addresses(network: PodNetwork, manifest: Manifest) -> None:

@@ -13,6 +13,9 @@ from infra.deployment import template_files
 from infra.deployment.template_files import defaults
 from infra.workloads import issuer
 
+OF_NEW_NETWORK = "of the new network"
+"""A plan shows this in place of an id that the network's stack does not have yet."""
+
 
 @dataclass(frozen=True)
 class PlannedStack:
@@ -53,6 +56,12 @@ def stacks_in(
     yield _planned(description, "cluster", template_files.CLUSTER, cluster, "control-plane")
     for group, parameters in checked.workers.items():
         workers = {**parameters, **subnet_ids}
+        if zones := checked.group_zones.get(group):
+            subnet_of = dict(zip(checked.subnet_zones, subnets, strict=False))
+            workers["SubnetIds"] = ",".join(subnet_of.get(zone, OF_NEW_NETWORK) for zone in zones)
+            if len(zones) == 1:
+                # A zonal shift would leave this group no zone to launch in.
+                workers["SurviveZones"] = "false"
         if checked.issuer:
             workers["ServiceVpcId"] = vpc["VpcId"]
         yield _planned(description, f"workers-{group}", template_files.WORKERS, workers, group)
@@ -70,7 +79,7 @@ def _planned(
     A parameter that the file no longer has would otherwise keep its old value. `group` is the end
     of the group's name, such as `control-plane`.
     """
-    parameters = {**defaults(template), "ClusterName": description.name, **given}
+    parameters = {**defaults(template), "ClusterName": description.name}
     shared = {
         "SurviveZones": description.cluster.get("SurviveZones", "false"),
         "PodIdentity": description.workloads.identity,
@@ -78,4 +87,4 @@ def _planned(
     }
     parameters |= {name: value for name, value in shared.items() if name in parameters}
     name = f"regrow-{description.name}-{group}" if group else ""
-    return PlannedStack(part, template, parameters, name)
+    return PlannedStack(part, template, {**parameters, **given}, name)

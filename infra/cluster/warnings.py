@@ -16,6 +16,7 @@ from infra.cluster.addresses import nodes_in
 from infra.cluster.checking import Checked
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.cluster.given_subnets import called_services
+from infra.cluster.group_zones import Spread, lost_zone_warning, volume_warnings
 from infra.deployment import template_files
 from infra.deployment.lookups import if_allowed
 from infra.deployment.template_files import defaults
@@ -34,8 +35,19 @@ def warnings_about(spec: ClusterSpec, checked: Checked) -> list[str]:
             "With api_address, the API is reached through one zone, and the control planes use "
             "only two. So the cluster does not survive the loss of each zone."
         )
+    groups = [
+        Spread(
+            name,
+            checked.group_zones.get(name, checked.subnet_zones),
+            defaults(template_files.WORKERS) | given,
+            is_autoscaled=name in spec.autoscaled,
+        )
+        for name, given in spec.workers.items()
+    ]
     found = (
         warning,
+        lost_zone_warning(groups) if spec.cluster.get("SurviveZones") == "true" else None,
+        *(volume_warnings(groups) if checked.has_volumes else ()),
         _too_few_addresses(spec, count),
         _no_registry(spec),
         _no_admission(spec, checked),

@@ -57,6 +57,8 @@ def monthly_cost(spec: ClusterSpec, listed: PriceList, checked: Checked | None =
         lines.append(f"AWS's price list (pricing:GetProducts) cannot be read: {listed.problem}")
     elif not is_complete:
         lines.append("AWS's price list has no single price for the unknown parts.")
+    if spec.autoscaled:
+        lines.append("The Cluster Autoscaler changes the number of workers, and so these costs.")
     return "\n".join([*lines, _NOT_INCLUDED])
 
 

@@ -1,16 +1,21 @@
-"""`regrow check` warns of a zone that holds the quorum, and of the account's key for EBS."""
+"""`regrow check` warns of zones that hold the quorum or may be empty, and of the key for EBS."""
 
 from __future__ import annotations
 
 import re
+import tomllib
 
 import boto3
 import pytest
 from botocore.stub import Stubber
 
+from infra.cluster.add_ons import read_add_ons
 from infra.cluster.checking import Checked
 from infra.cluster.cluster_spec import parse_spec
+from infra.cluster.manifests import has_ebs_volumes, load
 from infra.cluster.warnings import ebs_key_warnings, warnings_about
+from infra.workloads.spec import PodRole
+from lab.drills.recipes import blocks
 
 FILE = {"name": "mine", "image": "ami-0123456789abcdef0", "workers": {"worker": {}}}
 
@@ -39,6 +44,72 @@ def test_given_subnets_count_as_zones_for_the_default_of_three(subnets, warnings
     given = [f"subnet-0123456789abcdef{number}" for number in range(subnets)]
     spec = parse_spec(FILE | {"network": {"subnets": given}})
     assert len(warnings_about(spec, Checked(True, {}, {}))) == warnings
+
+
+def about(workers, *, has_volumes=True, **more):
+    spec = parse_spec(FILE | {"workers": workers} | more)
+    zones = {"zones": tuple("abc"), "subnet_zones": tuple("abc"), "group_zones": spec.group_zones}
+    return warnings_about(spec, Checked(True, {}, {}, has_volumes=has_volumes, **zones))
+
+
+def in_each(zones, **fields):
+    return {zone: {"zones": zone, "count": 1, **fields} for zone in zones}
+
+
+@pytest.mark.parametrize(
+    ("workers", "empty"),
+    [
+        ({"w": {}}, ["a or b or c"]),
+        ({"w": {"count": 3}}, []),
+        ({"w": {"count": 0}}, []),
+        ({"w": {"zones": "a,b"}}, []),
+        ({"w": {"zones": "a,b", "count": 1}}, ["a or b"]),
+        ({"w": {}, **in_each("ab")}, ["c"]),
+        ({"w": {}, **tomllib.loads(blocks("toml")[0])["workers"]}, []),
+        ({"w": {}, **in_each("abc", count=0)}, ["a or b or c"]),
+        ({"w": {}, **in_each("abc", count=0, autoscaler=True)}, []),
+        ({"w": {"count": 3, "autoscaler": True}}, ["a or b or c"]),
+        ({"w": {"count": 3, "minimum": 3, "autoscaler": True}}, []),
+        ({"w": {}, **in_each("abc", taints="db=:NoSchedule")}, ["a or b or c"]),
+        ({"w": {}, **in_each("abc", taints="db=:PreferNoSchedule")}, []),
+        ({"w": {"taints": "db=:NoSchedule"}, **in_each("abc", taints="db=:NoSchedule")}, []),
+    ],
+)
+def test_each_zone_that_may_lose_its_last_worker_is_named_if_there_are_volumes(workers, empty):
+    assert re.findall("can leave (.*?) without a worker", str(about(workers))) == empty
+    assert about(workers, has_volumes=False) == []
+
+
+@pytest.mark.parametrize(
+    ("fields", "has_volumes"),
+    [
+        ("kind: StorageClass, metadata: {name: a}, provisioner: ebs.csi.aws.com", True),
+        ("kind: StorageClass, metadata: {name: a}, provisioner: efs.csi.aws.com", False),
+        ("kind: CSIDriver, metadata: {name: ebs.csi.aws.com}", True),
+        ("kind: ConfigMap, metadata: {name: a}, data: {help: see ebs.csi.aws.com}", False),
+    ],
+)
+def test_a_manifest_shows_that_a_cluster_has_volumes(fields, has_volumes, tmp_path):
+    (source,) = read_add_ons(
+        [{"text": f"apiVersion: v1\n{fields.replace(', ', chr(10))}"}], tmp_path, []
+    )
+    assert has_ebs_volumes([load(source, print)], [PodRole("shop/api")]) is has_volumes
+    assert has_ebs_volumes([], [PodRole("kube-system/ebs-csi-controller-sa")])
+
+
+@pytest.mark.parametrize(
+    ("workers", "warns"),
+    [
+        (in_each("abc"), True),
+        ({"w": {"count": 0}, **in_each("abc")}, True),
+        ({"w": {}, **in_each("abc")}, False),
+        (in_each("a", autoscaler=True), True),
+        (in_each("ab", autoscaler=True), False),
+    ],
+)
+def test_survive_zones_needs_a_group_that_can_launch_in_another_zone(workers, warns):
+    assert ("despite survive_zones" in str(about(workers, survive_zones=True))) is warns
+    assert about(workers) == []
 
 
 @pytest.mark.parametrize(
