@@ -31,9 +31,9 @@ def account_for_recipes(name: str, *, delays: str, progress: Progress) -> Cluste
     return empty_account(name, delays=delays, progress=progress)
 
 
-def blocks(language: str) -> list[str]:
+def blocks(language: str, section: str = "Recipes") -> list[str]:
     page = (CHECKOUT / "docs/workloads.md").read_text()
-    recipes = page.partition("\n## Recipes\n")[2].partition("\n## ")[0]
+    recipes = page.partition(f"\n## {section}\n")[2].partition("\n## ")[0]
     return re.findall(rf"```{language}\n(.*?)```", recipes, re.DOTALL)
 
 
@@ -54,6 +54,10 @@ def use_the_recipes(drill: ExistingDrill) -> None:
         Path(cluster.environment["HOME"], FILE), cluster.programs, cluster.environment
     )
     log = AwsLog(cluster.world.place.log / "aws.log")
+    said = type_command(drill, "check", FILE)
+    drill.findings.append(
+        Finding("each zone keeps a worker", "EBS volume" not in said, said.strip())
+    )
     type_command(drill, "create", FILE)
     type_command(drill, "diff", FILE)
     type_command(drill, "connect")

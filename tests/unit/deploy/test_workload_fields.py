@@ -100,6 +100,17 @@ def test_the_recipes_fit_together_and_init_has_that_of_metrics_server(read, tmp_
     )
 
 
+def test_the_recipe_of_the_autoscaler_gives_its_role_to_the_charts_service_account(read, tmp_path):
+    of_group, at_the_end = blocks("toml", "The Cluster Autoscaler")
+    (policy,), (command,) = (blocks(kind, "The Cluster Autoscaler") for kind in ("json", "sh"))
+    (tmp_path / "autoscaler.json").write_text(policy)
+    spec = read("\n".join(['pod_identity = "on"', "[workers.b]", of_group, at_the_end]))
+    namespace, name = spec.workloads.roles[0].service_account.split("/")
+    assert {namespace, f"rbac.serviceAccount.name={name}"} < set(command.split())
+    assert f"image.tag=v{first_file.KUBERNETES}." in command
+    assert spec.autoscaled == {"b"}
+
+
 def test_another_compression_of_the_same_options_outdates_no_machine():
     deployed = {"Options": base64.b64encode(zlib.compress(b'{"before_join": "a"}', 0)).decode()}
     assert user_data.parameter("g", Options(before_join="a"), deployed) == deployed

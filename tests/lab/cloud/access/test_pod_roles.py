@@ -15,6 +15,7 @@ from infra.deployment.errors import DeploymentError
 from infra.deployment.stack import outputs, standing
 from infra.workloads import issuer
 from infra.workloads.identity import make_roles
+from lab.drills.recipes import blocks
 from tests.lab.cloud.access.account import CLUSTER, IMAGE, outcome
 
 KEY, OTHER_KEY = jwk.RSAKey.generate_key(2048), jwk.RSAKey.generate_key(2048)
@@ -71,11 +72,15 @@ def test_only_the_token_of_its_service_account_gets_a_role(account, role, change
     assert outcome(account.client("sts"), "assume_role_with_web_identity", **asked) == expected
 
 
-def test_even_an_administrators_policy_touches_neither_regrow_nor_a_control_plane(account, role):
-    got = account.client("sts").assume_role_with_web_identity(**request(account, role))
+def keys_of(account, role, **changes):
+    got = account.client("sts").assume_role_with_web_identity(**request(account, role, **changes))
     names = {"access_key_id": "AccessKeyId", "secret_access_key": "SecretAccessKey"}
     names["session_token"] = "SessionToken"
-    keys = {f"aws_{name}": got["Credentials"][field] for name, field in names.items()}
+    return {f"aws_{name}": got["Credentials"][field] for name, field in names.items()}
+
+
+def test_even_an_administrators_policy_touches_neither_regrow_nor_a_control_plane(account, role):
+    keys = keys_of(account, role)
     ec2, cluster = account.client("ec2"), made(account, "cluster")
     plane, worker = (
         account.members(f"regrow-pods-{one}")[0] for one in ("control-plane", "worker")
@@ -125,6 +130,37 @@ def test_even_an_administrators_policy_touches_neither_regrow_nor_a_control_plan
         call("ec2", "authorize_security_group_ingress", GroupId=own, **rule),
         call("ssm", "put_parameter", Name="/shop/colour", Value="red", Type="String"),
     ] == ["ok"] * 4
+
+
+@pytest.mark.usefixtures("role")
+def test_the_role_of_the_autoscaler_resizes_only_the_chosen_workers_of_its_cluster(
+    account, tmp_path
+):
+    (policy,) = blocks("json", "The Cluster Autoscaler")
+    file = tmp_path / "autoscaler.json"
+    file.write_text(policy.replace("mine", "grows"))
+    workers = {"worker": {"autoscaler": True}, "fixed": {}}
+    spec, other = (described(name, str(file), workers=workers) for name in ("grows", "other"))
+    for one in (spec, other):
+        make_stacks(one, account, print)
+        allow_scaling(one, account, print)
+    role = make_roles(spec, PUBLIC, account, print)["shop/api"]
+    keys = keys_of(account, role, iss=made(account, "pod-roles", "grows")["Issuer"])
+    client = account.client("autoscaling", keys)
+
+    def resizes(group):
+        end = {"InstanceId": account.members(group)[0], "ShouldDecrementDesiredCapacity": True}
+        return {
+            outcome(client, "set_desired_capacity", AutoScalingGroupName=group, DesiredCapacity=3),
+            outcome(client, "terminate_instance_in_auto_scaling_group", **end),
+        }
+
+    assert resizes("regrow-grows-worker") == {"ok"}
+    for group in ("grows-fixed", "grows-control-plane", "other-worker"):
+        assert resizes(f"regrow-{group}") == {"AccessDenied"}
+    template = {"LaunchTemplateName": "regrow-grows-worker"}
+    ec2 = account.client("ec2", keys)
+    assert outcome(ec2, "describe_launch_template_versions", **template) == "ok"
 
 
 def plan(account, spec):
