@@ -76,7 +76,10 @@ def test_groups_get_their_zones_and_a_plan_shows_each_change(world: World) -> No
     site = world.site
 
     def spec(count: int, **zones_of: str) -> ClusterSpec:
-        workers = {"all": {}} | {name: {"zones": typed} for name, typed in zones_of.items()}
+        workers = {
+            "all": {"count": 2},
+            **{name: {"zones": typed} for name, typed in zones_of.items()},
+        }
         return described(
             site, "zoned", workers=workers, survive_zones=True, network={"zones": count}
         )

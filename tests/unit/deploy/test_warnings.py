@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import tomllib
+from dataclasses import replace
 
 import boto3
 import pytest
@@ -48,8 +49,9 @@ def test_given_subnets_count_as_zones_for_the_default_of_three(subnets, warnings
 
 def about(workers, *, has_volumes=True, **more):
     spec = parse_spec(FILE | {"workers": workers} | more)
-    zones = {"zones": tuple("abc"), "subnet_zones": tuple("abc"), "group_zones": spec.group_zones}
-    return warnings_about(spec, Checked(True, {}, {}, has_volumes=has_volumes, **zones))
+    checked = Checked(True, {}, {}, zones=tuple("abc"), subnet_zones=tuple("abc"))
+    checked = replace(checked, group_zones=spec.group_zones, has_volumes=has_volumes)
+    return warnings_about(spec, checked)
 
 
 def in_each(zones, **fields):
