@@ -99,10 +99,10 @@ def _done_in(group: Group, zone: str, cluster: ClusterSnapshot, policy: Policy) 
         return "Regrow only observes it."
     if shift and shift.reports_trouble and shift.zone != zone:
         return f"it stays shifted away from {shift.zone}, so it gets no replacements."
-    if not group.survives_zones:
-        return "Regrow may not shift it, so it gets no replacements."
-    if not group.may_avoid(zone):
+    if len(group.zones) == 1:
         return "it has no other zone."
+    if not group.may_avoid(zone):
+        return "Regrow may not shift it, so it gets no replacements."
     if group.role is Role.CONTROL_PLANE:
         return "Regrow shifts it and the API's load balancer away from the zone."
     count = len(cluster.zones.standby.keys() & _ids(group))
