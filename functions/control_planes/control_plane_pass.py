@@ -70,7 +70,7 @@ from functions.domain.facts import (
 )
 from functions.domain.interruptions import effective_notice
 from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, ReconcileRequest
-from functions.domain.resources import Group, GroupInstance, Instance, InstanceId, Role
+from functions.domain.resources import Group, GroupInstance, Instance, InstanceId, Role, Transition
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.cluster_snapshot import (
     ClusterSnapshot,
@@ -481,8 +481,19 @@ def _send_heartbeats(
         if member.waits_in_any_hook:
             verdict = Verdict(VerdictKind.UNDECIDED, "it waits for its turn", group, member)
             facts = Facts(settings.cluster, member.id, clock(), unread, unread, unread)
-            plan = plan_heartbeats(verdict, facts)
-            execute(plan, facts, ports, settings, clock)
+            if member.waits_in_hook(Transition.LAUNCHING):
+                facts = _with_instance(facts, group, ports)
+            execute(plan_heartbeats(verdict, facts), facts, ports, settings, clock)
+
+
+def _with_instance(facts: Facts, group: Group, ports: Ports) -> Facts:
+    """Add the answer of EC2, because the launch hook of a terminated instance must time out."""
+    known = read_or_unknown(lambda: ports.ec2.listed([member.id for member in group.members]))
+    if isinstance(known, Unknown):
+        return facts
+    instance = next((one for one in known if one.id == facts.instance_id), None)
+    fleet = ManagedGroups((group,), ec2_knows_others=bool(known))
+    return replace(facts, instance=instance or Absent(), fleet=fleet)
 
 
 def _requeue(

@@ -16,10 +16,12 @@ from functions.domain import quorum
 from functions.domain.etcd import Etcd
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.policy import Policy
-from functions.domain.resources import InstanceState, Transition
+from functions.domain.resources import LAUNCH_PROCESS, Group, InstanceState, Transition
 from functions.domain.restore import AUTOMATIC_WAIT, Evidence, NoRemedy, Obstacle, Restore, Stage
+from functions.reconcile.cluster_snapshot import suspension_key
 from functions.reconcile.execute import PassResult
 from functions.reconcile.plan import LATER, SOON
+from functions.reconcile.steps.joining import end_suspension
 
 _API_ANSWERS_WITHIN_S = 1.0
 _REPLACED_WITHIN = timedelta(minutes=5)
@@ -48,6 +50,7 @@ def recover_if_lost(probe: ControlPlaneProbe, restorer: Restorer) -> PassResult 
         # The report of the last restore comes before another one takes its place.
         if evidence.last and not evidence.last.is_open:
             read_or_unknown(restorer.announce)
+        _resume_launches(evidence, restorer)
         _abandon_dead_launches(evidence, restorer)
         request = ports.store.restore_request()
         evidence = replace(evidence, at=restorer.clock())
@@ -115,12 +118,33 @@ def _are_all_gone(evidence: Evidence) -> bool:
     return evidence.is_majority_terminated and all(one.is_replacement for one in evidence.machines)
 
 
+def _resume_launches(evidence: Evidence, restorer: Restorer) -> None:
+    """End Regrow's own suspensions, also during a pause, because a snapshot needs a new machine.
+
+    No launch is given up without a quorum, so the suspension has nothing to prevent.
+    """
+    ports = restorer.ports
+
+    def resume(group: Group) -> None:
+        key = suspension_key(group.name)
+        if group.launch_suspended_until or ports.store.flag_set_at(key, now=evidence.at):
+            end_suspension(group.name, ports)
+            ports.log.info("launch_resumed", group=group.name, reason="etcd has lost its quorum")
+
+    for group in evidence.groups:
+        is_suspended = LAUNCH_PROCESS in group.suspended_processes
+        is_healed = restorer.settings.policy.heals(group, evidence.groups)
+        if is_suspended and is_healed and (failure := read_or_unknown(partial(resume, group))):
+            ports.log.info("resume_failed", group=group.name, reason=failure.reason)
+
+
 def _abandon_dead_launches(evidence: Evidence, restorer: Restorer) -> None:
     """Let the group replace a terminated instance that its launch hook holds.
 
     Auto Scaling checks no health before an instance is in service, and a snapshot needs a machine.
+    A pause does not stop this, because no machine is left to protect.
     """
-    if evidence.pause or not evidence.is_initialised or restorer.settings.policy.is_protected:
+    if not evidence.is_initialised or restorer.settings.policy.is_protected:
         return
     ports = restorer.ports
     abandon = partial(ports.autoscaling.complete_hooks, abandon=True)

@@ -21,8 +21,9 @@ MAX_FAILED_LAUNCHES = 3
 def heartbeats(verdict: Verdict, facts: Facts) -> tuple[SendHeartbeat, ...]:
     """Return a heartbeat for each lifecycle hook that holds the machine now.
 
-    If EC2 no longer knows the instance, its hooks may time out, so that its group goes on. Only the
-    terminate hook of a control plane is still extended, until its etcd member is removed.
+    If the instance is terminated or EC2 no longer knows it, its hooks may time out, so that its
+    group goes on. Only the terminate hook of a control plane is still extended, until its etcd
+    member is removed. A stopped instance keeps its hooks, because their end would terminate it.
     """
     group = verdict.group
     if group is None:
@@ -33,7 +34,7 @@ def heartbeats(verdict: Verdict, facts: Facts) -> tuple[SendHeartbeat, ...]:
         and facts.fleet.ec2_knows_others
     )
     transitions: tuple[Transition, ...] = tuple(Transition)
-    if is_forgotten:
+    if is_forgotten or facts.terminated:
         transitions = (Transition.TERMINATING,) if verdict.is_control_plane else ()
     holding = [transition for transition in transitions if verdict.waits_in_hook(transition)]
     return tuple(

@@ -285,7 +285,7 @@ def _unused(world: World, first: int) -> InstanceId:
 def _let_hooks_run_out(world: World) -> None:
     """Time out the lifecycle hooks that were not completed in time, as Auto Scaling does.
 
-    With either hook, a running machine is terminated.
+    With either hook, a running machine is terminated. A terminated one leaves its launch hook.
     """
     for one in [there for group_ in world.groups.values() for there in group_.members]:
         for transition in Transition:
@@ -299,6 +299,10 @@ def _let_hooks_run_out(world: World) -> None:
                     world.instances[one.id], state=InstanceState.TERMINATED, address=None
                 )
                 leave_group(world, one.id)
+            elif one.lifecycle_state == "Pending:Wait" and transition is Transition.LAUNCHING:
+                there = world.instances.get(one.id)
+                if there and there.state is InstanceState.TERMINATED and world.now >= ends:
+                    leave_group(world, one.id)
 
 
 def _take_interrupted(world: World) -> None:
