@@ -79,7 +79,7 @@ from functions.reconcile.cluster_snapshot import (
     facts_of,
     read_cluster,
 )
-from functions.reconcile.decision import Decision, apply_guards
+from functions.reconcile.decision import Decision, apply_guards, is_outdated_failure
 from functions.reconcile.execute import PassResult, execute
 from functions.reconcile.instance_pass import carry_out, retry
 from functions.reconcile.observe import read_facts
@@ -397,6 +397,11 @@ def decide_control_plane(
             plan = plan_control_plane(
                 verdict, facts, state, settings.policy, settings.snapshot_every
             )
+            if is_outdated_failure(plan, verdict, facts, ports):
+                facts = replace(facts, is_outdated=True)
+                plan = plan_control_plane(
+                    verdict, facts, state, settings.policy, settings.snapshot_every
+                )
     if isinstance(facts.instance, Instance):
         instances = {**cluster.instances, facts.instance_id: facts.instance}
         voters = Voters(state.etcd, cluster.groups, instances.values())

@@ -279,6 +279,8 @@ class Facts:
     renewal: Renewal | Unknown | None = None
     # The group's hooks. They are read only if the drain of an outdated machine takes long.
     hooks: tuple[LifecycleHook, ...] = ()
+    # Its group launches from another template or image by now. This is read only if a launch fails.
+    is_outdated: bool = False
 
     @property
     def stopped(self) -> bool:

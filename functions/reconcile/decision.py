@@ -11,7 +11,9 @@ from datetime import datetime
 from functions.domain.assess import Verdict, VerdictKind, assess
 from functions.domain.facts import Facts, read_or_unknown
 from functions.domain.interruptions import effective_notice
+from functions.domain.outdated import Outdated, why_outdated
 from functions.domain.requests import ReconcileRequest
+from functions.domain.resources import Instance
 from functions.reconcile.cluster_snapshot import read_cluster_health
 from functions.reconcile.guards import Refusal, guard
 from functions.reconcile.observe import read_facts
@@ -50,6 +52,9 @@ def decide(
     facts = replace(read, notice=effective_notice(read, settings.policy))
     verdict = assess(facts, mode=settings.policy.mode)
     plan = make_plan(verdict, facts, settings.policy)
+    if is_outdated_failure(plan, verdict, facts, ports):
+        facts = replace(facts, is_outdated=True)
+        plan = make_plan(verdict, facts, settings.policy)
     if plan.repair_action:
         limits = settings.policy.limits
         health = read_or_unknown(
@@ -57,6 +62,18 @@ def decide(
         )
         facts = replace(facts, cluster_health=health)
     return apply_guards(facts, verdict, plan, settings)
+
+
+def is_outdated_failure(plan: Plan, verdict: Verdict, facts: Facts, ports: Ports) -> bool:
+    """Return whether the plan counts a failed launch that its group would not repeat.
+
+    If the group's launch template cannot be read, the failure counts.
+    """
+    group, member, instance = verdict.group, verdict.member, facts.instance
+    if not (plan.counts_failed_launch and group and member and isinstance(instance, Instance)):
+        return False
+    launches = read_or_unknown(lambda: ports.launch_templates.launches(group))
+    return isinstance(why_outdated(member, instance, launches, None, facts.observed_at), Outdated)
 
 
 def apply_guards(facts: Facts, verdict: Verdict, plan: Plan, settings: Settings) -> Decision:

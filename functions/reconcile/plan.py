@@ -395,7 +395,7 @@ class IssueJoinToken(_Step):
     """Ask the function `mint` for the machine's token and bundle. It decides whether to issue them.
 
     `deadline_extensions` run only after `mint` has answered. So the machine does not lose the time
-    in which `mint` fails.
+    in which `mint` fails. If `mint` refuses the machine, the step `if_refused` replaces the alert.
     """
 
     NAME = "Mint"
@@ -405,6 +405,7 @@ class IssueJoinToken(_Step):
     instance: InstanceId
     reason: str
     deadline_extensions: tuple[ExtendJoinDeadline, ...] = ()
+    if_refused: CompleteLifecycleAction | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True)
@@ -636,7 +637,8 @@ class ShiftLaunches(_Step):
 class SuspendLaunches(_Step):
     """Suspend the launches of the group for a while, and send an alert.
 
-    `instance` is the last launch that has failed.
+    `instance` is the last launch that has failed, and `zones` are those of all failures.
+    `group_arn` is set if Regrow may have shifted the group.
     """
 
     NAME = "SuspendLaunch"
@@ -646,6 +648,8 @@ class SuspendLaunches(_Step):
     instance: InstanceId
     group: str
     reason: str
+    zones: frozenset[str] = field(default=frozenset(), compare=False)
+    group_arn: str = field(default="", compare=False)
 
 
 @dataclass(frozen=True)
@@ -909,6 +913,10 @@ class Plan:
                 case ReplaceInstance():
                     return RepairAction.REPLACE
         return None
+
+    @property
+    def counts_failed_launch(self) -> bool:
+        return any(isinstance(step, RecordFailedLaunch) for step in self.steps)
 
     @property
     def only_writes_records(self) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functions.domain.assess import Verdict
 from functions.domain.facts import Absent, Facts, ManagedGroups
-from functions.domain.resources import LAUNCH_PROCESS, Transition
+from functions.domain.resources import LAUNCH_PROCESS, Group, Role, Transition
 from functions.reconcile.plan import (
     CompleteLifecycleAction,
     RecordFailedLaunch,
@@ -46,14 +46,19 @@ def heartbeats(verdict: Verdict, facts: Facts) -> tuple[SendHeartbeat, ...]:
 def abandon_launch(verdict: Verdict, facts: Facts, because: str) -> tuple[Step, ...]:
     """Abandon a launch. After several failures in a row, suspend the launches of the group.
 
-    If all have failed in one zone, shift the group away from it instead.
-    If the operator has suspended the launches already, that suspension stays as it is. There are no
-    steps if no launch hook holds the machine.
+    If their zone is to blame, shift the group away from it instead. The failure of an outdated
+    machine does not count. If the operator has suspended the launches already, that suspension
+    stays as it is. There are no steps if no launch hook holds the machine.
     """
     machine = facts.instance_id
     group = verdict.group
     if group is None or not verdict.waits_in_hook(Transition.LAUNCHING):
         return ()
+    abandon = CompleteLifecycleAction(
+        machine, group.name, Transition.LAUNCHING, because, abandon=True
+    )
+    if facts.is_outdated:
+        return (abandon,)
     zone_of = {one.instance: one.zone for one in facts.failed_launches if one.group == group.name}
     zone_of[machine] = facts.zone
     failures = len(zone_of)
@@ -63,11 +68,20 @@ def abandon_launch(verdict: Verdict, facts: Facts, because: str) -> tuple[Step, 
     steps: list[Step] = [RecordFailedLaunch(machine, group.name, because, facts.zone)]
     if failures >= MAX_FAILED_LAUNCHES and not suspended_by_operator:
         reason = f"{failures} launches in a row failed, most recently {machine}: {because}"
-        suspension = SuspendLaunches(machine, group.name, reason)
-        blames_zone = set(zone_of.values()) == {facts.zone} and group.may_avoid(facts.zone)
+        zones, arn = frozenset(zone_of.values()), group.arn if group.survives_zones else ""
+        suspension = SuspendLaunches(machine, group.name, reason, zones, arn)
+        blames_zone = zones == {facts.zone} and _may_blame_zone(group, verdict, facts.zone)
         shift = ShiftLaunches(group.arn, facts.zone, reason, suspension)
         steps.append(shift if blames_zone else suspension)
-    steps.append(
-        CompleteLifecycleAction(machine, group.name, Transition.LAUNCHING, because, abandon=True)
-    )
-    return tuple(steps)
+    return (*steps, abandon)
+
+
+def _may_blame_zone(group: Group, verdict: Verdict, zone: str) -> bool:
+    """A group launches in its emptiest zone, so launches that would fail anywhere all fail there.
+
+    For workers, a shift tests the other zones, if this version of the launch template has ever
+    worked. For control planes, that test could leave the majority of etcd in one zone for good.
+    """
+    template = verdict.member.template if verdict.member else None
+    has_worked = any(one.in_service and one.template == template for one in group.members)
+    return has_worked and group.role is Role.WORKER and group.may_avoid(zone)

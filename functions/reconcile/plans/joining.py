@@ -6,7 +6,7 @@ from datetime import datetime, timedelta
 
 from functions.domain.assess import Verdict
 from functions.domain.durations import duration_text
-from functions.domain.facts import Facts
+from functions.domain.facts import Absent, Facts
 from functions.domain.join_records import MAX_UNOBSERVED, Admission, Approval, JoinRecord, JoinState
 from functions.domain.resources import (
     STANDALONE,
@@ -38,6 +38,8 @@ SERVING_CERTIFICATE_WITHIN = timedelta(minutes=5)
 _STORED_EVERY = MAX_UNOBSERVED / 3
 # Machines that a group launches together reach their join deadlines within this time.
 SIMULTANEOUS_WITHIN = timedelta(seconds=10)
+# Even if its event is lost and one sweep fails, a new machine has its first pass within this time.
+_USUAL_WAIT = timedelta(minutes=3)
 
 
 def plan_join(
@@ -111,8 +113,28 @@ def plan_join(
         steps.append(IssueJoinToken(facts.instance_id, verdict.reason, extensions))
     else:
         # Store the admission first, because `mint` reads it.
-        steps += (*extensions, IssueJoinToken(facts.instance_id, verdict.reason))
+        if_refused = _make_way(verdict, facts, launched_at)
+        steps += (*extensions, IssueJoinToken(facts.instance_id, verdict.reason, (), if_refused))
     return (*steps, Requeue(SOON, progress))
+
+
+def _make_way(
+    verdict: Verdict, facts: Facts, launched_at: datetime
+) -> CompleteLifecycleAction | None:
+    """Return the step that abandons a worker which had to wait for its first call of `mint`.
+
+    A pause, such as that of an upgrade, has held it while the cluster and its group may have
+    changed. So its refusal is no failed launch. Its successor does not wait, and then counts.
+    """
+    group = verdict.group
+    is_held = verdict.waits_in_hook(Transition.LAUNCHING) and not verdict.is_control_plane
+    is_new = isinstance(facts.node, Absent) and not (facts.join_records or facts.record)
+    if not (group and is_held and is_new) or facts.observed_at - launched_at < _USUAL_WAIT:
+        return None
+    reason = "it has waited for Regrow, and its group may launch another image by now"
+    return CompleteLifecycleAction(
+        facts.instance_id, group.name, Transition.LAUNCHING, reason, abandon=True
+    )
 
 
 def has_open_join(facts: Facts) -> bool:
@@ -175,6 +197,7 @@ def _wait_for_other_failures(
     if (
         group is None
         or group.role is Role.CONTROL_PLANE
+        or facts.is_outdated
         or not verdict.waits_in_hook(Transition.LAUNCHING)
     ):
         return ()

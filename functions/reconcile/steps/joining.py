@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from datetime import datetime, timedelta
+from functools import partial
 
 from functions.domain import alert_texts
-from functions.domain.facts import FailedLaunch, read_or_unknown
+from functions.domain.facts import FailedLaunch, Unknown, read_or_unknown
 from functions.domain.resources import STANDALONE, InstanceId, Role, Transition
 from functions.domain.zones import ShiftKind, ZonalShift
 from functions.errors import ConfigurationError, RetryableError
@@ -24,6 +25,7 @@ from functions.reconcile.plan import (
     SuspendLaunches,
 )
 from functions.reconcile.ports import Ports
+from functions.reconcile.steps.hooks import complete
 from functions.reconcile.steps.results import MustWait, Unchanged
 
 _DAY = timedelta(days=1)
@@ -49,6 +51,10 @@ def issue_token(step: IssueJoinToken, ports: Ports, *, at: datetime) -> MustWait
             return None
         case "is_minted" | "nothing":
             return Unchanged()
+        case "refused" if step.if_refused:
+            complete(step.if_refused, ports)
+            reason = f"its launch is abandoned, because {step.if_refused.reason}: {answer.reason}"
+            return MustWait(reason, LATER)
         case "refused":
             message = alert_texts.join_refused(step.instance, answer.reason)
             notify(ports, message, now=at)
@@ -156,16 +162,40 @@ def suspend_launch(
 ) -> Unchanged | None:
     """Suspend the launches of a group that would go on launching.
 
-    If only a hook of the user holds the machine, Regrow cannot abandon the launch.
+    If only a hook of the user holds the machine, Regrow cannot abandon the launch. Failures in a
+    zone that the group avoids by now need no suspension.
     """
     if not ports.autoscaling.holds(step.instance, step.group, Transition.LAUNCHING):
+        return Unchanged()
+    shifts = _shifts_of(step.group_arn, ports)
+    if isinstance(shifts, Unknown):
+        shifts = ()
+    if any(one.is_applied and step.zones == {one.zone} for one in shifts):
         return Unchanged()
     until = at + lasting
     remember_suspension(step.group, until, ports, now=at)
     ports.autoscaling.suspend_launch(step.group, step.reason, until=until)
     message = alert_texts.launches_suspended(step.group, step.reason, until, lasting)
     notify(ports, message, now=at)
+    for shift in shifts:
+        if failure := read_or_unknown(partial(_cancel_if_disproved, shift, ports)):
+            ports.log.info("zone_call_failed", reason=failure.reason)
     return None
+
+
+def _cancel_if_disproved(shift: ZonalShift, ports: Ports) -> None:
+    """Launches have failed in another zone too. The zone pass ends a shift of an impaired zone."""
+    is_for_launches = shift.kind is ShiftKind.FAILED_LAUNCHES
+    if is_for_launches and ports.store.zone_record().impaired_zone != shift.zone:
+        ports.zonal_shifts.cancel(shift)
+
+
+def _shifts_of(group_arn: str, ports: Ports) -> tuple[ZonalShift, ...] | Unknown:
+    """Practice runs are left out, because they end soon."""
+    found = read_or_unknown(lambda: ports.zonal_shifts.of([group_arn]) if group_arn else ())
+    if isinstance(found, Unknown):
+        return found
+    return tuple(one for one in found if one.kind is not ShiftKind.PRACTICE_RUN)
 
 
 def shift_launches(
@@ -175,21 +205,15 @@ def shift_launches(
     group, shifts = step.otherwise.group, ports.zonal_shifts
     if not ports.autoscaling.holds(step.otherwise.instance, group, Transition.LAUNCHING):
         return Unchanged()
-
-    def avoided() -> set[str]:
-        found = shifts.of([step.group_arn])
-        return {one.zone for one in found if one.kind is not ShiftKind.PRACTICE_RUN}
-
     shift = ZonalShift(step.group_arn, step.zone, ShiftKind.FAILED_LAUNCHES)
-    if read_or_unknown(avoided) == set():
+    if _shifts_of(step.group_arn, ports) == ():
         failure = read_or_unknown(lambda: shifts.start(shift, lasting=_SHIFT_LASTS))
         if failure is None:
             message = alert_texts.launches_shifted(group, step.zone, step.reason, at + _SHIFT_LASTS)
             notify(ports, message, now=at)
             return None
         ports.log.info("zone_call_failed", reason=failure.reason)
-    if read_or_unknown(avoided) != {step.zone}:
-        suspend_launch(step.otherwise, ports, at=at, lasting=suspension)
+    suspend_launch(step.otherwise, ports, at=at, lasting=suspension)
     return Unchanged()
 
 
