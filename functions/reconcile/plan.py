@@ -519,7 +519,8 @@ class TakeSnapshot(_Step):
     A failure delays no other step. It causes an alert if the snapshot is `overdue`. With
     `wait_for_result`, a later pass checks a snapshot that takes long. For a lasting snapshot,
     `lasting_of` is etcd's cluster id. With `only_starts`, even a quick result is left to later.
-    `is_extra` means that no regular snapshot is due.
+    `is_extra` means that no regular snapshot is due. If its command fails on a control plane, the
+    next of the `candidates` takes the snapshot. Only the failure of the last one counts.
     """
 
     NAME = "TakeSnapshot"
@@ -533,6 +534,7 @@ class TakeSnapshot(_Step):
     lasting_of: str = ""
     only_starts: bool = False
     is_extra: bool = False
+    candidates: tuple[InstanceId, ...] = field(default=(), compare=False)
 
 
 @dataclass(frozen=True)

@@ -18,6 +18,7 @@ from functions.control_planes.plans.etcd_changes import (
     due_lasting_snapshot,
     due_snapshot,
     remove_member,
+    snapshot_candidates,
     unfinished_snapshot,
 )
 from functions.domain import quorum
@@ -718,15 +719,14 @@ def plan_snapshot(state: ControlPlaneState, snapshot_every: timedelta) -> Plan:
 
     Unlike the snapshot before a removal, this step orders further passes until its result is known.
     """
-    due = (
-        due_snapshot(state, snapshot_every)
-        or unfinished_snapshot(state)
-        or due_lasting_snapshot(state, snapshot_every)
-    )
+    due = due_snapshot(state, snapshot_every)
+    if due is None and (unfinished := unfinished_snapshot(state)):
+        return Plan((replace(unfinished, wait_for_result=True),))
+    due = due or due_lasting_snapshot(state, snapshot_every)
     if due is None:
         return Plan()
-    awaited = replace(due, wait_for_result=True)
-    return Plan((awaited,))
+    candidates = snapshot_candidates(due.executor, state)
+    return Plan((replace(due, wait_for_result=True, candidates=candidates),))
 
 
 def _register(

@@ -69,7 +69,9 @@ def remove_member(
     ):
         snapshot = snapshot or TakeSnapshot(executor, reason, is_extra=True)
     if snapshot:
-        steps.append(replace(snapshot, executor=executor, only_starts=is_dead))
+        due = replace(snapshot, executor=executor, only_starts=is_dead)
+        # Another candidate could be the machine whose member is removed.
+        steps.append(replace(due, candidates=(executor,)))
     if member.is_leader and not is_dead:
         new_leader = quorum.best_new_leader(etcd, member)
         if new_leader:
@@ -132,6 +134,13 @@ def due_snapshot(
         return None
     is_overdue = due.age is None or due.age >= 2 * every
     return TakeSnapshot(state.queried_instance, reason or due.reason, is_overdue)
+
+
+def snapshot_candidates(executor: InstanceId, state: ControlPlaneState) -> tuple[InstanceId, ...]:
+    """Return the executor and one more healthy voter. Each attempt loads etcd, so two must do."""
+    members = state.member_by_instance
+    others = (one for one, member in members.items() if member.voter and member.healthy)
+    return (executor, *sorted(set(others) - {executor})[:1])
 
 
 def unfinished_snapshot(state: ControlPlaneState) -> TakeSnapshot | None:

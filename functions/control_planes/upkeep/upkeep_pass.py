@@ -53,7 +53,8 @@ def run_upkeep(
             id_ for id_, one in cluster.instances.items() if one.state is InstanceState.RUNNING
         }
         machines = running & (state.joined | state.member_by_instance.keys())
-        upkeep, reports = _read(machines, stored, ports, now)
+        silent = {one for one, member in state.member_by_instance.items() if not member.responds}
+        upkeep, reports = _read(machines, stored, ports, now, silent)
         pauses = ports.store.pauses()
         restrictions = restrictions_of(cluster, settings.cluster, settings.policy, pauses, now)
         move = None if upkeep.working else next_task(state, reports, restrictions)
@@ -80,20 +81,28 @@ def read_dates(machines: Collection[InstanceId], ports: Ports, *, now: datetime)
 
 
 def _read(
-    machines: Collection[InstanceId], stored: Upkeep | None, ports: Ports, now: datetime
+    machines: Collection[InstanceId],
+    stored: Upkeep | None,
+    ports: Ports,
+    now: datetime,
+    silent: Collection[InstanceId] = (),
 ) -> tuple[Upkeep, dict[InstanceId, Report]]:
-    """Return the new record, and the answers of this moment."""
+    """Return the new record, and the answers of this moment.
+
+    A failure on a `silent` machine is no problem of the upkeep. Its member or zone has an alert.
+    """
     with ports.thread_pool(len(machines) or 1) as pool:
         asks = [partial(ports.commands.upkeep, machine) for machine in sorted(machines)]
         answers = dict(zip(sorted(machines), pool.map(read_or_unknown, asks), strict=True))
     reports = {one: answer for one, answer in answers.items() if isinstance(answer, Report)}
-    problem = next((one.reason for one in answers.values() if isinstance(one, Unknown)), "")
+    failures = {one: why.reason for one, why in answers.items() if isinstance(why, Unknown)}
+    problem = next((reason for one, reason in failures.items() if one not in silent), "")
     before = stored or Upkeep(now, now, now)
     known = {one: report for one, report in before.reports.items() if one in machines}
     known |= {one: report for one, report in reports.items() if not report.works_on}
     dates = [one.certificate.renew_at for one in known.values() if one.certificate]
     due = [now + _DUE_AFTER, *(date for date in dates if date > now)]
-    if problem or not known:
+    if failures or not known:
         due.append(now + _patience(known.values(), now))
     quiet_until, working = before.quiet_until, ""
     for machine, report in reports.items():

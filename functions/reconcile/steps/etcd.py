@@ -181,14 +181,14 @@ def _snapshot_is_stored(step: TakeSnapshot, ports: Ports, settings: Settings, at
     if isinstance(running, RunningSnapshot) and at < running.at + SNAPSHOT_ENDS_WITHIN:
         if step.only_starts or not running.command:
             return False
-        if not _finish_snapshot(running, ports, settings, at, wait=False):
+        if not _finish_snapshot(step, running, ports, settings, at, wait=False):
             return False
         if running.key.startswith(LASTING_PREFIX) == bool(step.lasting_of):
             return True
     begun = _begin_snapshot(step, ports, settings, at)
     if begun is None or step.only_starts:
         return False
-    return _finish_snapshot(begun, ports, settings, at, wait=True)
+    return _finish_snapshot(step, begun, ports, settings, at, wait=True)
 
 
 def _begin_snapshot(
@@ -234,17 +234,30 @@ def _next_key(step: TakeSnapshot, ports: Ports, settings: Settings, at: datetime
 
 
 def _finish_snapshot(
-    running: RunningSnapshot, ports: Ports, settings: Settings, at: datetime, *, wait: bool
+    step: TakeSnapshot,
+    running: RunningSnapshot,
+    ports: Ports,
+    settings: Settings,
+    at: datetime,
+    *,
+    wait: bool,
 ) -> bool:
     """Return whether the snapshot is stored, and record its result in the table.
 
-    Raises PermanentError if the snapshot has failed.
+    Raises PermanentError if the snapshot has failed, and no other control plane is left to try.
     """
     try:
         snapshot = ports.commands.snapshot(running, wait=wait)
-    except PermanentError:
+    except PermanentError as error:
         ports.store.end_snapshot(running)
-        raise
+        left = step.candidates
+        if running.instance in left:
+            left = left[left.index(running.instance) + 1 :]
+        if not left:
+            raise
+        ports.log.info("snapshot_failed", asked=running.instance, reason=str(error), then=left[0])
+        _begin_snapshot(replace(step, executor=left[0]), ports, settings, at)
+        return False
     if snapshot is None:
         return False
     last = ports.store.stored_snapshot()

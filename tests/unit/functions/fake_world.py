@@ -137,6 +137,8 @@ class World:
     snapshot_begun: RunningSnapshot | None = None
     snapshot_begun_until: datetime = NOW
     snapshot_takes: timedelta = timedelta(0)
+    # Control planes on which each snapshot fails.
+    full_disks: set[InstanceId] = field(default_factory=set)
     # The end time and the snapshot key of each command.
     snapshot_commands: dict[str, tuple[datetime, str]] = field(default_factory=dict)
     # The machine for which kubeadm's upload-certs has stored the certificates.

@@ -1756,7 +1756,8 @@ class FakeCommands(_Edge):
                 world.violations.append("the lasting snapshot is overwritten")
             command = f"command-{len(world.snapshot_commands)}"
             world.snapshot_commands[command] = (world.now + lasts, key)
-            world.disks.save_snapshot(world, on, key)
+            if on not in world.full_disks:
+                world.disks.save_snapshot(world, on, key)
             return command
 
     def snapshot(self, begun: RunningSnapshot, *, wait: bool) -> Snapshot | None:
@@ -1766,6 +1767,10 @@ class FakeCommands(_Edge):
                 return None
             if world.snapshot_takes > COMMAND_ENDS:
                 raise PermanentError(f"snapshot on {begun.instance}: Execution Timed Out")
+            if begun.instance in world.disks.cut_off:
+                raise PermanentError(f"snapshot on {begun.instance}: DeliveryTimedOut")
+            if begun.instance in world.full_disks:
+                raise PermanentError(f"snapshot on {begun.instance}: no space left on device")
             saved = world.disks.bucket[key]
             versions = Versions(**saved.versions) if saved.versions else None
             authorities = AUTHORITIES if versions else ()
