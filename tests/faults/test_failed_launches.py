@@ -133,3 +133,13 @@ def test_failures_in_a_zone_that_the_group_avoids_by_now_suspend_nothing(avoided
     cluster.run_until(lambda: len(cluster.done("abandon launch")) == 3)
     assert bool(cluster.done("suspend launch")) == is_suspended
     assert len(shifts(cluster)) == 1
+
+
+def test_a_refused_control_plane_keeps_its_turn_after_a_pause():
+    """Only a plan may end a control plane, because `without_loss` checks it."""
+    cluster = Cluster.of(3, ASK)
+    cluster.world.pauses[CLUSTER] = pause(minutes=12)
+    cluster.world.refused = dict.fromkeys(NEW_MACHINES, "its image is too old")
+    cluster.lose(THIRD)
+    cluster.run(14 * MINUTE)
+    assert ("join-refused" in cluster.alerts, cluster.done("abandon launch")) == (True, [])

@@ -10,6 +10,7 @@ from functions.domain.resources import InstanceState, Transition
 from functions.reconcile.plan import SuspendLaunches
 from functions.reconcile.steps.joining import suspend_launch
 from tests.faults.operating import change_group
+from tests.faults.protected import HEAL, Protected
 from tests.faults.restores import (
     ASK,
     FIRST,
@@ -85,6 +86,15 @@ def test_a_lost_quorum_ends_the_suspension_during_a_pause_but_nothing_is_restore
     cluster.ask()
     cluster.run(5 * MINUTE)
     assert cluster.world.disks.api_answers
+
+
+def test_a_lost_quorum_ends_the_suspension_of_protected_control_planes_too():
+    cluster = Protected.at(HEAL)
+    until = cluster.world.now + 30 * MINUTE
+    change_group(cluster, suspended_processes=frozenset({"Launch"}), launch_suspended_until=until)
+    cluster.lose(FIRST, SECOND)
+    cluster.run(2 * MINUTE)
+    assert not is_suspended(cluster)
 
 
 def test_a_lost_quorum_does_not_end_the_operators_suspension():

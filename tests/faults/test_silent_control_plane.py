@@ -49,7 +49,12 @@ def test_the_authorities_are_saved_without_an_alert_if_the_first_machine_asked_g
     world = cluster.world
     world.snapshot_details.clear()
     world.disks.are_authorities_saved = False
-    world.before = lambda call: call.method == "back_up_authorities" and cluster.darken(A)
+
+    def darken(call):
+        if call.method == "back_up_authorities":
+            cluster.darken(A)
+
+    world.before = darken
     without_snapshot(cluster).run(12 * MINUTE)
     assert world.disks.are_authorities_saved
     assert cluster.alerts == ["zone-impaired"]

@@ -35,7 +35,8 @@ def heartbeats(verdict: Verdict, facts: Facts) -> tuple[SendHeartbeat, ...]:
     )
     transitions: tuple[Transition, ...] = tuple(Transition)
     if is_forgotten or facts.terminated:
-        transitions = (Transition.TERMINATING,) if verdict.is_control_plane else ()
+        is_control_plane = verdict.is_control_plane or group.role is Role.CONTROL_PLANE
+        transitions = (Transition.TERMINATING,) if is_control_plane else ()
     holding = [transition for transition in transitions if verdict.waits_in_hook(transition)]
     return tuple(
         SendHeartbeat(facts.instance_id, group.name, transition, verdict.reason)

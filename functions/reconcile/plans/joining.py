@@ -127,9 +127,10 @@ def _make_way(
     changed. So its refusal is no failed launch. Its successor does not wait, and then counts.
     """
     group = verdict.group
-    is_held = verdict.waits_in_hook(Transition.LAUNCHING) and not verdict.is_control_plane
+    if not (group and group.role is Role.WORKER and verdict.waits_in_hook(Transition.LAUNCHING)):
+        return None
     is_new = isinstance(facts.node, Absent) and not (facts.join_records or facts.record)
-    if not (group and is_held and is_new) or facts.observed_at - launched_at < _USUAL_WAIT:
+    if not is_new or facts.observed_at - launched_at < _USUAL_WAIT:
         return None
     reason = "it has waited for Regrow, and its group may launch another image by now"
     return CompleteLifecycleAction(
