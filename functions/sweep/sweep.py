@@ -22,7 +22,12 @@ from functions.domain.policy import Mode
 from functions.domain.requests import QueuedRequest
 from functions.domain.resources import LAUNCH_PROCESS, Group, InstanceId, Role
 from functions.errors import ConfigurationError, RetryableError
-from functions.reconcile.cluster_snapshot import ClusterSnapshot, read_cluster, with_memory
+from functions.reconcile.cluster_snapshot import (
+    ClusterSnapshot,
+    read_cluster,
+    suspension_key,
+    with_memory,
+)
 from functions.reconcile.instance_pass import ALERT_EVERY
 from functions.reconcile.notify import (
     PASS_TIMEOUT,
@@ -34,7 +39,7 @@ from functions.reconcile.notify import (
 from functions.reconcile.observe import read_restrictions
 from functions.reconcile.observing import end_observations
 from functions.reconcile.ports import Ports
-from functions.reconcile.steps.joining import end_suspension, remember_suspension
+from functions.reconcile.steps.joining import remember_suspension
 from functions.reconcile.steps.node import remove_overdue_finalizers
 from functions.settings import Settings
 from functions.sweep.findings import (
@@ -307,6 +312,8 @@ def _resume_launches(
 
     If this fails or a pause applies, the next sweep tries again. If the operator has already
     resumed the launches, only the tags are left to delete.
+
+    The failed launches of the group are deleted too, so that their count begins again.
     """
     for group in groups:
         until = group.launch_suspended_until
@@ -321,7 +328,9 @@ def _resume_launches(
             if is_suspended and restrictions.pause(group.name):
                 remember_suspension(group.name, until, ports, now=now)
                 continue
-            end_suspension(group.name, ports)
+            ports.store.reset_failed_launches(group.name)
+            ports.autoscaling.resume_launch(group.name)
+            ports.store.clear_flag(suspension_key(group.name))
         except (RetryableError, ConfigurationError) as error:
             ports.log.info("resume_failed", group=group.name, reason=str(error))
             ports.log.count("resume_failed")

@@ -21,7 +21,6 @@ from functions.domain.restore import AUTOMATIC_WAIT, Evidence, NoRemedy, Obstacl
 from functions.reconcile.cluster_snapshot import suspension_key
 from functions.reconcile.execute import PassResult
 from functions.reconcile.plan import LATER, SOON
-from functions.reconcile.steps.joining import end_suspension
 
 _API_ANSWERS_WITHIN_S = 1.0
 _REPLACED_WITHIN = timedelta(minutes=5)
@@ -121,14 +120,15 @@ def _are_all_gone(evidence: Evidence) -> bool:
 def _resume_launches(evidence: Evidence, restorer: Restorer) -> None:
     """End Regrow's own suspensions, also during a pause, because a snapshot needs a new machine.
 
-    No launch is given up without a quorum, so the suspension has nothing to prevent.
+    No launch is given up without a quorum, so the suspension has nothing to prevent. The sweep
+    deletes its tags, because only that function has the right.
     """
     ports = restorer.ports
 
     def resume(group: Group) -> None:
         key = suspension_key(group.name)
         if group.launch_suspended_until or ports.store.flag_set_at(key, now=evidence.at):
-            end_suspension(group.name, ports)
+            ports.autoscaling.resume_process(group.name, LAUNCH_PROCESS)
             ports.log.info("launch_resumed", group=group.name, reason="etcd has lost its quorum")
 
     for group in evidence.groups:

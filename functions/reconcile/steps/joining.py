@@ -217,13 +217,6 @@ def shift_launches(
     return Unchanged()
 
 
-def end_suspension(group: str, ports: Ports) -> None:
-    """End Regrow's suspension of launches, and let the count of failed launches begin again."""
-    ports.store.reset_failed_launches(group)
-    ports.autoscaling.resume_launch(group)
-    ports.store.clear_flag(suspension_key(group))
-
-
 def remember_suspension(group: str, until: datetime, ports: Ports, *, now: datetime) -> None:
     """Keep the end of a suspension in the table, because Terraform may remove its tag.
 
