@@ -100,9 +100,7 @@ class RunningDrain:
             return SOON
         return LATER if ends_at or self.facts.is_stopping else SLOW_REQUEUE
 
-    def plan_eviction(
-        self, *, overdue: bool = False, since: datetime | None = None, in_order: bool = False
-    ) -> EvictionPlan:
+    def plan_eviction(self, *, overdue: bool = False, in_order: bool = False) -> EvictionPlan:
         """Decide about each pod of this drain now. `pod_eviction.py` explains the parameters."""
         other_nodes = self.facts.remaining_nodes
         return plan_eviction(
@@ -110,7 +108,7 @@ class RunningDrain:
             self.policy,
             overdue=overdue,
             at=self.facts.observed_at,
-            since=since,
+            since=self.node.cordoned_since(self.facts.observed_at),
             in_order=in_order,
             ends_at=self.facts.observed_at if self.facts.is_stopping else self.schedule.ends_at,
             other_nodes=None if isinstance(other_nodes, Unknown) else other_nodes,
@@ -213,7 +211,6 @@ def _drain_steps(drain: RunningDrain) -> tuple[Step, ...]:
     has_time_for_order = schedule.order_until is None or now < schedule.order_until
     eviction = drain.plan_eviction(
         overdue=drain.is_over or is_deletion_due,
-        since=node.cordoned_since(now),
         in_order=has_time_for_order and not drain.facts.is_stopping,
     )
     steps: tuple[Step, ...] = ()

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from functions.domain.drain_policy import DrainPolicy, OnDeadline, PodRule, summarize_reasons
-from functions.domain.resources import Node, Pod
+from functions.domain.resources import UNSCHEDULABLE_TAINT, Node, Pod, Taint
 
 MIRROR = "it is a static pod: the kubelet keeps it until the machine ends"
 DAEMON = "its DaemonSet would start it on this Node again"
@@ -22,9 +22,13 @@ UNMANAGED = "it has no controller that would create it again"
 LOCAL_DATA = "the data in its emptyDir would be lost"
 DATA_STAYS = "its emptyDir survives the reboot, but not an eviction"
 RECREATED = "it was created again on this Node despite the cordon"
+RETURNED = "it tolerates the cordon, so its controller could start it on this Node again"
 DRAIN_TIMED_OUT = "it did not end before the deadline"
-# A pod that is created even later ignores the cordon. It tolerates the taint, or was bound without
-# the scheduler.
+# The scheduler puts a pod on a cordoned Node only if it tolerates this taint (kube-scheduler,
+# plugin NodeUnschedulable).
+_CORDON = Taint(UNSCHEDULABLE_TAINT, "NoSchedule")
+# A pod that is created even later ignores the cordon, such as one that is bound without the
+# scheduler.
 CORDON_HOLDS_AFTER = timedelta(minutes=2)
 # A kept pod is evicted this long before its grace period has to begin. Passes come every 10 s.
 LAST_CHANCE_MARGIN = timedelta(seconds=15)
@@ -106,6 +110,8 @@ def plan_eviction(
             # If the deletion of a finished pod waits for a finalizer, there is nothing left to do.
             if not pod.is_terminating:
                 finished.append(pod)
+        elif _has_returned(pod, since):
+            kept.append((pod, RETURNED))
         elif reason := _give_up_reason(pod, policy, at=at, since=since):
             kept.append((pod, reason))
             abandoned.append(pod)
@@ -167,6 +173,17 @@ def _skip_reason(pod: Pod, policy: DrainPolicy) -> str | None:
     if pod.is_daemonset and not pod.finished:
         return DAEMON
     return None
+
+
+def _has_returned(pod: Pod, since: datetime | None) -> bool:
+    """Return whether a controller has created the pod on the Node after the cordon at `since`.
+
+    Its next pod could come here too. The time of a pod's creation has only whole seconds.
+    """
+    if since is None or pod.created_at is None or pod.owner is None:
+        return False
+    is_new = pod.created_at >= since.replace(microsecond=0)
+    return is_new and any(toleration.may_match(_CORDON) for toleration in pod.tolerations)
 
 
 def _give_up_reason(

@@ -98,9 +98,7 @@ def _drain_steps(drain: RunningDrain, deadline: timedelta) -> tuple[Step, ...]:
     if is_overdue and not drain.node.ready:
         return ()
     deletes = is_overdue and drain.policy.on_deadline is OnDeadline.DELETE
-    eviction = drain.plan_eviction(
-        overdue=deletes, since=drain.node.cordoned_since(facts.observed_at), in_order=True
-    )
+    eviction = drain.plan_eviction(overdue=deletes, in_order=True)
     after = drain.requeue_interval
     steps = evict_or_delete(drain.node, eviction, drain.verdict, after)
     if not eviction.waited_for:
