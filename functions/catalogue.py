@@ -55,7 +55,9 @@ SETTINGS = (
     ),
     _setting("LAUNCH_SUSPENDED_S", "3600", "how long launches are suspended after three failures"),
     _setting("DRAIN_DEADLINE_S", "3600", "how long a drain may take"),
-    _setting("DRAIN_OVERDUE", "release", "at the deadline: release the machine, or delete pods"),
+    _setting(
+        "DRAIN_OVERDUE", "release", "pods that stay too long: release, delete, delete-in-time"
+    ),
     _setting("DRAIN_UNMANAGED", "evict", "pods without a controller: evict or keep"),
     _setting("DRAIN_LOCAL_DATA", "evict", "pods with an emptyDir: evict or keep"),
     _setting("DRAIN_EVICTION", "evict", "evict respects disruption budgets; delete ignores them"),

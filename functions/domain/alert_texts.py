@@ -313,7 +313,7 @@ _DRAIN_REMEDIES = {
     ),
     DrainRemedy.DELETION: (
         " To give such pods their grace period against their budgets, set Regrow's setting "
-        "REGROW_DRAIN_OVERDUE to delete."
+        "REGROW_DRAIN_OVERDUE to delete-in-time."
     ),
     None: "",
 }

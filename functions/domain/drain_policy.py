@@ -20,6 +20,9 @@ class OnDeadline(Enum):
     RELEASE = "release"
     # Regrow deletes the pods with their grace periods, but ignores their disruption budgets.
     DELETE = "delete"
+    # Regrow deletes each pod when just its grace period is left before a termination that Regrow
+    # cannot delay. In other drains, this is the same as RELEASE.
+    DELETE_IN_TIME = "delete-in-time"
 
 
 class DrainRemedy(Enum):

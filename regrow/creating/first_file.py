@@ -60,6 +60,9 @@ sha256 = "{metrics_sha256}"
 [settings]
 # Replace a worker at once if it answers nothing and fails EC2's status checks.
 REGROW_FAST_REPLACE = "yes"
+# If a machine must end and a PodDisruptionBudget still holds a pod, delete the pod in time for its
+# grace period.
+REGROW_DRAIN_OVERDUE = "delete-in-time"
 # Take a snapshot of etcd each minute. A large database lengthens this interval.
 REGROW_FREQUENT_SNAPSHOT_S = "60"
 # If EC2 has terminated most control planes and the data is fresh, restore after this many seconds.

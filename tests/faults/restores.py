@@ -35,7 +35,11 @@ def settings_with(restore: str, **others: str) -> Settings:
 
 
 ASK, SURVIVOR, SNAPSHOT = map(settings_with, ("ask", "survivor", "snapshot"))
-OF_INIT = {"REGROW_FREQUENT_SNAPSHOT_S": "60", "REGROW_RESTORE_WAIT_S": "10"}
+OF_INIT = {
+    "REGROW_FREQUENT_SNAPSHOT_S": "60",
+    "REGROW_RESTORE_WAIT_S": "10",
+    "REGROW_DRAIN_OVERDUE": "delete-in-time",
+}
 
 
 @dataclass

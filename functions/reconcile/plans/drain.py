@@ -52,13 +52,15 @@ class DrainSchedule:
 
     `ends_at` is None if the drain has no deadline. Load balancers may let requests end until
     `requests_until`. Pods of a higher priority wait for those of a lower one until `order_until`.
-    From `deletes_from` on, the remaining pods are deleted.
+    From `deletes_from` on, the remaining pods are deleted. From `deletes_in_time_from` on, each pod
+    is deleted when its grace period must begin.
     """
 
     requests_until: datetime
     ends_at: datetime | None = None
     order_until: datetime | None = None
     deletes_from: datetime | None = None
+    deletes_in_time_from: datetime | None = None
 
 
 @dataclass(frozen=True)
@@ -103,6 +105,7 @@ class RunningDrain:
     def plan_eviction(self, *, overdue: bool = False, in_order: bool = False) -> EvictionPlan:
         """Decide about each pod of this drain now. `pod_eviction.py` explains the parameters."""
         other_nodes = self.facts.remaining_nodes
+        in_time_from = self.schedule.deletes_in_time_from
         return plan_eviction(
             self.facts.known_pods,
             self.policy,
@@ -111,6 +114,7 @@ class RunningDrain:
             since=self.node.cordoned_since(self.facts.observed_at),
             in_order=in_order,
             ends_at=self.facts.observed_at if self.facts.is_stopping else self.schedule.ends_at,
+            deletes_in_time=in_time_from is not None and self.facts.observed_at >= in_time_from,
             other_nodes=None if isinstance(other_nodes, Unknown) else other_nodes,
         )
 
@@ -264,7 +268,7 @@ def _remedy(drain: RunningDrain, last_try: EvictionPlan) -> DrainRemedy | None:
         return DrainRemedy.LONGER_DEADLINE
     is_refused = any(not pod.is_terminating for pod in last_try.waited_for)
     may_delete = is_refused and drain.policy.on_deadline is OnDeadline.RELEASE
-    return DrainRemedy.DELETION if may_delete else None
+    return DrainRemedy.DELETION if may_delete and not drain.verdict.comes_back else None
 
 
 def _silent_drain_steps(drain: RunningDrain) -> tuple[Step, ...]:
@@ -304,7 +308,8 @@ def drain_schedule(
 
     Open requests may end during the first third of the drain. Pods go in the order of their
     priority during the first two thirds. If the policy deletes the remaining pods, that begins
-    POD_DELETION_TIME before the end, but not in the first half.
+    POD_DELETION_TIME before the end, but not in the first half. `delete-in-time` also spares the
+    first half, and a machine that AWS only reboots.
 
     `at_least` extends the hook's deadline, but not the waits for requests and priorities.
     """
@@ -320,6 +325,9 @@ def drain_schedule(
         return DrainSchedule(since + REQUESTS_END_WITHIN)
     ends_at = min(ends)
     duration = max(ends_at - since, timedelta(0))
+    deletes_in_time_from = None
+    if policy.on_deadline is OnDeadline.DELETE_IN_TIME and not verdict.comes_back:
+        deletes_in_time_from = since + duration / 2
     if at_least:
         duration = min(duration, policy.deadline)
     deletes_from = None
@@ -330,6 +338,7 @@ def drain_schedule(
         ends_at=ends_at,
         order_until=since + duration * 2 / 3,
         deletes_from=deletes_from,
+        deletes_in_time_from=deletes_in_time_from,
     )
 
 

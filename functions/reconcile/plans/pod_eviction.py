@@ -80,6 +80,7 @@ def plan_eviction(
     since: datetime | None = None,
     in_order: bool = True,
     ends_at: datetime | None = None,
+    deletes_in_time: bool = False,
     other_nodes: Collection[Node] | None = None,
 ) -> EvictionPlan:
     """Decide about each pod of a machine whose Node was cordoned at `since`.
@@ -91,8 +92,10 @@ def plan_eviction(
     too short for an order.
 
     If the machine is certain to end at `ends_at`, nothing but its budget keeps a pod beyond the
-    last moment for its grace period. `other_nodes` are all Nodes that the cluster will have, if
-    that is known. A pod that fits on none of them is deleted, because its budget cannot recover.
+    last moment for its grace period. With `deletes_in_time`, its budget does not either.
+
+    `other_nodes` are all Nodes that the cluster will have, if that is known. A pod that fits on
+    none of them is deleted, because its budget cannot recover.
     """
     kept: list[tuple[Pod, str]] = []
     abandoned: list[Pod] = []
@@ -125,7 +128,7 @@ def plan_eviction(
         else:
             evictable.append(pod)
 
-    if overdue and policy.on_deadline is OnDeadline.RELEASE:
+    if overdue and policy.on_deadline is not OnDeadline.DELETE:
         left = [(pod, DRAIN_TIMED_OUT) for pod in terminating]
         left += held
         left += [(pod, DRAIN_TIMED_OUT) for pod in evictable]
@@ -146,8 +149,9 @@ def plan_eviction(
         evictable = [pod for pod in evictable if pod not in later]
     hurried = [pod for pod in terminating if _shorter_grace_applies(pod, policy, at)]
     requested = (*finished, *hurried, *evictable)
-    stranded = [pod for pod in evictable if _has_nowhere_to_go(pod, other_nodes)]
-    deleted = requested if overdue or not policy.evict else tuple(stranded)
+    due = out_of_time if deletes_in_time else []
+    forced = [pod for pod in evictable if pod in due or _has_nowhere_to_go(pod, other_nodes)]
+    deleted = requested if overdue or not policy.evict else tuple(forced)
     held_pods = [pod for pod, _ in held]
     return EvictionPlan(
         evict=tuple(pod for pod in requested if pod not in deleted),

@@ -101,6 +101,6 @@ def test_only_the_hooks_of_the_clusters_groups_are_checked() -> None:
 
 def test_an_invalid_value_is_refused_with_its_name() -> None:
     with pytest.raises(
-        DeploymentError, match="REGROW_DRAIN_OVERDUE is 'perhaps'; it must be release or delete"
+        DeploymentError, match="REGROW_DRAIN_OVERDUE is 'perhaps'; it must be release, delete or"
     ):
         reject_long_deadlines(CLUSTER, {"REGROW_DRAIN_OVERDUE": "perhaps"}, boto3.Session())

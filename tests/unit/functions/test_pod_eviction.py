@@ -248,6 +248,7 @@ AFTER_ITS_TIME = {
                      Fate.GONE: Fate.GONE, Fate.REMOVED: Fate.REMOVED,
                      Fate.LEFT: Fate.LEFT, Fate.RELEASED: Fate.RELEASED},
 }  # fmt: skip
+AFTER_ITS_TIME[OnDeadline.DELETE_IN_TIME] = AFTER_ITS_TIME[OnDeadline.RELEASE]
 
 
 @pytest.mark.parametrize("evict", [True, False], ids=["by eviction", "by deletion"])
@@ -452,7 +453,7 @@ def test_after_the_deadline_no_pod_is_evicted_and_with_release_none_is_waited_fo
 ) -> None:
     drain = any_one.drain(overdue=True)
     assert drain.evict == ()
-    if any_one.policy.on_deadline is OnDeadline.RELEASE:
+    if any_one.policy.on_deadline is not OnDeadline.DELETE:
         assert (drain.delete, drain.waited_for) == ((), ())
     else:
         assert all(one.is_terminating or one in drain.delete for one in drain.waited_for), (
