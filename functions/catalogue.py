@@ -74,6 +74,7 @@ SETTINGS = (
         "REPAIR_SILENT", "restart=90 reboot=420 replace", "the repair steps if a kubelet is silent"
     ),
     _setting("FAST_REPLACE", "no", "yes replaces a dead host at once, and skips its shutdown"),
+    _setting("REPAIR_FLAPPING", "no", "yes also repairs a worker that fails briefly but often"),
     _setting("MAX_UNAVAILABLE_PERCENT", "20", "the share of a group that may be unavailable"),
     _setting("MAX_UNAVAILABLE_COUNT", "1", "so many machines of a group may always be unavailable"),
     _setting("REPLACED_AN_HOUR", "3", "unhealthy machines of a group that are replaced in an hour"),
@@ -99,6 +100,7 @@ GROUP_TAGS = (
     _overriding(repair_policy.REPAIR_IMPAIRED_TAG, "REPAIR_IMPAIRED"),
     _overriding(repair_policy.REPAIR_SILENT_TAG, "REPAIR_SILENT"),
     _overriding(repair_policy.FAST_REPLACE_TAG, "FAST_REPLACE"),
+    _overriding(repair_policy.REPAIR_FLAPPING_TAG, "REPAIR_FLAPPING"),
     Entry(renewal_tags.WINDOW_TAG, "", "when Regrow renews by itself: Sat 02:00-06:00 UTC, always"),
     Entry(renewal_tags.MAX_AGE_TAG, "", "older machines are outdated: 12h, 30d, 4w"),
     Entry(renewal_tags.PERCENT_TAG, "", "extra workers during a renewal; without it, one worker"),

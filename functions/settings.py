@@ -307,6 +307,7 @@ def _repair_policy(reader: _Reader) -> RepairPolicy:
         ),
         fast_replace=reader.choice("REGROW_FAST_REPLACE", _Switch.NO) is _Switch.YES,
         is_impaired_after_set=bool(reader.environment.get("REGROW_IMPAIRED_AFTER_S", "").strip()),
+        repairs_flapping=reader.choice("REGROW_REPAIR_FLAPPING", _Switch.NO) is _Switch.YES,
     )
 
 

@@ -25,7 +25,13 @@ from functions.domain.etcd import Snapshot, StoredSnapshot, Versions
 from functions.domain.facts import Case, FailedLaunch, InstanceRecord, Pause, Phase
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord, JoinState
 from functions.domain.observation import Observation
-from functions.domain.repair_policy import PendingReboot, RepairAction, RepairAttempt, RepairRecord
+from functions.domain.repair_policy import (
+    Flapping,
+    PendingReboot,
+    RepairAction,
+    RepairAttempt,
+    RepairRecord,
+)
 from functions.domain.resources import InstanceId, Role
 
 # No launch hook holds a machine for longer, even during an outage.
@@ -126,7 +132,13 @@ def repair_record_of(item: Item) -> RepairRecord:
         healthy_since=_time_or_none(item, "calm_since"),
         condition=item.get("condition", ""),
         reboot=PendingReboot(item.get("boot_id", ""), reboot_until) if reboot_until else None,
+        flapping=_flapping(item) if "failures" in item else None,
     )
+
+
+def _flapping(item: Item) -> Flapping:
+    timeout = timedelta(seconds=item.get("reboot_timeout_s", 0))
+    return Flapping(_time(item, "flapping_since"), item["failures"], timeout or None)
 
 
 def _repair_attempt(text: str) -> RepairAttempt:
@@ -138,6 +150,8 @@ def _repair_attempt(text: str) -> RepairAttempt:
 def repair_record_attributes(record: RepairRecord) -> Item:
     """Return the attributes of a repair record, without its key and its expiry time."""
     attempts = [f"{attempt.action.value}@{attempt.at.isoformat()}" for attempt in record.attempts]
+    flapping = record.flapping
+    timeout = flapping.reboot_timeout if flapping else None
     return {
         "group": record.group,
         "since": record.since.isoformat(),
@@ -146,6 +160,9 @@ def repair_record_attributes(record: RepairRecord) -> Item:
         "condition": record.condition or None,
         "boot_id": record.reboot.boot_id if record.reboot else None,
         "reboot_until": record.reboot.until.isoformat() if record.reboot else None,
+        "flapping_since": flapping.since.isoformat() if flapping else None,
+        "failures": flapping.failures if flapping else None,
+        "reboot_timeout_s": int(timeout.total_seconds()) if timeout else None,
     }
 
 

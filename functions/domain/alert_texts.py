@@ -468,6 +468,19 @@ def node_condition(condition: str, machines: Sequence[str], tag: str) -> AlertMe
     return AlertMessage(f"node-condition#{condition}", subject, text, DAY)
 
 
+def node_flapping(reports: Mapping[InstanceId, str], group: str) -> AlertMessage:
+    """Return one alert for all machines that flap. `group` is empty unless they share one."""
+    lines = named([f"{machine}: {report}" for machine, report in reports.items()])
+    machine = next(iter(reports)) if len(reports) == 1 else ""
+    advice = "Find out what these machines share, such as a zone, the network or a workload."
+    if machine:
+        advice = "Check the logs of its kubelet and its container runtime."
+    text = f"{lines}\nPods may get no requests during each failure. {advice}"
+    subject = f"{machine} is flapping" if machine else f"{len(reports)} machines are flapping"
+    about = AlertAttributes(machine=machine, group=group)
+    return AlertMessage(f"node-flapping#{machine or 'several'}", subject, text, DAY, about)
+
+
 def volume_unreachable(
     instance: InstanceId, group: str, since: datetime | None, *, is_control_plane: bool
 ) -> AlertMessage:

@@ -14,7 +14,8 @@
   `condition_rules.py`. Examples are memory pressure and those of the node-problem-detector. Most of
   them stay after their cause has gone (node-problem-detector, issue 474). So they count only while
   they are repeated. After a repair, they count only if they were repeated since.
-- **A machine that Regrow has drained and rebooted** stays unhealthy until it is back.
+- **A machine that Regrow has drained and rebooted** stays unhealthy until it is back. So does
+  a flapping machine during the drain for that reboot.
 
 Nothing counts from before the last start of the machine.
 """
@@ -27,7 +28,15 @@ from datetime import datetime, timedelta
 from functions.domain.condition_rules import rule_for
 from functions.domain.facts import Absent, Facts, Unknown
 from functions.domain.leases import SILENT_AFTER
-from functions.domain.repair_policy import ConditionRule, FailedStatusCheck, HealthProblem, Symptom
+from functions.domain.repair_policy import (
+    FORGET_ATTEMPTS_AFTER,
+    ConditionRule,
+    FailedStatusCheck,
+    HealthProblem,
+    RepairAction,
+    RepairStep,
+    Symptom,
+)
 from functions.domain.resources import AGENT_CONDITIONS, Condition, Instance, InstanceState, Node
 
 # Up to version 1.31, this was kube-controller-manager's default node-monitor-grace-period.
@@ -71,7 +80,12 @@ def find_problem(facts: Facts) -> HealthProblem | None:
     The symptom is IMPAIRED if the kubelet is silent and a status check other than `ebs` fails.
     Every other problem has the symptom SILENT, even if the kubelet still responds.
     """
-    failure = _pending_reboot(facts) or _silence(facts) or _configured_conditions(facts)
+    failure = (
+        _pending_reboot(facts)
+        or _silence(facts)
+        or _configured_conditions(facts)
+        or _drained_for_flapping(facts)
+    )
     if failure is None:
         return None
     failed_checks = _failed_status_checks(facts)
@@ -280,6 +294,23 @@ def _pending_reboot(facts: Facts) -> _KubeletFailure | None:
         return None
     waits = f"Regrow has rebooted it, and waits for it until {_time(record.reboot.until)}"
     return _KubeletFailure(record.since, (waits,), record.condition)
+
+
+def _drained_for_flapping(facts: Facts) -> _KubeletFailure | None:
+    """Return a failure during the first minutes of the drain of a flapping machine.
+
+    Otherwise each short recovery would cancel the drain, and the reboot would never come.
+    """
+    record = facts.repair_record
+    since = facts.draining_for_reboot_since
+    if not record or not record.flapping or not record.flapping.reboot_timeout or not since:
+        return None
+    if record.healthy_since or facts.observed_at - since >= FORGET_ATTEMPTS_AFTER:
+        return None
+    reboot = RepairStep(RepairAction.REBOOT, record.flapping.reboot_timeout)
+    rule = ConditionRule(timedelta(0), (reboot,))
+    evidence = ("it works at the moment, but is flapping",)
+    return _KubeletFailure(record.since, evidence, record.condition, rule=rule)
 
 
 def _last_lease_renewal(facts: Facts) -> datetime | None:

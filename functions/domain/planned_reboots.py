@@ -34,8 +34,7 @@ def longer_wait(
     The action None is the alert that no step is left.
     """
     began = began_at(problem, record)
-    failed_at = began if problem.condition else facts.observed_at - kubelet_silent_for(facts)
-    if _is_worked_on(facts.node, failed_at + _BEGIN_KNOWN_WITHIN):
+    if is_planned(problem, record, facts):
         return _wait(
             began + PLANNED_WORK_ENDS_WITHIN,
             "someone may be working on it, because its Node was cordoned or in maintenance before",
@@ -50,14 +49,18 @@ def longer_wait(
     return None
 
 
-def _is_worked_on(node: object, before: datetime) -> bool:
+def is_planned(problem: HealthProblem, record: RepairRecord, facts: Facts) -> bool:
+    """Return whether the Node is in maintenance, or others had cordoned it before this failure."""
+    node = facts.node
     if not isinstance(node, Node):
         return False
+    silent_since = facts.observed_at - kubelet_silent_for(facts)
+    failed_at = began_at(problem, record) if problem.condition else silent_since
     is_in_maintenance = any(
         condition.type == "MaintenanceInProgress" and condition.status == "True"
         for condition in node.conditions
     )
-    return is_in_maintenance or node.was_cordoned_by_others_before(before)
+    return is_in_maintenance or node.was_cordoned_by_others_before(failed_at + _BEGIN_KNOWN_WITHIN)
 
 
 def _wait(until: datetime, because: str) -> LongerWait:

@@ -28,6 +28,8 @@ NEWER_TAGS = {
 }
 # This tag of a group is `yes` or `no`; see `fast_replace.py`.
 FAST_REPLACE_TAG = "regrow:fast-replace"
+# This tag of a group is `yes` or `no`; see `Flapping`.
+REPAIR_FLAPPING_TAG = "regrow:repair-flapping"
 # This tag of a group has conditions of Nodes, such as `KernelDeadlock ReadonlyFilesystem`.
 CONDITIONS_TAG = "regrow:signs"
 
@@ -35,6 +37,9 @@ CONDITIONS_TAG = "regrow:signs"
 FORGET_ATTEMPTS_AFTER = timedelta(minutes=10)
 # The same for a condition with a rule of its own. A faulty GPU may work for hours after a reboot.
 FORGET_RULE_ATTEMPTS_AFTER = timedelta(days=1)
+# So many failures in a row cause the alert about flapping, and so many may cause a repair.
+ALERT_AT_FAILURES = 3
+REPAIR_AT_FAILURES = 4
 _SECONDS = re.compile(r"[0-9]{1,5}")
 REPAIR_STEPS_FORMAT = (
     "steps in the order 'restart=90 reboot=420 replace', with waits of 5 to 86400 s, or 'none'"
@@ -111,12 +116,28 @@ class PendingReboot:
 
 
 @dataclass(frozen=True)
+class Flapping:
+    """Failures in a row without a repair step. The first one began at `since`.
+
+    `reboot_timeout` is set once Regrow drains the machine for a reboot because of them.
+    """
+
+    since: datetime
+    failures: int
+    reboot_timeout: timedelta | None = None
+
+    def __str__(self) -> str:
+        return f"it has failed {self.failures} times since {self.since:%FT%TZ}"
+
+
+@dataclass(frozen=True)
 class RepairRecord:
     """The repair record of an unhealthy machine.
 
     The waiting time before the first repair step begins at `since` at the earliest. `healthy_since`
     is when the machine recovered. `condition` is that of the last problem that had one.
     `reboot` is set from the reboot of a drained machine until that machine is healthy.
+    `flapping` is set from the second failure in a row.
     """
 
     instance: InstanceId
@@ -126,11 +147,16 @@ class RepairRecord:
     healthy_since: datetime | None = None
     condition: str = ""
     reboot: PendingReboot | None = None
+    flapping: Flapping | None = None
+
+    def is_recent(self, at: datetime) -> bool:
+        """Return whether the machine is unhealthy, or was so within FORGET_ATTEMPTS_AFTER."""
+        return self.healthy_since is None or at - self.healthy_since < FORGET_ATTEMPTS_AFTER
 
     def with_attempt(self, action: RepairAction, at: datetime) -> RepairRecord:
-        """Return a copy with one more attempt and without a time of recovery."""
+        """Return a copy with one more attempt, no time of recovery and no count of failures."""
         attempts = (*self.attempts, RepairAttempt(action, at))
-        return replace(self, attempts=attempts, healthy_since=None)
+        return replace(self, attempts=attempts, healthy_since=None, flapping=None)
 
 
 @dataclass(frozen=True)
@@ -159,6 +185,7 @@ class RepairPolicy:
     - `errors`: why steps are missing, such as an invalid tag; see `repair_policy_of`.
     - `fast_replace`: a dead host is replaced without the default wait; see `fast_replace.py`.
     - `is_impaired_after_set`: the operator has chosen that wait, so it also holds for a dead host.
+    - `repairs_flapping`: the wait of a worker that flaps counts from its first failure.
 
     Karpenter decides after 120 s of a failing status check and a minute of polling. The fastest
     comparable tools wait for 180 s of a silent kubelet.
@@ -176,6 +203,7 @@ class RepairPolicy:
     errors: tuple[str, ...] = ()
     fast_replace: bool = False
     is_impaired_after_set: bool = False
+    repairs_flapping: bool = False
 
     def delay(self, symptom: Symptom) -> timedelta:
         """Return how long this symptom must last before the first repair step."""
@@ -300,6 +328,7 @@ def repair_policy_of(group: Group | None, default: RepairPolicy) -> RepairPolicy
         silent=tags.steps(name_in_use(REPAIR_SILENT_TAG, group), default.silent),
         fast_replace=tags.switch(FAST_REPLACE_TAG, default=default.fast_replace),
         is_impaired_after_set=default.is_impaired_after_set or IMPAIRED_AFTER_TAG in group.tags,
+        repairs_flapping=tags.switch(REPAIR_FLAPPING_TAG, default=default.repairs_flapping),
     )
     if tags.errors:
         return replace(policy, impaired=(), silent=(), errors=tuple(tags.errors))

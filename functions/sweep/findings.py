@@ -16,7 +16,12 @@ from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.condition_rules import rule_for
 from functions.domain.facts import Pause, Unknown
 from functions.domain.health import agent_silent_since, problem_conditions
-from functions.domain.repair_policy import CONDITIONS_TAG
+from functions.domain.repair_policy import (
+    ALERT_AT_FAILURES,
+    CONDITIONS_TAG,
+    REPAIR_FLAPPING_TAG,
+    repair_policy_of,
+)
 from functions.domain.resources import (
     LAUNCH_PROCESS,
     STANDALONE,
@@ -24,6 +29,7 @@ from functions.domain.resources import (
     Condition,
     InstanceId,
     InstanceState,
+    Role,
 )
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes, sighting
 from functions.renewal.renewal_texts import upgrade_unfinished
@@ -48,6 +54,7 @@ def cluster_findings(
     return (
         *_unreadable(cluster, settings.cluster),
         *_conditions(cluster, settings, now),
+        *_flapping(cluster, settings, now),
         *_volumes(cluster, failed_volume_checks, now),
         *_silent_agents(cluster),
         *_lost_tags(cluster, settings),
@@ -133,6 +140,39 @@ def _is_repaired(machine: InstanceId, condition: Condition, cluster: ClusterSnap
         for group in cluster.groups
         if group.name == cluster.group_of.get(machine)
     )
+
+
+def _flapping(cluster: ClusterSnapshot, settings: Settings, now: datetime) -> Iterator[Finding]:
+    """Yield one finding for all flapping machines, because they may have one cause.
+
+    The alert about an open circuit breaker stands for the machines in its scope.
+    """
+    breakers = (*cluster.zone_breakers(now), *cluster.breakers)
+    reports = {}
+    for machine, record in sorted(cluster.repair_records.items()):
+        if not record.flapping or record.flapping.failures < ALERT_AT_FAILURES:
+            continue
+        zone = cluster.joined_zones.get(machine)
+        if zone is None or not record.is_recent(now):
+            continue
+        if not any(breaker.applies_to(record.group, zone, now) for breaker in breakers):
+            cause = f"its condition {record.condition}" if record.condition else "a silent kubelet"
+            remedy = _flapping_remedy(machine, cluster, settings)
+            reports[machine] = f"{record.flapping}, the last time because of {cause}. {remedy}"
+    if reports:
+        groups = {cluster.group_of.get(machine, STANDALONE) for machine in reports}
+        message = alert_texts.node_flapping(reports, groups.pop() if len(groups) == 1 else "")
+        yield Finding(message, tuple(reports))
+
+
+def _flapping_remedy(machine: InstanceId, cluster: ClusterSnapshot, settings: Settings) -> str:
+    group = next((one for one in cluster.groups if one.name == cluster.group_of.get(machine)), None)
+    if group and group.role is Role.CONTROL_PLANE:
+        return "Regrow only reports this, because it is a control plane."
+    if repair_policy_of(group, settings.policy.repair).repairs_flapping:
+        return "If that goes on, Regrow takes the next repair step, if one is left."
+    switch = f"the group's tag {REPAIR_FLAPPING_TAG}" if group else "REGROW_REPAIR_FLAPPING"
+    return f"Regrow only reports this, unless you set {switch} to yes."
 
 
 def _volumes(

@@ -97,6 +97,11 @@ def protect(
 @click.argument("group")
 @click.option("--repair", is_flag=True, help="Also reboot and replace unhealthy machines.")
 @click.option(
+    "--repair-flapping",
+    is_flag=True,
+    help="Also repair workers that fail briefly, but again and again. It needs --repair.",
+)
+@click.option(
     "--hold-launches",
     is_flag=True,
     help="Also keep new machines out of service until they are Ready, and replace failed ones.",

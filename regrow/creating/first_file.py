@@ -60,6 +60,8 @@ sha256 = "{metrics_sha256}"
 [settings]
 # Replace a worker at once if it answers nothing and fails EC2's status checks.
 REGROW_FAST_REPLACE = "yes"
+# Also repair a worker that fails briefly, but again and again.
+REGROW_REPAIR_FLAPPING = "yes"
 # If a machine must end and a PodDisruptionBudget still holds a pod, delete the pod in time for its
 # grace period.
 REGROW_DRAIN_OVERDUE = "delete-in-time"

@@ -20,6 +20,7 @@ from functions.domain.policy import Mode
 from functions.domain.repair_policy import (
     FAST_REPLACE_TAG,
     NEWER_TAGS,
+    REPAIR_FLAPPING_TAG,
     REPAIR_IMPAIRED_TAG,
     REPAIR_SILENT_TAG,
 )
@@ -52,6 +53,7 @@ _OURS = (
     REPAIR_IMPAIRED_TAG,
     *NEWER_TAGS.values(),
     FAST_REPLACE_TAG,
+    REPAIR_FLAPPING_TAG,
     HOLD_LAUNCHES_TAG,
     SURVIVE_ZONES_TAG,
 )

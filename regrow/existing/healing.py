@@ -15,7 +15,7 @@ import click
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG
 from functions.domain.policy import Mode, Protection
-from functions.domain.repair_policy import NEWER_TAGS, repair_policy_of
+from functions.domain.repair_policy import NEWER_TAGS, REPAIR_FLAPPING_TAG, repair_policy_of
 from functions.domain.resources import MODE_TAG, SURVIVE_ZONES_TAG, Group, Role
 from functions.settings import Settings
 from infra.deployment.changes import Change, Plan
@@ -72,6 +72,7 @@ def heal(
     repair: bool,
     hold_launches: bool,
     zones: bool = False,
+    repair_flapping: bool = False,
 ) -> None:
     installation = target.installation()
     previous = read_previous(installation.cluster, target.account.session)
@@ -80,6 +81,11 @@ def heal(
             raise click.UsageError(
                 "--zones works only after `regrow install`. For a cluster with a file, write "
                 "survive_zones = true there."
+            )
+        if repair_flapping:
+            raise click.UsageError(
+                "--repair-flapping works only after `regrow install`. Here, use the setting "
+                f"REGROW_REPAIR_FLAPPING or the group's tag {REPAIR_FLAPPING_TAG}."
             )
         if repair or hold_launches:
             raise click.UsageError(
@@ -90,6 +96,8 @@ def heal(
         return
     cluster = connect_cluster(target, previous)
     if names_control_planes(cluster, name):
+        if repair_flapping:
+            raise click.UsageError("Regrow only reports control planes that flap.")
         plan = _plan_to_heal_control_planes(
             cluster, repair=repair, hold_launches=hold_launches, zones=zones
         )
@@ -99,7 +107,14 @@ def heal(
         click.echo(f"Regrow heals the control planes of {cluster.name}. To undo: {undo}")
         return
     group = cluster.installed_group(name)
-    plan = _plan_to_heal(cluster, group, repair=repair, hold_launches=hold_launches, zones=zones)
+    plan = _plan_to_heal(
+        cluster,
+        group,
+        repair=repair,
+        hold_launches=hold_launches,
+        zones=zones,
+        flapping=repair_flapping,
+    )
     if name not in healed_groups(cluster):
         observations = installation.read({"do": "report"}).get("observed", ())
         of_group = [observation for observation in observations if observation["group"] == name]
@@ -122,7 +137,13 @@ class _Healing:
 
 
 def _healing(
-    cluster: ConnectedCluster, group: Group, *, repair: bool, hold_launches: bool, zones: bool
+    cluster: ConnectedCluster,
+    group: Group,
+    *,
+    repair: bool,
+    hold_launches: bool,
+    zones: bool,
+    flapping: bool = False,
 ) -> _Healing:
     account = cluster.account
     holds = hold_launches or group.role is Role.CONTROL_PLANE
@@ -139,10 +160,14 @@ def _healing(
     tags = tags_to_heal(repair=repair, hold_launches=holds)
     # Older functions know only the older names of these tags, and the newer names would win.
     outdated = list(NEWER_TAGS.values())
-    if (hold_launches or zones) and not repair:
+    if (hold_launches or zones or flapping) and not repair:
         tags, outdated = _without_repair_tags(tags, group), []
     if zones:
         tags = tags | {SURVIVE_ZONES_TAG: "yes"}
+    if flapping:
+        tags = tags | {REPAIR_FLAPPING_TAG: "yes"}
+    elif not (repair or hold_launches or zones):
+        outdated.append(REPAIR_FLAPPING_TAG)
     changes = [
         *hooks[TERMINATE_HOOK],
         *(shift_changes(group, autoscaling) if zones else ()),
@@ -170,10 +195,20 @@ def _rights_to_heal(cluster: ConnectedCluster) -> Iterator[Change]:
 
 
 def _plan_to_heal(
-    cluster: ConnectedCluster, group: Group, *, repair: bool, hold_launches: bool, zones: bool
+    cluster: ConnectedCluster,
+    group: Group,
+    *,
+    repair: bool,
+    hold_launches: bool,
+    zones: bool,
+    flapping: bool,
 ) -> Plan:
     cluster.previous.refuse_files()
-    healing = _healing(cluster, group, repair=repair, hold_launches=hold_launches, zones=zones)
+    healing = _healing(
+        cluster, group, repair=repair, hold_launches=hold_launches, zones=zones, flapping=flapping
+    )
+    if flapping and not _repairs(healing.group, cluster.previous):
+        raise click.UsageError(f"{group.name} has no repair steps. Add --repair.")
     changes = [
         *_rights_to_heal(cluster),
         *_rights_to_shift(cluster, [healing]),
@@ -249,6 +284,8 @@ def _repairs(group: Group, previous: PreviousDeployment) -> list[str]:
         lines.append(
             "replace a machine at once if it answers nothing and fails EC2's status checks"
         )
+    if actions and policy.repairs_flapping and group.role is Role.WORKER:
+        lines.append("repair a machine that fails briefly, but again and again")
     return lines
 
 

@@ -39,6 +39,7 @@ OF_INIT = {
     "REGROW_FREQUENT_SNAPSHOT_S": "60",
     "REGROW_RESTORE_WAIT_S": "10",
     "REGROW_DRAIN_OVERDUE": "delete-in-time",
+    "REGROW_REPAIR_FLAPPING": "yes",
 }
 
 

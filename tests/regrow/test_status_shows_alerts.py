@@ -16,6 +16,7 @@ from functions.renewal.requests import request_renewal
 from regrow.texts import machine_text, status_text
 from regrow.texts.output import show
 from tests.faults.driving import Drive
+from tests.faults.test_flapping import flap, not_ready
 from tests.unit.functions.builders import NOW, ONE, SETTINGS, TWO, WORKERS, machine, pause
 from tests.unit.functions.etcds import etcd_member
 from tests.unit.functions.fakes import ALERT_NAMES, desk_of, outside_of
@@ -154,6 +155,16 @@ def silent_kubelets(*machines):
     return cause
 
 
+def flaps(world):
+    usual, world.before = world.before, lambda _: flap(world, ONE, not_ready)
+    node = world.nodes[ONE]
+
+    def end():
+        world.before, world.nodes[ONE] = usual, node
+
+    return end
+
+
 def probes_blocked(world):
     world.unreachable |= set(world.instances)
     without_repair(world)
@@ -249,6 +260,7 @@ SCENARIOS = {
     "launches-suspended": Scenario(launches_fail, TWO),
     "maintenance-events-unreadable": Scenario(denied("all_scheduled_events"), ONE),
     "node-condition": Scenario(conditions(Condition("KernelDeadlock", "True", since=NOW)), ONE),
+    "node-flapping": Scenario(flaps, ONE),
     "node-leases-unreadable": Scenario(denied("lease_renewals"), ONE),
     "register-failed": Scenario(denied("register", cancelled_drain), ONE),
     "renewal-failed": Scenario(renewal_of_a_wrong_image, ONE),
@@ -314,8 +326,8 @@ def test_status_and_explain_show_an_alert_while_its_cause_lasts(name, capsys):
     assert words in machine_text.explanation(report, installed=True)
 
     end_cause()
-    # Regrow tries a snapshot every half hour.
-    deadline = world.now + (35 if name == "snapshot-failed" else 6) * MINUTE
+    # Regrow tries a snapshot every half hour. Only a longer calm ends the flapping.
+    deadline = world.now + {"snapshot-failed": 35, "node-flapping": 12}.get(name, 6) * MINUTE
     while name in names(explained(world)):
         assert world.now < deadline, "the cause has ended"
         run(world, 1)

@@ -31,6 +31,7 @@ from functions.domain.repair_policy import (
 from functions.domain.resources import JOINS_TAG, METAL_BOOTS_WITHIN, STANDALONE, Instance, Role
 from functions.reconcile.plan import (
     LATER,
+    SOON,
     AlertUnrepairable,
     DeleteRepairRecord,
     RecordUnhealthy,
@@ -40,6 +41,7 @@ from functions.reconcile.plan import (
     Step,
 )
 from functions.reconcile.plans.dead import keep_node
+from functions.reconcile.plans.flapping import count_failure, repair_for_flapping
 from functions.reconcile.plans.reboot import plan_reboot
 
 # If the next repair step is due within this time, the pass orders another pass for it. Until then,
@@ -70,6 +72,7 @@ def plan_repair(
     if problem is None or (group is None and not facts.is_user_provisioned):
         return ()
     record = _record_of(problem, facts, group.name if group else STANDALONE)
+    record = count_failure(record, problem, facts)
     if record.reboot and facts.observed_at < record.reboot.until:
         return (Requeue(LATER, verdict.reason),)
     steps: list[Step] = []
@@ -82,7 +85,13 @@ def plan_repair(
     is_dead = is_dead_host(problem, facts, repair)
     if is_dead:
         repair = without_default_wait(repair)
-    due = next_repair(problem, record, repair)
+    for_flapping = repair_for_flapping(problem, record, repair, verdict, facts)
+    if for_flapping:
+        if steps:
+            # A guard may refuse the repair, and with it the whole plan. The count must stay.
+            return (*steps, Requeue(SOON, str(record.flapping)))
+        problem = replace(problem, evidence=(*problem.evidence, str(record.flapping)))
+    due = for_flapping or next_repair(problem, record, repair)
     if silenced_by and due.action is not RepairAction.RESTART:
         return _wait_for_other_cause(record, problem, repair, facts, silenced_by)
     patience = longer_wait(problem, record, due.action, facts)
@@ -104,6 +113,8 @@ def plan_repair(
             steps.append(RestartService(record, service, str(problem)))
         case RepairAction.REBOOT:
             timeout = _reboot_timeout(repair, problem, facts)
+            if for_flapping and problem.condition:
+                steps += _keep_draining(record, timeout)
             reboot = plan_reboot(problem, record, verdict, facts, policy.drain, timeout=timeout)
             return (*steps, *reboot)
         case RepairAction.REPLACE:
@@ -117,6 +128,14 @@ def plan_repair(
             )
             return (*steps, AlertUnrepairable(facts.instance_id, reason), *watch)
     return (*steps, Requeue(LATER, f"Regrow waits for the result of {due.action.value}"))
+
+
+def _keep_draining(record: RepairRecord, timeout: timedelta) -> tuple[Step, ...]:
+    """Record that a short recovery must not cancel the drain of this flapping machine."""
+    if record.flapping is None or record.flapping.reboot_timeout:
+        return ()
+    marked = replace(record, flapping=replace(record.flapping, reboot_timeout=timeout))
+    return (RecordUnhealthy(marked, "it is drained for a reboot, because it is flapping"),)
 
 
 def _watch_checks(problem: HealthProblem, facts: Facts, repair: RepairPolicy) -> tuple[Step, ...]:
@@ -135,8 +154,7 @@ def _record_of(problem: HealthProblem, facts: Facts, group: str) -> RepairRecord
         return new
     is_same_condition = problem.condition == record.condition
     if record.healthy_since:
-        is_recent = facts.observed_at - record.healthy_since < FORGET_ATTEMPTS_AFTER
-        goes_on = is_recent or not record.condition or is_same_condition
+        goes_on = record.is_recent(facts.observed_at) or not record.condition or is_same_condition
         return replace(new, attempts=record.attempts) if goes_on else new
     if problem.condition and not is_same_condition:
         return replace(record, since=problem.since, condition=problem.condition)

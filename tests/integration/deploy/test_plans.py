@@ -108,6 +108,20 @@ def test_holding_launches_leaves_the_users_repair_as_it_is(user: User) -> None:
     assert user.world.group_tags() == before | {"regrow:hold-launches": "yes"}
 
 
+def test_the_repair_of_flapping_needs_its_own_option_and_ends_with_the_repair(user: User) -> None:
+    tag = "regrow:repair-flapping"
+    user.runs_as_planned("heal web")
+    assert "Add --repair." in user.computer.run("heal web --repair-flapping --yes", 2).stderr
+    user.runs_as_planned("heal web --repair")
+    before = user.world.group_tags()
+    assert tag not in before
+    assert "fails briefly" in user.runs_as_planned("heal web --repair-flapping")
+    assert user.world.group_tags() == before | {tag: "yes"}
+    user.runs_as_planned("heal web")
+    assert tag not in user.world.group_tags()
+    assert "fails briefly" in user.runs_as_planned("heal web --repair --repair-flapping")
+
+
 def test_surviving_zones_adds_its_rights_and_leaves_the_repair_as_it_is(user: User) -> None:
     before = user.world.group_tags()
     plan = user.runs_as_planned("heal web --zones")

@@ -30,6 +30,7 @@ def test_the_example_file_is_a_valid_cluster_description() -> None:
         "REGROW_RESTORE": "survivor",
         "REGROW_AUTHORITIES_KEY": "alias/regrow-mine-backups",
         "REGROW_FAST_REPLACE": "yes",
+        "REGROW_REPAIR_FLAPPING": "yes",
         "REGROW_DRAIN_OVERDUE": "delete-in-time",
         "REGROW_FREQUENT_SNAPSHOT_S": "60",
         "REGROW_RESTORE_WAIT_S": "10",

@@ -1,0 +1,192 @@
+"""A machine that fails briefly but often causes an alert, and a repair if that is allowed."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+
+from functions.clients.table_items import repair_record_attributes, repair_record_of, without_none
+from functions.domain.repair_policy import (
+    REPAIR_FLAPPING_TAG,
+    REPAIR_SILENT_TAG,
+    Flapping,
+    RepairRecord,
+)
+from functions.domain.resources import Condition
+from regrow.existing.group_tags import tags_to_heal
+from tests.faults.driving import Drive
+from tests.faults.restores import OF_INIT, settings_with
+from tests.unit.functions.builders import NOW, ONE, SETTINGS, WORKERS, machine, pause
+from tests.unit.functions.worlds import CONTROL_PLANE, CONTROL_PLANES, a_cluster
+
+SECOND, MINUTE = timedelta(seconds=1), timedelta(minutes=1)
+ALLOWED = {REPAIR_FLAPPING_TAG: "yes"}
+GPU_RULE = {"regrow:condition:GpuReady:Xid": "after=600 reboot=900"}
+INIT = settings_with("snapshot", **OF_INIT)
+
+
+def not_ready(world, one, is_down, since):
+    ready = Condition("Ready", str(not is_down), "", "PLEG is not healthy", since, world.now)
+    world.nodes[one] = replace(world.nodes[one], ready=not is_down, conditions=(ready,))
+
+
+def silent(world, one, is_down, since):
+    world.silent.pop(one, None)
+    if is_down:
+        world.silent[one] = since
+
+
+def gpu_fault(world, one, is_down, since):
+    gpu = Condition("GpuReady", str(not is_down), "Xid" if is_down else "", "", since, world.now)
+    world.nodes[one] = replace(world.nodes[one], conditions=(gpu,))
+
+
+def flap(world, one, fault, down_s=170, up_s=60, times=1000):
+    count, elapsed = divmod(world.now - NOW, (down_s + up_s) * SECOND)
+    is_down = count < times and elapsed < down_s * SECOND
+    if one in world.nodes:
+        fault(world, one, is_down, world.now - elapsed + (0 if is_down else down_s) * SECOND)
+
+
+def cluster(tags=(), workers=5, control_planes=1):
+    world = a_cluster(workers, volumes=False, control_planes=control_planes)
+    for name in (WORKERS, CONTROL_PLANES):
+        world.groups[name] = replace(world.groups[name], tags=dict(tags))
+    return world
+
+
+def run(world, fault, minutes, *, machines=(ONE,), settings=SETTINGS, leases=False, **rhythm):
+    """Return the repair steps that Regrow has taken."""
+    world.before = lambda _: [flap(world, one, fault, **rhythm) for one in machines]
+    Drive(world, settings, next_sweep=world.now, checks_leases=leases).run(minutes * MINUTE)
+    return [one.action.value for record in world.repair_records.values() for one in record.attempts]
+
+
+def alerts(world):
+    return [name.split()[0] for name, _ in world.alerts]
+
+
+@pytest.mark.parametrize(
+    ("fault", "rhythm"),
+    [(not_ready, {}), (silent, {}), (silent, {"down_s": 175, "up_s": 1}), (gpu_fault, {})],
+)
+def test_without_the_setting_flapping_causes_one_alert_and_no_change(fault, rhythm):
+    world = cluster(GPU_RULE)
+    run(world, fault, 60, **rhythm)
+    assert (alerts(world), world.effects) == (["node-flapping"], [])
+    assert REPAIR_FLAPPING_TAG in world.alerts[0][1]
+
+
+@pytest.mark.parametrize(("times", "told"), [(1, []), (2, []), (3, ["node-flapping"])])
+def test_a_few_short_failures_cause_no_repair_and_are_forgotten(times, told):
+    world = cluster(ALLOWED)
+    run(world, not_ready, 25, times=times)
+    assert (alerts(world), world.effects, world.repair_records) == (told, [], {})
+
+
+def test_failures_with_a_long_calm_between_them_are_no_flapping():
+    world = cluster(ALLOWED)
+    assert (run(world, not_ready, 75, up_s=720), world.alerts) == ([], [])
+
+
+@pytest.mark.parametrize("fault", [not_ready, silent])
+def test_one_long_failure_is_no_flapping(fault):
+    world = cluster({REPAIR_SILENT_TAG: "none"})
+    run(world, fault, 15, down_s=3600)
+    assert alerts(world) == ["repair-exhausted"]
+
+
+@pytest.mark.parametrize("fault", [not_ready, silent])
+def test_a_cluster_of_init_takes_one_repair_step_after_another(fault):
+    world = cluster()
+    assert run(world, fault, 11, settings=INIT) == []
+    assert run(world, fault, 50, settings=INIT) == ["restart", "reboot", "replace"]
+
+
+def test_a_host_that_is_unreachable_again_and_again_counts_each_failure_once():
+    def unreachable(world, one, is_down, since):
+        silent(world, one, is_down, since)
+        world.unreachable = {one} if is_down else set()
+
+    world = cluster()
+    run(world, unreachable, 15, leases=True)
+    assert world.repair_records[ONE].flapping.failures == 4
+    assert alerts(world) == ["node-flapping"]
+
+
+def test_an_installed_cluster_takes_its_own_steps():
+    world = cluster(tags_to_heal(repair=True) | ALLOWED)
+    assert run(world, not_ready, 45) == ["reboot", "replace"]
+
+
+def test_a_group_without_repair_steps_only_gets_the_alert():
+    world = cluster(tags_to_heal(repair=False) | ALLOWED)
+    assert (run(world, not_ready, 30), alerts(world)) == ([], ["node-flapping"])
+
+
+def test_the_wait_of_a_rule_counts_from_the_first_failure():
+    world = cluster(ALLOWED | {"regrow:condition:GpuReady": "after=1800 replace"})
+    assert run(world, gpu_fault, 29) == []
+    assert run(world, gpu_fault, 4) == ["replace"]
+
+
+def test_a_short_recovery_does_not_cancel_the_drain_for_the_reboot():
+    world = cluster(ALLOWED | GPU_RULE)
+    world.requests_take = 5 * MINUTE
+    assert run(world, gpu_fault, 20) == ["reboot"]
+    assert [what for what, _ in world.effects].count("cordon") == 1
+    record = world.repair_records[ONE]
+    assert record.reboot.until == record.attempts[-1].at + 900 * SECOND
+
+
+def test_a_blocked_drain_ends_when_the_flapping_is_over():
+    world = cluster(ALLOWED | GPU_RULE)
+    world.budgeted.add("web-1-0")
+    run(world, gpu_fault, 20, times=4)
+    assert world.nodes[ONE].unschedulable
+    assert run(world, gpu_fault, 5, times=4) == []
+    assert not world.nodes[ONE].unschedulable
+
+
+def test_a_pause_stops_the_repair_but_not_the_count():
+    world = cluster(ALLOWED)
+    world.pauses[ONE] = replace(pause(ONE), until=NOW + 40 * MINUTE)
+    assert run(world, not_ready, 39) == []
+    assert run(world, not_ready, 4) == ["restart"]
+
+
+def test_planned_reboots_are_no_flapping():
+    world = cluster(ALLOWED)
+    world.nodes[ONE] = replace(world.nodes[ONE], unschedulable=True)
+    assert (run(world, silent, 30), world.alerts) == ([], [])
+
+
+@pytest.mark.parametrize("control_planes", [1, 3])
+def test_a_flapping_control_plane_is_only_reported(control_planes):
+    world = cluster(ALLOWED, control_planes=control_planes)
+    assert run(world, not_ready, 30, machines=(CONTROL_PLANE,)) == []
+    assert alerts(world) == ["node-flapping"]
+
+
+@pytest.mark.parametrize("leases", [False, True])
+@pytest.mark.parametrize("count", [2, 5])
+def test_a_cause_of_many_machines_gives_one_alert_and_no_repair(count, leases):
+    world = cluster(ALLOWED)
+    machines = [machine(number + 1) for number in range(count)]
+    assert run(world, silent, 40, machines=machines, leases=leases) == []
+    assert alerts(world) == ["repair-paused"]
+
+
+def test_several_flapping_machines_share_one_alert():
+    world = cluster(workers=10)
+    run(world, not_ready, 20, machines=(ONE, machine(2)))
+    assert alerts(world) == ["node-flapping"]
+    assert machine(2) in world.alerts[0][1]
+
+
+@pytest.mark.parametrize("flapping", [None, Flapping(NOW, 2), Flapping(NOW, 4, 7 * MINUTE)])
+def test_the_table_keeps_the_count(flapping):
+    record = RepairRecord(ONE, WORKERS, NOW, flapping=flapping)
+    assert repair_record_of({"sk": ONE, **without_none(repair_record_attributes(record))}) == record
