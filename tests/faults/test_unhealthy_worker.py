@@ -625,7 +625,9 @@ def test_one_bad_machine_of_a_small_pool_is_always_replaced(size: int) -> None:
 
 @pytest.mark.before_release
 @pytest.mark.parametrize("period_s", [170, 100, 41])
-def test_a_kubelet_that_flaps_below_the_thresholds_for_a_day_is_left_alone(period_s: int) -> None:
+def test_a_kubelet_that_flaps_below_the_thresholds_for_a_day_is_only_reported(
+    period_s: int,
+) -> None:
     world = a_pool()
 
     def flap(_: Call) -> None:
@@ -637,7 +639,9 @@ def test_a_kubelet_that_flaps_below_the_thresholds_for_a_day_is_left_alone(perio
 
     world.before = flap
     run_for(world, timedelta(hours=24))
-    assert (world.effects, world.violations, world.alerts) == ([], [], [])
+    assert (world.effects, world.violations) == ([], [])
+    assert [alert for alert, _ in world.alerts] in ([], [f"node-flapping {ONE}"])
+    assert world.alerts or period_s < 100
     assert [
         call
         for call in world.calls
