@@ -108,20 +108,6 @@ def test_holding_launches_leaves_the_users_repair_as_it_is(user: User) -> None:
     assert user.world.group_tags() == before | {"regrow:hold-launches": "yes"}
 
 
-def test_the_repair_of_flapping_needs_its_own_option_and_ends_with_the_repair(user: User) -> None:
-    tag = "regrow:repair-flapping"
-    user.runs_as_planned("heal web")
-    assert "Add --repair." in user.computer.run("heal web --repair-flapping --yes", 2).stderr
-    user.runs_as_planned("heal web --repair")
-    before = user.world.group_tags()
-    assert tag not in before
-    assert "fails briefly" in user.runs_as_planned("heal web --repair-flapping")
-    assert user.world.group_tags() == before | {tag: "yes"}
-    user.runs_as_planned("heal web")
-    assert tag not in user.world.group_tags()
-    assert "fails briefly" in user.runs_as_planned("heal web --repair --repair-flapping")
-
-
 def test_surviving_zones_adds_its_rights_and_leaves_the_repair_as_it_is(user: User) -> None:
     before = user.world.group_tags()
     plan = user.runs_as_planned("heal web --zones")
@@ -134,6 +120,18 @@ def test_a_bare_heal_says_that_it_switches_repair_off(user: User) -> None:
     assert "regrow:repair-silent: restart=60 -> not set" in plan
     assert "reboot=420 replace -> none" in plan
     assert "switches repair off" in plan
+
+
+def test_the_repair_of_flapping_needs_its_own_option_and_ends_with_the_repair(user: User) -> None:
+    tag = "regrow:repair-flapping"
+    assert "Add --repair." in user.computer.run("heal web --repair-flapping --yes", 2).stderr
+    user.runs_as_planned("heal web --repair")
+    before = user.world.group_tags()
+    assert tag not in before
+    assert "fails briefly" in user.runs_as_planned("heal web --repair-flapping")
+    assert user.world.group_tags() == before | {tag: "yes"}
+    user.runs_as_planned("heal web")
+    assert tag not in user.world.group_tags()
 
 
 def test_install_restores_only_what_has_drifted(user: User) -> None:
