@@ -19,6 +19,8 @@ from functions.domain.repair_policy import (
     RepairAction,
     RepairPolicy,
     RepairRecord,
+    Symptom,
+    began_at,
     repair_policy_of,
 )
 from functions.domain.requests import ALL_CONTROL_PLANES
@@ -241,6 +243,8 @@ def _repair_blocker(
                 is_transient=breaker.scope == LEASES_SCOPE,
                 needs_alert=not breaker.is_about_avoided_zone,
             )
+    if refusal := _flapping_blocker(verdict, facts, health, policy):
+        return refusal
     if action is RepairAction.RESTART:
         return None
     repair = repair_policy_of(group, policy.repair)
@@ -258,6 +262,26 @@ def _repair_blocker(
     if action is RepairAction.REPLACE:
         return _replacement_blocker(verdict, facts, health, policy)
     return None
+
+
+def _flapping_blocker(
+    verdict: Verdict, facts: Facts, health: ClusterHealth, policy: Policy
+) -> Refusal | None:
+    """Machines that flap in turn open no circuit breaker, but probably share a cause too."""
+    group, problem, record = verdict.group, verdict.problem, facts.repair_record
+    if not group or not problem or problem.symptom is Symptom.IMPAIRED:
+        return None
+    wait = repair_policy_of(group, policy.repair).with_rule(problem.rule).silent_after
+    if not record or not record.flapping or facts.observed_at >= began_at(problem, record) + wait:
+        return None
+    flapping = sum(
+        bool(one.flapping and group.member(one.instance) and one.is_recent(facts.observed_at))
+        for one in health.repair_records
+    )
+    if flapping <= policy.limits.max_unavailable(group.desired_machines):
+        return None
+    reason = f"{flapping} machines of {group.name} are flapping, so they probably share a cause"
+    return Refusal(reason, None, "fewer machines flap", needs_alert=False)
 
 
 def _replacement_blocker(

@@ -190,3 +190,15 @@ def test_several_flapping_machines_share_one_alert():
 def test_the_table_keeps_the_count(flapping):
     record = RepairRecord(ONE, WORKERS, NOW, flapping=flapping)
     assert repair_record_of({"sk": ONE, **without_none(repair_record_attributes(record))}) == record
+
+
+@pytest.mark.parametrize(("count", "is_repaired"), [(1, True), (3, False)])
+def test_machines_that_flap_in_turn_are_not_repaired(count, is_repaired):
+    def in_turn(world, one, *_):
+        elapsed = (world.now - NOW - machines.index(one) * 180 * SECOND) % (540 * SECOND)
+        not_ready(world, one, elapsed < 130 * SECOND, world.now - elapsed)
+
+    world = cluster(ALLOWED)
+    machines = [machine(number + 1) for number in range(count)]
+    assert bool(run(world, in_turn, 45, machines=machines)) is is_repaired
+    assert set(alerts(world)) == {"node-flapping"}
