@@ -13,7 +13,6 @@ from datetime import datetime, timedelta
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import Group, InstanceId, InstanceState, Transition
 from tests.faults.protected import Script
-from tests.faults.renewals import refresh_workers
 from tests.faults.restores import MINUTE
 from tests.unit.functions.builders import machine
 from tests.unit.functions.fake_world import World
@@ -67,6 +66,8 @@ class AutoScaling:
     script: Script | None
     on_timeout: Callable[[InstanceId], None]
     on_refresh: Callable[[InstanceId, bool], None]
+    refresh_workers: Callable[[], None]
+    fails_health_check: Callable[[InstanceId], bool]
     holds: dict[tuple[InstanceId, Transition], Hold] = field(default_factory=dict)
     refresh: Refresh | None = None
     _dead_since: dict[InstanceId, datetime] = field(default_factory=dict)
@@ -75,8 +76,9 @@ class AutoScaling:
         world = self.world
         if self.refresh:
             self._continue(self.refresh)
-        refresh_workers(world)
-        for _ in range(control_planes_to_launch(world.groups[CONTROL_PLANES])):
+        self.refresh_workers()
+        missing = control_planes_to_launch(world.groups[CONTROL_PLANES])
+        for _ in range(0 if world.sold_out else missing):
             self._launch_control_plane()
         for name in world.groups:
             self._check_health(world.groups[name])
@@ -142,6 +144,8 @@ class AutoScaling:
             is_dead = one.in_service and world.instances[one.id].state is InstanceState.TERMINATED
             if is_dead and world.now - self._dead_since.setdefault(one.id, world.now) >= MINUTE:
                 listed_as(world, one.id, "Terminating:Wait")
+            elif one.in_service and self.fails_health_check(one.id):
+                self.let_go(one.id)
 
     def _deregister(self, group: Group) -> None:
         """An instance leaves the attached target groups before its terminate hook begins."""

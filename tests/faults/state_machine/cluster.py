@@ -11,16 +11,30 @@ from typing import TypeVar
 from functions.domain.lifecycle_hooks import LAUNCH_HOOK, TERMINATE_HOOK, LifecycleHook
 from functions.domain.outdated import Launch, Launches
 from functions.domain.policy import Protection
-from functions.domain.resources import MODE_TAG, InstanceId, InstanceState, Transition
+from functions.domain.repair_policy import FAST_REPLACE_TAG
+from functions.domain.resources import (
+    API_LOAD_BALANCER_TAG,
+    MODE_TAG,
+    Group,
+    InstanceId,
+    InstanceState,
+    Transition,
+)
 from regrow.existing.group_tags import tags_to_heal
 from tests.faults.protected import Script, installed, protect
 from tests.faults.renewals import IMAGE, OLD
 from tests.faults.restores import MINUTE, OF_INIT, settings_with
 from tests.faults.simulations import OTHERS, ZONES, readiness
 from tests.faults.state_machine.auto_scaling import AutoScaling
+from tests.faults.state_machine.autoscaler import Autoscaler
 from tests.faults.state_machine.data_rules import DataRules
+from tests.faults.state_machine.expiry import Expiry
+from tests.faults.state_machine.hosts import Hosts
+from tests.faults.state_machine.measure_rules import API_LOAD_BALANCER, MeasureRules
 from tests.faults.state_machine.rules import ENDS_WITHIN, Rules
 from tests.faults.state_machine.skipping import SkippingDrive
+from tests.faults.state_machine.worker_rules import WorkerRules
+from tests.faults.state_machine.workloads import Workloads
 from tests.faults.zones import Outage
 from tests.unit.functions.builders import NOW, WORKERS, machine
 from tests.unit.functions.fake_world import Call, World
@@ -48,9 +62,14 @@ class NoChoiceError(Exception):
 
 
 class Cluster:
-    """With `spares_quorum`, no more control planes fail than etcd can spare."""
+    """With `spares_quorum`, no more control planes fail than etcd can spare.
 
-    def __init__(self, luck: Random, *, spares_quorum: bool, in_detail: bool) -> None:
+    With `is_spread`, it has three zones and at least two workers.
+    """
+
+    def __init__(
+        self, luck: Random, *, spares_quorum: bool, in_detail: bool, is_spread: bool = False
+    ) -> None:
         self.luck, self.spares_quorum, self.in_detail = luck, spares_quorum, in_detail
         self.story: list[str] = []
         self.choices: list[str] = []
@@ -62,12 +81,16 @@ class Cluster:
         self.stale: set[InstanceId] = set()
         self.lost_tags: dict[InstanceId, dict[str, str]] = {}
         self.suspended: set[tuple[str, str]] = set()
+        # The UIDs of the Nodes that people have ever cordoned.
+        self.cordoned: set[str] = set()
         self._learners: set[InstanceId] = set()
         self._told_effects = self._told_alerts = 0
 
         self.world = world = a_cluster(0, control_planes=self.pick([1, 3, 3, 5], "control planes"))
         self.outage = Outage(world)
-        self._add_workers()
+        self._add_workers(is_spread)
+        self._limit_groups()
+        self._add_surroundings()
         limits = {"REGROW_MAX_IN_FLIGHT": "2"} if self.flip("limited") else {}
         self.script = None
         if not spares_quorum and self.flip("protected"):
@@ -76,6 +99,7 @@ class Cluster:
             self.tag(CONTROL_PLANES, tags_to_heal(repair=self.flip("repair"), hold_launches=True))
             settings = installed("heal", "heal", **limits, **_UPKEEP)
         else:
+            self.tag(CONTROL_PLANES, {API_LOAD_BALANCER_TAG: API_LOAD_BALANCER})
             limits |= OF_INIT if self.flip("frequent snapshots") else {}
             settings = settings_with(
                 self.pick(["ask", "survivor", "snapshot"], "restore"), **limits
@@ -87,8 +111,14 @@ class Cluster:
         world.disks.image_has_timer = self.pick([True, True, False], "new machines read zstd")
         world.before, world.after = self._before, self._after
         self.rules, self.data_rules = Rules(self), DataRules(self)
+        self.measure_rules, self.worker_rules = MeasureRules(self), WorkerRules(self)
         self.auto_scaling = AutoScaling(
-            world, self.script, self.data_rules.hook_times_out, self.data_rules.refresh_takes
+            world,
+            self.script,
+            self.data_rules.hook_times_out,
+            self.data_rules.refresh_takes,
+            self.worker_rules.refresh,
+            self.hosts.fails_health_check,
         )
         self.drive = SkippingDrive(
             world,
@@ -97,14 +127,17 @@ class Cluster:
             weather=self.settle,
             settles=self.settle,
             holds=lambda: self.auto_scaling.holds.values(),
+            wakes=lambda: (*self.hosts.booting.values(), *world.mends_at.values()),
         )
         self.set_mode(self.pick(["heal"] * 5 + ["save"], "mode") if self.script else "heal")
         self.tell("a cluster")
 
-    def _add_workers(self) -> None:
+    def _add_workers(self, is_spread: bool) -> None:
         world = self.world
-        count = self.pick(range(1, 7 if self.spares_quorum else 4), "workers")
-        zones, groups = self.pick([1, 2, 3, 3], "zones"), self.pick([1, 2][:count], "groups")
+        most = 6 if self.spares_quorum or is_spread else 3
+        count = self.pick(range(1 + is_spread, 1 + most), "workers")
+        zones = 3 if is_spread else self.pick([1, 2, 3, 3], "zones")
+        groups = self.pick([1, 1, 2][: 1 + count], "groups")
         if groups == 2:
             add_group(world, OTHERS, 0)
         for number in range(count):
@@ -116,11 +149,38 @@ class Cluster:
         if self.flip("groups of a release"):
             for name, group in world.groups.items():
                 world.groups[name] = replace(group, allows_zonal_shift=False, survives_zones=False)
-        usual = a_cluster(count)
-        world.attachments = usual.attachments
-        for pod, where in usual.pods.items():
-            world.pods[replace(pod, is_replica=pod.name.endswith("-0"))] = where
-        self.pod_names = {pod.name for pod in usual.pods}
+        if self.flip("groups span all zones"):
+            for name, group in world.groups.items():
+                world.groups[name] = replace(group, zones=ZONES[:zones])
+        self.first = self.members()
+        self.weak_zone = self.luck.choice(ZONES[:zones])
+
+    def _limit_groups(self) -> None:
+        size = self.pick(["can grow", "can grow", "is at its maximum", "is fixed"], "size")
+        rebalances = self.pick([True, True, False], "AZRebalance")
+        for group in self.worker_groups():
+            self.world.groups[group.name] = replace(
+                group,
+                min_size=group.desired if size == "is fixed" else 1,
+                max_size=group.desired + (3 if size == "can grow" else 0),
+                suspended_processes=frozenset(() if rebalances else {"AZRebalance"}),
+            )
+            if not rebalances:
+                self.suspended.add((group.name, "AZRebalance"))
+
+    def _add_surroundings(self) -> None:
+        world = self.world
+        workers = [one.id for group in self.worker_groups() for one in group.members]
+        stateful = sorted(workers)[: self.pick([0, 1, 3, 3], "volumes")]
+        volumes = {f"db-{n}": world.instances[one].zone for n, one in enumerate(stateful)}
+        self.workloads = Workloads(world, len(workers), volumes, self.flip("a budget"))
+        self.workloads.settle()
+        self.hosts = Hosts(world, self.pick([0, 0, 2, 4], "minutes to boot") * MINUTE)
+        self.autoscaler = Autoscaler(self) if self.flip("an autoscaler") else None
+        self._expiry = Expiry(world)
+        if self.flip("fast replace"):
+            for name in world.groups:
+                self.tag(name, {FAST_REPLACE_TAG: "yes"})
 
     # --- Chance, and its story
 
@@ -163,6 +223,12 @@ class Cluster:
     def members(self) -> list[InstanceId]:
         return sorted(one.id for group in self.world.groups.values() for one in group.members)
 
+    def worker_groups(self) -> list[Group]:
+        return [group for name, group in self.world.groups.items() if name != CONTROL_PLANES]
+
+    def in_etcd(self) -> set[InstanceId]:
+        return {InstanceId(one.name) for one in self.world.etcd.values()}
+
     def control_planes(self) -> list[InstanceId]:
         """Return those that run, whether they have joined or not."""
         members = self.world.groups[CONTROL_PLANES].members
@@ -179,6 +245,32 @@ class Cluster:
     @property
     def is_paused(self) -> bool:
         return any(pause.until > self.world.now for pause in self.world.pauses.values())
+
+    @property
+    def hinders_regrow(self) -> bool:
+        world = self.world
+        return (
+            self.calls_fail
+            or self.is_paused
+            or self.mode != "heal"
+            or not world.disks.api_answers
+            or bool(world.restore and world.restore.is_open)
+            or any(process != "AZRebalance" for _, process in self.suspended)
+        )
+
+    def cannot_return(self, group: Group) -> bool:
+        """The exceptions to the end of standby. Each needs an alert, because a person must help.
+
+        A worker leaves standby only below the group's maximum, so another one must end first. None
+        can if min = max. None may that is protected, or that a volume needs in its zone.
+        """
+        if group.desired < group.max_size or not self.rules.was_alerted("^zone-return-stalled"):
+            return False
+        return group.min_size == group.max_size or all(
+            one.scale_in_protected or self.worker_rules.is_last_for_a_volume(one.id)
+            for one in group.members
+            if one.in_service
+        )
 
     # --- Changes
 
@@ -211,17 +303,30 @@ class Cluster:
     # --- Time
 
     def run(
-        self, duration: timedelta, *, until: Callable[[], object] = bool, skips: bool = True
+        self,
+        duration: timedelta,
+        *,
+        until: Callable[[], object] = bool,
+        skips: bool = True,
+        longest_skip: timedelta = timedelta(days=1),
     ) -> None:
         world, drive = self.world, self.drive
         end = world.now + duration
         while world.now < end and not until():
             # Regrow gets passes without gaps before any work counts as overdue.
             overdue_at = min(self.rules.unreported.values(), default=world.now) + ENDS_WITHIN
-            drive.skips_until = min(end, overdue_at - 15 * MINUTE) if skips else world.now
+            skip = min(longest_skip, self.measure_rules.longest_skip) if skips else timedelta(0)
+            drive.skips_until = min(end, overdue_at - 15 * MINUTE, world.now + skip)
             drive.step()
             self.tell("")
             self.rules.check()
+
+    def watch_leases(self, duration: timedelta) -> None:
+        """Let time pass with the checks of the Leases, which need readings without gaps."""
+        self.settle(self.world)
+        self.drive.checks_leases = True
+        self.run(duration, skips=False)
+        self.drive.checks_leases = False
 
     def _before(self, call: Call) -> None:
         self.data_rules.before_call()
@@ -230,15 +335,23 @@ class Cluster:
 
     def _after(self, call: Call) -> None:
         self.data_rules.after_call()
+        self.worker_rules.after_call()
+        if call.method == "evict_pod":
+            self.workloads.update_budget()
         for fault in tuple(self.lost_answers):
             fault(call)
 
     def settle(self, world: World) -> None:
         self.data_rules.note_hindrances()
         self.outage.settle()
+        self.hosts.settle()
+        # Without the effects, the fakes leave the evicted pods to `workloads`.
+        effects, world.effects = world.effects, []
         settle_workers(world)
+        world.effects = effects + world.effects
         self.auto_scaling.settle()
         self.outage.settle()
+        self.hosts.settle()
         world.mend()
         self._fail_joins()
         if self.script:
@@ -246,7 +359,17 @@ class Cluster:
         join_with_tokens(world)
         world.mend()
         readiness(world)
-        self._settle_pods()
+        self.hosts.taint_nodes()
+        self.workloads.settle()
+        if self.autoscaler:
+            self.autoscaler.settle()
+        self._expiry.settle()
+        self.worker_rules.note_workers()
+        world.cordoned_by_people = {
+            node.uid
+            for node in world.nodes.values()
+            if node.uid in self.cordoned and node.unschedulable and not node.cordoned_by_regrow
+        }
         for one, events in list(world.scheduled.items()):
             if all(world.now - event.not_before > _MAINTENANCE_TAKES for event in events):
                 del world.scheduled[one]
@@ -254,7 +377,7 @@ class Cluster:
 
     def _fail_joins(self) -> None:
         world, script = self.world, self.script
-        in_etcd = {InstanceId(one.name) for one in world.etcd.values()}
+        in_etcd = self.in_etcd()
         if script:
             # kubeadm gives up when its member is removed or its etcd is stopped.
             script.broken |= self._learners - in_etcd
@@ -271,15 +394,3 @@ class Cluster:
                 world.stuck.add(one)
                 if script:
                     (script.stuck if one in in_etcd else script.broken).add(one)
-
-    def _settle_pods(self) -> None:
-        world = self.world
-        open_nodes = [
-            one.name for one in world.nodes.values() if one.ready and not one.unschedulable
-        ]
-        for pod, where in list(world.pods.items()):
-            if pod.is_terminating and world.heard_at(world.kubelet_of(where)) == world.now:
-                del world.pods[pod]
-            elif where not in world.nodes and open_nodes:
-                del world.pods[pod]
-                world.pods[replace(pod, uid=f"uid-of-{pod.name}-again")] = min(open_nodes)

@@ -164,9 +164,9 @@ class DataRules:
             )
             require(allowed, "a restore has no consent")
             bound = max(world.disks.bucket[key].data.written_at for _, key in world.snapshots)
-            lately = [
-                one.at for one in world.disks.frequent if world.now - one.at < timedelta(hours=23)
-            ]
+            # The restored cluster may have taken one at this very moment.
+            taken = (one.at for one in world.disks.frequent if one.at < world.now)
+            lately = [at for at in taken if world.now - at < timedelta(hours=23)]
             bound = max([bound, *lately])
             cause = "an automatic restore loses more than the snapshot would"
         require(source.written_at >= bound - _PRECISION, cause, bound - source.written_at)

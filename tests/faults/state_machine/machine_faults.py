@@ -101,12 +101,13 @@ def mend_hosts(cluster: Cluster) -> None:
     cluster.world.silent.clear()
     cluster.world.impaired.clear()
     cluster.world.disks.broken_hosts.clear()
+    cluster.hosts.settle()
 
 
 def scale_in(cluster: Cluster) -> None:
     world, one = cluster.world, _victim(cluster)
     group = world.group_of(one)
-    if group.role is Role.WORKER and group.desired > 1:
+    if group.role is Role.WORKER and group.desired > group.min_size:
         world.groups[group.name] = replace(group, desired=group.desired - 1)
     listed_as(world, one, "Terminating:Wait")
     _may_report(cluster, one)
@@ -142,7 +143,7 @@ def joins(cluster: Cluster) -> None:
 
 def delete_a_dead_node(cluster: Cluster) -> None:
     world = cluster.world
-    in_etcd = {one.name for one in world.etcd.values()}
+    in_etcd = cluster.in_etcd()
     machines = {name: world.kubelet_of(name) for name in world.nodes}
     dead = [
         name for name, one in machines.items() if not cluster.exists(one) and one not in in_etcd

@@ -57,7 +57,10 @@ def stop_renewals(cluster: Cluster) -> None:
 def replace_a_machine(cluster: Cluster) -> None:
     world = cluster.world
     one = cluster.pick(one.id for one in world.groups[_group(cluster)].members if one.in_service)
+    cluster.worker_rules.is_commanded = True
     command(cluster, do="replace", machine=one)
+    cluster.worker_rules.after_call()
+    cluster.worker_rules.is_commanded = False
     # The fakes take this for a repair or a renewal. Their limits do not bind the operator.
     cluster.rules.excuse(f"{one} was replaced")
     cluster.rules.excuse(f"{one} was renewed")
@@ -113,6 +116,11 @@ def pause(cluster: Cluster) -> None:
     command(cluster, do="pause", of=of, minutes=minutes, reason="a person works on it")
 
 
+def pause_the_cluster(cluster: Cluster) -> None:
+    minutes = cluster.pick([10, 30], "minutes")
+    command(cluster, do="pause", of=CLUSTER, minutes=minutes, reason="a person works on it")
+
+
 def resume(cluster: Cluster) -> None:
     command(cluster, do="resume", of=cluster.pick(cluster.world.pauses))
 
@@ -143,9 +151,10 @@ def suspend_a_process(cluster: Cluster) -> None:
 
 
 def resume_processes(cluster: Cluster) -> None:
+    """The owner's suspension of AZRebalance is for good."""
     groups = cluster.world.groups
-    while cluster.suspended:
-        name, process = cluster.suspended.pop()
+    for name, process in [one for one in cluster.suspended if one[1] in _PROCESSES]:
+        cluster.suspended.remove((name, process))
         suspended = groups[name].suspended_processes - {process}
         groups[name] = replace(groups[name], suspended_processes=suspended)
 

@@ -8,9 +8,17 @@ from datetime import timedelta
 from functions.domain.resources import InstanceId, InstanceState, Transition
 from infra.node.restore_record import STARTING, Request
 from tests.faults.restores import MINUTE
-from tests.faults.state_machine import call_faults, etcd_faults, machine_faults, people, zone_faults
+from tests.faults.state_machine import (
+    call_faults,
+    etcd_faults,
+    machine_faults,
+    people,
+    surroundings,
+    zone_faults,
+)
 from tests.faults.state_machine.cluster import Cluster
 from tests.faults.state_machine.rules import ENDS_WITHIN, require
+from tests.faults.state_machine.workloads import NO_NODE
 from tests.unit.functions.builders import TARGET_GROUP
 from tests.unit.functions.worlds import API_TARGET_GROUP, CONTROL_PLANES
 
@@ -25,6 +33,7 @@ def leave_alone(cluster: Cluster) -> None:
     cluster.run(MINUTE)
     cluster.run(30 * MINUTE, until=lambda: not cluster.auto_scaling.refresh)
     cluster.run(ENDS_WITHIN + 10 * MINUTE, until=lambda: not cluster.rules.unreported)
+    cluster.run(ENDS_WITHIN, until=lambda: not cluster.measure_rules.is_waiting)
     if cluster.script or cluster.luck.random() < 0.1:
         _wait_for_hooks(cluster)
 
@@ -56,6 +65,7 @@ def recover(cluster: Cluster) -> None:
 
 
 def _end_troubles(cluster: Cluster) -> None:
+    """Lost hosts stay lost."""
     world = cluster.world
     cluster.joins = "work"
     cluster.set_mode("heal")
@@ -70,6 +80,8 @@ def _end_troubles(cluster: Cluster) -> None:
     machine_faults.mend_hosts(cluster)
     etcd_faults.mend_members(cluster)
     people.resume_processes(cluster)
+    for mend in surroundings.MENDING:
+        mend(cluster)
     cluster.tell("all troubles end")
     cluster.settle(world)
     cluster.drive.changed_at = world.now
@@ -92,6 +104,11 @@ def _help(cluster: Cluster) -> None:
     """Do what the alerts and the run-books ask for."""
     world = cluster.world
     machine_faults.start(cluster)
+    surroundings.people_uncordon(cluster)
+    for group in filter(cluster.cannot_return, cluster.worker_groups()):
+        if in_standby := sum(one.in_standby for one in group.members):
+            cluster.tell(f"the operator raises the maximum of {group.name}")
+            world.groups[group.name] = replace(group, max_size=group.max_size + in_standby)
     if world.restore and world.restore.is_open:
         return
     for one, disk in world.disks.of.items():
@@ -135,11 +152,12 @@ def _help(cluster: Cluster) -> None:
     elif group.in_service > group.desired and not refresh:
         cluster.auto_scaling.let_go(next(one.id for one in group.members if one.in_service))
     world.mend()
-    if not world.disks.api_answers:
+    if not world.disks.api_answers and not cluster.hosts.booting:
         advice = people.restore(cluster)
         cluster.tell("restore")
         for one in filter(cluster.exists, cluster.members()):
-            if f"terminate-instances --instance-ids {one}" in advice:
+            is_lost = one in cluster.hosts.lost and "EC2 reports it as terminated" in advice
+            if is_lost or f"terminate-instances --instance-ids {one}" in advice:
                 cluster.tell(f"the operator terminates {one}")
                 cluster.set_state(one, InstanceState.TERMINATED)
 
@@ -176,6 +194,7 @@ def _lack(cluster: Cluster) -> str | None:
         (one, API_TARGET_GROUP if one in control_planes else TARGET_GROUP) for one in members
     }
     readers = [disks.authorities_reader, *(saved.reader for saved in disks.bucket.values())]
+    suspended = {(of.name, one) for of in groups for one in of.suspended_processes}
     needs = {
         "running machines": all(map(cluster.runs, members)) and not world.interrupted,
         "a closed restore": not (world.restore and world.restore.is_open),
@@ -188,17 +207,15 @@ def _lack(cluster: Cluster) -> str | None:
             one.unschedulable or one.has_regrow_marks or one.taints for one in nodes
         ),
         "its targets": world.targets == targets,
-        "resumed processes": not any(
-            of.suspended_processes or of.launch_suspended_until for of in groups
-        ),
+        "resumed processes": suspended == cluster.suspended
+        and not any(of.launch_suspended_until for of in groups),
         "a finished refresh": not cluster.auto_scaling.refresh,
         "zones at rest": not world.zones.record.needs_pass,
         "closed cases": not (world.cases or world.places),
         "closed admissions": not (world.admission or world.certificates_for),
         "closed joins": not any(join.is_open for join in world.joins.values()),
         "backups without a reader": not any(readers),
-        "its pods": {pod.name for pod, where in world.pods.items() if where in world.nodes}
-        == cluster.pod_names,
+        "its pods": all(pod.ready or where == NO_NODE for pod, where in world.pods.items()),
         "an etcd without alarms": not any(one.alarms for one in world.etcd.values()),
         "renewed certificates": all(_is_renewed(cluster, one) for one in control_planes),
         "empty queues": not (world.passes or world.later),

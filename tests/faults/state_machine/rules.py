@@ -1,4 +1,4 @@
-"""The rules that hold after every step. data_rules.py has those about etcd's quorum and data.
+"""The rules that hold after every step. The other files named *_rules.py have more.
 
 The fakes add theirs to `World.violations`, such as that at most one etcd cluster accepts writes.
 """
@@ -51,6 +51,7 @@ class Rules:
         self._refusals_are_told()
         self._work_ends_or_is_reported()
         self.cluster.data_rules.check()
+        self.cluster.measure_rules.check()
 
     def excuse(self, beginning: str) -> None:
         violations = self.world.violations

@@ -11,6 +11,7 @@ import time
 import traceback
 from collections import defaultdict
 from collections.abc import Callable, Sequence
+from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
 from datetime import timedelta
 from random import Random
@@ -22,6 +23,8 @@ from tests.faults.state_machine import (
     etcd_faults,
     machine_faults,
     people,
+    surroundings,
+    switch_rules,
     zone_faults,
 )
 from tests.faults.state_machine.cluster import Cluster, NoChoiceError
@@ -35,6 +38,7 @@ STEPS = 12
 _SPARING: list[Sequence[Step]] = [
     machine_faults.STEPS,
     call_faults.STEPS + people.PAUSES,
+    surroundings.OF_WORKERS,
     zone_faults.STEPS,
 ]
 _FAMILIES: list[Sequence[Step]] = [
@@ -44,8 +48,12 @@ _FAMILIES: list[Sequence[Step]] = [
     people.REPLACEMENTS,
     people.SWITCHES,
     ageing.STEPS,
+    surroundings.STEPS,
+    surroundings.STEPS,
     zone_faults.STEPS,
 ]
+_COMPARED = 0.2
+_HEALED_WITHIN = timedelta(hours=3)
 _WAITS_S = (0, 0, 0, 1, 1, 5, 5, 20, 60, 130, 300, 600, 1800, 4200)
 
 
@@ -53,26 +61,64 @@ _WAITS_S = (0, 0, 0, 1, 1, 5, 5, 20, 60, 130, 300, 600, 1800, 4200)
 class Outcome:
     cause: str | None
     story: str
+    cpu_s: float
 
 
 def play(seed: int, *, in_detail: bool = False) -> Outcome:
-    luck = Random(seed)  # noqa: S311
-    cluster = Cluster(luck, spares_quorum=luck.random() < 0.2, in_detail=in_detail)
+    began, luck = time.process_time(), Random(seed)  # noqa: S311
+    clusters: list[Cluster] = []
+
+    def a_cluster(luck: Random, **kind: bool) -> Cluster:
+        clusters.append(cluster := Cluster(luck, in_detail=in_detail, **kind))
+        cluster.run(2 * MINUTE, until=lambda: cluster.world.snapshots)
+        return cluster
+
     cause = None
     try:
-        cluster.run(2 * MINUTE, until=lambda: cluster.world.snapshots)
-        _make_trouble(cluster)
-        if luck.random() < 0.5:
-            leave_alone(cluster)
-        recover(cluster)
+        (_compare if luck.random() < _COMPARED else _storm)(a_cluster, luck)
     except BrokenRule as broken:
         cause, end = broken.args[0], "; ".join(map(str, broken.args))
     except Exception as error:
         cause, end = f"{type(error).__name__} was raised", traceback.format_exc()
-    cluster.tell("")
-    cluster.tell(f"FAILED: {end}" if cause else "all rules have held")
-    story = "\n".join([f"{COMMAND} --replay {seed}", *cluster.story])
-    return Outcome(cause, re.sub(r"\bi-0+", "i-", story))
+    clusters[-1].tell("")
+    clusters[-1].tell(f"FAILED: {end}" if cause else "all rules have held")
+    lines = [f"{COMMAND} --replay {seed}", *(line for one in clusters for line in one.story)]
+    return Outcome(cause, re.sub(r"\bi-0+", "i-", "\n".join(lines)), time.process_time() - began)
+
+
+def _storm(a_cluster: Callable[..., Cluster], luck: Random) -> None:
+    cluster = a_cluster(luck, spares_quorum=luck.random() < 0.2)
+    _make_trouble(cluster)
+    if luck.random() < 0.5:
+        leave_alone(cluster)
+    recover(cluster)
+
+
+def _compare(a_cluster: Callable[..., Cluster], luck: Random) -> None:
+    """Play the same faults at the same times with a switch off and on. Nobody helps."""
+    switch, seed = luck.choice(switch_rules.SWITCHES), luck.random()
+    others = (*surroundings.OF_WORKERS, people.pause_the_cluster)
+    steps = [
+        *luck.choices(others, k=luck.randint(0, 2)),
+        luck.choice([surroundings.the_weak_zone_goes_dark, surroundings.hosts_die_for_good]),
+        *luck.choices(surroundings.OF_THE_ZONE + others, k=luck.randint(0, 3)),
+        *(mend for mend in surroundings.MENDING if luck.random() < 0.6),
+    ]
+    waits = [luck.choice([3, 3, 8, 20]) * MINUTE for _ in steps]
+    health = {}
+    for is_on in (False, True):
+        cluster = a_cluster(Random(seed), spares_quorum=False, is_spread=True)  # noqa: S311
+        switch(cluster, is_on)
+        cluster.tell(f"{switch.__name__} is {'on' if is_on else 'off'}")
+        due = cluster.world.now
+        for step, wait in zip(steps, waits, strict=True):
+            _take(cluster, step)
+            due += wait
+            cluster.run(due - cluster.world.now)
+        cluster.run(_HEALED_WITHIN, longest_skip=10 * MINUTE)
+        health[is_on] = switch_rules.Health.of(cluster)
+    switch_rules.compare(switch, health[True], health[False])
+    recover(cluster)
 
 
 def _make_trouble(cluster: Cluster) -> None:
@@ -112,21 +158,19 @@ def _wait(cluster: Cluster) -> None:
     cluster.drive.checks_leases = False
 
 
-def search(seeds: range, say: Callable[[str], None]) -> list[int]:
+def search(seeds: range, say: Callable[[str], None], *, processes: int = 1) -> list[int]:
     """Return the seeds that fail. Say them by cause, those with the shortest story first."""
-    began = time.process_time()
-    found = defaultdict(list)
-    for count, seed in enumerate(seeds, 1):
-        outcome = play(seed)
-        if outcome.cause:
-            found[outcome.cause].append((len(outcome.story), seed))
-            say(f"{seed} fails: {outcome.cause}")
-        if count % 250 == 0:
-            say(f"{count} clusters, {sum(map(len, found.values()))} failed")
+    found, cpu_s = defaultdict(list), 0.0
+    with ProcessPoolExecutor(processes) as pool:
+        for count, (seed, outcome) in enumerate(zip(seeds, pool.map(play, seeds), strict=True), 1):
+            cpu_s += outcome.cpu_s
+            if outcome.cause:
+                found[outcome.cause].append((len(outcome.story), seed))
+                say(f"{seed} fails: {outcome.cause}")
+            if count % 250 == 0:
+                say(f"{count} clusters, {sum(map(len, found.values()))} failed")
     for cause, failures in sorted(found.items()):
         say(f"{cause}: {' '.join(str(seed) for _, seed in sorted(failures))}")
     failed = sorted(seed for failures in found.values() for _, seed in failures)
-    say(
-        f"{len(failed)} of {len(seeds)} clusters failed, in {time.process_time() - began:.0f} CPU s"
-    )
+    say(f"{len(failed)} of {len(seeds)} clusters failed, in {cpu_s:.0f} CPU s")
     return failed

@@ -23,6 +23,8 @@ _LATELY = timedelta(seconds=30)
 @dataclass
 class SkippingDrive(Drive):
     holds: Callable[[], Collection[Hold]] = tuple
+    # The times at which the world changes by itself.
+    wakes: Callable[[], Collection[datetime]] = tuple
     # No jump goes beyond this time.
     skips_until: datetime = NOW
     changed_at: datetime = NOW
@@ -45,6 +47,7 @@ class SkippingDrive(Drive):
             self._state, self.changed_at = state, began
         super()._wait()
         ends = [self.skips_until, began + _GROWTH * (began - self.changed_at)]
+        ends += [at for at in self.wakes() if at > began]
         ends += [notice.until for notice in world.interrupted.values()]
         ends += [
             shift.until - 10 * MINUTE

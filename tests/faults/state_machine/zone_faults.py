@@ -25,10 +25,7 @@ def zone_goes_dark(cluster: Cluster) -> None:
     allowed = (one for one in ZONES if not cluster.spares_quorum or _spares_quorum(cluster, one))
     cluster.outage.zones.add(cluster.pick(allowed))
     cluster.tell("a zone goes dark")
-    cluster.settle(cluster.world)
-    cluster.drive.checks_leases = True
-    cluster.run(timedelta(seconds=cluster.luck.choice([25, 50, 130, 130])), skips=False)
-    cluster.drive.checks_leases = False
+    cluster.watch_leases(timedelta(seconds=cluster.luck.choice([25, 50, 130, 130])))
 
 
 def zones_return(cluster: Cluster) -> None:
