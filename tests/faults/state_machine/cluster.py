@@ -34,7 +34,7 @@ from tests.faults.state_machine.measure_rules import API_LOAD_BALANCER, MeasureR
 from tests.faults.state_machine.rules import ENDS_WITHIN, Rules
 from tests.faults.state_machine.skipping import SkippingDrive
 from tests.faults.state_machine.worker_rules import WorkerRules
-from tests.faults.state_machine.workloads import Workloads
+from tests.faults.state_machine.workloads import ROOM, Workloads
 from tests.faults.zones import Outage
 from tests.unit.functions.builders import NOW, WORKERS, machine
 from tests.unit.functions.fake_world import Call, World
@@ -173,7 +173,7 @@ class Cluster:
         workers = [one.id for group in self.worker_groups() for one in group.members]
         stateful = sorted(workers)[: self.pick([0, 1, 3, 3], "volumes")]
         volumes = {f"db-{n}": world.instances[one].zone for n, one in enumerate(stateful)}
-        self.workloads = Workloads(world, len(workers), volumes, self.flip("a budget"))
+        self.workloads = Workloads(world, self.pick_load(), volumes, self.flip("a budget"))
         self.workloads.settle()
         self.hosts = Hosts(world, self.pick([0, 0, 2, 4], "minutes to boot") * MINUTE)
         self.autoscaler = Autoscaler(self) if self.flip("an autoscaler") else None
@@ -195,6 +195,11 @@ class Cluster:
         if is_true := self.luck.random() < 0.5:
             self.choices.append(name)
         return is_true
+
+    def pick_load(self) -> int:
+        """Return so few replicas that workers are empty, one for each, or more than fit."""
+        workers = len(self.first) - self.world.groups[CONTROL_PLANES].desired
+        return self.pick([1, workers, workers, ROOM * workers + 1], "replicas")
 
     def tell(self, what: str) -> None:
         world = self.world

@@ -41,6 +41,25 @@ def terminate_a_control_plane(cluster: Cluster) -> None:
     cluster.auto_scaling.let_go(one)
 
 
+def lose_all_control_planes(cluster: Cluster) -> None:
+    cluster.world.now += timedelta(seconds=1)
+    cluster.world.mend()
+    for one in cluster.control_planes():
+        cluster.set_state(one, InstanceState.TERMINATED)
+        cluster.auto_scaling.let_go(one)
+
+
+def launches_fail_for_a_while(cluster: Cluster) -> None:
+    """A control plane ends, and nobody mends the joins before Regrow has given up three."""
+    world, enough = cluster.world, len(cluster.world.abandoned) + 3
+    terminate_a_control_plane(cluster)
+    cluster.joins = "never begin"
+    cluster.tell("a control plane is terminated, and joins never begin")
+    cluster.run(timedelta(hours=1), until=lambda: len(world.abandoned) >= enough)
+    cluster.run(timedelta(minutes=1))
+    cluster.joins = "work"
+
+
 def reboot(cluster: Cluster) -> None:
     cluster.world.disks.reboot(cluster.world, cluster.pick(cluster.control_planes()))
 
@@ -90,6 +109,6 @@ def commands_arrive_late(cluster: Cluster) -> None:
 
 STEPS = (
     lose_the_quorum, lose_the_quorum, a_member_goes_stale, terminate_a_control_plane, reboot,
-    cut_off, a_member_goes_stale, lose_tags,
+    cut_off, a_member_goes_stale, lose_tags, lose_all_control_planes, launches_fail_for_a_while,
     mend_members, a_phase_fails, commands_arrive_late,
 )  # fmt: skip

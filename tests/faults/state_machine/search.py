@@ -99,9 +99,9 @@ def _compare(a_cluster: Callable[..., Cluster], luck: Random) -> None:
     switch, seed = luck.choice(switch_rules.SWITCHES), luck.random()
     others = (*surroundings.OF_WORKERS, people.pause_the_cluster)
     steps = [
-        *luck.choices(others, k=luck.randint(0, 2)),
-        luck.choice([surroundings.the_weak_zone_goes_dark, surroundings.hosts_die_for_good]),
-        *luck.choices(surroundings.OF_THE_ZONE + others, k=luck.randint(0, 3)),
+        *luck.choices(others, k=luck.randint(0, 3)),
+        luck.choice([*[surroundings.the_weak_zone_goes_dark] * 2, surroundings.hosts_die_for_good]),
+        *luck.choices(surroundings.OF_THE_ZONE + others, k=luck.randint(0, 2)),
         *(mend for mend in surroundings.MENDING if luck.random() < 0.6),
     ]
     waits = [luck.choice([3, 3, 8, 20]) * MINUTE for _ in steps]

@@ -12,7 +12,6 @@ from datetime import timedelta
 from functions.domain.resources import InstanceId
 from tests.faults.restores import MINUTE
 from tests.faults.state_machine.cluster import Cluster
-from tests.faults.state_machine.workloads import ROOM
 
 
 def _some_of_the_weak_zone(cluster: Cluster) -> list[InstanceId]:
@@ -73,8 +72,7 @@ def people_uncordon(cluster: Cluster) -> None:
 
 
 def the_load_changes(cluster: Cluster) -> None:
-    workers = sum(one not in cluster.world.disks.of for one in cluster.first)
-    cluster.workloads.replicas = cluster.pick([1, workers, ROOM * (workers + 2)], "replicas")
+    cluster.workloads.replicas = cluster.pick_load()
 
 
 def the_driver_breaks(cluster: Cluster) -> None:
@@ -101,9 +99,6 @@ OF_THE_ZONE = (
     the_weak_zone_goes_dark, the_weak_zone_goes_dark, hosts_die_for_good, hosts_die_for_good,
     the_weak_zone_returns, a_person_reboots,
 )  # fmt: skip
-OF_WORKERS = (
-    the_load_changes, the_load_changes, the_driver_breaks, capacity_runs_out, capacity_returns,
-    a_person_cordons, people_uncordon,
-)  # fmt: skip
+OF_WORKERS = (the_load_changes, the_driver_breaks, capacity_runs_out, a_person_cordons)
 MENDING = (the_weak_zone_returns, capacity_returns, the_driver_is_mended, people_uncordon)
-STEPS = (*OF_WORKERS, the_driver_breaks, hosts_die_for_good, a_person_reboots, a_day_passes)
+STEPS = (*OF_WORKERS, *OF_WORKERS, *MENDING, hosts_die_for_good, a_person_reboots, a_day_passes)
