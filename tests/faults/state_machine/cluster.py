@@ -330,6 +330,7 @@ class Cluster:
         """Let time pass with the checks of the Leases, which need readings without gaps."""
         self.settle(self.world)
         self.drive.checks_leases = True
+        self.drive.sweep()
         self.run(duration, skips=False)
         self.drive.checks_leases = False
 

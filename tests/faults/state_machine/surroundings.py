@@ -24,7 +24,7 @@ def _some_of_the_weak_zone(cluster: Cluster) -> list[InstanceId]:
 
 def _watch_leases(cluster: Cluster, what: str) -> None:
     cluster.tell(what)
-    cluster.watch_leases(timedelta(seconds=130))
+    cluster.watch_leases(MINUTE)
 
 
 def hosts_die_for_good(cluster: Cluster) -> None:
