@@ -267,11 +267,13 @@ class Cluster:
         """The exceptions to the end of standby. Each needs an alert, because a person must help.
 
         A worker leaves standby only below the group's maximum, so another one must end first. None
-        can if min = max. None may that is protected, or that a volume needs in its zone.
+        can if min = max. None may that is protected, or that a volume needs in its zone. And an
+        autoscaler may take the room first.
         """
         if group.desired < group.max_size or not self.rules.was_alerted("^zone-return-stalled"):
             return False
-        return group.min_size == group.max_size or all(
+        is_hopeless = group.min_size == group.max_size or self.autoscaler is not None
+        return is_hopeless or all(
             one.scale_in_protected or self.worker_rules.is_last_for_a_volume(one.id)
             for one in group.members
             if one.in_service

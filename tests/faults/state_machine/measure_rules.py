@@ -87,7 +87,7 @@ class MeasureRules:
             there = [one for one in self._joined() if world.instances[one].zone == shift.zone]
             subject = f"{shift.resource} {shift.zone}"
             if shift.kind is ShiftKind.FAILED_LAUNCHES:
-                if cluster.joins == "work":
+                if not self._launches_fail():
                     yield Measure("a shift after failed launches", subject, 75)
             elif not any(map(self._is_in_doubt, there)):
                 if any(is_alive(world, one) for one in there):
@@ -95,11 +95,16 @@ class MeasureRules:
                 else:
                     yield Measure("a shift away from a zone without machines", subject, 90)
 
+    def _launches_fail(self) -> bool:
+        """A machine that could not join at its boot does not try again."""
+        cluster, world = self.cluster, self.world
+        is_stuck = any(map(world.member, world.stuck | world.mute - cluster.hosts.booting.keys()))
+        return is_stuck or cluster.joins != "work" or bool(cluster.outage.zones)
+
     def _suspensions(self, group: Group) -> Iterator[Measure]:
-        cluster = self.cluster
         for process in group.suspended_processes:
             if process == "Launch":
-                has_cause, minutes = cluster.joins != "work" or bool(cluster.outage.zones), 75
+                has_cause, minutes = self._launches_fail(), 75
             elif process == "AZRebalance":
                 has_cause, minutes = not all(one.in_service for one in group.members), 30
             else:
@@ -136,6 +141,7 @@ class MeasureRules:
             or cluster.joins != "work"
             or any(world.zones.active(world.now))
             or any(map(self._is_in_doubt, self._joined()))
+            or (group.desired >= group.max_size and world.cordoned_by_people)
             or cluster.cannot_return(group)
         )
 
