@@ -59,6 +59,8 @@ def recover(cluster: Cluster) -> None:
         _help(cluster)
         cluster.settle(world)
         cluster.run(10 * MINUTE, until=lambda: not _lack(cluster))
+    # It would go on removing empty workers.
+    cluster.autoscaler = None
     cluster.run(5 * MINUTE)
     cluster.run(5 * MINUTE, until=lambda: not _lack(cluster), skips=False)
     require(not _lack(cluster), f"without any trouble, the cluster has lost {_lack(cluster)}")
@@ -105,6 +107,9 @@ def _help(cluster: Cluster) -> None:
     world = cluster.world
     machine_faults.start(cluster)
     surroundings.people_uncordon(cluster)
+    if world.budgeted and cluster.rules.was_alerted("^renewal-stuck.*budget"):
+        cluster.tell("the operator scales down the workload that has exhausted its budget")
+        cluster.workloads.replicas = 1
     for group in filter(cluster.cannot_return, cluster.worker_groups()):
         if in_standby := sum(one.in_standby for one in group.members):
             cluster.tell(f"the operator raises the maximum of {group.name}")
