@@ -22,6 +22,8 @@ if TYPE_CHECKING:
     from tests.faults.state_machine.cluster import Cluster
 
 API_LOAD_BALANCER = "arn-of-the-api"
+# Regrow cannot tell such a zone from a dark one, so it waits for a day.
+_ONLY_LOST_HOSTS = "a shift away from a zone that has only lost hosts"
 
 
 class Measure(NamedTuple):
@@ -43,6 +45,10 @@ class MeasureRules:
     @property
     def is_waiting(self) -> bool:
         return bool(self._since)
+
+    @property
+    def waits_for_a_day(self) -> bool:
+        return any(one.what == _ONLY_LOST_HOSTS for one in self._since)
 
     def check(self) -> None:
         now = self.world.now
@@ -92,6 +98,8 @@ class MeasureRules:
             elif not any(map(self._is_in_doubt, there)):
                 if any(is_alive(world, one) for one in there):
                     yield Measure("a shift away from a zone that answers", subject, 30)
+                elif there:
+                    yield Measure(_ONLY_LOST_HOSTS, subject, 26 * 60)
                 else:
                     yield Measure("a shift away from a zone without machines", subject, 90)
 

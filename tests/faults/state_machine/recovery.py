@@ -47,11 +47,19 @@ def _wait_for_hooks(cluster: Cluster) -> None:
     cluster.run(timedelta(hours=17), until=no_voter_leaves)
 
 
+def wait_out_a_dead_zone(cluster: Cluster) -> timedelta:
+    """Return how long Regrow has avoided a zone in which all hosts are lost."""
+    began = cluster.world.now
+    cluster.run(timedelta(days=2), until=lambda: not cluster.measure_rules.waits_for_a_day)
+    return cluster.world.now - began
+
+
 def recover(cluster: Cluster) -> None:
     world = cluster.world
     _end_troubles(cluster)
     end = world.now + _COMPLETE_WITHIN
     while lack := _lack(cluster):
+        end += wait_out_a_dead_zone(cluster)
         require(world.now < end, f"in the end, the cluster lacks {lack}")
         if _needs_a_rebuild(cluster):
             _wait_for_hooks(cluster)

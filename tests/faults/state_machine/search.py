@@ -28,7 +28,7 @@ from tests.faults.state_machine import (
     zone_faults,
 )
 from tests.faults.state_machine.cluster import Cluster, NoChoiceError
-from tests.faults.state_machine.recovery import leave_alone, recover
+from tests.faults.state_machine.recovery import leave_alone, recover, wait_out_a_dead_zone
 from tests.faults.state_machine.rules import BrokenRule
 
 Step = Callable[[Cluster], object]
@@ -116,6 +116,8 @@ def _compare(a_cluster: Callable[..., Cluster], luck: Random) -> None:
             due += wait
             cluster.run(due - cluster.world.now)
         cluster.run(_HEALED_WITHIN, longest_skip=10 * MINUTE)
+        if wait_out_a_dead_zone(cluster):
+            cluster.run(_HEALED_WITHIN, longest_skip=10 * MINUTE)
         health[is_on] = switch_rules.Health.of(cluster)
     switch_rules.compare(switch, health[True], health[False])
     recover(cluster)
