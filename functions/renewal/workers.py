@@ -161,7 +161,7 @@ def _release(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
         waiting = renewal.waiting_for(reason, now)
         is_eager = not renewal.remaining or bool(held and not joining)
         return Move(waiting, rules.pace(waiting, now, eager=is_eager))
-    if move := _await_successors(held, renewal, attempt, facts) or _keep_zones(
+    if move := _await_successors(held, renewal, facts) or _keep_zones(
         held, renewal, attempt, facts
     ):
         return move
@@ -172,7 +172,7 @@ def _release(renewal: Renewal, attempt: Attempt, facts: RenewalFacts) -> Move:
 
 
 def _await_successors(
-    held: tuple[InstanceId, ...], renewal: Renewal, attempt: Attempt, facts: RenewalFacts
+    held: tuple[InstanceId, ...], renewal: Renewal, facts: RenewalFacts
 ) -> Move | None:
     """A driver may taint a new Node until it has started there."""
     now, outdated = facts.now, facts.outdated(renewal)
@@ -180,8 +180,8 @@ def _await_successors(
     blocker = next(filter(None, blockers), None)
     if blocker is None:
         return None
-    if now - (attempt.held_since or now) < READY_WITHIN:
-        waiting = renewal.waiting_for(f"the new machine {blocker.reason}", now)
+    waiting = renewal.waiting_for(f"the new machine {blocker.reason}", now)
+    if now - waiting.changed_at < READY_WITHIN:
         return Move(waiting, rules.pace(waiting, now, eager=True))
     reason = f"after {duration_text(READY_WITHIN)}, the new machine {blocker.reason}"
     return Move(renewal.failed(reason, now, blocker.advice))
@@ -202,7 +202,9 @@ def _keep_zones(
         reason = (
             f"{why.reason}, and Auto Scaling has launched its successor in {rules.listed(zones)}"
         )
-        return Move(renewal.failed(reason, facts.now, why.advice))
+        enough = 2 * len(facts.group.zones)
+        advice = f"{why.advice} Or give this group {enough} workers while it is renewed."
+        return Move(renewal.failed(reason, facts.now, advice))
     protected = {one.id for one in facts.group.members if one.scale_in_protected}
     own = outdated.keys() & attempt.protected
     if protect := tuple(sorted(needed.keys() - protected)):
@@ -210,7 +212,9 @@ def _keep_zones(
         stored = replace(renewal, attempt=replace(attempt, protected=listed))
         return Move(stored, SOON, protect=protect)
     if unprotect := tuple(sorted((own & protected) - needed.keys())):
-        return Move(renewal, SOON, unprotect=unprotect)
+        left = tuple(machine for machine in attempt.protected if machine not in unprotect)
+        done = replace(renewal, attempt=replace(attempt, protected=left))
+        return Move(renewal, SOON, unprotect=unprotect, then=done)
     return None
 
 

@@ -23,11 +23,9 @@ RECOVERED_FOR = timedelta(minutes=10)
 # Without a machine, only a launch can show whether the zone works again.
 EMPTY_FOR = timedelta(minutes=30)
 _WITNESSES = 5
-# More machines than these may fail their status checks because of their data centre.
+# More machines than these may be silent because of their data centre, and still run.
 _FEW_HOSTS = 3
 DEAD_AFTER = timedelta(hours=1)
-# If no machine of a zone answers, nothing but time tells dead hosts from a dark zone.
-ALL_DEAD_AFTER = timedelta(days=1)
 
 
 @dataclass(frozen=True)
@@ -39,32 +37,21 @@ class Evidence:
     unreachable: frozenset[InstanceId] = frozenset()
 
 
-def lone_silences(facts: ZoneFacts) -> dict[str, list[InstanceId]]:
-    """Return the machines that are not Ready, for each zone in which another machine is."""
+def lone_silences(facts: ZoneFacts) -> list[InstanceId]:
+    """Return the machines that are not Ready, if their zone has few such, and another that is."""
     zone_of = facts.cluster.joined_zones
     silent: dict[str, list[InstanceId]] = {zone_of[m]: [] for m in zone_of if facts.is_ready(m)}
     for machine, zone in zone_of.items():
         if zone in silent and not facts.is_ready(machine):
             silent[zone].append(machine)
-    return silent
-
-
-def machines_to_check(silences: Mapping[str, list[InstanceId]]) -> list[InstanceId]:
-    """Return the machines whose status checks can show that only their hosts have failed."""
-    return [one for there in silences.values() if len(there) <= _FEW_HOSTS for one in there]
+    return [one for there in silent.values() if len(there) <= _FEW_HOSTS for one in there]
 
 
 def dead_hosts(
-    silences: Mapping[str, list[InstanceId]], failing: Collection[InstanceId], facts: ZoneFacts
-) -> set[InstanceId]:
-    """Return the silent machines that EC2 blames, or that have been silent for too long."""
-    lone = {one for there in silences.values() for one in there}
-    return {
-        one
-        for one in facts.cluster.joined_zones
-        if (one in lone and one in failing)
-        or _silent_for(one, facts) >= (DEAD_AFTER if one in lone else ALL_DEAD_AFTER)
-    }
+    lone: Collection[InstanceId], failing: Collection[InstanceId], facts: ZoneFacts
+) -> frozenset[InstanceId]:
+    """Return the lone silences that EC2 blames on the host, or that have lasted for an hour."""
+    return frozenset(one for one in lone if one in failing or _silent_for(one, facts) >= DEAD_AFTER)
 
 
 def _silent_for(machine: InstanceId, facts: ZoneFacts) -> timedelta:

@@ -73,9 +73,9 @@ def _impaired(impairment: Impairment, cluster: ClusterSnapshot, policy: Policy) 
     if voters:
         lines.append(f"etcd has to do without {', '.join(voters)}, so end no other control plane.")
     if since := impairment.recovers_since:
-        is_empty = not any(cluster.nodes[one].ready for one in machines)
+        is_empty = zone not in cluster.joined_zones.values()
         until = since + (EMPTY_FOR if is_empty else RECOVERED_FOR)
-        state = "No machine there can answer" if is_empty else "The zone answers again"
+        state = "No machine runs there" if is_empty else "The zone answers again"
         lines.append(f"{state}. If that lasts, Regrow uses it again from {until:%TZ}.")
     lines.append(
         "Check the AWS Health Dashboard. If the zone is well, check its subnets, and terminate "

@@ -26,6 +26,8 @@ _NEVER_CAME = InstanceId("none")
 _SHOWN_WITHIN = timedelta(minutes=1)
 # If no replacement may end by then, the group keeps the additional worker.
 _CHOSEN_WITHIN = timedelta(minutes=15)
+# A blocked drain holds up the next end only for this long.
+_DRAINED_WITHIN = timedelta(minutes=10)
 _HOUR = timedelta(hours=1)
 
 
@@ -58,7 +60,8 @@ def _without_finished(record: ZoneRecord, facts: ZoneFacts) -> ZoneRecord:
     }
     swaps = [s for s in record.swaps if s.group in groups and _goes_on(s, groups[s.group], facts)]
     # An autoscaler has taken the room that was made for these workers.
-    outrun = {s.worker for s in record.swaps if s not in swaps and s.replacement != _NOT_CHOSEN}
+    ended = (s for s in record.swaps if s not in swaps and s.group in groups)
+    outrun = {s.worker for s in ended if _has_made_room(s, groups[s.group])}
     suspended = [
         name
         for name in record.suspended
@@ -77,14 +80,21 @@ def _without_finished(record: ZoneRecord, facts: ZoneFacts) -> ZoneRecord:
     )
 
 
+def _has_made_room(swap: Swap, group: Group) -> bool:
+    if swap.replacement in (_NOT_CHOSEN, _NEVER_CAME):
+        return swap.replacement == _NEVER_CAME and group.desired < swap.desired
+    replacement = group.member(swap.replacement)
+    return not (replacement and replacement.in_service)
+
+
 def _goes_on(swap: Swap, group: Group, facts: ZoneFacts) -> bool:
-    """A blocked drain does not hold up the next swaps, because the group has its capacity."""
     worker, replacement = group.member(swap.worker), group.member(swap.replacement)
     is_new = facts.now - swap.at < _SHOWN_WITHIN
     if worker is None or worker.terminating:
         return False
     if worker.in_standby:
-        return is_new
+        is_retried = facts.now - swap.at < _CHOSEN_WITHIN
+        return is_new or bool(replacement and replacement.in_service and is_retried)
     if replacement and replacement.in_service:
         return group.desired > swap.desired or is_new
     if swap.replacement == _NOT_CHOSEN:
@@ -193,7 +203,7 @@ def _shrink(
         return record, [ZoneStep(Call.SET_CAPACITY, group.name, reason, capacity=lowered)]
     is_chosen = swap.replacement != _NOT_CHOSEN
     may_end = group.is_complete and _is_calm(group, record, facts)
-    if not may_end or not (is_chosen or _has_turn(record, facts)):
+    if not may_end or not (is_chosen or _has_turn(group, record, facts)):
         return record, []
     spare = (one for one in _spare(worker, group, facts) if group.desired - one.weight >= least)
     chosen = next((one.id for one in spare if not is_chosen or one.id == swap.replacement), None)
@@ -208,10 +218,15 @@ def _shrink(
     return record, [ZoneStep(Call.TERMINATE_AND_SHRINK, group.name, reason, (chosen,))]
 
 
-def _has_turn(record: ZoneRecord, facts: ZoneFacts) -> bool:
+def _has_turn(group: Group, record: ZoneRecord, facts: ZoneFacts) -> bool:
     """An hour allows as many ends as repairs may cause, or as may be unavailable at once."""
     limits = facts.restrictions.policy.limits
-    workers = sum(group.desired_machines for group in facts.worker_groups)
+    recent = sum(facts.now - at < _DRAINED_WITHIN for at in record.swapped_at)
+    draining = min(recent, sum(one.terminating for one in group.members))
+    usual_size = group.desired_machines - len(_swaps_of(group, record))
+    if draining >= limits.max_unavailable(usual_size):
+        return False
+    workers = sum(one.desired_machines for one in facts.worker_groups)
     return len(record.swapped_at) < max(limits.replaced_an_hour, limits.max_unavailable(workers))
 
 

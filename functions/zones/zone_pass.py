@@ -39,7 +39,6 @@ from functions.zones.evidence import (
     announced,
     dead_hosts,
     lone_silences,
-    machines_to_check,
     machines_to_probe,
     next_impairment,
     weigh,
@@ -149,13 +148,12 @@ def _hear(
 
 def _dead_hosts(facts: ZoneFacts, ports: Ports) -> frozenset[InstanceId]:
     """If EC2 does not answer, it blames no host."""
-    silences = lone_silences(facts)
-    asked = machines_to_check(silences)
-    failing = read_or_unknown(lambda: ports.ec2.failed_status_checks(asked)) if asked else {}
+    lone = lone_silences(facts)
+    failing = read_or_unknown(lambda: ports.ec2.failed_status_checks(lone)) if lone else {}
     if isinstance(failing, Unknown):
         _report(failing.reason, ports, facts.now)
         failing = {}
-    return frozenset(dead_hosts(silences, failing, facts))
+    return dead_hosts(lone, failing, facts)
 
 
 def _decide(

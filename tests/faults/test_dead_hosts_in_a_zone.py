@@ -60,11 +60,10 @@ def test_two_dead_hosts_are_repaired_if_the_third_machine_of_their_zone_answers(
     assert cluster.world.violations == []
 
 
-@pytest.mark.parametrize(("workers", "fails_checks"), [(6, False), (12, True)])
-def test_other_silent_hosts_stop_counting_an_hour_after_their_silence_began(workers, fails_checks):
-    cluster = ZonalCluster(workers)
+def test_a_few_silent_hosts_that_pass_their_checks_stop_counting_after_an_hour():
+    cluster = ZonalCluster(9)
     plane, _living, *others = in_zone(cluster)
-    silence(cluster, [plane, *others], fails_checks=fails_checks)
+    silence(cluster, [plane, *others], fails_checks=False)
     cluster.run(3 * MINUTE)
     cluster.drive.checks_leases = False
     for _ in range(3):
@@ -75,20 +74,20 @@ def test_other_silent_hosts_stop_counting_an_hour_after_their_silence_began(work
     assert cluster.time_until(lambda: not shifted(cluster)) <= 11 * MINUTE
 
 
-def test_a_zone_in_which_no_machine_answers_is_avoided_for_a_day_despite_failed_status_checks():
-    cluster = ZonalCluster()
-    machines = in_zone(cluster)
+@pytest.mark.parametrize(("workers", "living"), [(6, 0), (12, 1)])
+def test_nothing_ends_in_a_zone_where_all_machines_or_more_than_three_are_silent(workers, living):
+    cluster = ZonalCluster(workers)
+    machines = in_zone(cluster)[living:]
     silence(cluster, machines, fails_checks=True)
     cluster.run(3 * MINUTE)
     cluster.drive.checks_leases = False
     for one in machines:
-        cluster.world.silent[one] -= 23 * 60 * MINUTE
-    for _ in range(5):
+        cluster.world.silent[one] -= 48 * 60 * MINUTE
+    for _ in range(3):
         come_back_after(cluster, 15 * MINUTE)
     assert shifted(cluster)
     assert cluster.all_run(machines)
-    assert cluster.time_until(lambda: is_whole(cluster, machines)) <= 15 * MINUTE
-    assert cluster.world.violations == []
+    assert "terminate the instances whose hosts are dead" in cluster.text_of("zone-impaired")
 
 
 @pytest.mark.parametrize("announcement", ["cordon", "pause", None])

@@ -106,6 +106,44 @@ def test_a_stopped_renewal_removes_the_protection_of_a_zones_last_worker():
     assert scene.protected() == []
 
 
+def test_one_worker_with_volumes_in_each_zone_is_renewed_as_the_alert_advises():
+    scene = in_zones((A, B, C), volumes=[ONE, TWO, THREE])
+    assert renewed(scene).stage is Stage.FAILED
+    assert "give this group 6 workers" in scene.renewal.details
+    change_group(scene, WORKERS, desired=6)
+    scene.run(minutes(2))
+    scene.request()
+    scene.run_until(lambda: not scene.old_left())
+
+
+def test_a_protection_that_the_operator_sets_after_regrows_has_ended_stays():
+    scene = in_zones((A, B, B), volumes=[ONE])
+    scene.request()
+    scene.run_until(lambda: scene.protected() == [ONE])
+    scene.run_until(lambda: not scene.protected())
+    members = scene.groups[WORKERS].members
+    protected = (replace(one, scale_in_protected=one.id == ONE) for one in members)
+    change_group(scene, WORKERS, members=tuple(protected))
+    scene.run(minutes(5))
+    assert scene.protected() == scene.old_left() == [ONE]
+
+
+def test_the_time_for_a_taint_begins_when_it_is_first_in_the_way():
+    scene = outdated_cluster(3)
+    world = scene.world
+    scene.request()
+    scene.run_until(lambda: world.renewals and getattr(scene.renewal.attempt, "released", ()))
+    world.budgeted |= {"web-1", "web-2", "web-3"}
+    scene.run(minutes(11))
+    (held,) = scene.held()
+    world.budgeted.clear()
+    pressure = Taint("node.kubernetes.io/disk-pressure", "NoSchedule")
+    world.nodes[held] = replace(world.nodes[held], taints=(pressure,))
+    scene.run(minutes(2))
+    assert scene.renewal.is_open
+    assert "disk-pressure" in scene.renewal.reason
+
+
 def test_the_cluster_autoscaler_may_not_remove_a_new_worker_while_it_waits():
     scene = with_held_worker(outdated_cluster())
     scene.run(minutes(1))

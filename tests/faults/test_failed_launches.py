@@ -143,3 +143,20 @@ def test_a_refused_control_plane_keeps_its_turn_after_a_pause():
     cluster.lose(THIRD)
     cluster.run(14 * MINUTE)
     assert ("join-refused" in cluster.alerts, cluster.done("abandon launch")) == (True, [])
+
+
+def test_refusals_count_after_all_if_every_new_worker_is_late():
+    cluster = Cluster.of(3, ASK)
+    world = cluster.world
+
+    def come_late(_):
+        for one in world.groups[WORKERS].members:
+            if one.pending and one.id not in world.refused:
+                world.now += MINUTE / 2
+                late = replace(world.instances[one.id], launched_at=world.now - 4 * MINUTE)
+                world.instances[one.id], world.refused[one.id] = late, "its image is too old"
+
+    world.before = come_late
+    change_group(cluster, WORKERS, desired=3)
+    cluster.run_until(lambda: "join-refused" in cluster.alerts)
+    assert len(cluster.done("abandon launch")) <= 5

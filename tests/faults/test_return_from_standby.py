@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 
 from functions.domain.resources import Taint
+from functions.errors import RetryableError
 from tests.faults.operating import alerts_in_status, change_group, come_back_after
 from tests.faults.restores import MINUTE
 from tests.faults.test_zones import replaced_elsewhere
@@ -106,3 +107,28 @@ def test_all_workers_return_at_once_but_only_a_few_replacements_end_in_an_hour()
     come_back_after(cluster, 60 * MINUTE)
     cluster.run_until(lambda: cluster.is_at_rest)
     assert (len(cluster.done("replace")), cluster.alerts) == (5, ["zone-impaired"])
+
+
+def test_no_more_replacements_drain_together_than_may_be_unavailable():
+    cluster, _ = replaced_elsewhere(9)
+    world, draining = cluster.world, []
+    world.requests_take = MINUTE
+    world.after = lambda _: draining.append(sum(m.terminating for m in group(cluster).members))
+    zone_returns(cluster, 18)
+    assert (max(draining), in_standby(cluster)) == (1, [])
+
+
+def test_a_termination_that_fails_for_some_minutes_is_tried_again_at_the_maximum_size():
+    cluster, _ = replaced_elsewhere(max_size=6)
+    world, tried_at = cluster.world, []
+
+    def throttle(call):
+        if (call.service, call.method) == ("autoscaling", "terminate"):
+            tried_at.append(world.now)
+            if world.now - tried_at[0] < 2 * MINUTE:
+                raise RetryableError("Throttling")
+
+    world.before = throttle
+    zone_returns(cluster, 18)
+    assert len(tried_at) > 2
+    assert (len(cluster.done("replace")), in_standby(cluster)) == (2, [])

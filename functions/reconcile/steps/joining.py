@@ -34,6 +34,8 @@ _SHIFT_LASTS = timedelta(hours=1)
 _STORED_LOG_LENGTH = 16_000
 # Characters in the alert.
 _ALERT_LOG_LENGTH = 2_000
+# After a pause, each waiting worker has its pass within this time.
+_WAY_MADE_WITHIN = timedelta(minutes=2)
 
 
 def issue_token(step: IssueJoinToken, ports: Ports, *, at: datetime) -> MustWait | Unchanged | None:
@@ -51,7 +53,7 @@ def issue_token(step: IssueJoinToken, ports: Ports, *, at: datetime) -> MustWait
             return None
         case "is_minted" | "nothing":
             return Unchanged()
-        case "refused" if step.if_refused:
+        case "refused" if step.if_refused and _may_make_way(step.if_refused.group, ports, at):
             complete(step.if_refused, ports)
             reason = f"its launch is abandoned, because {step.if_refused.reason}: {answer.reason}"
             return MustWait(reason, LATER)
@@ -62,6 +64,15 @@ def issue_token(step: IssueJoinToken, ports: Ports, *, at: datetime) -> MustWait
         case _:
             reason = f"mint {answer.did}: {answer.reason}"
             return MustWait(reason, SOON)
+
+
+def _may_make_way(group: str, ports: Ports, at: datetime) -> bool:
+    """Allow one batch an hour. If each new worker is late, its refusal must count after all."""
+    key = f"made-way#{group}"
+    first = ports.store.flag_set_at(key, now=at)
+    if first is None:
+        ports.store.set_flag(key, now=at, within=timedelta(hours=1))
+    return first is None or at - first < _WAY_MADE_WITHIN
 
 
 def revoke_token(step: RevokeJoinToken, ports: Ports) -> Unchanged | None:
