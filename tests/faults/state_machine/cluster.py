@@ -162,7 +162,7 @@ class Cluster:
             self.world.groups[group.name] = replace(
                 group,
                 min_size=group.desired if size == "is fixed" else 1,
-                max_size=group.desired + (3 if size == "can grow" else 0),
+                max_size=group.desired + (2 if size == "can grow" else 0),
                 suspended_processes=frozenset(() if rebalances else {"AZRebalance"}),
             )
             if not rebalances:
@@ -199,7 +199,7 @@ class Cluster:
     def pick_load(self) -> int:
         """Return so few replicas that workers are empty, one for each, or more than fit."""
         workers = len(self.first) - self.world.groups[CONTROL_PLANES].desired
-        return self.pick([1, workers, workers, ROOM * workers + 1], "replicas")
+        return self.pick([1, workers, workers, ROOM * (workers + 3)], "replicas")
 
     def tell(self, what: str) -> None:
         world = self.world
