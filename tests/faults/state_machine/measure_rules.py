@@ -22,8 +22,6 @@ if TYPE_CHECKING:
     from tests.faults.state_machine.cluster import Cluster
 
 API_LOAD_BALANCER = "arn-of-the-api"
-# Regrow cannot tell such a zone from a dark one, so it waits for a day.
-_ONLY_LOST_HOSTS = "a shift away from a zone that has only lost hosts"
 
 
 class Measure(NamedTuple):
@@ -46,9 +44,16 @@ class MeasureRules:
     def is_waiting(self) -> bool:
         return bool(self._since)
 
-    @property
-    def waits_for_a_day(self) -> bool:
-        return any(one.what == _ONLY_LOST_HOSTS for one in self._since)
+    def hosts_of_a_dead_zone(self) -> list[InstanceId]:
+        """The exception: if all hosts of a zone are lost, or more than three, it seems dark.
+
+        The alert then asks the operator to terminate them.
+        """
+        world, zone = self.world, self.world.zones.record.impaired_zone
+        there = [one for one in self._joined() if world.instances[one].zone == zone]
+        lost = [one for one in there if one in self.cluster.hosts.lost]
+        is_told = self.cluster.rules.was_alerted("^zone-impaired")
+        return lost if is_told and (lost == there or len(lost) > 3) else []
 
     def check(self) -> None:
         now = self.world.now
@@ -95,11 +100,9 @@ class MeasureRules:
             if shift.kind is ShiftKind.FAILED_LAUNCHES:
                 if not self._launches_fail():
                     yield Measure("a shift after failed launches", subject, 75)
-            elif not any(map(self._is_in_doubt, there)):
+            elif not any(map(self._is_in_doubt, there)) and not self.hosts_of_a_dead_zone():
                 if any(is_alive(world, one) for one in there):
                     yield Measure("a shift away from a zone that answers", subject, 30)
-                elif there:
-                    yield Measure(_ONLY_LOST_HOSTS, subject, 26 * 60)
                 else:
                     yield Measure("a shift away from a zone without machines", subject, 90)
 
@@ -148,6 +151,7 @@ class MeasureRules:
             cluster.outage.zones
             or cluster.joins != "work"
             or any(world.zones.active(world.now))
+            or self.hosts_of_a_dead_zone()
             or any(map(self._is_in_doubt, self._joined()))
             or (group.desired >= group.max_size and world.cordoned_by_people)
             or cluster.cannot_return(group)

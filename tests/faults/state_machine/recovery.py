@@ -47,11 +47,13 @@ def _wait_for_hooks(cluster: Cluster) -> None:
     cluster.run(timedelta(hours=17), until=no_voter_leaves)
 
 
-def wait_out_a_dead_zone(cluster: Cluster) -> timedelta:
-    """Return how long Regrow has avoided a zone in which all hosts are lost."""
-    began = cluster.world.now
-    cluster.run(timedelta(days=2), until=lambda: not cluster.measure_rules.waits_for_a_day)
-    return cluster.world.now - began
+def terminate_a_dead_zone(cluster: Cluster) -> bool:
+    """Do what the alert asks for, and return whether there was such a zone."""
+    lost = cluster.measure_rules.hosts_of_a_dead_zone()
+    for one in lost:
+        cluster.tell(f"the operator terminates {one}")
+        cluster.set_state(one, InstanceState.TERMINATED)
+    return bool(lost)
 
 
 def recover(cluster: Cluster) -> None:
@@ -59,7 +61,6 @@ def recover(cluster: Cluster) -> None:
     _end_troubles(cluster)
     end = world.now + _COMPLETE_WITHIN
     while lack := _lack(cluster):
-        end += wait_out_a_dead_zone(cluster)
         require(world.now < end, f"in the end, the cluster lacks {lack}")
         if _needs_a_rebuild(cluster):
             _wait_for_hooks(cluster)
@@ -115,6 +116,7 @@ def _help(cluster: Cluster) -> None:
     world = cluster.world
     machine_faults.start(cluster)
     surroundings.people_uncordon(cluster)
+    terminate_a_dead_zone(cluster)
     if world.budgeted and cluster.rules.was_alerted("^renewal-stuck.*budget"):
         cluster.tell("the operator scales down the workload that has exhausted its budget")
         cluster.workloads.replicas = 1

@@ -28,7 +28,7 @@ from tests.faults.state_machine import (
     zone_faults,
 )
 from tests.faults.state_machine.cluster import Cluster, NoChoiceError
-from tests.faults.state_machine.recovery import leave_alone, recover, wait_out_a_dead_zone
+from tests.faults.state_machine.recovery import leave_alone, recover, terminate_a_dead_zone
 from tests.faults.state_machine.rules import BrokenRule
 
 Step = Callable[[Cluster], object]
@@ -95,7 +95,7 @@ def _storm(a_cluster: Callable[..., Cluster], luck: Random) -> None:
 
 
 def _compare(a_cluster: Callable[..., Cluster], luck: Random) -> None:
-    """Play the same faults at the same times with a switch off and on. Nobody helps."""
+    """Play the same faults at the same times with a switch off and on."""
     switch, seed = luck.choice(switch_rules.SWITCHES), luck.random()
     others = (*surroundings.OF_WORKERS, people.pause_the_cluster)
     steps = [
@@ -116,7 +116,7 @@ def _compare(a_cluster: Callable[..., Cluster], luck: Random) -> None:
             due += wait
             cluster.run(due - cluster.world.now)
         cluster.run(_HEALED_WITHIN, longest_skip=10 * MINUTE)
-        if wait_out_a_dead_zone(cluster):
+        if terminate_a_dead_zone(cluster):
             cluster.run(_HEALED_WITHIN, longest_skip=10 * MINUTE)
         health[is_on] = switch_rules.Health.of(cluster)
     switch_rules.compare(switch, health[True], health[False])
