@@ -117,7 +117,7 @@ def _help(cluster: Cluster) -> None:
     machine_faults.start(cluster)
     surroundings.people_uncordon(cluster)
     terminate_a_dead_zone(cluster)
-    if world.budgeted and cluster.rules.was_alerted("^renewal-stuck.*budget"):
+    if world.budgeted and world.is_renewing and cluster.workloads.pending():
         cluster.tell("the operator scales down the workload that has exhausted its budget")
         cluster.workloads.replicas = 1
     for group in filter(cluster.cannot_return, cluster.worker_groups()):
