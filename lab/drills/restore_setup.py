@@ -23,6 +23,8 @@ AS_INIT = (
     'settings.REGROW_FAST_REPLACE = "yes"',
     'settings.REGROW_FREQUENT_SNAPSHOT_S = "60"',
     'settings.REGROW_RESTORE_WAIT_S = "10"',
+    'settings.REGROW_REPAIR_FLAPPING = "yes"',
+    'settings.REGROW_DRAIN_OVERDUE = "delete-in-time"',
 )
 """What the file of `regrow init` says about restores, and all its settings."""
 

@@ -1340,7 +1340,7 @@ def test_a_snapshot_that_takes_too_long_is_reported_and_tried_again() -> None:
     world = with_a_snapshot_due(timedelta(minutes=9))
     run_for(world, timedelta(minutes=50))
     assert world.violations == []
-    assert len(world.snapshot_commands) == 5
+    assert len(world.snapshot_commands) == 2 * 5, "each attempt asks two control planes"
     assert [alert for alert, _ in world.alerts] == ["snapshot-failed", "snapshot-overdue"]
 
 

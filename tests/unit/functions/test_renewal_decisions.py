@@ -114,9 +114,9 @@ def renewal(stage=Stage.RUNNING, group=WORKERS, **changes):
 
 
 def assert_is(decided, stage, words, at=NOW):
-    """Also check that a move which only changes the record makes no call."""
+    """Also check that a move which only changes the record at most annotates waiting workers."""
     if isinstance(decided, Move):
-        assert decided == Move(decided.renewal, decided.again)
+        assert replace(decided, forbid_scale_down=()) == Move(decided.renewal, decided.again)
         decided = decided.renewal
     assert (decided.stage, decided.changed_at) == (stage, at)
     assert words in decided.reason
