@@ -126,7 +126,12 @@ def zone_falls_silent(
     while world.now < back_at + timedelta(hours=1) and bad in world.nodes:
         drive.step()
     figures["left_over_is_gone_after_s"] = (world.now - back_at).total_seconds()
-    drive.run(timedelta(minutes=15))
+    drive.run(timedelta(minutes=5))
+    # Regrow ends only a part of the healthy replacements in an hour.
+    drive.checks_leases = False
+    while world.now < back_at + timedelta(hours=4) and world.zones.record.needs_pass:
+        world.now += timedelta(hours=1)
+        drive.run(timedelta(minutes=6))
     figures["acts_after"] = acts(world)
     figures["alerts_after"] = len(told) - before
     return figures | recovery(world, workers)

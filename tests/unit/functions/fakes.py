@@ -391,8 +391,15 @@ class FakeAutoScaling(_Edge):
         members = [one for one in world.etcd.values() if one.name == instance]
         if transition is Transition.LAUNCHING and not abandon and instance in world.host_names:
             unready = [one.id for one in world.etcd.values() if one.is_learner or not one.responds]
-            # A learner has no name until it has started.
-            added = [one for one in world.etcd.values() if not one.name]
+            # A learner has no name until it has started. And a member that Regrow has not seen
+            # before the launch could be the machine's own.
+            launched_at = world.instances[instance].launched_at
+            added = [
+                one
+                for one in world.etcd.values()
+                if not one.name
+                or world.said_at.get(f"etcd-member#{one.id}", world.now) >= launched_at
+            ]
             address = world.instances[instance].address
             has_begun = members or any(address in one.peer_addresses for one in added)
             if unready and not has_begun:
