@@ -154,3 +154,15 @@ def test_the_taint_is_set_and_removed_beside_those_of_others() -> None:
     assert added["spec"]["taints"] == [kept, {"key": own.key, "effect": own.effect, "value": "age"}]
     assert removed["spec"]["taints"] == [kept]
     assert added["metadata"]["resourceVersion"] == node().resource_version
+
+
+def test_the_autoscalers_annotation_is_set_and_removed_together_with_regrows_mark() -> None:
+    with answering(answer_json(node_json())) as server:
+        for forbidden in (True, False):
+            edge(server).forbid_scale_down(node(), forbidden=forbidden)
+    added, removed = (request.body["metadata"]["annotations"] for request in server.requests)
+    assert added == {
+        "cluster-autoscaler.kubernetes.io/scale-down-disabled": "true",
+        "regrow.dev/held-for-renewal": "true",
+    }
+    assert removed == dict.fromkeys(added)

@@ -75,6 +75,8 @@ def test_the_record_of_the_zones_is_stored_whole_and_only_over_its_predecessor(a
         (now,),
         now,
         version=1,
+        swapped_at=(now,),
+        outrun=(old,),
     )
     store.save_zone_record(record)
     assert store.zone_record() == record
