@@ -319,8 +319,11 @@ def test_a_drill_terminates_one_worker_of_a_healthy_cluster(
     one, other = sorted(a_group(account.clients))
     nodes = answer_json({"metadata": {}, "items": [node_json(one), node_json(other)]})
     lease = answer_json({"metadata": {}, "spec": {}})
-    api_server.answers[:] = [nodes, answer_json(node_json(one)), lease] * 2
-    assert account.invoke("drill", sample("drill-dry-run"))["machine"] == one
+    checks = [nodes, answer_json(node_json(one)), lease]
+    api_server.answers[:] = [*checks, nodes, answer_json({"metadata": {}, "items": []})]
+    dry_run = account.invoke("drill", sample("drill-dry-run"))
+    assert (dry_run["machine"], dry_run.get("risk")) == (one, None)
+    api_server.answers[:] = checks
     assert account.invoke("drill", sample("drill"))["did"] == "drill"
     described = account.clients("ec2").describe_instances(InstanceIds=[one, other])["Reservations"]
     states = {
