@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 
 from lab.drills.context import DrillContext, DrillResult
@@ -146,11 +146,13 @@ def lose_two_hosts_with_a_zone(drill: DrillContext) -> DrillResult:
 
         def is_whole() -> bool:
             group = cluster.workers()
-            members = {*cluster.members()[0], *cluster.members(cluster.control_plane_group)[0]}
+            workers = frozenset(cluster.members()[0])
+            members = workers.union(cluster.members(cluster.control_plane_group)[0])
             managed = cluster.client("arc-zonal-shift").list_managed_resources()["items"]
             shifts = any(resource["zonalShifts"] for resource in managed)
             is_left = shifts or group["SuspendedProcesses"] or members.intersection(outage.dead)
-            return not is_left and all(finding.kept for finding in planes.judge_whole())
+            whole = replace(planes, workers=workers).judge_whole()
+            return not is_left and all(finding.kept for finding in whole)
 
         promise = "etcd has three voters, and neither a dead host nor a shift is left"
         findings.append(outage.measure("whole_again_s", promise, is_whole, _WHOLE_WITHIN_S))
