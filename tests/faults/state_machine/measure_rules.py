@@ -45,7 +45,7 @@ class MeasureRules:
         return bool(self._since)
 
     def hosts_of_a_dead_zone(self) -> list[InstanceId]:
-        """The exception: if all hosts of a zone are lost, or more than three, it seems dark.
+        """The exception: lost hosts stay while their zone is dark, or seems so for their number.
 
         The alert then asks the operator to terminate them.
         """
@@ -53,7 +53,8 @@ class MeasureRules:
         there = [one for one in self._joined() if world.instances[one].zone == zone]
         lost = [one for one in there if one in self.cluster.hosts.lost]
         is_told = self.cluster.rules.was_alerted("^zone-impaired")
-        return lost if is_told and (lost == there or len(lost) > 3) else []
+        seems_dark = len(lost) > 3 or not any(is_alive(world, one) for one in there)
+        return lost if is_told and seems_dark else []
 
     def check(self) -> None:
         now = self.world.now
