@@ -118,7 +118,9 @@ class MeasureRules:
             if process == "Launch":
                 has_cause, minutes = self._launches_fail(), 75
             elif process == "AZRebalance":
-                has_cause, minutes = not all(one.in_service for one in group.members), 30
+                # While any zone is dark, Regrow ends no replacement, so the return is not over.
+                is_dark = bool(self.cluster.outage.zones)
+                has_cause, minutes = is_dark or not all(one.in_service for one in group.members), 30
             else:
                 has_cause, minutes = group.name in self.world.refreshing, 30
             if self._is_suspended(group, process) and not has_cause:
