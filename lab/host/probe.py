@@ -170,7 +170,8 @@ def _try_cgroup(parent: Path) -> str:
 def _existing(directory: Path) -> Path:
     """Return the directory, or its nearest parent that exists. Both are on the same file system."""
     nearest_first = (directory, *directory.parents)
-    return next(path for path in nearest_first if os.path.isdir(path))  # noqa: PTH112 - never raises
+    # Path.is_dir raises below a directory that the user may not enter.
+    return next(path for path in nearest_first if os.path.isdir(path))  # noqa: PTH112
 
 
 def _disk(directory: Path, needed_bytes: int) -> Disk:

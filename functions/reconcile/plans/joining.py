@@ -124,7 +124,7 @@ def _make_way(
     """Return the step that abandons a worker which had to wait for its first call of `mint`.
 
     A pause, such as that of an upgrade, has held it while the cluster and its group may have
-    changed. So its refusal is no failed launch. Its successor does not wait, and then counts.
+    changed. So its refusal is no failed launch. `issue_token` allows that for one batch an hour.
     """
     group = verdict.group
     if not (group and group.role is Role.WORKER and verdict.waits_in_hook(Transition.LAUNCHING)):

@@ -15,8 +15,9 @@ def make(tmp_path, host, *arguments, **variables):
     places = {"REGROW_CACHE": str(tmp_path / "cache"), "HOME": str(tmp_path / "home")}
     own = {name: text for name, text in os.environ.items() if not name.startswith(("MAKE", "CI"))}
     own.pop("PYTHONPYCACHEPREFIX", None)
+    python = sys._base_executable  # type: ignore[attr-defined]
     done = subprocess.run(
-        ["make", *arguments, f"VENV={tmp_path}/venv", f"PYTHON={sys._base_executable}"],  # type: ignore[attr-defined]
+        ["make", *arguments, f"VENV={tmp_path}/venv", f"PYTHON={python}"],
         cwd=CHECKOUT,
         env=own | pretending(tmp_path, host) | places | variables,
         capture_output=True,

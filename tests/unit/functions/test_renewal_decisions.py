@@ -114,9 +114,9 @@ def renewal(stage=Stage.RUNNING, group=WORKERS, **changes):
 
 
 def assert_is(decided, stage, words, at=NOW):
-    """Also check that a move which only changes the record at most annotates waiting workers."""
+    """Also check that a move which only changes the record makes no call."""
     if isinstance(decided, Move):
-        assert replace(decided, forbid_scale_down=()) == Move(decided.renewal, decided.again)
+        assert decided == Move(decided.renewal, decided.again)
         decided = decided.renewal
     assert (decided.stage, decided.changed_at) == (stage, at)
     assert words in decided.reason
@@ -310,7 +310,8 @@ def test_a_new_worker_is_released_only_when_an_old_one_may_leave():
         (with_node(ready, LEADER, ready=False), CONTROL_PLANES),
     ]:
         move = workers.go_on(renewal(), ATTEMPT, found)
-        assert_is(move, Stage.RUNNING, words)
+        assert move.forbid_scale_down == (found.cluster.nodes[SUCCESSOR],)
+        assert_is(replace(move, forbid_scale_down=()), Stage.RUNNING, words)
         assert move.renewal.attempt == replace(ATTEMPT, held_since=NOW)
     move = workers.go_on(renewal(), ATTEMPT, with_successor(facts(), ready=False))
     assert (move.renewal.attempt, move.again) == (replace(ATTEMPT, launching=(SUCCESSOR,)), LATER)
