@@ -680,7 +680,8 @@ def etcd_member_missing(instances: Sequence[InstanceId]) -> AlertMessage:
     listed = ", ".join(instances)
     text = (
         f"{listed}: in service, but not a member of etcd. It still counts for its group, so no "
-        "replacement is launched. Regrow does not terminate it.\n"
+        "replacement is launched, and no other control plane may join. Regrow does not terminate "
+        "it.\n"
         f"To replace {instances[0]}, run: {_REPLACE} {instances[0]}"
     )
     subject = f"Control plane {instances[0]} has no etcd member"

@@ -1517,6 +1517,15 @@ def test_a_control_plane_in_service_without_an_etcd_member_is_reported() -> None
     assert text.startswith(f"{SECOND}: ")
 
 
+def test_a_replacement_that_waits_for_a_machine_without_a_member_names_that_machine() -> None:
+    world = a_cluster(2, volumes=False, control_planes=3)
+    del world.etcd[member_of(world, SECOND) or ""]
+    world.groups[CONTROL_PLANES] = replace(world.groups[CONTROL_PLANES], desired=4)
+    launch(world, machine(0xDD), group_name=CONTROL_PLANES)
+    run_for(world, timedelta(minutes=35))
+    assert f"no member of {SECOND}, which you must" in dict(world.alerts)["etcd-change-blocked"]
+
+
 def test_a_control_plane_that_the_load_balancer_cannot_reach_for_long_is_reported() -> None:
     world = a_cluster(2, volumes=False, control_planes=3)
     world.shut_off.add(SECOND)

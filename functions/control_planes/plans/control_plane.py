@@ -31,6 +31,7 @@ from functions.domain.health import kubelet_silent_for, problem_conditions
 from functions.domain.join_records import Admission
 from functions.domain.notice import Cause
 from functions.domain.policy import Policy
+from functions.domain.printable import names
 from functions.domain.repair_policy import Symptom
 from functions.domain.resources import (
     STATIC_POD_UNHEALTHY,
@@ -681,6 +682,8 @@ def join_blocker(verdict: Verdict, facts: Facts, state: ControlPlaneState) -> st
     peers = state.join_peers(desired)
     voters_after_join = len(peers) + 1
     if reason := quorum.admission_blocker(state.etcd, wanted=voters_after_join):
+        if outsiders := state.instances_without_member(peers):
+            return f"etcd has no member of {names(outsiders)}, which you must replace first"
         return f"it waits until etcd is healthy: {reason}"
     if isinstance(state.healthy_targets, Unknown):
         return f"unknown: {state.healthy_targets.reason}"

@@ -185,6 +185,9 @@ def _is_useless(cluster: Cluster, one: InstanceId) -> bool:
         return False
     if member and member.retained:
         return True
+    is_named = any("member-missing" in kind and one in text for kind, text in world.alerts)
+    if is_named and world.disks.api_answers:
+        return True
     return (
         script is not None and world.is_control_plane(one) and one in script.broken | script.stuck
     )
