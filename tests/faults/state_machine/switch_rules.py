@@ -11,7 +11,9 @@ from dataclasses import dataclass, replace
 from functions.domain.repair_policy import FAST_REPLACE_TAG
 from functions.domain.silent_hosts import MOVE_PODS_TAG
 from tests.faults.state_machine.cluster import Cluster
+from tests.faults.state_machine.hosts import DRIVER_TAINT
 from tests.faults.state_machine.rules import require
+from tests.faults.state_machine.workloads import ROOM
 
 
 def survive_zones(cluster: Cluster, is_on: bool) -> None:
@@ -39,6 +41,7 @@ class Health:
     pods: int
     voters: int
     stranded_pods: int
+    tainted_workers: int = 0
 
     @classmethod
     def of(cls, cluster: Cluster) -> Health:
@@ -46,7 +49,8 @@ class Health:
         workers = (one.id for group in cluster.worker_groups() for one in group.members)
         zones = {world.instances[one].zone for one in workers}
         stranded = sum(zone not in zones for zone in workloads.volumes.values())
-        return cls(len(workloads.running()), sum(cluster.voters().values()), stranded)
+        tainted = sum(DRIVER_TAINT in node.taints for node in world.nodes.values())
+        return cls(len(workloads.running()), sum(cluster.voters().values()), stranded, tainted)
 
 
 def compare(switch: Switch, on: Health, off: Health) -> None:
@@ -58,6 +62,10 @@ def compare(switch: Switch, on: Health, off: Health) -> None:
 
 
 def _excused_pods(switch: Switch, on: Health, off: Health) -> int:
+    if switch is not survive_zones:
+        return 0
     # A shifted group replaces a dead worker in another zone, so its volume has no worker. Only
     # AZRebalance brings one back, which this model lacks. worker_rules.py guards healthy workers.
-    return max(0, on.stranded_pods - off.stranded_pods) if switch is survive_zones else 0
+    stranded = max(0, on.stranded_pods - off.stranded_pods)
+    # It also replaces that worker minutes later. A driver that breaks meanwhile taints the new one.
+    return stranded + ROOM * max(0, on.tainted_workers - off.tainted_workers)
