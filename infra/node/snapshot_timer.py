@@ -31,6 +31,10 @@ IDLE_S = 60.0
 LEADER_WAITS_S = 5.0
 """A snapshot loads its member, and each write waits for the leader. So followers come first."""
 SHARE_OF_TIME = 0.1
+_LOAD_PER_CPU_TIME = 2.0
+"""etcd and the kernel work about as long for a snapshot as this program does."""
+_LOAD_PER_WAITING = 0.15
+"""A busy machine starves a snapshot. That is no load, so it adds little to the interval."""
 
 
 @dataclass(frozen=True)
@@ -43,6 +47,7 @@ class SnapshotTimer:
     take: Callable[[str, str], dict[str, Any]]
     restores: RecordFile = field(default_factory=RecordFile)
     clock: Callable[[], float] = time.time
+    cpu_clock: Callable[[], float] = lambda: sum(os.times()[:4])
 
     def run_once(self) -> float:
         """Take a snapshot if it is this machine's turn. Return the seconds until the next look."""
@@ -63,21 +68,25 @@ class SnapshotTimer:
         at = datetime.fromtimestamp(int(began_s), timezone.utc)
         # It replaces yesterday's object, which S3 then deletes a day sooner than an expired one.
         key = f"etcd/frequent/{at:%H%M}.db{COMPRESSED}"
+        cpu_before_s = self.cpu_clock()
         try:
             taken = self.take(schedule["bucket"], key)
             error = taken.get("incomplete")
         except (NodeError, OSError) as problem:
             error = str(problem)[-500:]
-        took_ms = int(1000 * (self.clock() - began_s))
+        cpu_s, waited_s = self.cpu_clock() - cpu_before_s, self.clock() - began_s
+        took_ms = int(1000 * max(_LOAD_PER_CPU_TIME * cpu_s, _LOAD_PER_WAITING * waited_s))
+        # After a slow snapshot, the next turn may have begun.
+        own_turn = ("began_s", claim["began_s"])
         every_s = _interval_s(schedule["every_s"], took_ms)
         if error:
             log(f"the snapshot has failed: {error}")
             # The next turn goes to another machine, even to the leader.
-            self._put({**claim, "error": f"{self.machine.node_name}: {error}"})
+            self._put({**claim, "error": f"{self.machine.node_name}: {error}"}, own_turn)
             return every_s + 2 * LEADER_WAITS_S
         record = {"pk": "frequent-snapshot", "sk": at.isoformat(), "answer": json.dumps(taken)}
         self._put({**record, "every_s": every_s, "expires_at": int(began_s) + KEPT_S})
-        self._put({**claim, "took_ms": took_ms, "error": ""})
+        self._put({**claim, "took_ms": took_ms, "error": ""}, own_turn)
         return 0.0
 
     def _precedence_s(self) -> float:
@@ -107,8 +116,6 @@ def _interval_s(wanted_s: int, took_ms: int) -> int:
 
 
 def main() -> None:
-    # etcdctl and etcdutl inherit this priority.
-    os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))
     machine, api = on_this_machine()
     folder = STATE_FOLDER / "frequent"
     timer = SnapshotTimer(machine, api, Etcd(), lambda bucket, key: snapshot(bucket, key, folder))

@@ -150,7 +150,10 @@ def watch() -> list[str]:
 
 
 def snapshot_timer() -> list[str]:
-    return ["env", f"--chdir={WATCH.parents[1]}", sys.executable, "-ESm", "node.snapshot_timer"]
+    unit = WATCH.with_name("regrow-snapshots.service").read_text().splitlines()
+    weights = [f"--property={line}" for line in unit if line.startswith("CPUWeight=")]
+    timer = ["env", f"--chdir={WATCH.parents[1]}", sys.executable, "-ESm", "node.snapshot_timer"]
+    return ["systemd-run", "--scope", *weights, *timer]
 
 
 def _installed_services() -> list[Service]:

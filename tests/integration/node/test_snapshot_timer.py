@@ -21,17 +21,21 @@ END = BEGIN + timedelta(hours=1)
 class Timers:
     def __init__(self, store, api):
         self.store, self.api = store, api
-        self.seconds = self.saving_s = 0.0
+        self.seconds = self.saving_s = self.starved_s = self.cpu_s = 0.0
 
     def on(self, plane):
         def take(bucket, key):
-            self.seconds += self.saving_s
+            self.seconds += self.saving_s + self.starved_s
+            self.cpu_s += self.saving_s / 2
             return Snapshots(plane.etcd, self.api, plane.root / "state").take(bucket, key)
 
         def clock():
             return BEGIN.timestamp() + self.seconds
 
-        return SnapshotTimer(MACHINE, self.api, plane.etcd, take, plane.restore.records, clock)
+        records = plane.restore.records
+        return SnapshotTimer(
+            MACHINE, self.api, plane.etcd, take, records, clock, lambda: self.cpu_s
+        )
 
     def run(self, plane, at):
         self.seconds = at
@@ -93,6 +97,16 @@ def test_saving_takes_at_most_a_tenth_of_the_time_and_ends_with_the_schedule(tim
     for second in (199, 200, 260, 3600):
         timers.run(plane, second)
     assert timers.taken() == [(0, 200), (200, 60), (260, 60)]
+
+
+def test_a_snapshot_that_a_busy_machine_starves_delays_the_next_one_only_a_little(timers, found):
+    (plane,) = found(1)
+    timers.starved_s = 280
+    timers.run(plane, 0)
+    timers.starved_s = 0
+    for second in (419, 420, 480):
+        timers.run(plane, second)
+    assert timers.taken() == [(0, 420), (420, 60), (480, 60)]
 
 
 def test_a_failure_is_reported_and_gives_the_next_turn_to_another_machine(timers, found):
