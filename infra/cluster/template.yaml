@@ -575,11 +575,11 @@ Resources:
       UpdateMethod: NewVersion
       Content:
         schemaVersion: "2.2"
-        description: One step of a restore of etcd on a control plane
+        description: One step of a restore of etcd, or of its rehearsal, on a control plane
         parameters:
           action:
             type: String
-            allowedValues: [freeze, restore, restore-snapshot, start, thaw]
+            allowedValues: [freeze, restore, restore-snapshot, start, thaw, rehearse, rehearse-snapshot, stop-rehearsal]
           number: {type: String, allowedPattern: "^[1-9][0-9]{0,5}$"}
           bucket: {type: String, default: "", allowedPattern: "^([a-z0-9][a-z0-9-]{1,61}[a-z0-9])?$"}
           key: {type: String, default: "", allowedPattern: "^(etcd/[A-Za-z0-9/._-]{1,251})?$"}

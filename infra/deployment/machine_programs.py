@@ -9,7 +9,9 @@ from __future__ import annotations
 import ast
 import base64
 import hashlib
+import io
 import json
+import tokenize
 import zlib
 from functools import cache
 from pathlib import Path
@@ -130,9 +132,13 @@ def _imported_by(path: Path) -> list[Path]:
 
 
 def _without_prose(path: Path) -> str:
-    """Empty the docstrings, because a document may have 64 KB. The lines keep their numbers."""
+    """Empty docstrings and comments, because a template is small. The lines keep their numbers."""
     text = path.read_text()
     lines = text.split("\n")
+    for token in tokenize.generate_tokens(io.StringIO(text).readline):
+        if token.type == tokenize.COMMENT:
+            row, column = token.start
+            lines[row - 1] = lines[row - 1][:column].rstrip()
     for node in ast.walk(ast.parse(text)):
         if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
             first, last = node.lineno - 1, node.end_lineno or node.lineno

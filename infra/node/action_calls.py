@@ -16,6 +16,7 @@ from typing import Any
 
 from .etcd_members import Etcd
 from .failures import NodeError
+from .rehearsal import Rehearsal
 from .restore import Restore
 from .restore_record import FREEZING, RESTORING, STARTING, THAWING, Request
 
@@ -63,6 +64,11 @@ def common_actions(
     def continue_restore() -> Result:
         restore().work()
         return restore().state()
+
+    def rehearse(number: str, *snapshot: str, authorities: bool) -> Result:
+        return Rehearsal(restore()).request(
+            int(number), "/".join(snapshot), authorities=authorities
+        )
 
     return {
         "members": Action(
@@ -119,6 +125,25 @@ def common_actions(
             "do the recorded step of a restore and print its log; a request runs this as a unit",
             continue_restore,
         ),
+        "rehearse": Action(
+            "open the saved authorities, and restore a snapshot in a scratch folder",
+            partial(rehearse, authorities=True),
+            (NUMBER, ("BUCKET", BUCKET), ("KEY", KEY)),
+        ),
+        "rehearse-snapshot": Action(
+            "the same without the authorities",
+            partial(rehearse, authorities=False),
+            (NUMBER, ("BUCKET", BUCKET), ("KEY", KEY)),
+        ),
+        "stop-rehearsal": Action(
+            "end it, and remove its folder",
+            lambda number: Rehearsal(restore()).stop(int(number)),
+            (NUMBER,),
+        ),
+        "continue-rehearsal": Action(
+            "do the recorded rehearsal; a request runs this as a unit",
+            lambda: Rehearsal(restore()).work(),
+        ),
     }
 
 
@@ -131,7 +156,7 @@ def usage(offered: Mapping[str, Action]) -> str:
     for name, action in offered.items():
         argument_names = [argument for argument, _ in action.arguments]
         call = " ".join([name, *argument_names])
-        lines.append(f"  {call:<34} {action.description}")
+        lines.append(f"  {call:<36} {action.description}")
     return "\n".join(lines)
 
 

@@ -18,7 +18,10 @@ from .snapshots import DatabaseStatus, status_of
 
 ETCDUTL_S = 900.0
 BUMP = 1_000_000_000
-"""Times the number of the restore, so that revisions rise even if a snapshot is used twice."""
+"""Times the number of the restore, so that revisions rise even if a snapshot is used twice.
+
+Regrow chooses a number that lifts older data above all that etcd has served.
+"""
 
 
 @dataclass(frozen=True)
@@ -69,20 +72,10 @@ class EtcdData:
             return {"intact": False, "revision": 0, "keys": 0, "problem": "it has no keys"}
         return {"intact": True, "revision": status.revision, "keys": status.keys, "problem": None}
 
-    def replace(
-        self,
-        source: Path,
-        status: DatabaseStatus,
-        *,
-        name: str,
-        peer_url: str,
-        number: int,
-        kept: str,
+    def unpack(
+        self, source: Path, status: DatabaseStatus, *, name: str, peer_url: str, number: int
     ) -> int:
-        """Make a cluster of one from a database, and return its revision.
-
-        The old data goes to the folder `kept`.
-        """
+        """Make a cluster of one from a database, in `scratch`. Return its revision."""
         installed = etcdutl_version()
         if minor(status.version) > minor(installed):
             raise NodeError(
@@ -103,13 +96,21 @@ class EtcdData:
             # Only a snapshot ends with a hash.
             f"--skip-hash-check={str(source == self.database).lower()}",
         ]
-        run(command, timeout_s=ETCDUTL_S)
+        try:
+            run(command, timeout_s=ETCDUTL_S)
+        except ProgramError as problem:
+            if "sha256" in problem.cause or "hash" in problem.cause:
+                raise NodeError(f"{source.name} is damaged: {problem.cause[:40]}") from problem
+            raise
+        return status.revision + BUMP * number
+
+    def replace(self, kept: str) -> None:
+        """Give the member the unpacked data. Its old data goes to the folder `kept`."""
         os.sync()
         self.member.mkdir(exist_ok=True)
         move(self.member, self.folder / kept)
         move(self.scratch / "member", self.member)
         remove_folder(self.scratch)
-        return status.revision + BUMP * number
 
     def put_back(self, kept: str) -> None:
         """Undo `replace`, however far it has come. The restored data is moved aside.

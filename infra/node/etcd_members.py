@@ -8,16 +8,18 @@ its JSON.
 from __future__ import annotations
 
 import base64
+import fcntl
 import json
 import shutil
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from .failures import NodeError
-from .machine import run
+from .failures import NodeError, NoRoomError
+from .machine import locked, run
 
 LOCAL = "https://127.0.0.1:2379"
 PKI = Path("/etc/kubernetes/pki/etcd")
@@ -306,8 +308,16 @@ class Etcd:
         The member must answer a short request first, because etcdctl would wait for a silent one
         until the timeout. The snapshot is as large as the database.
         """
-        require_space("a snapshot", self.own_status().db_size, file.parent)
-        self.run(["snapshot", "save", str(file)], timeout_s=timeout_s)
+        with self.database_lock(fcntl.LOCK_SH):
+            require_space("a snapshot", self.own_status().db_size, file.parent)
+            self.run(["snapshot", "save", str(file)], timeout_s=timeout_s)
+
+    def database_lock(self, how: int = fcntl.LOCK_EX) -> AbstractContextManager[None]:
+        """A member that defragments waits for a running snapshot, and serves nothing meanwhile.
+
+        So both take this lock first. It is on `pki`, which all of Regrow's programs know.
+        """
+        return locked(self.pki, how)
 
     def own_status(self) -> Status:
         status = _status(self.query(["endpoint", "status"], timeout_s=STATUS_S))
@@ -380,27 +390,26 @@ class Etcd:
         An empty `endpoint` means this machine's own member. `timeout_s` limits etcdctl's request.
         The process itself gets `STARTING_S` longer.
         """
-        authority = self.pki / "ca.crt"
-        certificate = self.pki / "healthcheck-client.crt"
-        key = self.pki / "healthcheck-client.key"
         target = endpoint or self.endpoint
         flags = [
             f"--endpoints={target}",
-            f"--cacert={authority}",
-            f"--cert={certificate}",
-            f"--key={key}",
+            *self._tls_flags(),
             f"--dial-timeout={STATUS_S:.0f}s",
             f"--command-timeout={timeout_s:.0f}s",
         ]
         process_timeout_s = timeout_s + STARTING_S
         return run(["etcdctl", *command, *flags], timeout_s=process_timeout_s)
 
+    def _tls_flags(self) -> list[str]:
+        client = self.pki / "healthcheck-client"
+        return [f"--cacert={self.pki / 'ca.crt'}", f"--cert={client}.crt", f"--key={client}.key"]
+
 
 def require_space(what: str, size_bytes: int, folder: Path) -> None:
     """Raise NodeError unless `SPARE_BYTES` stay free, because etcd stops when it cannot write."""
     free_bytes = shutil.disk_usage(folder).free
     if free_bytes < size_bytes + SPARE_BYTES:
-        raise NodeError(
+        raise NoRoomError(
             f"{what} needs {size_bytes >> 20} MiB and must leave {SPARE_BYTES >> 20} MiB, but "
             f"{folder} has {free_bytes >> 20} MiB left"
         )

@@ -66,12 +66,13 @@ class EtcdSpace:
     def defragment(self) -> None:
         """The member serves nothing meanwhile. It writes a second copy of its data."""
         etcd = self.etcd()
-        membership = all_members(etcd, may_be_full=True)
-        if len(membership.members) < 3 and not membership.alarms:
-            raise NodeError("etcd would have no quorum meanwhile, and it still accepts writes")
-        require_space("defragmenting", self.sizes()["in_use"], self.pods.data)
-        give_up_leadership(etcd, membership)
-        etcd.run(["defrag"], timeout_s=WORK_S)
+        with etcd.database_lock():
+            membership = all_members(etcd, may_be_full=True)
+            if len(membership.members) < 3 and not membership.alarms:
+                raise NodeError("etcd would have no quorum meanwhile, and it still accepts writes")
+            require_space("defragmenting", self.sizes()["in_use"], self.pods.data)
+            give_up_leadership(etcd, membership)
+            etcd.run(["defrag"], timeout_s=WORK_S)
 
     def disarm(self) -> None:
         """etcdctl clears alarms of every kind, so there must be no other than NOSPACE."""

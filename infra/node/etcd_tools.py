@@ -37,20 +37,19 @@ class EtcdTools:
 
     def copy_from_running_etcd(self) -> bool:
         """Return False if etcd does not run. This works with any container runtime."""
-        for process in processes.running():
-            # The process may end meanwhile.
-            with suppress(FileNotFoundError, ProcessLookupError):
-                if process.program == "etcd" and self._has_database_open(process.pid):
-                    program = Path(f"/proc/{process.pid}/exe").readlink()
-                    source = Path(f"/proc/{process.pid}/root{program.parent}")
-                    if not (source / "etcdctl").exists() and source.exists():
-                        raise NodeError(f"the etcd image has no {program.parent}/etcdctl")
-                    found = (source / "etcdctl").stat()
-                    origin = f"{found.st_size} {found.st_mtime_ns}"
-                    with self._locked():
-                        if not self._is_from(origin):
-                            self._copy([source], origin)
-                    return True
+        # The process may end meanwhile.
+        with suppress(FileNotFoundError, ProcessLookupError):
+            if process := serving_etcd(self.database):
+                program = Path(f"/proc/{process.pid}/exe").readlink()
+                source = Path(f"/proc/{process.pid}/root{program.parent}")
+                if not (source / "etcdctl").exists() and source.exists():
+                    raise NodeError(f"the etcd image has no {program.parent}/etcdctl")
+                found = (source / "etcdctl").stat()
+                origin = f"{found.st_size} {found.st_mtime_ns}"
+                with self._locked():
+                    if not self._is_from(origin):
+                        self._copy([source], origin)
+                return True
         return False
 
     def provide(self, image: str) -> None:
@@ -87,16 +86,6 @@ class EtcdTools:
                 return
             found = f"the machine's own etcdutl is {installed}"
         raise NodeError(f"{found}; put the etcdutl of etcd {version} into /usr/local/bin")
-
-    def _has_database_open(self, pid: int) -> bool:
-        """Any pod can name a process etcd, but root must not run that pod's programs."""
-        database = self.database.stat()
-        for descriptor in Path(f"/proc/{pid}/fd").glob("*"):
-            # The file may be closed by now, or belong to a pod's broken volume.
-            with suppress(OSError):
-                if os.path.samestat(descriptor.stat(), database):
-                    return True
-        return False
 
     def _is_from(self, origin: str) -> bool:
         noted = self.folder / "origin"
@@ -150,6 +139,26 @@ class EtcdTools:
         with (self.folder / "lock").open("a") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             yield
+
+
+def serving_etcd(database: Path) -> processes.Process | None:
+    """Any pod can name a process etcd, but root must not run that pod's programs."""
+    for process in processes.running():
+        if process.program == "etcd":
+            # The process may end meanwhile.
+            with suppress(FileNotFoundError, ProcessLookupError):
+                if any(
+                    _is_same(one, database) for one in Path(f"/proc/{process.pid}/fd").glob("*")
+                ):
+                    return process
+    return None
+
+
+def _is_same(descriptor: Path, file: Path) -> bool:
+    """The descriptor may be closed by now, or belong to a pod's broken volume."""
+    with suppress(OSError):
+        return os.path.samestat(descriptor.stat(), file.stat())
+    return False
 
 
 def _stored_name(image: str) -> str:

@@ -7,6 +7,10 @@ class NodeError(Exception):
     """The machine cannot take up its role. The text says why, and what helps."""
 
 
+class NoRoomError(NodeError):
+    """The disk or the memory is too small for a step, so it was not begun."""
+
+
 class AwsError(NodeError):
     """An AWS API refused a call. `code` is AWS's own, such as ParameterNotFound."""
 

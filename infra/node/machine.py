@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
 import re
@@ -10,6 +11,8 @@ import socket
 import subprocess
 import threading
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Any
@@ -249,8 +252,16 @@ def say(line: str, console: Path = CONSOLE) -> None:
 
 def total_memory_mib() -> int:
     """Return the memory that the kubelet reports as the Node's capacity."""
+    return _memory_mib("MemTotal:")
+
+
+def available_memory_mib() -> int:
+    return _memory_mib("MemAvailable:")
+
+
+def _memory_mib(label: str) -> int:
     words = Path("/proc/meminfo").read_text().split()
-    return int(words[words.index("MemTotal:") + 1]) // 1024
+    return int(words[words.index(label) + 1]) // 1024
 
 
 def seconds_since_boot() -> float:
@@ -420,6 +431,28 @@ def move(source: Path, target: Path) -> None:
     source.replace(target)
     for folder in {target.parent, source.parent}:
         _sync_folder(folder)
+
+
+@contextmanager
+def locked(path: Path, how: int = fcntl.LOCK_EX) -> Iterator[None]:
+    """Hold a lock on a folder, or on a file that is made if it is missing."""
+    path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    descriptor = os.open(path, os.O_RDONLY | (0 if path.is_dir() else os.O_CREAT), 0o600)
+    try:
+        fcntl.flock(descriptor, how)
+        yield
+    finally:
+        os.close(descriptor)
+
+
+def is_locked(path: Path) -> bool:
+    if not path.exists():
+        return False
+    try:
+        with locked(path, fcntl.LOCK_SH | fcntl.LOCK_NB):
+            return False
+    except BlockingIOError:
+        return True
 
 
 def remove_folder(folder: Path) -> None:

@@ -38,8 +38,11 @@ class MachineServices:
     def before_freeze(self) -> None:
         """Regrow's image has all that a restore needs."""
 
+    def program(self) -> list[str]:
+        return [sys.executable, str(Path(__file__).with_name("etcd.py"))]
+
     def start_worker(self) -> None:
-        start_unit(sys.executable, str(Path(__file__).with_name("etcd.py")))
+        start_unit(*self.program())
 
     def restart_kubelet(self) -> None:
         """Let the kubelet forget its back-off, which delays a pod that crashed by up to 5 min."""

@@ -119,7 +119,7 @@ class _OwnJoin:
     def prepare(self, *_: object) -> NoReturn:
         raise NodeError("without Regrow's image, only a machine that has joined can restore etcd")
 
-    finish = prepare
+    fetch_authorities = finish = prepare
 
 
 @dataclass(frozen=True)
@@ -145,8 +145,11 @@ class _Services:
         link.unlink(missing_ok=True)
         link.symlink_to(pods.data)
 
+    def program(self) -> list[str]:
+        return [sys.executable, "-I", str(self.plane.programs)]
+
     def start_worker(self) -> None:
-        start_unit(sys.executable, "-I", str(self.plane.programs))
+        start_unit(*self.program())
 
     def restart_kubelet(self) -> None:
         restarts = service_restarts.RestartLog(self.plane.root / LOCKS / "restarts.json")

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
+from pathlib import Path
 
 from . import init_cluster, options, roles
 from .api_server_log import reporting_errors
@@ -49,18 +50,21 @@ class Replacement:
     def is_unfinished(self) -> bool:
         return CONFIGURATION.exists()
 
+    def fetch_authorities(self, description: Description, pki: Path) -> None:
+        machine, api = self.connect()
+        fetch = partial(Authorities(pki).fetch, machine, api, description.authorities)
+        retry_until(fetch, self.tagged_within_s)
+        require_same_cluster(machine, api, (pki / "ca.crt").read_bytes())
+
     def prepare(self, description: Description) -> None:
         """Give the machine its certificates, a kubelet, and a stopped static pod of etcd."""
-        machine, api = self.connect()
+        machine, _ = self.connect()
         require_same_versions(description, versions_of_the_image())
         options.apply(machine.options)
         saved = (description.cluster_configuration, description.kubelet_configuration)
         replace_file(CONFIGURATION, restored_configuration(machine, *saved))
         self._reset(machine)
-        authorities = Authorities(self.pods.pki)
-        fetch = partial(authorities.fetch, machine, api, description.authorities)
-        retry_until(fetch, self.tagged_within_s)
-        require_same_cluster(machine, api, (self.pods.pki / "ca.crt").read_bytes())
+        self.fetch_authorities(description, self.pods.pki)
         # These need only the authorities, and the first two spend their time on making keys.
         phases = ("certs all", "kubeconfig all", "etcd local")
         with ThreadPoolExecutor() as pool:

@@ -11,16 +11,17 @@ import shutil
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
 
+from . import restored_etcd
 from .aws import Api
-from .backups import Authorities, Description, shares_certificate
+from .backups import Description
 from .etcd_data import ETCDUTL_S, EtcdData
 from .etcd_files import summary
-from .etcd_members import Etcd, require_space
+from .etcd_members import Etcd
 from .failures import NodeError
 from .machine import Machine, log, remove_folder, run, search_path
 from .restore_record import (
@@ -37,15 +38,13 @@ from .restore_record import (
     after,
 )
 from .retrying import retry_until
-from .snapshots import DatabaseStatus, status_of, unpacked
+from .snapshots import status_of
 from .static_pods import API_SERVER, ETCD, StaticPods
+from .stored_snapshot import StoredSnapshot
 
 ANSWER_WITHIN_S = 6.0
 """Regrow waits a little longer for an answer, and then repeats the request."""
 LONGEST_ERROR = 1000
-KUBE_SYSTEM = "/registry/namespaces/kube-system"
-ROOT_CA = "/registry/configmaps/kube-system/kube-root-ca.crt"
-ENCRYPTED = b"k8s:enc:"
 SYSTEMD_S = 30.0
 
 
@@ -54,6 +53,7 @@ class Services(Protocol):
 
     def versions(self) -> dict[str, str] | None: ...
     def before_freeze(self) -> None: ...
+    def program(self) -> list[str]: ...
     def start_worker(self) -> None: ...
     def restart_kubelet(self) -> None: ...
     def require_api_server(self) -> None: ...
@@ -70,6 +70,7 @@ class Joining(Protocol):
     def tagged_within_s(self) -> float: ...
     def has_joined(self) -> bool: ...
     def is_unfinished(self) -> bool: ...
+    def fetch_authorities(self, description: Description, pki: Path) -> None: ...
     def prepare(self, description: Description) -> None: ...
     def undo(self) -> None: ...
     def finish(self) -> None: ...
@@ -209,76 +210,37 @@ class Restore:
 
     def _restore(self, record: Record) -> Record:
         self._undo(record)
-        if self.replacement.has_joined():
-            source, content = self._source(record.snapshot)
+        joining = self.replacement
+        snapshot = StoredSnapshot(
+            record.snapshot, self.downloads, joining.connect, joining.tagged_within_s
+        )
+        if not record.snapshot:
+            source = self.data.database
+            content = status_of(source, timeout_s=ETCDUTL_S)
+        elif joining.has_joined():
+            source, content = snapshot.database()
         else:
-            description = self._description(record.snapshot)
+            description = snapshot.description()
             with ThreadPoolExecutor(1) as pool:
-                download = pool.submit(self._source, record.snapshot)
-                self.replacement.prepare(description)
+                download = pool.submit(snapshot.database)
+                joining.prepare(description)
             source, content = download.result()
-            _require_described(record.snapshot, description, content)
-        revision = self.data.replace(
+            snapshot.require_described(description, content)
+        revision = self.data.unpack(
             source,
             content,
             name=self.pods.etcd_flag("name"),
             peer_url=self.pods.etcd_flag("initial-advertise-peer-urls"),
             number=record.number,
-            kept=record.kept,
         )
+        self.data.replace(record.kept)
         self.pods.start([ETCD])
         self.services.restart_kubelet()
-        record = self._checked(record, revision, content)
+        restored = restored_etcd.check(self.etcd, revision, self.up_within_s)
+        if record.snapshot:
+            snapshot.require_own(self.etcd(), content, self.pods.pki)
         remove_folder(self.downloads)
-        return record
-
-    def _source(self, snapshot: str) -> tuple[Path, DatabaseStatus]:
-        file = self._download(snapshot) if snapshot else self.data.database
-        return file, status_of(file, timeout_s=ETCDUTL_S)
-
-    def _checked(self, record: Record, revision: int, content: DatabaseStatus) -> Record:
-        """Require that etcd answers alone, with the restored data of this cluster."""
-        membership = retry_until(lambda: self.etcd().confirmed(), self.up_within_s)
-        if [member.id for member in membership.members] != [membership.own]:
-            raise NodeError(f"the restored etcd has {len(membership.members)} members, not one")
-        alarms = sorted({kind for _, kind in membership.alarms})
-        if "CORRUPT" in alarms:
-            raise NodeError("the restored etcd has the alarm CORRUPT")
-        namespace, current = self.etcd().get(KUBE_SYSTEM)
-        if current < revision:
-            raise NodeError(f"etcd answers with revision {current}, but {revision} was restored")
-        if namespace is None:
-            raise NodeError("the restored data has no namespace kube-system")
-        if record.snapshot and not self._is_of_this_cluster(record.snapshot, content):
-            raise NodeError("the snapshot is of another cluster: it has another authority")
-        return replace(record, cluster_id=membership.cluster_id, revision=current, alarms=alarms)
-
-    def _is_of_this_cluster(self, snapshot: str, content: DatabaseStatus) -> bool:
-        """Ask the data itself if possible, because snapshots of old images have no description."""
-        published, _ = self.etcd().get(ROOT_CA)
-        if published is not None and not published.startswith(ENCRYPTED):
-            return shares_certificate((self.pods.pki / "ca.crt").read_bytes(), published)
-        own = Authorities(self.pods.pki).fingerprints()
-        description = self._description(snapshot)
-        _require_described(snapshot, description, content)
-        return description.authorities["ca"] == own["ca"]
-
-    def _download(self, location: str) -> Path:
-        _, api = self.replacement.connect()
-        bucket, _, key = location.partition("/")
-        self.downloads.mkdir(mode=0o700, parents=True, exist_ok=True)
-        file = self.downloads / key.rpartition("/")[2]
-
-        def has_room(size_bytes: int) -> None:
-            require_space(f"{key} with its restored copy", 2 * size_bytes, file.parent)
-
-        retry_until(
-            lambda: api.fetch(bucket, key, file, has_room), self.replacement.tagged_within_s
-        )
-        return unpacked(file)
-
-    def _description(self, snapshot: str) -> Description:
-        return Description.parse(self._download(f"{snapshot}.json").read_text())
+        return replace(record, **asdict(restored))
 
     def _start(self, record: Record) -> Record:
         self.pods.start()
@@ -300,11 +262,6 @@ class Restore:
         if self.replacement.is_unfinished():
             self.replacement.finish()
         self.services.resume_boot()
-
-
-def _require_described(snapshot: str, description: Description, content: DatabaseStatus) -> None:
-    if (description.hash, description.revision) != (content.hash, content.revision):
-        raise NodeError(f"{snapshot}.json describes another snapshot")
 
 
 def _unless_overtaken(begun: Record, result: Record, current: Record | None) -> Record | None:

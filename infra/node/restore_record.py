@@ -7,7 +7,6 @@ work that the record's phase names.
 
 from __future__ import annotations
 
-import fcntl
 import json
 import time
 from collections.abc import Callable, Iterator
@@ -17,7 +16,7 @@ from pathlib import Path
 from typing import Any
 
 from .failures import NodeError
-from .machine import SECRETS_FOLDER, STATE_FOLDER, log, replace_file
+from .machine import SECRETS_FOLDER, STATE_FOLDER, is_locked, locked, log, replace_file
 
 FREEZING, FROZEN = "freezing", "frozen"
 RESTORING, RESTORED = "restoring", "restored"
@@ -127,7 +126,7 @@ class RecordFile:
 
     def change(self, change: Callable[[Record | None], Record | None]) -> bool:
         """Store what `change` makes of the record, and return whether that differs."""
-        with self._locked("restore-record.lock", fcntl.LOCK_EX):
+        with locked(self.locks / "restore-record.lock"):
             before = self.read()
             changed = change(before)
             if changed is None or changed == before:
@@ -138,15 +137,11 @@ class RecordFile:
     @contextmanager
     def working(self) -> Iterator[None]:
         """Wait until no other process does the work of a restore, and keep all others out."""
-        with self._locked("restore-work.lock", fcntl.LOCK_EX):
+        with locked(self.locks / "restore-work.lock"):
             yield
 
     def has_worker(self) -> bool:
-        try:
-            with self._locked("restore-work.lock", fcntl.LOCK_SH | fcntl.LOCK_NB):
-                return False
-        except BlockingIOError:
-            return True
+        return is_locked(self.locks / "restore-work.lock")
 
     def wait_until_over(self, sleep: Callable[[float], None] = time.sleep) -> None:
         """Hold the boot, which must neither join nor create a cluster during a restore."""
@@ -156,10 +151,3 @@ class RecordFile:
                 log(f"waiting: restore {record.number} is {record.phase} on this machine")
                 logged = record.phase
             sleep(0.5)
-
-    @contextmanager
-    def _locked(self, name: str, how: int) -> Iterator[None]:
-        self.locks.mkdir(mode=0o700, parents=True, exist_ok=True)
-        with (self.locks / name).open("w") as lock:
-            fcntl.flock(lock, how)
-            yield

@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import io
 import shutil
+import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -17,6 +18,7 @@ from tests.integration.deploy.plain_aws import plain_aws
 from tests.integration.node.etcd_members import write_pki
 from tests.integration.node.plain_machine import PlainMachine, etcd_image, plain_cluster
 from tests.integration.node.restoring import Plane
+from tests.integration.node.test_metadata import Service
 from tests.lab.local.control_plane import ControlPlane, control_plane
 
 
@@ -33,6 +35,14 @@ def new_plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane
 def aws() -> Iterator[str]:
     with plain_aws() as url:
         yield url
+
+
+@pytest.fixture
+def metadata() -> Iterator[str]:
+    with Service() as service:
+        threading.Thread(target=service.serve_forever).start()
+        yield service.url
+        service.shutdown()
 
 
 @pytest.fixture

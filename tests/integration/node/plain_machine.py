@@ -32,7 +32,8 @@ CONFIG_MAPS = {
     ]
 }
 HOST_PROGRAMS = {
-    "systemd-run": 'shift 3; setsid "$@" >> "$ROOT/worker.log" 2>&1 &',
+    "systemd-run": 'while [ "${1#--}" != "$1" ]; do shift; done\n'
+    'setsid "$@" >> "$ROOT/worker.log" 2>&1 &',
     "systemctl": 'touch "$ROOT/wake-kubelet"',
     "kubectl": f"touch \"$ROOT/wake-kubelet\"; echo '{json.dumps(CONFIG_MAPS)}'",
     "python3": f'exec {sys.executable} "$@"',
@@ -68,7 +69,7 @@ class PlainMachine(Plane):
             (root / folder).mkdir(parents=True)
         for name, line in HOST_PROGRAMS.items():
             self.add_program(name, line)
-        for name in ("grep", "rm", "rmdir", "setsid", "touch"):
+        for name in ("grep", "rm", "rmdir", "setsid", "touch", "unshare"):
             (root / "bin" / name).symlink_to(shutil.which(name) or name)
         for name in ("admin.conf", "kubelet.conf"):
             (self.pods.folder / name).touch()

@@ -25,10 +25,12 @@ from infra.node.machine import Image, Machine
 from infra.node.machine_services import MachineServices
 from infra.node.metadata import Identity
 from infra.node.replacement import Replacement
-from infra.node.restore import KUBE_SYSTEM, ROOT_CA, Restore
+from infra.node.restore import Restore
 from infra.node.restore_record import RecordFile, Request
+from infra.node.restored_etcd import KUBE_SYSTEM
 from infra.node.retrying import retry_until
 from infra.node.static_pods import CLIENTS, StaticPods
+from infra.node.stored_snapshot import ROOT_CA
 from lab.light.servers import free_ports
 
 MACHINE = Machine(Identity("i-1", "us-east-1a", "us-east-1", "127.0.0.1"), Image(), "drill", "a:1")

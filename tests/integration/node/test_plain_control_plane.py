@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 import shutil
 import subprocess
-import threading
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -21,17 +19,8 @@ from infra.node.retrying import retry_until
 from infra.node.snapshots import verified
 from infra.node.static_pods import CLIENTS
 from tests.integration.node.plain_machine import PlainMachine
-from tests.integration.node.test_metadata import Service
 
 SLOW = pytest.mark.before_release
-
-
-@pytest.fixture
-def metadata() -> Iterator[str]:
-    with Service() as service:
-        threading.Thread(target=service.serve_forever).start()
-        yield service.url
-        service.shutdown()
 
 
 def until(machine: PlainMachine, key: str, *words: str) -> Any:

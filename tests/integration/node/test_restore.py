@@ -24,11 +24,13 @@ from functions.clients.command_answers import read_state
 from infra.node.aws import Api
 from infra.node.backups import Authorities
 from infra.node.etcd_data import BUMP
-from infra.node.restore import KUBE_SYSTEM, ROOT_CA
+from infra.node.failures import ProgramError
 from infra.node.restore_record import WHEN_DONE
+from infra.node.restored_etcd import KUBE_SYSTEM
 from infra.node.retrying import retry_until
 from infra.node.snapshots import Snapshots
 from infra.node.static_pods import CLIENTS
+from infra.node.stored_snapshot import ROOT_CA
 from lab.building import build
 from lab.progress import Progress
 from lab.versions import chosen
@@ -301,12 +303,35 @@ def test_a_disk_without_room_for_the_copy_fails_the_restore_before_it_is_full(pl
     assert plane.ask("restoring", 1)["phase"] == "restored"
 
 
-@pytest.mark.parametrize(("alarm", "phase"), [("NOSPACE", "restored"), ("CORRUPT", "frozen")])
-def test_an_alarm_outlasts_the_restore_and_only_corruption_stops_it(
-    plane: Plane, alarm: str, phase: str
+@pytest.mark.usefixtures("s3")
+@pytest.mark.parametrize("is_deleted", [True, False])
+def test_a_snapshot_of_a_full_etcd_accepts_writes_if_its_data_fits(
+    plane: Plane, api: Api, is_deleted: bool
 ) -> None:
+    manifest = plane.pods.folder / "manifests/etcd.yaml"
+    manifest.write_text(f"{manifest.read_text()}    - --quota-backend-bytes={3 << 20}\n")
+    plane.reboot()
+    plane.read()
+    with pytest.raises(ProgramError, match="space exceeded"):
+        [plane.ctl("put", f"large/{number}", "x" * 120_000) for number in range(99)]
+    if is_deleted:
+        plane.ctl("del", "--prefix", "large/")
+    else:
+        manifest.write_text(manifest.read_text().replace(str(3 << 20), str(2 << 20)))
+    snapshot = snapshot_of(plane, api, "etcd/full.db")
+    plane.ask("freezing", 1)
+    restored = plane.ask("restoring", 1, snapshot)
+    assert (restored["phase"], restored["alarms"]) == (
+        "restored",
+        [] if is_deleted else ["NOSPACE"],
+    )
+    if is_deleted:
+        plane.put("after", "x" * 120_000)
+
+
+def test_the_alarm_corrupt_outlasts_the_restore_and_stops_it(plane: Plane) -> None:
     """etcdctl cannot raise an alarm, but etcd's HTTP gateway can."""
-    pki = plane.etcd.pki
+    alarm, pki = "CORRUPT", plane.etcd.pki
     tls = ssl.create_default_context(cafile=pki / "ca.crt")
     tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
     tls.load_cert_chain(pki / "healthcheck-client.crt", pki / "healthcheck-client.key")
@@ -320,8 +345,8 @@ def test_an_alarm_outlasts_the_restore_and_only_corruption_stops_it(
 
     plane.ask("freezing", 1)
     result = plane.ask("restoring", 1)
-    assert result["phase"] == phase
-    assert alarm in (result["error"] or result["alarms"])
+    assert result["phase"] == "frozen"
+    assert alarm in result["error"]
 
 
 BEFORE = {

@@ -1,8 +1,10 @@
 """The program of the document `upkeep`, with real members of etcd. Drills use the real kubeadm."""
 
+import fcntl
 import os
 import shutil
 import time
+from concurrent.futures import ThreadPoolExecutor, wait
 from itertools import count
 
 import pytest
@@ -12,6 +14,7 @@ from functions.domain.upkeep import Task
 from infra.deployment.machine_programs import travelling
 from infra.node.certificate_renewal import CertificateRenewal
 from infra.node.failures import NodeError, ProgramError
+from infra.node.machine import locked
 from infra.node.plain_pods import PlainPods
 from infra.node.retrying import retry_until
 from infra.node.static_pods import CLIENTS
@@ -140,6 +143,22 @@ def test_a_late_command_and_a_foreign_authority_change_nothing(machine):
     (machine.pods.pki / "ca.key").touch()
     assert files(machine) == before
     assert error_of(machine, Task.RENEW_CERTIFICATES) == ""
+
+
+def test_a_defragmentation_waits_for_a_snapshot_while_its_member_still_serves(three):
+    plane = three[0]
+    plane.deliver()
+    with locked(plane.pods.pki / "etcd", fcntl.LOCK_SH):
+        send(plane, Task.DEFRAGMENT.value)
+        time.sleep(5)
+        assert send(plane, "status") == {"works_on": "defragment"}
+        assert plane.read() == "before"
+    assert ended(plane).ended[Task.DEFRAGMENT].error == ""
+
+    with ThreadPoolExecutor(1) as pool, plane.etcd.database_lock():
+        saving = pool.submit(plane.etcd.save, plane.root / "snapshot.db", timeout_s=60)
+        assert not wait([saving], timeout=3).done
+    assert saving.exception() is None
 
 
 def test_a_full_member_shows_its_free_space_after_a_compaction_and_gets_it_back(machine):
