@@ -28,6 +28,7 @@ from functions.clients.aws import (
     CONFIG_OF_BUNDLES,
     CONFIG_OF_CALLS,
     CONFIG_OF_EARLY_CORDON,
+    CONFIG_OF_KMS,
     LazyClient,
 )
 from functions.clients.backups import BackupsClient
@@ -374,6 +375,7 @@ def _ports(log: Log, identity: str = "remediate") -> Ports:
         backups=BackupsClient(
             LazyClient("ssm"),
             LazyClient("s3"),
+            LazyClient("kms", CONFIG_OF_KMS),
             cluster=settings.cluster,
             bucket=settings.snapshot_bucket,
             beside_arn=settings.topic_arn,

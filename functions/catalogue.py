@@ -45,6 +45,7 @@ SETTINGS = (
     _setting("FREQUENT_SNAPSHOT_S", "", "how often the control planes take one in between"),
     _setting("RESTORE_WAIT_S", "120", "the wait before an automatic restore"),
     _setting("RESTORE", "ask", "what Regrow restores by itself: ask, survivor or snapshot"),
+    _setting("REHEARSE", "no", "yes rehearses a restore each day, beside the serving etcd"),
     _setting("AUTHORITIES_KEY", "", "the KMS key with which certificate authorities are saved"),
     _setting("REPLACE_BROKEN_AFTER_S", "900", "the wait before a broken control plane is replaced"),
     _setting("RENEW_CERTIFICATES", "", "yes or no; without it, only in created clusters"),

@@ -120,6 +120,7 @@ class Settings:
     broken_wait: timedelta = timedelta(minutes=15)
     alert_level: AlertLevel = AlertLevel.TROUBLE
     custom_limits: frozenset[str] = frozenset()
+    version: str = ""
     policy: Policy = field(default_factory=Policy)
 
     @property
@@ -250,6 +251,7 @@ class Settings:
                 "REGROW_AUTHORITIES_KEY", _KMS_KEY, "the ARN of a KMS key, or alias/NAME"
             ),
             broken_wait=broken_wait,
+            version=reader.environment.get("REGROW_VERSION", ""),
             alert_level=reader.either(
                 "REGROW_ALERT_LEVEL", lambda name: reader.choice(name, AlertLevel.TROUBLE)
             ),
@@ -268,6 +270,7 @@ class Settings:
                 frequent_snapshot_every=_frequent_snapshot_every(reader),
                 renews_certificates=renews,
                 defragments=reader.choice("REGROW_DEFRAGMENT", upkeep) is _Switch.YES,
+                rehearses=reader.choice("REGROW_REHEARSE", _Switch.NO) is _Switch.YES,
                 protection=protection,
                 replaces_broken_after=None if restore is RestoreMode.ASK else broken_wait,
                 limits=Limits(

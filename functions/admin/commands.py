@@ -20,8 +20,9 @@ The functions `drill` and `read` get these requests. They are the same in AWS an
 {"do": "restore", "accept": {…}}                   ask for the remedy that the dry run has shown
 {"do": "restore", "stop": true}                    end the open restore; also as a dry run
 {"do": "restore", "at": TIME, …}                   use the last snapshot up to this time
+{"do": "restore", "rehearse": true}                rehearse a restore now, beside the serving etcd
 {"do": "snapshots"}, also with "at"                the last snapshots
-{"do": "restore-progress"}                         the steps of the latest restore
+{"do": "restore-progress"}                         the latest restore and the latest rehearsals
 {"do": "renew", "groups": ["web"]}                 replace outdated machines; no groups means all
 {"do": "renew", "stop": true}                      end the open renewals; both also as a dry run
 
@@ -39,6 +40,7 @@ from functions.admin.explain import explain_cluster, explain_machine
 from functions.admin.history import case_report, recent_incidents
 from functions.admin.machine_names import ENDED_LATELY, find_machine, named_id
 from functions.admin.ports import AdminPorts
+from functions.admin.readiness_report import readiness_in_overview
 from functions.admin.renewal_report import renewals_report
 from functions.admin.renewing import group_names, start_renewals, stop_renewals
 from functions.admin.report import (
@@ -49,6 +51,7 @@ from functions.admin.report import (
 from functions.admin.restoring import (
     list_snapshots,
     preview_restore,
+    request_rehearsal,
     request_restore,
     restore_progress,
     stop_restore,
@@ -88,7 +91,7 @@ _FIELDS: Mapping[_Verb, set[str]] = {
     "pause": {"dry_run", "of", "minutes", "reason"},
     "resume": {"dry_run", "of"},
     "admit": {"dry_run", "machine"},
-    "restore": {"dry_run", "accept", "stop", "at"},
+    "restore": {"dry_run", "accept", "stop", "at", "rehearse"},
     "snapshots": {"at"},
     "restore-progress": set(),
     "renew": {"dry_run", "groups", "stop"},
@@ -162,6 +165,8 @@ def handle(
             return _admit(_required(machine), admin, settings, now, dry_run=dry_run)
         case "restore" if _flag(request, "stop"):
             return stop_restore(admin, dry_run=dry_run, now=now)
+        case "restore" if _flag(request, "rehearse"):
+            return request_rehearsal(admin, settings, dry_run=dry_run, now=now)
         case "restore":
             if dry_run:
                 return preview_restore(admin, settings, at=request.get("at"), now=now)
@@ -239,9 +244,11 @@ def _explain(
         known_history = () if isinstance(history, Unknown) else history
         return explained_report(explained, known_history)
     overview = explain_cluster(admin.ports, settings, now=now)
-    return overview_report(
+    report = overview_report(
         overview, admin.ports.ec2, cluster=settings.cluster, at=now, api_server=settings.api_server
     )
+    groups = overview.cluster.groups
+    return report | {"readiness": readiness_in_overview(groups, admin.ports, settings, now=now)}
 
 
 def _pause(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
+from datetime import datetime
 from typing import Protocol
 
 from functions.admin.dead_letters import DeadLetters
@@ -31,6 +32,8 @@ class Table(PassTable, Protocol):
 
     def save_invitation(self, invitation: Invitation) -> None:
         """Store the permission to join. It replaces an earlier one of the same machine."""
+
+    def save_rehearsal_request(self, at: datetime) -> None: ...
 
     def save_restore_to_stop(self, number: int) -> None: ...
 

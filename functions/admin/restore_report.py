@@ -5,11 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from functions.admin.shown import to_json_data
-from functions.control_planes.restore.restore_decision import can_open, silence, snapshot_blocker
+from functions.control_planes.restore.restore_decision import silence
 from functions.domain.etcd import StoredSnapshot
-from functions.domain.facts import Unknown
 from functions.domain.membership import NEVER
-from functions.domain.printable import names
 from functions.domain.restore import (
     ControlPlane,
     Evidence,
@@ -20,8 +18,6 @@ from functions.domain.restore import (
     Restore,
 )
 from functions.domain.restore_texts import hook_warning, report
-from functions.domain.zones import majority_warnings
-from functions.settings import Settings
 
 
 def evidence_report(evidence: Evidence) -> dict[str, Any]:
@@ -83,63 +79,6 @@ def restore_report(restore: Restore) -> dict[str, Any]:
         "source": source,
         "report": [] if restore.is_open else report(restore).splitlines(),
     }
-
-
-def readiness_report(
-    evidence: Evidence, settings: Settings, chosen: StoredSnapshot | None = None
-) -> dict[str, Any]:
-    """Say what would stop a restore if the quorum were lost now.
-
-    `against_survivor` and `against_snapshot` are empty if nothing would stop that remedy.
-    """
-    members = [machine for machine in evidence.machines if not machine.is_replacement]
-    old_images = [machine.id for machine in members if isinstance(machine.state, OldImage)]
-    if settings.policy.is_protected:
-        against_both = []
-        against_snapshot = ["only by hand, if no control plane is left"]
-    else:
-        against_both = _against_both(evidence, settings)
-        against_snapshot = _against_snapshot(chosen or evidence.snapshot, members)
-    against_survivor = [
-        f"{machine.id} would block it, because {silence(machine)}"
-        for machine in members
-        if isinstance(machine.state, Unknown)
-    ]
-    if old_images:
-        against_survivor.append(f"the image of {names(old_images)} is too old")
-    if evidence.desired == 1:
-        against_survivor.append("a single control plane leaves no survivor")
-    zones = [one.instance.zone if one.instance else "" for one in members]
-    return {
-        "setting": settings.policy.restore.value,
-        "saves_authorities": bool(settings.authorities_key),
-        "old_images": old_images,
-        "against_survivor": against_both + against_survivor,
-        "against_snapshot": against_both + against_snapshot,
-        "warnings": majority_warnings(zones, evidence.desired),
-    }
-
-
-def _against_both(evidence: Evidence, settings: Settings) -> list[str]:
-    against = []
-    if not evidence.is_initialised:
-        against.append("`regrow create` has not initialised this cluster")
-    if not all(settings.policy.mode.acts_on(group) for group in evidence.groups):
-        against.append("Regrow only observes the control planes")
-    return against
-
-
-def _against_snapshot(snapshot: StoredSnapshot | None, members: list[ControlPlane]) -> list[str]:
-    """The present machines stand for those that their group would launch."""
-    if blocker := snapshot_blocker(snapshot):
-        return [blocker]
-    answering = [machine for machine in members if machine.is_survivor]
-    if snapshot and answering and not any(can_open(machine, snapshot) for machine in answering):
-        image = ", and an image that reads it compressed" if snapshot.is_compressed else ""
-        return [
-            f"the snapshot needs {snapshot.versions}{image}, which no control plane has any more"
-        ]
-    return []
 
 
 def _machine(machine: ControlPlane, evidence: Evidence) -> dict[str, Any]:

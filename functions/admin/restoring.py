@@ -10,15 +10,16 @@ from datetime import UTC, datetime
 from typing import Any
 
 from functions.admin.ports import AdminPorts
+from functions.admin.readiness_report import readiness_report, rehearsals_report
 from functions.admin.restore_report import (
     evidence_report,
-    readiness_report,
     refusal_report,
     remedy_report,
     restore_report,
     snapshot_report,
 )
 from functions.admin.shown import to_json_data
+from functions.control_planes.restore.observe_readiness import has_restores, read_readiness
 from functions.control_planes.restore.observe_restore import read_evidence
 from functions.control_planes.restore.restore_decision import choose_remedy
 from functions.control_planes.stored_snapshots import snapshots_until
@@ -30,7 +31,7 @@ from functions.domain.requests import ALL_CONTROL_PLANES, QueuedRequest, Reconci
 from functions.domain.resources import InstanceId
 from functions.domain.restore import NoRemedy, Obstacle, RemedyKind, Restore, RestoreRequest, Stage
 from functions.domain.timestamps import parse_timestamp
-from functions.errors import PermanentError, RefusedError
+from functions.errors import ConfigurationError, PermanentError, RefusedError
 from functions.settings import Settings
 
 _LISTED = 20
@@ -63,11 +64,13 @@ def preview_restore(
     if chosen := _chosen(at, admin, now):
         answer["chosen"] = {**snapshot_report(chosen), "bucket": settings.snapshot_bucket}
     evidence = read_evidence(admin.ports, settings, now=now)
-    if not isinstance(evidence, Unknown):
-        answer["evidence"] = evidence_report(evidence)
-        answer["readiness"] = readiness_report(evidence, settings, chosen)
-        answer["intervals"] = _intervals(admin, settings, now)
     remedy = choose_remedy(evidence, settings.policy, chosen)
+    if not isinstance(evidence, Unknown):
+        snapshot = chosen or (None if isinstance(remedy, NoRemedy) else remedy.snapshot)
+        ready = read_readiness(evidence.groups, admin.ports, settings, now=now, snapshot=snapshot)
+        answer["evidence"] = evidence_report(evidence)
+        answer["readiness"] = readiness_report(replace(ready, evidence=evidence), settings, now)
+        answer["intervals"] = _intervals(admin, settings, now)
     if isinstance(remedy, NoRemedy):
         return answer | {"refused": refusal_report(remedy)}
     consent = _consent_of(RestoreRequest.of(remedy, now))
@@ -119,22 +122,56 @@ def stop_restore(admin: AdminPorts, *, dry_run: bool, now: datetime) -> dict[str
     return {**answer, "restore": restore_report(last)}
 
 
+def request_rehearsal(
+    admin: AdminPorts, settings: Settings, *, dry_run: bool, now: datetime
+) -> dict[str, Any]:
+    """The request is answered when `rehearsals.checked_at` of the progress is not before `at`."""
+    groups = admin.ports.autoscaling.groups(settings.cluster)
+    if not has_restores(groups, settings):
+        raise RefusedError("Regrow saves no etcd here. After `regrow install`, run: regrow protect")
+    if not settings.policy.is_protected and not settings.policy.heals_control_planes(groups):
+        raise RefusedError("Regrow only observes the control planes, so it rehearses nothing")
+    if dry_run:
+        return {"would": "rehearse", "at": now.isoformat()}
+    admin.table.save_rehearsal_request(now)
+    order = ReconcileRequest(ALL_CONTROL_PLANES, "the operator asked for a rehearsal")
+    admin.ports.queues.enqueue_now(QueuedRequest(order, f"rehearse-{now.isoformat()}"))
+    return {"did": "rehearse", "at": now.isoformat()}
+
+
 def restore_progress(admin: AdminPorts, *, now: datetime) -> dict[str, Any]:
     last = admin.table.restore()
-    return {"at": now.isoformat(), "restore": restore_report(last) if last else None}
+    return {
+        "at": now.isoformat(),
+        "restore": restore_report(last) if last else None,
+        "rehearsals": rehearsals_report(admin.table.rehearsals()),
+    }
 
 
 def list_snapshots(admin: AdminPorts, *, at: object, now: datetime) -> dict[str, Any]:
     until = now if at is None else _past_time(at, now)
-    found = snapshots_until(admin.ports.store, until, count=_LISTED, now=now)
+    found = _snapshots(admin, until, _LISTED, now)
     return {"at": now.isoformat(), "snapshots": [snapshot_report(one) for one in found]}
+
+
+def _snapshots(
+    admin: AdminPorts, until: datetime, count: int, now: datetime
+) -> list[StoredSnapshot]:
+    """The table may be younger than the bucket. Without `regrow protect`, neither has any."""
+    if listed := snapshots_until(admin.ports.store, until, count=count, now=now):
+        return listed
+    try:
+        return admin.ports.backups.snapshots_until(until, count=count)
+    except ConfigurationError as error:
+        admin.ports.log.info("bucket_unread", reason=str(error))
+        return []
 
 
 def _chosen(at: object, admin: AdminPorts, now: datetime) -> StoredSnapshot | None:
     if at is None:
         return None
     until = _past_time(at, now)
-    if found := snapshots_until(admin.ports.store, until, count=1, now=now):
+    if found := _snapshots(admin, until, 1, now):
         return found[0]
     raise RefusedError(
         f"Regrow knows no snapshot from {until:%FT%TZ} or earlier. To list them: regrow snapshots"
@@ -156,7 +193,7 @@ def _intervals(admin: AdminPorts, settings: Settings, now: datetime) -> dict[str
     return {
         "regular_s": settings.snapshot_every.total_seconds(),
         "wanted_s": wanted and wanted.total_seconds(),
-        "frequent_s": next((one.every_s for one in newest if is_current(one, now)), None),
+        "frequent_s": next((one.every_s for one in newest if is_current(one, now, wanted)), None),
     }
 
 

@@ -34,6 +34,8 @@ CONFIG_OF_CALLS = Config(
 CONFIG_OF_EARLY_CORDON = Config(
     connect_timeout=1, read_timeout=2, retries={"mode": "standard", "total_max_attempts": 1}
 )
+# A VPC with endpoints has no way to KMS. Nothing depends on its answer.
+CONFIG_OF_KMS = CONFIG_OF_EARLY_CORDON
 
 
 class LazyClient:

@@ -1,28 +1,38 @@
-"""S3 and SSM Parameter Store: let one machine read a snapshot and its certificate authorities.
+"""S3, SSM Parameter Store and KMS: check the backups, and let one machine read them.
 
 As with join bundles, the tag InstanceArn names the only machine that may read. No function may.
+Functions read only the description beside a snapshot, which has no secret.
 """
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from contextlib import contextmanager
+from datetime import datetime
 from typing import Any
 
 from botocore.exceptions import ClientError
 
-from functions.clients.aws import error_code, instance_arn, translate_errors
+from functions.clients.aws import error_code, instance_arn, read_pages, translate_errors
+from functions.clients.command_answers import read_snapshot
 from functions.clients.parameters import read_first_control_plane
-from functions.domain.etcd import StoredSnapshot
+from functions.domain.etcd import Snapshot, StoredSnapshot
 from functions.domain.resources import InstanceId
+from functions.domain.snapshots import beginning_of
+from functions.errors import PermanentError
 
 _READER_TAG = "InstanceArn"
+_GONE = ("NoSuchKey", "NoSuchBucket", "InvalidResourceId", "NotFoundException")
 
 
 class BackupsClient:
     """`beside_arn` is any ARN in the same partition, region and account as the machines."""
 
-    def __init__(self, ssm: Any, s3: Any, *, cluster: str, bucket: str, beside_arn: str) -> None:
+    def __init__(
+        self, ssm: Any, s3: Any, kms: Any, *, cluster: str, bucket: str, beside_arn: str
+    ) -> None:
+        self._kms = kms
         self._ssm = ssm
         self._s3 = s3
         self._cluster = cluster
@@ -32,13 +42,62 @@ class BackupsClient:
     def first_control_plane(self) -> InstanceId | None:
         return read_first_control_plane(self._ssm, self._cluster)
 
+    def has(self, snapshot: StoredSnapshot) -> bool:
+        return set(_objects(snapshot)) <= {one["Key"] for one in self._list(snapshot.key)}
+
+    def saved_authorities(self) -> frozenset[str]:
+        path = [{"Key": "Path", "Values": [f"/regrow/{self._cluster}/authorities"]}]
+        found = read_pages(
+            self._ssm, "SSM", "describe_parameters", "Parameters", ParameterFilters=path
+        )
+        return frozenset(one["Name"].rpartition("/")[2] for one in found)
+
+    def key_state(self, key: str) -> str:
+        with translate_errors("KMS", "DescribeKey"), _gone_is_success():
+            return str(self._kms.describe_key(KeyId=key)["KeyMetadata"]["KeyState"])
+        return "Deleted"
+
+    def snapshots_until(self, until: datetime, *, count: int) -> list[StoredSnapshot]:
+        objects = {one["Key"]: one for one in self._list("etcd/")}
+        began_at = {
+            key: beginning_of(key, one["LastModified"])
+            for key, one in objects.items()
+            if f"{key}.json" in objects
+        }
+        newest = sorted(((at, key) for key, at in began_at.items() if at <= until), reverse=True)
+        saved = self.saved_authorities() if newest else frozenset()
+        found = []
+        for at, key in newest[:count]:
+            snapshot = self._described(key, objects[key]["Size"])
+            is_saved = bool(snapshot.versions) and saved.issuperset(snapshot.authorities)
+            details = (snapshot.revision, snapshot.versions, snapshot.authorities, is_saved)
+            found.append(StoredSnapshot(key, at, *details))
+        return found
+
+    def _described(self, key: str, size_bytes: int) -> Snapshot:
+        """A damaged description counts as none."""
+        with translate_errors("S3", f"GetObject {key}.json"):
+            text = self._s3.get_object(Bucket=self._bucket, Key=f"{key}.json")["Body"].read()
+        try:
+            return read_snapshot({**json.loads(text), "key": key, "bytes": size_bytes})
+        except (ValueError, TypeError):
+            return Snapshot(key, size_bytes, "", 0)
+
+    def _list(self, prefix: str) -> list[dict[str, Any]]:
+        with translate_errors("S3", "ListObjectsV2"), _gone_is_success():
+            pages = self._s3.get_paginator("list_objects_v2").paginate(
+                Bucket=self._bucket, Prefix=prefix
+            )
+            return [one for page in pages for one in page.get("Contents", ())]
+        return []
+
     def grant(self, snapshot: StoredSnapshot, machine: InstanceId, *, authorities: bool) -> None:
         tags = [{"Key": _READER_TAG, "Value": f"{self._instances_arn}{machine}"}]
         for key in _objects(snapshot):
-            with translate_errors("S3", f"PutObjectTagging {key}"):
+            with translate_errors("S3", f"PutObjectTagging {key}"), _required(key):
                 self._s3.put_object_tagging(Bucket=self._bucket, Key=key, Tagging={"TagSet": tags})
         for name in self._parameters(snapshot) if authorities else ():
-            with translate_errors("SSM", f"AddTagsToResource {name}"):
+            with translate_errors("SSM", f"AddTagsToResource {name}"), _required(name):
                 self._ssm.add_tags_to_resource(ResourceType="Parameter", ResourceId=name, Tags=tags)
 
     def revoke(self, snapshot: StoredSnapshot, *, authorities: bool) -> None:
@@ -65,5 +124,15 @@ def _gone_is_success() -> Iterator[None]:
     try:
         yield
     except ClientError as error:
-        if error_code(error) not in ("NoSuchKey", "InvalidResourceId"):
+        if error_code(error) not in _GONE:
             raise
+
+
+@contextmanager
+def _required(name: str) -> Iterator[None]:
+    try:
+        yield
+    except ClientError as error:
+        if error_code(error) not in _GONE:
+            raise
+        raise PermanentError(f"{name} is gone ({error_code(error)})") from error

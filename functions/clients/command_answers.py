@@ -13,7 +13,10 @@ from typing import Any
 
 from functions.domain.etcd import Etcd, EtcdMember, Snapshot, Versions
 from functions.domain.membership import Member
+from functions.domain.printable import printable
+from functions.domain.rehearsal import RehearsalReport, Result
 from functions.domain.restore import Database, MachineProgress, MachineState, MemberData, Phase
+from functions.domain.snapshots import TOO_LARGE
 from functions.domain.upkeep import Certificate, DatabaseSize, Outcome, Report, Task
 
 Answer = Mapping[str, Any]
@@ -24,6 +27,7 @@ _HEX = re.compile(r"[0-9a-f]{1,16}")
 _FINGERPRINT = re.compile(r"[0-9a-f]{64}")
 _VERSION = re.compile(r"[0-9]{1,3}\.[0-9]{1,3}\.[0-9A-Za-z.+-]{1,40}")
 _AUTHORITIES = ("ca", "front-proxy-ca", "etcd-ca", "sa")
+_COUNTED = ("keys", "nodes", "namespaces", "secrets")
 # The limit for members, for the URLs of a member, and for alarms. etcd advises at most seven
 # members (etcd FAQ).
 _LONGEST_LIST = 32
@@ -137,6 +141,16 @@ def _certificate(value: object) -> Certificate | None:
         return None
     found = _object(value)
     return Certificate(_text(found, "file"), _time(found, "not_before"), _time(found, "not_after"))
+
+
+def read_rehearsal(answer: Answer) -> RehearsalReport:
+    result = Result(_text(answer, "state"))
+    if result is not Result.PASSED:
+        return RehearsalReport(result, printable(_reason(answer, "error")))
+    if "NOSPACE" in _texts(answer, "alarms"):
+        return RehearsalReport(Result.FAILED, TOO_LARGE)
+    counts = _object(answer.get("counts"))
+    return RehearsalReport(result, counts={name: _number(counts, name) for name in _COUNTED})
 
 
 def read_state(answer: Answer) -> MachineState:

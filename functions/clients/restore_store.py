@@ -19,6 +19,7 @@ from typing import Any
 from functions.clients.table import Table
 from functions.domain.etcd import StoredSnapshot, Versions
 from functions.domain.membership import Member, Membership
+from functions.domain.rehearsal import Rehearsals
 from functions.domain.restore import (
     Remedy,
     RemedyKind,
@@ -28,6 +29,7 @@ from functions.domain.restore import (
     Source,
     Stage,
 )
+from functions.domain.snapshots import PassedOver
 from functions.errors import ConfigurationError, ConflictError
 
 _LATEST = "latest"
@@ -51,7 +53,7 @@ class RestoreStore:
 
     def save_restore(self, restore: Restore) -> None:
         """Raises ConflictError unless the table has the version before, or none for version 1."""
-        record = _to_json(restore)
+        record = to_json(restore)
         item = {"pk": "restore", "sk": _LATEST, "version": restore.version, "record": record}
         expected = {"version": restore.version - 1} if restore.version > 1 else {}
         if not self._table.put(item, expected=expected):
@@ -69,11 +71,11 @@ class RestoreStore:
             broken_hosts=tuple(record["broken_hosts"]),
             snapshot_at=_time_or_none(record["snapshot_at"]),
             data_not_older_than=_time_or_none(record.get("data_not_older_than")),
-            chosen=_snapshot_of(record.get("chosen")),
+            chosen=snapshot_of(record.get("chosen")),
         )
 
     def save_restore_request(self, request: RestoreRequest) -> None:
-        self._table.put({"pk": "restore-request", "sk": _LATEST, "record": _to_json(request)})
+        self._table.put({"pk": "restore-request", "sk": _LATEST, "record": to_json(request)})
 
     def restore_to_stop(self) -> int | None:
         item = self._table.get("restore-request", "stop")
@@ -91,7 +93,7 @@ class RestoreStore:
         return Membership(record["cluster_id"], datetime.fromisoformat(record["at"]), members)
 
     def save_membership(self, membership: Membership) -> None:
-        self._table.put({"pk": "control-plane", "sk": "membership", "record": _to_json(membership)})
+        self._table.put({"pk": "control-plane", "sk": "membership", "record": to_json(membership)})
 
 
 def _member_of(record: dict[str, Any]) -> Member:
@@ -104,7 +106,7 @@ def _member_of(record: dict[str, Any]) -> Member:
     )
 
 
-def _to_json(record: Restore | RestoreRequest | Membership) -> str:
+def to_json(record: Restore | RestoreRequest | Membership | Rehearsals) -> str:
     def plain(value: Enum | datetime) -> object:
         return value.value if isinstance(value, Enum) else value.isoformat()
 
@@ -123,10 +125,10 @@ def _restore_of(record: dict[str, Any]) -> Restore:
             machines=tuple(remedy["machines"]),
             broken_hosts=tuple(remedy["broken_hosts"]),
             survivors=tuple(remedy["survivors"]),
-            snapshot=_snapshot_of(remedy["snapshot"]),
+            snapshot=snapshot_of(remedy["snapshot"]),
             keeps_instances=remedy.get("keeps_instances", False),
             data_not_older_than=_time_or_none(remedy.get("data_not_older_than")),
-            floor=_snapshot_of(remedy.get("floor")),
+            floor=snapshot_of(remedy.get("floor")),
             is_chosen=remedy.get("is_chosen", False),
             ending=tuple(remedy.get("ending", ())),
         ),
@@ -146,6 +148,17 @@ def _restore_of(record: dict[str, Any]) -> Restore:
         automatic_after=_time_or_none(record["automatic_after"]),
         stopped=record.get("stopped", ""),
         warning=record.get("warning", ""),
+        corrupt=tuple(record.get("corrupt", ())),
+        passed_over=passed_over_of(record),
+        highest_revision=record.get("highest_revision", 0),
+    )
+
+
+def passed_over_of(record: dict[str, Any]) -> tuple[PassedOver, ...]:
+    time = datetime.fromisoformat
+    return tuple(
+        PassedOver(time(one["first"]), time(one["last"]), one["reason"], one["has_failed"])
+        for one in record.get("passed_over", ())
     )
 
 
@@ -154,12 +167,12 @@ def _source_of(record: dict[str, Any]) -> Source:
         machine=record["machine"],
         revision=record["revision"],
         written_at=datetime.fromisoformat(record["written_at"]),
-        snapshot=_snapshot_of(record["snapshot"]),
+        snapshot=snapshot_of(record["snapshot"]),
         is_new_machine=record["is_new_machine"],
     )
 
 
-def _snapshot_of(record: dict[str, Any] | None) -> StoredSnapshot | None:
+def snapshot_of(record: dict[str, Any] | None) -> StoredSnapshot | None:
     if record is None:
         return None
     versions = record["versions"]

@@ -29,6 +29,7 @@ from functions.clients.command_answers import (
     read_etcd,
     read_expiry,
     read_leader,
+    read_rehearsal,
     read_removal,
     read_report,
     read_restart,
@@ -36,12 +37,15 @@ from functions.clients.command_answers import (
     read_state,
 )
 from functions.domain.etcd import Etcd, EtcdMember, RunningSnapshot, Snapshot
+from functions.domain.rehearsal import Rehearsal, RehearsalReport
+from functions.domain.rehearsal import Result as RehearsalResult
 from functions.domain.resources import InstanceId
 from functions.domain.restore import Action, MachineState, OldImage
 from functions.domain.upkeep import Report, Task
 from functions.errors import ConfigurationError, PermanentError, RetryableError
 
 _UPKEEP = ("status", *(task.value for task in Task))
+_REHEARSAL = ("rehearse", "rehearse-snapshot", "stop-rehearsal")
 WITHIN_S = {
     # Without a quorum, etcd takes longer to answer.
     "members": 10.0,
@@ -55,7 +59,7 @@ WITHIN_S = {
     "restart-runtime": 12.0,
     "back-up-authorities": 6.0,
     "inspect": 6.0,
-    **dict.fromkeys(_UPKEEP, 6.0),
+    **dict.fromkeys((*_UPKEEP, *_REHEARSAL), 6.0),
     # These go on in a unit of their own. A later pass asks for their result.
     **{action.value: 8.0 for action in Action},
 }
@@ -71,6 +75,7 @@ _DOCUMENTS = {
     "restart-kubelet": "machine",
     "restart-runtime": "machine",
     **{action.value: "restore" for action in Action},
+    **dict.fromkeys(_REHEARSAL, "restore"),
 }
 _UNKNOWN_ACTION = "no such action"
 _PROGRAMS_MISSING = "programs missing"
@@ -237,6 +242,19 @@ class SsmCommandsClient:
     ) -> MachineState:
         snapshot = (bucket, key) if action is Action.RESTORE_SNAPSHOT else ()
         return self._run(read_state, instance, action.value, str(number), *snapshot)
+
+    def rehearse(self, rehearsal: Rehearsal, *, bucket: str) -> RehearsalReport:
+        action = "rehearse" if rehearsal.opens_authorities else "rehearse-snapshot"
+        machine, key = rehearsal.machine, rehearsal.snapshot.key
+        invocation = self._ended(machine, action, str(rehearsal.number), bucket, key)
+        error = _reported_error(invocation.get("StandardOutputContent", "")) or ""
+        if error.startswith(_UNKNOWN_ACTION):
+            reason = "its image is too old; run `regrow create FILE --new-image` and `regrow renew`"
+            return RehearsalReport(RehearsalResult.POSTPONED, reason)
+        return _parse_answer(read_rehearsal, invocation, machine, action)
+
+    def stop_rehearsal(self, rehearsal: Rehearsal) -> None:
+        self._send([rehearsal.machine], "stop-rehearsal", str(rehearsal.number))
 
     def _run(
         self, read: Callable[[Answer], Result], instance: InstanceId, action: str, *arguments: str

@@ -28,8 +28,9 @@ Its key is (`pk`, `sk`). These are the items:
     aside             KIND#MACHINE    an alert that waits to be sent together with others
     history#INSTANCE  TIME            what a pass did and why
 
-restore_store.py has the items of a restore, renewal_store.py those of renewals, snapshot_store.py
-those of snapshots, and zone_store.py that of the zones.
+restore_store.py has the items of a restore, rehearsal_store.py those of rehearsals,
+renewal_store.py those of renewals, snapshot_store.py those of snapshots, and zone_store.py that of
+the zones.
 
 Only the function `mint` writes `join`. Only `approve` writes `approval` and `key`. Only the
 remediator writes both kinds of admission.
@@ -48,6 +49,7 @@ from datetime import UTC, datetime, timedelta
 from secrets import choice, randbits, token_hex
 from typing import Any
 
+from functions.clients.rehearsal_store import RehearsalStore
 from functions.clients.renewal_store import RenewalStore, says_renewing
 from functions.clients.restore_store import RestoreStore
 from functions.clients.snapshot_store import SnapshotStore
@@ -115,7 +117,7 @@ _REPAIR = "repair-"
 _WAITS = "waits-"
 
 
-class StateStore(RestoreStore, RenewalStore, SnapshotStore, UpkeepStore, ZoneStore):
+class StateStore(RestoreStore, RehearsalStore, RenewalStore, SnapshotStore, UpkeepStore, ZoneStore):
     """Reads and writes Regrow's records. `client` is a boto3 DynamoDB client."""
 
     def __init__(self, client: Any, *, table: str) -> None:

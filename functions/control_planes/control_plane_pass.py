@@ -12,7 +12,8 @@ A pass goes through these stages:
 4. Correct the targets of the API's load balancer.
 5. Read the whole cluster, and carry out the plans in the order of their urgency.
 6. If no plan has changed anything, renew certificates and free space; see `upkeep/`.
-7. Order the next pass.
+7. Rehearse the restore, if nothing else needs the control planes; see `rehearsal/`.
+8. Order the next pass.
 
 If Regrow only saves the control planes, the pass extends no hook and plans only the snapshot.
 """
@@ -54,6 +55,7 @@ from functions.control_planes.plans.control_plane import (
 )
 from functions.control_planes.plans.protected_join import is_joining, plan_protected_join
 from functions.control_planes.protected_upkeep import keep_up, record_machines
+from functions.control_planes.rehearsal.rehearsal_pass import Rehearser
 from functions.control_planes.restore.restore_pass import continue_restore, recover_if_lost
 from functions.control_planes.restore.restore_steps import Restorer
 from functions.control_planes.upkeep.upkeep_pass import read_dates, run_upkeep
@@ -125,6 +127,7 @@ def run_control_plane_pass(
     queue.
     """
     now, policy = clock(), settings.policy
+    rehearser = Rehearser(ports, settings, clock)
     if request.due_s and _already_covered(request.due_s, ports):
         ports.log.info("seen_since", reason=request.reason)
         return
@@ -144,6 +147,7 @@ def run_control_plane_pass(
             return
         if is_observed:
             ports.log.info("control_planes_observed", reason=request.reason)
+            rehearser.give_way("Regrow only observes the control planes")
             if policy.asks_control_planes(groups):
                 members = _control_plane_members(groups)
                 read_dates([one.id for _, one in members if one.in_service], ports, now=now)
@@ -155,6 +159,7 @@ def run_control_plane_pass(
         hook_ends = watch_leaving_voters(probe, ports, settings, now=now)
         if outcome := recover_if_lost(probe, restorer):
             _requeue(request, [outcome], ports, now=clock())
+            rehearser.give_way("etcd has lost its quorum")
             return
         if heals:
             correct_api_targets(probe, ports, settings, now=now)
@@ -168,6 +173,7 @@ def run_control_plane_pass(
         register_voters(probe, ports, settings, now=now)
     if cluster.read_error:
         outcomes = [unknown_result(cluster.read_error)]
+        rehearser.give_way(f"the cluster cannot be read: {cluster.read_error}")
     else:
         state = control_plane_state(cluster, probe, ports, policy, now=now)
         refresh_error = refreshes.reason if refreshes.failed else None
@@ -178,6 +184,7 @@ def run_control_plane_pass(
         outcomes = _heal(cluster, state, request, ports, settings, clock, now=now)
         if _OTHERS_WAIT not in outcomes and policy.asks_control_planes(groups):
             outcomes.append(run_upkeep(cluster, state, ports, settings, clock))
+        outcomes.append(rehearser.run(cluster, state, repairs=_OTHERS_WAIT in outcomes))
     outcomes.append(refreshes)
     _requeue(request, outcomes, ports, now=clock())
     has_work_left = any(

@@ -8,7 +8,11 @@ from datetime import datetime
 from functions.domain.etcd import StoredSnapshot
 from functions.domain.frequent_snapshots import usable
 from functions.domain.lasting_snapshots import may_have_expired
+from functions.domain.snapshots import Offer, PassedOver
 from functions.reconcile.ports import Table
+
+# So many of each kind are looked at if the newest snapshot will not do.
+_FALLBACKS = 24
 
 
 def newest_snapshots(
@@ -23,10 +27,33 @@ def newest_snapshots(
     return regular, None
 
 
+def offered_snapshots(store: Table, passed_over: Sequence[PassedOver], now: datetime) -> Offer:
+    """Older snapshots are read only if a new machine could not restore the newest."""
+
+    def why_not(snapshot: StoredSnapshot) -> str:
+        return next((one.reason for one in passed_over if one.covers(snapshot)), "")
+
+    found = [one for one in newest_snapshots(store, now) if one]
+    if not found:
+        return Offer()
+    newest = found[0]
+    if not newest.authorities_saved or any(map(why_not, found)):
+        before = {one.first for one in passed_over if not one.has_failed}
+        older = [one for until in {now, *before} for one in _listed(store, until, _FALLBACKS, now)]
+        older += filter(None, [store.lasting_snapshot()])
+        found = [newest, *sorted(set(older) - {newest}, key=lambda one: one.at, reverse=True)]
+    offered = tuple(one for one in found if not why_not(one))
+    return Offer(offered, why_not(newest), newest if why_not(newest) else None)
+
+
 def snapshots_until(
     store: Table, until: datetime, *, count: int, now: datetime
 ) -> list[StoredSnapshot]:
     """Return the last snapshots that began no later than this second, the newest first."""
+    return sorted(_listed(store, until, count, now), key=lambda one: one.at, reverse=True)[:count]
+
+
+def _listed(store: Table, until: datetime, count: int, now: datetime) -> list[StoredSnapshot]:
     listed = store.regular_snapshots(until=until, count=count)
     regular = {one.key: one for one in listed if not may_have_expired(one, now)}
     if newest := _regular(store, now):
@@ -34,8 +61,7 @@ def snapshots_until(
     found = _usable(
         store, store.frequent_snapshots(until=until, count=count), [*regular.values()], now
     )
-    found += [one for one in regular.values() if one.at.replace(microsecond=0) <= until]
-    return sorted(found, key=lambda one: one.at, reverse=True)[:count]
+    return found + [one for one in regular.values() if one.at.replace(microsecond=0) <= until]
 
 
 def _usable(

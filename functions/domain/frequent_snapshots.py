@@ -10,6 +10,7 @@ from functions.domain.etcd import StoredSnapshot
 
 # After a day, a snapshot expires or another one gets its key. A restore needs some time.
 _USED_FOR = timedelta(hours=23)
+_LONGEST_INTERVAL = timedelta(minutes=10)
 
 
 def usable(
@@ -24,6 +25,10 @@ def usable(
     ]
 
 
-def is_current(newest: StoredSnapshot, now: datetime) -> bool:
-    """One turn may be lost with its machine."""
-    return now - newest.at <= 3 * timedelta(seconds=newest.every_s)
+def is_current(newest: StoredSnapshot, now: datetime, wanted: timedelta | None = None) -> bool:
+    """One turn may be lost with its machine.
+
+    After one slow snapshot, a released image announces a very long interval. That is no excuse.
+    """
+    longest = max(wanted or _LONGEST_INTERVAL, _LONGEST_INTERVAL)
+    return now - newest.at <= 3 * min(timedelta(seconds=newest.every_s), longest)

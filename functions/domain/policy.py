@@ -94,6 +94,7 @@ class Policy:
     protection: Protection = Protection.OFF
     renews_certificates: bool = True
     defragments: bool = True
+    rehearses: bool = False
 
     @property
     def is_protected(self) -> bool:

@@ -13,10 +13,13 @@ from functions.domain.etcd import StoredSnapshot, Versions
 from functions.domain.facts import Pause, Unknown
 from functions.domain.membership import NEVER, Member, Membership
 from functions.domain.resources import Group, GroupInstance, Instance, InstanceId, InstanceState
+from functions.domain.snapshots import PassedOver
 
 REQUEST_VALID_FOR = timedelta(minutes=2)
 # The quorum may return by itself within this time, and the operator can pause Regrow.
 AUTOMATIC_WAIT = timedelta(minutes=2)
+# A machine raises the revision by this times the restore's number (infra/node/etcd_data.py).
+REVISION_BUMP = 1_000_000_000
 
 
 class Action(Enum):
@@ -357,6 +360,9 @@ class Restore:
     Each restore takes over these fields from the one before:
 
     - `damaged`: machines whose database was found damaged during this loss of the quorum.
+    - `corrupt`: those of them whose database looks intact, but has raised the alarm CORRUPT.
+    - `passed_over`: the snapshots that have failed, or that the operator has rejected.
+    - `highest_revision`: the highest that etcd is known to have reached before this restore.
     - `retired`: frozen machines with the data of a cluster that a restore has replaced. It counts
       only for machines that report no cluster id.
     - `automatic_after`: no automatic restore begins before this time.
@@ -378,6 +384,9 @@ class Restore:
     automatic_after: datetime | None = None
     stopped: str = ""
     warning: str = ""
+    corrupt: tuple[InstanceId, ...] = ()
+    passed_over: tuple[PassedOver, ...] = ()
+    highest_revision: int = 0
 
     @property
     def stage(self) -> Stage:
@@ -400,6 +409,10 @@ class Restore:
         """Return whether machines may be frozen. An answer of etcd then says nothing."""
         return self.is_open and self.stage not in (Stage.WAITING, Stage.STARTING_INSTANCES)
 
+    @property
+    def reads_backup(self) -> bool:
+        return self.stage in (Stage.RESTORING, Stage.STARTING_API)
+
     def entering(self, stage: Stage, text: str, at: datetime) -> Restore:
         return replace(self, steps=(*self.steps, RestoreStep(stage, at, text)), waits_for="")
 
@@ -419,7 +432,8 @@ class Evidence:
     - `members`: those that a survivor lists now. It is empty if none does.
     - `elsewhere`: members that may run where Regrow can neither ask nor freeze them.
     - `outside_groups`: how many protected control planes there should be beside the groups.
-    - `regular`: an older snapshot for machines that cannot open the frequent `snapshot`.
+    - `older`: the snapshots for machines that cannot open `snapshot`, the newest first.
+    - `caveat`, `newer`: why only the operator may choose these snapshots; see `Offer`.
     - `is_majority_terminated`: EC2 reports most of the stored voters as terminated.
     """
 
@@ -436,7 +450,9 @@ class Evidence:
     members: tuple[Member, ...] = ()
     elsewhere: tuple[Member, ...] = ()
     outside_groups: int = 0
-    regular: StoredSnapshot | None = None
+    older: tuple[StoredSnapshot, ...] = ()
+    caveat: str = ""
+    newer: StoredSnapshot | None = None
     is_majority_terminated: bool = False
 
     @property
@@ -445,5 +461,8 @@ class Evidence:
 
     @property
     def damaged(self) -> tuple[InstanceId, ...]:
-        is_same_loss = self.last is not None and self.last.lost_since == self.lost_since
-        return self.last.damaged if self.last and is_same_loss else ()
+        return self.last.damaged if self.last and self.last.lost_since == self.lost_since else ()
+
+    @property
+    def corrupt(self) -> tuple[InstanceId, ...]:
+        return self.last.corrupt if self.last and self.damaged else ()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
@@ -15,6 +16,58 @@ SNAPSHOT_ENDS_WITHIN = timedelta(minutes=3)
 # kubeadm's configuration may name another version than the one that runs, and no snapshot fits.
 _UNFIT_AGAIN_AFTER = timedelta(minutes=2)
 _EXTRA = "-extra.db"
+# These are the words of infra/node in all released images, of etcdutl, and of S3. A long error has
+# lost its middle.
+_DAMAGE = re.compile(
+    r"is damaged|expected sha256|\], got \[|missing hash|snapshot status ended|NoSuchKey|CORRUPT"
+    r"|describes another|description is not valid|of another cluster|no namespace|etcd's quota"
+)
+TOO_LARGE = "its data needs more than etcd's quota, so a new machine could write nothing"
+_MOST_PASSED_OVER = 20
+
+
+@dataclass(frozen=True)
+class PassedOver:
+    """Snapshots that Regrow does not offer: one that has failed, or those after a bad change."""
+
+    first: datetime
+    last: datetime
+    reason: str
+    has_failed: bool
+
+    @classmethod
+    def failed(cls, snapshot: StoredSnapshot, error: str) -> PassedOver:
+        reason = f"the snapshot {snapshot.key} has failed ({error})"
+        return cls(snapshot.at, snapshot.at, reason, has_failed=True)
+
+    @classmethod
+    def rejected(cls, chosen: StoredSnapshot, until: datetime) -> PassedOver:
+        reason = f"you have rejected the snapshots after {chosen.at:%FT%TZ}"
+        return cls(chosen.at + timedelta(seconds=1), until, reason, has_failed=False)
+
+    def covers(self, snapshot: StoredSnapshot) -> bool:
+        return self.first <= snapshot.at <= self.last
+
+
+def with_passed_over(earlier: Iterable[PassedOver], new: PassedOver) -> tuple[PassedOver, ...]:
+    return (*earlier, new)[-_MOST_PASSED_OVER:]
+
+
+def blames_snapshot(error: str) -> bool:
+    """Return whether another machine would fail on the snapshot too. A full disk is no reason."""
+    return bool(_DAMAGE.search(error))
+
+
+@dataclass(frozen=True)
+class Offer:
+    """The snapshots that a restore may take, the best first.
+
+    With a `caveat`, only the operator may choose one. `newer` is the newest that is passed over.
+    """
+
+    snapshots: tuple[StoredSnapshot, ...] = ()
+    caveat: str = ""
+    newer: StoredSnapshot | None = None
 
 
 @dataclass(frozen=True)
@@ -49,6 +102,16 @@ def snapshot_due(
 
 def snapshot_key(machine: str, at: datetime, *, is_extra: bool = False) -> str:
     return f"etcd/{at:%Y/%m/%d/%H%M%S}-{machine}{_EXTRA if is_extra else '.db'}"
+
+
+def beginning_of(key: str, stored_at: datetime) -> datetime:
+    """Return a time before which the snapshot has not begun. A frequent key has only its minute."""
+    if found := re.match(r"etcd/(\d{4}/\d\d/\d\d/\d{6})-", key):
+        return datetime.strptime(f"{found[1]}Z", "%Y/%m/%d/%H%M%S%z")
+    if found := re.match(r"etcd/frequent/([01]\d|2[0-3])([0-5]\d)\.", key):
+        at = stored_at.replace(hour=int(found[1]), minute=int(found[2]), second=0, microsecond=0)
+        return at if at <= stored_at else at - timedelta(days=1)
+    return stored_at - SNAPSHOT_ENDS_WITHIN
 
 
 def is_worth_recording(snapshot: Snapshot, last: StoredSnapshot | None) -> bool:

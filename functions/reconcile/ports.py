@@ -43,6 +43,7 @@ from functions.domain.membership import Membership
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
 from functions.domain.outdated import Launches
+from functions.domain.rehearsal import Rehearsal, RehearsalReport, Rehearsals
 from functions.domain.renewal import Evicted, Refresh, Renewal, RenewalRequest
 from functions.domain.repair_policy import FailedStatusCheck, RepairRecord
 from functions.domain.requests import QueuedRequest, ReconcileRequest
@@ -471,6 +472,12 @@ class Commands(Protocol):
         still run. Only RESTORE_SNAPSHOT takes `bucket` and `key`.
         """
 
+    def rehearse(self, rehearsal: Rehearsal, *, bucket: str) -> RehearsalReport:
+        """Begin it on its machine unless it has begun, and return how far it is."""
+
+    def stop_rehearsal(self, rehearsal: Rehearsal) -> None:
+        """Send the command without waiting."""
+
 
 class Backups(Protocol):
     """What the machines have stored in AWS for a restore. No function can read a backup."""
@@ -478,8 +485,23 @@ class Backups(Protocol):
     def first_control_plane(self) -> InstanceId | None:
         """Return the machine in the parameter `initialised-by`, None if that does not exist."""
 
+    def has(self, snapshot: StoredSnapshot) -> bool:
+        """Return whether the bucket has the snapshot, with its description if it had one."""
+
+    def saved_authorities(self) -> frozenset[str]:
+        """Return the fingerprints of the key pairs whose parameters exist."""
+
+    def key_state(self, key: str) -> str:
+        """Return the KeyState of a KMS key, or `Deleted`."""
+
+    def snapshots_until(self, until: datetime, *, count: int) -> list[StoredSnapshot]:
+        """Search the bucket for the last snapshots with a description, the newest first."""
+
     def grant(self, snapshot: StoredSnapshot, machine: InstanceId, *, authorities: bool) -> None:
-        """Let only this machine read the snapshot, and with `authorities` also the saved keys."""
+        """Let only this machine read the snapshot, and with `authorities` also the saved keys.
+
+        Raises PermanentError if one of them is gone.
+        """
 
     def revoke(self, snapshot: StoredSnapshot, *, authorities: bool) -> None:
         """Undo `grant`. It is success if nothing was granted."""
@@ -674,6 +696,13 @@ class Table(Protocol):
 
     def ended_instances(self, *, since: datetime) -> tuple[tuple[InstanceRecord, datetime], ...]:
         """Return the machines that have ended since this time, and when, oldest first."""
+
+    def rehearsals(self) -> Rehearsals: ...
+
+    def save_rehearsals(self, rehearsals: Rehearsals) -> None:
+        """Raises ConflictError unless the table has the version before, or none for version 1."""
+
+    def rehearsal_requested_at(self) -> datetime | None: ...
 
     def upkeep(self) -> Upkeep | None: ...
 

@@ -62,7 +62,7 @@ def check_frequent_snapshots(
         return
     ports.store.schedule_snapshots(every, settings.snapshot_bucket, until=now + _SCHEDULED_FOR)
     newest = ports.store.frequent_snapshots(until=now, count=1)
-    if cluster.kubernetes_unreadable or (newest and is_current(newest[0], now)):
+    if cluster.kubernetes_unreadable or (newest and is_current(newest[0], now, every)):
         return
     message = _stopped(settings.cluster, ports.store.frequent_snapshot_error())
     notify_of(ports, Finding(message, must_last=every + FAILING_FOR), now=now)

@@ -766,9 +766,13 @@ Resources:
       - ssm:GetParameter
       - ssm:GetParameters
       - ssm:PutParameter
-      # Only LendSnapshots allows these two.
+      # Only CheckRestores, LendSnapshots and RestoreEtcd allow these.
+      - s3:ListBucket
+      - s3:GetObject
       - s3:PutObjectTagging
       - s3:DeleteObjectTagging
+      - ssm:DescribeParameters
+      - ssm:RemoveTagsFromResource
       # The next statement and NoCommands limit these two.
       - ssm:SendCommand
       - ssm:GetCommandInvocation
@@ -1081,6 +1085,26 @@ Resources:
     - Effect: Allow
       Action: s3:DeleteObjectTagging
       Resource: !Sub arn:${AWS::Partition}:s3:::regrow-${ClusterName}-${AWS::AccountId}-snapshots/etcd/*
+
+ # These functions see whether a restore has all that it needs. A description has no secret.
+ CheckRestores:
+  Type: AWS::IAM::Policy
+  Condition: Restores
+  Properties:
+   PolicyName: check-restores
+   Roles: [!Ref RemediateRole, !Ref SweepRole, !Ref DrillRole, !Ref ReadRole]
+   PolicyDocument:
+    Version: "2012-10-17"
+    Statement:
+    - Effect: Allow
+      Action: [ec2:DescribeImages, ec2:DescribeLaunchTemplateVersions, kms:DescribeKey, ssm:DescribeParameters]
+      Resource: "*"
+    - Effect: Allow
+      Action: s3:ListBucket
+      Resource: !Sub arn:${AWS::Partition}:s3:::regrow-${ClusterName}-${AWS::AccountId}-snapshots
+    - Effect: Allow
+      Action: s3:GetObject
+      Resource: !Sub arn:${AWS::Partition}:s3:::regrow-${ClusterName}-${AWS::AccountId}-snapshots/etcd/*.json
 
  InspectProtected:
   Type: AWS::IAM::Policy

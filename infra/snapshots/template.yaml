@@ -108,11 +108,28 @@ Resources:
             - Effect: Deny
               Principal: "*"
               Action: [s3:GetObject, s3:GetObjectVersion]
-              Resource: !Sub "${SnapshotBucket.Arn}/*"
+              NotResource: !Sub "${SnapshotBucket.Arn}/etcd/*.json"
               Condition:
                 StringNotEquals:
                   s3:ExistingObjectTag/InstanceArn: "${ec2:SourceInstanceARN, 'none'}"
                   s3:ExistingObjectTag/Reader: "${aws:userid, 'none'}"
+            - !Ref AWS::NoValue
+          # The functions may also read the descriptions, to find snapshots without their table.
+          - !If
+            - ProtectsBackups
+            - Effect: Deny
+              Principal: "*"
+              Action: [s3:GetObject, s3:GetObjectVersion]
+              Resource: !Sub "${SnapshotBucket.Arn}/etcd/*.json"
+              Condition:
+                StringNotEquals:
+                  s3:ExistingObjectTag/InstanceArn: "${ec2:SourceInstanceARN, 'none'}"
+                  s3:ExistingObjectTag/Reader: "${aws:userid, 'none'}"
+                ArnNotLike:
+                  aws:PrincipalArn:
+                    - !Sub arn:${AWS::Partition}:iam::${AWS::AccountId}:role/*regrow-${ClusterName}-remediate
+                    - !Sub arn:${AWS::Partition}:iam::${AWS::AccountId}:role/*regrow-${ClusterName}-drill
+                    - !Sub arn:${AWS::Partition}:iam::${AWS::AccountId}:role/*regrow-${ClusterName}-read
             - !Ref AWS::NoValue
 
 Outputs:

@@ -25,6 +25,7 @@ AS_INIT = (
     'settings.REGROW_RESTORE_WAIT_S = "10"',
     'settings.REGROW_REPAIR_FLAPPING = "yes"',
     'settings.REGROW_DRAIN_OVERDUE = "delete-in-time"',
+    'settings.REGROW_REHEARSE = "yes"',
 )
 """What the file of `regrow init` says about restores, and all its settings."""
 

@@ -63,9 +63,14 @@ def snapshots(target: Target, at: dict[str, str]) -> None:
 @click.command()
 @_at
 @click.option("--stop", is_flag=True, help="End the open restore, and undo it if that is safe.")
+@click.option(
+    "--rehearse", is_flag=True, help="Prove that a restore would work, while the cluster runs."
+)
 @ask_first
 @of_a_cluster
-def restore(target: Target, confirmation: Confirmation, at: dict[str, str], *, stop: bool) -> None:
+def restore(
+    target: Target, confirmation: Confirmation, at: dict[str, str], *, stop: bool, rehearse: bool
+) -> None:
     """Bring etcd back after it has lost its quorum.
 
     Shows the evidence, the remedy and what will be lost, and asks. Regrow goes ahead only if the
@@ -77,13 +82,24 @@ def restore(target: Target, confirmation: Confirmation, at: dict[str, str], *, s
     --at needs a cluster in which no control plane has data. With --dry-run, it verifies that
     snapshot, also while the cluster runs. `regrow runbook etcd` has the steps for going back.
 
-    Exit code: 0 restored, stopped or nothing to restore, 1 refused or failed, 3 not read.
+    --rehearse lets one control plane restore the newest snapshot in a scratch folder. It changes
+    nothing in the cluster, so it does not ask.
+
+    Exit code: 0 restored, rehearsed, stopped or nothing to restore, 1 refused or failed, 3 not
+    read.
     """
     from regrow.texts import restore_text
     from regrow.texts.output import show
 
     if stop and at:
         raise click.UsageError("--stop and --at do not go together.")
+    if rehearse and (stop or at):
+        raise click.UsageError("--rehearse goes with neither --stop nor --at.")
+    if rehearse:
+        from regrow import rehearsing
+
+        rehearsing.rehearse(target.installation(), target.output, dry_run=confirmation.dry_run)
+        return
     if stop:
         _stop(target, confirmation)
         return
@@ -145,6 +161,7 @@ def _ends_with_choice(preview: Answer, target: Target, *, dry_run: bool) -> bool
     from regrow.snapshot_check import why_unusable
     from regrow.texts import restore_text
     from regrow.texts.output import show
+    from regrow.texts.readiness_text import remedies
 
     refused = preview["refused"]
     if not refused and not preview["remedy"]:
@@ -161,7 +178,10 @@ def _ends_with_choice(preview: Answer, target: Target, *, dry_run: bool) -> bool
     click.echo(f"Verifying {chosen['key']} …", err=True)
     obstacles = "; ".join(preview["readiness"]["against_snapshot"])
     if reason := obstacles or why_unusable(chosen, preview["cluster"], target.account):
-        raise click.ClickException(f"Regrow could not restore {chosen['key']}: {reason}.")
+        lines = [f"Regrow could not restore {chosen['key']}: {reason}."]
+        raise click.ClickException("\n".join([*lines, *remedies(preview["readiness"])]))
+    for unread in preview["readiness"].get("unread", ()):
+        click.echo(f"Warning: not checked: {unread}", err=True)
     if runs:
         show(preview, f"{restore_text.verified(preview)}\n{_GOING_BACK}", target.output)
     else:
@@ -195,7 +215,7 @@ def _show_refusal(preview: Answer, output: str) -> None:
     if has_evidence or output == "json":
         show(preview, restore_text.evidence(preview) if has_evidence else "", output)
     kind = NotReadError if refused["obstacle"] == "unknown" else click.ClickException
-    raise kind(restore_text.refusal(refused))
+    raise kind("\n".join([restore_text.refusal(refused), *restore_text.risks(preview)]))
 
 
 def _follow(installation: Installation, after: int, since: datetime) -> Answer:

@@ -69,6 +69,8 @@ REGROW_DRAIN_OVERDUE = "delete-in-time"
 REGROW_FREQUENT_SNAPSHOT_S = "60"
 # If EC2 has terminated most control planes and the data is fresh, restore after this many seconds.
 REGROW_RESTORE_WAIT_S = "10"
+# Prove each day that a restore works: one control plane restores the newest snapshot beside etcd.
+REGROW_REHEARSE = "yes"
 """
 
 

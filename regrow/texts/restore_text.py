@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 from functions.domain.alert_texts import sentence
 from functions.domain.durations import duration_text
 from regrow.advice import follow_up
+from regrow.texts import readiness_text
 from regrow.texts.words import Answer
 
 _REMEDIES = {
@@ -75,6 +76,8 @@ def plan(preview: Answer) -> str:
     lines += ["", f"What you lose: {remedy['loss']}."]
     if warning := remedy.get("warning"):
         lines.append(f"CRITICAL: {warning}")
+    if remedy["kind"] == "snapshot":
+        lines += risks(preview)
     if pause := preview["evidence"]["pause"]:
         lines.append(f"{sentence(pause)}Your request overrides that only for the restore itself.")
     waiting = preview["restore"]
@@ -84,6 +87,13 @@ def plan(preview: Answer) -> str:
             "If you go on, it begins now."
         )
     return "\n".join(lines)
+
+
+def risks(preview: Answer) -> list[str]:
+    """Return the obstacles in AWS, which the choice of a remedy does not know."""
+    found = [one for one in (preview["readiness"] or {}).get("obstacles", ()) if one["alerts"]]
+    lines = [f"Warning: {one['reason']}." for one in found]
+    return [*lines, *readiness_text.remedies({"obstacles": found})]
 
 
 def _steps(remedy: Answer, *, is_protected: bool) -> Iterator[str]:
@@ -120,6 +130,8 @@ def refusal(refused: Answer) -> str:
 
 def nothing_to_restore(preview: Answer) -> str:
     text = f"etcd of {preview['cluster']} has a quorum, so there is nothing to restore."
+    if preview["readiness"]:
+        text += f"\n\n{readiness(preview)}"
     last = preview["restore"]
     if last and not last["open"]:
         text += f"\n\nThe last restore ended at {_time(last['steps'][-1]['at'])}.\n{report(last)}"
@@ -170,13 +182,17 @@ def readiness(preview: Answer) -> str:
     ]
     if intervals := preview.get("intervals"):
         rows.insert(3, ("time between snapshots", _interval(intervals)))
+    if "rehearsals" in ready:
+        rows.append(("rehearsal", readiness_text.rehearsed(ready, preview["at"])))
     by_itself = _BY_ITSELF[ready["setting"]]
     if preview.get("protected"):
         rows.append(("restore by itself", by_itself))
     else:
         rows.append(("too old an image", ", ".join(ready["old_images"]) or "none"))
         rows.append((f'restore = "{ready["setting"]}"', f"by itself: {by_itself}"))
-    return "\n".join([*_columns(rows), *(f"Warning: {warning}" for warning in ready["warnings"])])
+    lines = [*_columns(rows), *readiness_text.remedies(ready)]
+    lines += [f"Not checked: {reason}" for reason in ready.get("unread", ())]
+    return "\n".join([*lines, *(f"Warning: {warning}" for warning in ready["warnings"])])
 
 
 def _interval(intervals: Answer) -> str:
@@ -185,7 +201,7 @@ def _interval(intervals: Answer) -> str:
         regular = duration_text(timedelta(seconds=intervals["regular_s"]))
         return f"{regular}; the control planes store no frequent ones" if wanted_s else regular
     if wanted_s and true_s > wanted_s:
-        return f"{true_s} s instead of {wanted_s:.0f} s, so that saving takes a tenth of the time"
+        return f"{true_s} s instead of {wanted_s:.0f} s, because saving takes long"
     return f"{true_s} s"
 
 

@@ -29,6 +29,7 @@ from regrow.texts import (
     certificates_text,
     control_planes_text,
     etcd_text,
+    readiness_text,
     renewal_text,
     restore_text,
 )
@@ -224,6 +225,7 @@ def _status(overview: Answer, region: str, installed: bool) -> Iterator[Renderab
         yield from _machines_and_nodes(overview, installed)
         yield from renewal_text.in_status(overview, installed=installed)
     yield from certificates_text.in_status(overview)
+    yield from readiness_text.in_status(overview)
     for warning in overview.get("zones", {}).get("warnings", ()):
         yield ""
         yield f"Warning: {warning}"

@@ -93,6 +93,7 @@ def ports(scene: Scene, settings: Settings) -> Ports:
         backups=BackupsClient(
             client("ssm"),
             client("s3"),
+            client("kms"),
             cluster=settings.cluster,
             bucket=settings.snapshot_bucket,
             beside_arn=settings.topic_arn,

@@ -40,6 +40,7 @@ OF_INIT = {
     "REGROW_RESTORE_WAIT_S": "10",
     "REGROW_DRAIN_OVERDUE": "delete-in-time",
     "REGROW_REPAIR_FLAPPING": "yes",
+    "REGROW_REHEARSE": "yes",
 }
 
 

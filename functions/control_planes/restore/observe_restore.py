@@ -17,7 +17,7 @@ from functions.control_planes.restore.restore_members import (
     is_majority_terminated,
     listed_by_survivors,
 )
-from functions.control_planes.stored_snapshots import newest_snapshots
+from functions.control_planes.stored_snapshots import offered_snapshots
 from functions.domain import quorum
 from functions.domain.assess import MIN_RECORD_AGE
 from functions.domain.ending import Hold
@@ -33,6 +33,7 @@ from functions.domain.resources import (
     Role,
 )
 from functions.domain.restore import ControlPlane, Evidence, Restore
+from functions.domain.snapshots import Offer, PassedOver
 from functions.errors import RetryableError
 from functions.reconcile.observe import read_restrictions
 from functions.reconcile.ports import Ports
@@ -41,6 +42,7 @@ from functions.settings import Settings
 # The time of this flag is when a pass first saw the present loss.
 LOST_SINCE = "quorum-lost-since"
 _NOT_ASKED = Unknown("it does not run")
+_FOUND_IN_BUCKET = 3
 
 
 def read_evidence(ports: Ports, settings: Settings, *, now: datetime) -> Evidence | Unknown:
@@ -77,7 +79,11 @@ def evidence_of(
     members = on_disks or live
     has_quorum = isinstance(probe.etcd, Etcd) and not quorum.is_lost(probe.etcd)
     without_api = {machine.id for machine in machines if machine.unstarted_restore}
-    snapshot, regular = newest_snapshots(ports.store, now)
+    passed_over = (*(last.passed_over if last else ()), *ports.store.rehearsals().passed_over)
+    offer = offered_snapshots(ports.store, passed_over, now)
+    has_data = has_quorum or any(machine.is_survivor for machine in machines)
+    if first and not has_data and offer == Offer():
+        offer = _from_bucket(passed_over, ports, now)
     return Evidence(
         at=now,
         groups=probe.groups,
@@ -85,8 +91,10 @@ def evidence_of(
         is_initialised=is_protected or first is not None,
         has_quorum=has_quorum and probe.queried_instance not in without_api,
         lost_since=ports.store.flag_set_at(LOST_SINCE, now=now) or now,
-        snapshot=snapshot,
-        regular=regular,
+        snapshot=next(iter(offer.snapshots), None),
+        older=offer.snapshots[1:],
+        caveat=offer.caveat,
+        newer=offer.newer,
         is_majority_terminated=is_majority_terminated(stored, probe.fleet),
         pause=pause_of(probe.groups, machines, ports, settings, now=now),
         last=last,
@@ -95,6 +103,16 @@ def evidence_of(
         elsewhere=tuple(one for one in elsewhere if not any(m.runs(one) for m in machines)),
         outside_groups=_outside_groups(members, probe.groups, ports) if is_protected else 0,
     )
+
+
+def _from_bucket(passed_over: Sequence[PassedOver], ports: Ports, now: datetime) -> Offer:
+    """The bucket outlasts the table, but also the cluster. So the operator decides."""
+    count = _FOUND_IN_BUCKET + len(passed_over)
+    found = read_or_unknown(partial(ports.backups.snapshots_until, now, count=count))
+    if isinstance(found, Unknown):
+        return Offer(caveat=f"the bucket cannot be searched ({found.reason})")
+    offered = tuple(one for one in found if not any(span.covers(one) for span in passed_over))
+    return Offer(offered, "only the bucket knows this snapshot" if offered else "")
 
 
 def first_control_plane(ports: Ports, settings: Settings) -> InstanceId | None:

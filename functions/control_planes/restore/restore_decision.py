@@ -66,7 +66,7 @@ def choose_remedy(
 
 def _only_from(chosen: StoredSnapshot, evidence: Evidence, policy: Policy) -> Remedy | NoRemedy:
     """The operator's choice overrules newer snapshots, but never the data on a machine."""
-    remedy = choose_remedy(replace(evidence, snapshot=chosen, regular=None), policy)
+    remedy = choose_remedy(replace(evidence, snapshot=chosen, older=(), caveat=""), policy)
     if isinstance(remedy, NoRemedy):
         return remedy
     if remedy.survivors or remedy.kind is not RemedyKind.SNAPSHOT:
@@ -141,13 +141,14 @@ def _needs_operator(remedy: Remedy, evidence: Evidence) -> NoRemedy | None:
 def _too_old(remedy: Remedy, evidence: Evidence, snapshot_every: timedelta) -> NoRemedy | None:
     age = evidence.lost_since - (remedy.data_not_older_than or NEVER)
     if remedy.kind is RemedyKind.SNAPSHOT:
-        if remedy.snapshot != evidence.snapshot:
+        if remedy.snapshot != evidence.snapshot or evidence.caveat:
             return NoRemedy(Obstacle.OLD_SNAPSHOT, remedy.reason, _YOU_ASK)
         reason = f"the newest snapshot was {duration_text(age)} old when the quorum was lost"
         is_old = age > 2 * snapshot_every
         return NoRemedy(Obstacle.OLD_SNAPSHOT, reason, _YOU_ASK) if is_old else None
     survivors = [machine for machine in evidence.machines if machine.id in remedy.survivors]
-    if age > 2 * max(snapshot_every, _RECORDED_EVERY) or _is_fresher(evidence.snapshot, survivors):
+    lacks_writes = _is_fresher(evidence.newer or evidence.snapshot, survivors)
+    if age > 2 * max(snapshot_every, _RECORDED_EVERY) or lacks_writes:
         reason = f"{remedy.reason}, and a restore would lose {remedy.loss}"
         return NoRemedy(Obstacle.OLD_DATA, reason, _YOU_ASK)
     return None
@@ -289,12 +290,32 @@ def _restore(evidence: Evidence) -> Remedy | NoRemedy:
     reason = "no control plane with etcd's data is left"
     if with_data:
         reason = f"etcd's database is damaged on {names(with_data)}"
-    remedy = _from_snapshot(evidence, to_freeze, reason)
-    if isinstance(remedy, NoRemedy) and evidence.regular:
-        older = replace(evidence, snapshot=evidence.regular)
-        instead = _from_snapshot(older, to_freeze, reason + _NEWEST_UNFIT)
-        return instead if isinstance(instead, Remedy) else remedy
+    remedy = _from_any_snapshot(evidence, to_freeze, reason)
+    repairable = [one for one in to_freeze if one.is_survivor and one.id not in evidence.corrupt]
+    if isinstance(remedy, NoRemedy) and repairable:
+        reason = f"{remedy.reason}. If you have repaired that database, Regrow can restore it"
+        return _from_freshest(evidence, to_freeze, repairable, reason)
     return remedy
+
+
+def _from_any_snapshot(
+    evidence: Evidence, to_freeze: list[ControlPlane], reason: str
+) -> Remedy | NoRemedy:
+    if evidence.caveat:
+        reason += f", and {evidence.caveat}"
+    newest = _from_snapshot(evidence, to_freeze, reason)
+    if isinstance(newest, Remedy):
+        return newest
+    refusals = [newest]
+    for older in evidence.older:
+        remedy = _from_snapshot(
+            replace(evidence, snapshot=older), to_freeze, reason + _NEWEST_UNFIT
+        )
+        if isinstance(remedy, Remedy):
+            return remedy
+        refusals.append(remedy)
+    # A snapshot that only lacks a machine is better news than one that no machine could restore.
+    return min(refusals, key=lambda one: one.obstacle is not Obstacle.NO_HOST)
 
 
 def _from_freshest(
@@ -302,7 +323,7 @@ def _from_freshest(
 ) -> Remedy:
     """The revisions decide again after the freeze, when older images report them too."""
     snapshot = evidence.snapshot
-    stored = filter(None, (snapshot, evidence.regular))
+    stored = filter(None, (snapshot, *evidence.older))
     usable = next((one for one in stored if any(can_open(host, one) for host in to_freeze)), None)
     kind = RemedyKind.SURVIVOR
     current_at = max(machine.current_at for machine in survivors)
@@ -396,6 +417,7 @@ def _from_snapshot(
         tuple(sorted({*_ids(to_freeze), *_ids(hosts)})),
         snapshot=snapshot,
         data_not_older_than=snapshot.at,
+        floor=snapshot if snapshot.revision else None,
         ending=_ending(evidence),
     )
 

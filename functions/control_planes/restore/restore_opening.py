@@ -20,6 +20,7 @@ from functions.domain.resources import InstanceId
 from functions.domain.restore import (
     AUTOMATIC_WAIT,
     REQUEST_VALID_FOR,
+    REVISION_BUMP,
     Evidence,
     MachineState,
     NoRemedy,
@@ -121,6 +122,11 @@ def _opened(remedy: Remedy, evidence: Evidence, request: RestoreRequest | None) 
     last = evidence.last
     states = [one.state for one in evidence.machines if isinstance(one.state, MachineState)]
     numbers = [state.progress.number for state in states if state.progress]
+    highest = _highest_revision(evidence)
+    if remedy.kind is RemedyKind.SNAPSHOT and remedy.snapshot:
+        # Clients resume their watches, so older data must begin above all that they have seen. It
+        # gets half a bump or more for the writes that no snapshot has.
+        numbers.append((highest - remedy.snapshot.revision + REVISION_BUMP // 2) // REVISION_BUMP)
     return Restore(
         number=1 + max([last.number if last else 0, *numbers]),
         remedy=remedy,
@@ -129,9 +135,21 @@ def _opened(remedy: Remedy, evidence: Evidence, request: RestoreRequest | None) 
         steps=(RestoreStep(Stage.WAITING, evidence.at, remedy.reason),),
         requested_at=request.at if request else None,
         damaged=evidence.damaged,
+        corrupt=evidence.corrupt,
+        passed_over=last.passed_over if last else (),
+        highest_revision=highest,
         retired=tuple(machine.id for machine in evidence.machines if machine.is_retired),
         automatic_after=last.automatic_after if last else None,
     )
+
+
+def _highest_revision(evidence: Evidence) -> int:
+    known = [evidence.snapshot, evidence.newer, *(one.data for one in evidence.machines)]
+    revisions = [one.revision for one in known if one]
+    if last := evidence.last:
+        began_with = last.source.revision + REVISION_BUMP * last.number if last.source else 0
+        revisions += [last.highest_revision, began_with]
+    return max(revisions, default=0)
 
 
 def _while_waiting(restore: Restore, remedy: Remedy | NoRemedy, evidence: Evidence) -> Restore:

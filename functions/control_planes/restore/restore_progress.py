@@ -43,6 +43,7 @@ from functions.domain.restore import (
     Source,
     Stage,
 )
+from functions.domain.snapshots import TOO_LARGE, PassedOver, blames_snapshot, with_passed_over
 
 _MAX_FAILURES = 2
 _FROZEN_WITHIN = timedelta(minutes=5)
@@ -137,6 +138,18 @@ def _left(restore: Restore, chosen: InstanceId, reason: str, now: datetime) -> R
     return restore.entering(Stage.FAILED, reason, now)
 
 
+def after_failure(restore: Restore, error: str, now: datetime) -> Restore:
+    """Go back, and do not offer the snapshot again if it is to blame."""
+    snapshot = restore.source.snapshot if restore.source else None
+    if snapshot and blames_snapshot(error):
+        restore = _passing_over(restore, PassedOver.failed(snapshot, error))
+    return _going_back(restore, f"etcd could not be restored: {error}", now)
+
+
+def _passing_over(restore: Restore, snapshots: PassedOver) -> Restore:
+    return replace(restore, passed_over=with_passed_over(restore.passed_over, snapshots))
+
+
 def _going_back(restore: Restore, reason: str, now: datetime) -> Restore:
     restore = replace(restore, automatic_after=now + AUTOMATIC_EVERY)
     return restore.entering(Stage.THAWING, reason, now)
@@ -161,9 +174,13 @@ def _freeze(restore: Restore, machines: Sequence[ControlPlane], now: datetime) -
 
 
 def _choose_source(restore: Restore, frozen: Sequence[ControlPlane], now: datetime) -> Restore:
-    """Choose the intact database with the highest revision, or a snapshot with a higher one."""
+    """Choose the intact database with the highest revision, or a snapshot with a higher one.
+
+    Each freeze examines the databases again, because the operator may have repaired one.
+    """
     databases: list[tuple[ControlPlane, Database]] = []
-    damaged = dict.fromkeys(restore.damaged, "it has failed in an earlier restore")
+    unwanted = restore.damaged if restore.remedy.is_chosen else restore.corrupt
+    damaged = dict.fromkeys(unwanted, "it has failed in an earlier restore")
     for machine in frozen:
         progress = machine.progress_in(restore.number)
         if machine.is_survivor and progress and progress.database:
@@ -232,6 +249,8 @@ def _restore(
         return _going_back(restore, f"another etcd may run: {doubt}", now)
     progress = chosen.progress_in(restore.number)
     if progress and progress.phase is Phase.RESTORED and not doubt:
+        if source.is_new_machine and "NOSPACE" in progress.alarms:
+            return after_failure(restore, TOO_LARGE, now)
         notes = [f"etcd has the alarm {alarm}: regrow runbook etcd" for alarm in progress.alarms]
         text = f"start the API on {chosen.id}; etcd has the new cluster id {progress.cluster_id}"
         restore = replace(restore, notes=(*restore.notes, *notes))
@@ -240,8 +259,9 @@ def _restore(
     is_at_work = progress is not None and progress.phase in (Phase.RESTORING, Phase.RESTORED)
     if not is_at_work and _has_failed(chosen, restore.number):
         if progress and "CORRUPT" in progress.error and source.snapshot is None:
-            restore = replace(restore, damaged=(*restore.damaged, chosen.id))
-        return _going_back(restore, f"etcd could not be restored: {status}", now)
+            damaged, corrupt = (*restore.damaged, chosen.id), (*restore.corrupt, chosen.id)
+            restore = replace(restore, damaged=damaged, corrupt=corrupt)
+        return after_failure(restore, status, now)
     if now - restore.stage_since >= _RESTORED_WITHIN:
         late = f"etcd was not restored within {duration_text(_RESTORED_WITHIN)}"
         return _going_back(restore, f"{late}: {doubt or status}", now)
@@ -257,6 +277,8 @@ def _start(
     progress = chosen.progress_in(restore.number)
     phase = progress.phase if progress else None
     if phase is Phase.STARTED:
+        if restore.remedy.is_chosen and (snapshot := restore.remedy.snapshot):
+            restore = _passing_over(restore, PassedOver.rejected(snapshot, restore.opened_at))
         return restore.entering(Stage.CLEANING, f"the API answers on {chosen.id}; clean up", now)
     if phase is not Phase.STARTING and (doubtful := _may_run_etcd(restore, others)):
         doubt = "; ".join(_status(machine, restore.number) for machine in doubtful)

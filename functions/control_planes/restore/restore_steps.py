@@ -22,6 +22,7 @@ from functions.control_planes.restore.restore_progress import (
     CleanUp,
     Send,
     Wait,
+    after_failure,
     next_move,
     wait_or_leave,
 )
@@ -38,7 +39,7 @@ from functions.domain.resources import Group, InstanceState
 from functions.domain.restore import Action, ControlPlane, Restore, Source, Stage
 from functions.domain.restrictions import suspended
 from functions.domain.snapshots import SNAPSHOT_ENDS_WITHIN
-from functions.errors import ConflictError
+from functions.errors import ConflictError, PermanentError
 from functions.reconcile.notify import notify, notify_or_raise
 from functions.reconcile.plan import TakeSnapshot
 from functions.reconcile.ports import Ports
@@ -144,7 +145,10 @@ class Restorer:
         pause = pause_of(self.groups, machines, ports, self.settings, now=now)
         move = next_move(restore, machines, pause, self.clock())
         if isinstance(move, Send):
-            machines = self._send(move, restore, machines)
+            try:
+                machines = self._send(move, restore, machines)
+            except PermanentError as error:
+                return after_failure(restore, str(error), self.clock())
             move = next_move(restore, machines, pause, self.clock())
         if isinstance(move, CleanUp):
             move = self._clean_up(restore, move)
@@ -186,8 +190,7 @@ class Restorer:
     def _revoke_if_overtaken(self, restore: Restore) -> None:
         """Another pass may have revoked the right before this one has granted it."""
         stored = self.ports.store.restore()
-        in_use = (Stage.RESTORING, Stage.STARTING_API)
-        if stored is None or stored.number != restore.number or stored.stage not in in_use:
+        if stored is None or stored.number != restore.number or not stored.reads_backup:
             failures = self._revoke(restore)
             raise ConflictError("; ".join(["another pass has advanced the restore", *failures]))
 

@@ -76,7 +76,7 @@ def next_task(
     blocker = _restriction(state, restrictions) or _member_blocker(state.etcd, len(ordered))
     # A full etcd lets no machine join, leave or report, and has no writes to protect.
     if due.task is Task.RENEW_CERTIFICATES or not is_full(state.etcd):
-        blocker = blocker or _downtime_blocker(state, state.etcd, restrictions)
+        blocker = blocker or downtime_blocker(state, state.etcd, restrictions)
     return Wait(blocker) if blocker else due
 
 
@@ -148,7 +148,7 @@ def _member_blocker(etcd: Etcd, reported: int) -> str | None:
     return None
 
 
-def _downtime_blocker(
+def downtime_blocker(
     state: ControlPlaneState, etcd: Etcd, restrictions: Restrictions
 ) -> str | None:
     groups = [one for one in restrictions.groups if one.role is Role.CONTROL_PLANE]

@@ -9,6 +9,7 @@ from functions.domain.resources import InstanceId, InstanceState, Transition
 from infra.node.restore_record import STARTING, Request
 from tests.faults.restores import MINUTE
 from tests.faults.state_machine import (
+    backups,
     call_faults,
     etcd_faults,
     machine_faults,
@@ -90,6 +91,7 @@ def _end_troubles(cluster: Cluster) -> None:
     zone_faults.end_troubles(cluster)
     machine_faults.mend_hosts(cluster)
     etcd_faults.mend_members(cluster)
+    backups.mend(cluster)
     people.resume_processes(cluster)
     for mend in surroundings.MENDING:
         mend(cluster)

@@ -19,6 +19,7 @@ from random import Random
 from tests.faults.restores import MINUTE
 from tests.faults.state_machine import (
     ageing,
+    backups,
     call_faults,
     etcd_faults,
     machine_faults,
@@ -48,6 +49,8 @@ _FAMILIES: list[Sequence[Step]] = [
     people.REPLACEMENTS,
     people.SWITCHES,
     ageing.STEPS,
+    backups.STEPS,
+    backups.STEPS,
     surroundings.STEPS,
     surroundings.STEPS,
     zone_faults.STEPS,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta, timezone
 
@@ -13,6 +14,7 @@ from functions.clients.state_store import StateStore
 from functions.control_planes.stored_snapshots import snapshots_until
 from functions.domain.etcd import RunningSnapshot, Snapshot
 from functions.domain.membership import Member, Membership
+from functions.domain.rehearsal import Rehearsal, RehearsalReport, Rehearsals, Result
 from functions.domain.resources import InstanceId, InstanceState
 from functions.domain.restore import (
     Action,
@@ -27,8 +29,9 @@ from functions.domain.restore import (
     Source,
     Stage,
 )
+from functions.domain.snapshots import PassedOver
 from functions.domain.upkeep import YEAR, Certificate, DatabaseSize, Outcome, Report, Task, Upkeep
-from functions.errors import ConfigurationError, ConflictError, RetryableError
+from functions.errors import ConfigurationError, ConflictError, PermanentError, RetryableError
 from tests.integration.functions.answering import answering
 from tests.integration.functions.conftest import Clients
 from tests.integration.functions.surroundings import a_group, a_table
@@ -81,6 +84,9 @@ def test_a_restore_is_stored_whole_and_only_on_top_of_the_version_before(table):
         notes=("a note",),
         is_reported=True,
         damaged=(A,),
+        corrupt=(A,),
+        passed_over=(PassedOver.failed(SNAPSHOT, "it is damaged"),),
+        highest_revision=9,
         retired=(B,),
         automatic_after=NOW,
         stopped="a test",
@@ -241,7 +247,9 @@ def test_a_backup_is_tagged_for_one_machine_until_that_is_revoked(clients, autho
         of_objects = [s3.get_object_tagging(Bucket="snapshots", Key=key)["TagSet"] for key in keys]
         return [*of_objects, of_keys]
 
-    backups = BackupsClient(ssm, s3, cluster="drill", bucket="snapshots", beside_arn=ARN)
+    backups = BackupsClient(
+        ssm, s3, clients("kms"), cluster="drill", bucket="snapshots", beside_arn=ARN
+    )
     backups.grant(SNAPSHOT, TWO, authorities=authorities)
     reader = [{"Key": "InstanceArn", "Value": ARN}]
     assert tags() == [reader, reader, reader if authorities else []]
@@ -249,8 +257,51 @@ def test_a_backup_is_tagged_for_one_machine_until_that_is_revoked(clients, autho
     assert tags() == [[], [], []]
     ssm.delete_parameter(Name=name)
     backups.revoke(SNAPSHOT, authorities=True)
-    with pytest.raises(RetryableError, match="InvalidResourceId"):
+    with pytest.raises(PermanentError, match="InvalidResourceId"):
         backups.grant(SNAPSHOT, TWO, authorities=True)
+
+
+def test_lost_backups_are_noticed_and_the_bucket_is_searched_without_the_table(clients):
+    s3, ssm, kms = clients("s3"), clients("ssm"), clients("kms")
+    backups = BackupsClient(ssm, s3, kms, cluster="drill", bucket="searched", beside_arn=ARN)
+    now = datetime.now(UTC).replace(second=0, microsecond=0)
+    regular, frequent = "etcd/2020/01/02/030405-i-1.db", f"etcd/frequent/{now:%H%M}.db.zst"
+    assert not backups.has(replace(SNAPSHOT, key=regular))
+
+    s3.create_bucket(Bucket="searched")
+    names = ("ca", "front-proxy-ca", "etcd-ca", "sa")
+    described = {"hash": "ab", "revision": 7, "authorities": dict.fromkeys(names, "e" * 64)}
+    described["versions"] = {"kubernetes": "1.34.3", "etcd": "3.6.8"}
+    for key, description in ((regular, json.dumps(described)), (frequent, "{")):
+        s3.put_object(Bucket="searched", Key=key, Body=b"data")
+        s3.put_object(Bucket="searched", Key=f"{key}.json", Body=description)
+    ssm.put_parameter(Name=f"/regrow/drill/authorities/{'e' * 64}", Value="k", Type="SecureString")
+    damaged, found = backups.snapshots_until(now, count=3)
+    assert (damaged.at, damaged.versions, damaged.authorities_saved) == (now, None, False)
+    assert found.at == datetime(2020, 1, 2, 3, 4, 5, tzinfo=UTC)
+    assert (found.revision, found.authorities_saved, backups.has(found)) == (7, True, True)
+    assert backups.snapshots_until(now - timedelta(days=1), count=3) == [found]
+    s3.delete_object(Bucket="searched", Key=f"{regular}.json")
+    assert not backups.has(found)
+
+    key = kms.create_key()["KeyMetadata"]["KeyId"]
+    kms.create_alias(AliasName="alias/backups", TargetKeyId=key)
+    assert backups.key_state("alias/backups") == "Enabled"
+    kms.disable_key(KeyId=key)
+    assert backups.key_state("alias/backups") == "Disabled"
+    assert backups.key_state("alias/other") == "Deleted"
+
+
+def test_rehearsals_are_stored_only_on_the_version_before(table):
+    report = RehearsalReport(Result.PASSED, counts={"keys": 3})
+    one = Rehearsal(TWO, SNAPSHOT, True, "subject", SNAPSHOT.at, SNAPSHOT.at, report)
+    failed = (PassedOver.failed(SNAPSHOT, "it is damaged"),)
+    stored = Rehearsals(1, one, one, one, SNAPSHOT.at, "a pause", failed)
+    assert table.rehearsals() == Rehearsals()
+    table.save_rehearsals(stored)
+    with pytest.raises(ConflictError):
+        table.save_rehearsals(replace(stored, waits_for=""))
+    assert table.rehearsals() == stored
 
 
 def test_an_instance_is_stopped_by_force_and_started_again(clients):

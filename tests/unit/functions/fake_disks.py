@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from functions.domain.etcd import EtcdMember, StoredSnapshot, Versions
 from functions.domain.membership import Membership
+from functions.domain.rehearsal import Rehearsal, Rehearsals
 from functions.domain.resources import InstanceId, InstanceState, Node
 from infra.node.etcd_data import BUMP
 from infra.node.restore_record import (
@@ -41,6 +42,7 @@ FIRST_CLUSTER = "f1"
 VERSIONS = {"kubernetes": "1.34.3", "etcd": "3.6.8"}
 AUTHORITIES = tuple(digit * 64 for digit in "abcd")
 BOOTS_IN = timedelta(seconds=30)
+REHEARSES_IN = timedelta(seconds=25)
 STOPS_IN = timedelta(seconds=10)
 RENEWS_LEASE_EVERY = timedelta(seconds=10)
 
@@ -64,6 +66,9 @@ class SavedSnapshot:
     versions: dict[str, str] | None
     is_foreign: bool = False
     reader: InstanceId | None = None
+    is_damaged: bool = False
+    # When it began, which only the bucket knows after the table is lost.
+    at: datetime = NOW
 
 
 @dataclass
@@ -130,6 +135,12 @@ class Disks:
     bucket: dict[str, SavedSnapshot] = field(default_factory=dict)
     are_authorities_saved: bool = False
     authorities_reader: InstanceId | None = None
+    key_state: str = "Enabled"
+    # The items of rehearsals, and the number, the end and the answer of each machine's last one.
+    rehearsals: Rehearsals = field(default_factory=Rehearsals)
+    rehearsal_requested_at: datetime | None = None
+    rehearsing: dict[InstanceId, tuple[int, datetime, dict[str, Any]]] = field(default_factory=dict)
+    without_room: set[InstanceId] = field(default_factory=set)
     # The Nodes that a snapshot lacks. A kubelet registers only when it starts.
     unregistered: dict[str, Node] = field(default_factory=dict)
     has_quorum: bool = True
@@ -224,7 +235,7 @@ class Disks:
         disk = self.disk(world, on)
         data = disk.data or Data(self.cluster, revision_at(world.now), world.now)
         versions = None if disk.is_old else disk.versions
-        self.bucket[key] = SavedSnapshot(data, dict(world.nodes), versions)
+        self.bucket[key] = SavedSnapshot(data, dict(world.nodes), versions, at=world.now)
 
     def state(self, world: World, one: InstanceId) -> dict[str, Any]:
         """Return what `inspect` prints."""
@@ -289,6 +300,35 @@ class Disks:
             self._follow_running_cluster(world)
         self.advance(world)
         return self.state(world, one)
+
+    def rehearse(self, world: World, rehearsal: Rehearsal) -> dict[str, Any]:
+        """Return what the action prints. The machine reads the backup as it begins."""
+        one, number = rehearsal.machine, rehearsal.number
+        if one not in self.rehearsing or self.rehearsing[one][0] != number:
+            answer: dict[str, Any] = {"state": "passed", "alarms": []}
+            answer["counts"] = dict.fromkeys(("keys", "nodes", "namespaces", "secrets"), 1)
+            snapshot = self.bucket[rehearsal.snapshot.key]
+            if error := self._unreadable(one, snapshot, authorities=rehearsal.opens_authorities):
+                answer = {"state": "failed", "error": error}
+            if one in self.without_room:
+                answer = {"state": "postponed", "error": "a rehearsal needs 1500 MiB"}
+            self.rehearsing[one] = (number, world.now + REHEARSES_IN, answer)
+            world.effects.append(("rehearse", one))
+        _, ends_at, answer = self.rehearsing[one]
+        return answer if ends_at <= world.now else {"state": "running"}
+
+    def _unreadable(
+        self, one: InstanceId, saved: SavedSnapshot, *, authorities: bool
+    ) -> str | None:
+        if saved.reader != one or (authorities and self.authorities_reader != one):
+            return "AccessDenied"
+        if authorities and self.key_state != "Enabled":
+            return "GetParameter was refused: InvalidKeyId"
+        if saved.is_damaged:
+            return "etcd.db is damaged: Error: expected sha256"
+        if saved.is_foreign:
+            return "the snapshot is of another cluster: it has another authority"
+        return None
 
     def deliver_late(self, world: World, sent: Iterable[tuple[InstanceId, Request]]) -> None:
         for one, request in list(sent):
@@ -360,10 +400,8 @@ class Disks:
         if not record.snapshot:
             return None
         snapshot = self._snapshot_of(record)
-        if snapshot.reader != one or not (disk.joined or self.authorities_reader == one):
-            return "AccessDenied"
-        if snapshot.is_foreign:
-            return "the snapshot is of another cluster: it has another authority"
+        if error := self._unreadable(one, snapshot, authorities=not disk.joined):
+            return error
         if not disk.joined and _minors(snapshot.versions or {}) != _minors(disk.versions):
             return "the snapshot is of another minor version"
         return None

@@ -15,7 +15,7 @@ from typing import Any
 
 from functions.admin.dead_letters import DeadLetter
 from functions.admin.ports import AdminPorts
-from functions.clients.command_answers import read_state
+from functions.clients.command_answers import read_rehearsal, read_state
 from functions.clients.table_items import snapshot_attributes, stored_snapshot_of, without_none
 from functions.domain.alerts import (
     WARNING,
@@ -1547,6 +1547,24 @@ class FakeTable(_Edge):
                 raise ConflictError("another pass has changed the restore since it was read")
             world.restore = restore
 
+    def rehearsals(self):
+        with self.call("rehearsals") as world:
+            return world.disks.rehearsals
+
+    def save_rehearsals(self, rehearsals):
+        with self.call("save_rehearsals") as world:
+            if rehearsals.version != 1 + world.disks.rehearsals.version:
+                raise ConflictError("another pass has changed the rehearsal since it was read")
+            world.disks.rehearsals = rehearsals
+
+    def rehearsal_requested_at(self):
+        with self.call("rehearsal_requested_at") as world:
+            return world.disks.rehearsal_requested_at
+
+    def save_rehearsal_request(self, at):
+        with self.call("save_rehearsal_request") as world:
+            world.disks.rehearsal_requested_at = at
+
     def upkeep(self):
         with self.call("upkeep") as world:
             return world.upkeep.stored
@@ -1665,10 +1683,21 @@ class FakeCommands(_Edge):
                 raise RetryableError(f"{action.value} on {on}: Failed: no such action")
             return read_state(world.disks.request(world, on, request))
 
+    def rehearse(self, rehearsal, *, bucket):
+        with self._reach("rehearse", rehearsal.machine) as world:
+            return read_rehearsal(world.disks.rehearse(world, rehearsal))
+
+    def stop_rehearsal(self, rehearsal):
+        with self._reach("stop_rehearsal", rehearsal.machine) as world:
+            stopped = {"state": "postponed", "error": "it was stopped"}
+            world.disks.rehearsing[rehearsal.machine] = (rehearsal.number, world.now, stopped)
+
     def back_up_authorities(self, on: InstanceId, *, kms_key: str) -> tuple[str, ...]:
         with self._reach("back_up_authorities", on) as world:
             if world.disks.disk(world, on).is_old:
                 raise RetryableError(f"back-up-authorities on {on}: Failed: no such action")
+            if world.disks.key_state != "Enabled" and not world.disks.are_authorities_saved:
+                raise RetryableError(f"back-up-authorities on {on}: Failed: InvalidKeyId")
             world.disks.are_authorities_saved = True
             return AUTHORITIES
 
@@ -1833,13 +1862,39 @@ class FakeBackups(_Edge):
         with self.call("first_control_plane") as world:
             return world.disks.initialised_by
 
+    def has(self, snapshot):
+        with self.call("has_snapshot") as world:
+            # A test's own first snapshot is only in the table.
+            is_uploaded = snapshot.every_s or snapshot.key in world.snapshot_details
+            return snapshot.key in world.disks.bucket or not is_uploaded
+
+    def saved_authorities(self):
+        with self.call("saved_authorities") as world:
+            return frozenset(AUTHORITIES if world.disks.are_authorities_saved else ())
+
+    def key_state(self, key):
+        with self.call("key_state") as world:
+            return world.disks.key_state
+
+    def snapshots_until(self, until, *, count):
+        with self.call("snapshots_until") as world:
+            is_saved = world.disks.are_authorities_saved
+            found = [
+                StoredSnapshot(
+                    key, one.at, one.data.revision, Versions(**one.versions), AUTHORITIES, is_saved
+                )
+                for key, one in world.disks.bucket.items()
+                if one.versions and one.at <= until
+            ]
+            return sorted(found, key=lambda one: one.at, reverse=True)[:count]
+
     def grant(self, snapshot: StoredSnapshot, machine: InstanceId, *, authorities: bool) -> None:
         with self.call("grant") as world:
             if snapshot.key not in world.disks.bucket:
-                raise RetryableError(f"S3: PutObjectTagging {snapshot.key}: NoSuchKey")
+                raise PermanentError(f"{snapshot.key} is gone (NoSuchKey)")
             world.disks.bucket[snapshot.key].reader = machine
             if authorities and not world.disks.are_authorities_saved:
-                raise RetryableError("SSM: AddTagsToResource: InvalidResourceId")
+                raise PermanentError("an authority is gone (InvalidResourceId)")
             if authorities:
                 world.disks.authorities_reader = machine
 

@@ -154,6 +154,7 @@ class Edges:
         backups = BackupsClient(
             self.client("ssm"),
             self.client("s3"),
+            self.client("kms"),
             cluster=CLUSTER,
             bucket=bucket,
             beside_arn=self.account.outputs["TopicArn"],

@@ -1,0 +1,96 @@
+"""Say whether the cluster could be restored, and what the rehearsals have shown, as plain data."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import datetime
+from typing import Any
+
+from functions.admin.restore_report import snapshot_report
+from functions.admin.shown import to_json_data
+from functions.control_planes.restore.observe_readiness import has_restores, read_readiness
+from functions.control_planes.restore.obstacles import Readiness, obstacles
+from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.frequent_snapshots import is_current
+from functions.domain.rehearsal import Rehearsal, Rehearsals
+from functions.domain.resources import Group
+from functions.domain.restore import OldImage, RemedyKind
+from functions.domain.zones import majority_warnings
+from functions.reconcile.ports import Ports
+from functions.settings import Settings
+
+
+def readiness_in_overview(
+    groups: Iterable[Group], ports: Ports, settings: Settings, *, now: datetime
+) -> dict[str, Any] | None:
+    """Return None if Regrow restores nothing here, or if the table does not answer."""
+    if not has_restores(groups, settings):
+        return None
+    ready = read_or_unknown(lambda: read_readiness(groups, ports, settings, now=now))
+    return None if isinstance(ready, Unknown) else readiness_report(ready, settings, now)
+
+
+def readiness_report(ready: Readiness, settings: Settings, now: datetime) -> dict[str, Any]:
+    """Say what would stop a restore if the quorum were lost now.
+
+    `against_survivor` and `against_snapshot` are empty if nothing would stop that remedy.
+    `obstacles` has the same with remedies. `unread` says which facts could not be checked.
+    """
+    found, evidence = obstacles(ready, settings), ready.evidence
+    members = [one for one in evidence.machines if not one.is_replacement] if evidence else []
+    zones = [one.instance.zone if one.instance else "" for one in members]
+    return {
+        "setting": settings.policy.restore.value,
+        "saves_authorities": bool(settings.authorities_key),
+        "old_images": [one.id for one in members if isinstance(one.state, OldImage)],
+        **{
+            f"against_{kind.value}": [one.reason for one in found if kind in one.against]
+            for kind in (RemedyKind.SURVIVOR, RemedyKind.SNAPSHOT)
+        },
+        "obstacles": [
+            {"reason": one.reason, "remedy": one.remedy or None, "alerts": bool(one.alert)}
+            for one in found
+        ],
+        "unread": ready.unread,
+        "warnings": majority_warnings(zones, evidence.desired) if evidence else [],
+        "protected": settings.policy.is_protected,
+        "loses_at_most_s": _loses_at_most_s(ready, settings, now),
+        "rehearses": settings.policy.rehearses,
+        "rehearsals": rehearsals_report(ready.rehearsals),
+    }
+
+
+def rehearsals_report(stored: Rehearsals) -> dict[str, Any]:
+    """The fields are those of `Rehearsals`."""
+    return {
+        "open": _rehearsal(stored.open),
+        "last": _rehearsal(stored.last),
+        "verdict": _rehearsal(stored.verdict),
+        "checked_at": to_json_data(stored.checked_at),
+        "waits_for": stored.waits_for or None,
+    }
+
+
+def _rehearsal(rehearsal: Rehearsal | None) -> dict[str, Any] | None:
+    if rehearsal is None:
+        return None
+    return {
+        "machine": rehearsal.machine,
+        "snapshot": snapshot_report(rehearsal.snapshot),
+        "opens_authorities": rehearsal.opens_authorities,
+        "began_at": rehearsal.began_at.isoformat(),
+        "at": rehearsal.at.isoformat(),
+        "result": rehearsal.report.result.value,
+        "error": rehearsal.report.error or None,
+        "counts": dict(rehearsal.report.counts),
+    }
+
+
+def _loses_at_most_s(ready: Readiness, settings: Settings, now: datetime) -> int | None:
+    """Return the time between snapshots, or the age of the last one if that is longer."""
+    snapshot, wanted = ready.snapshot, settings.policy.frequent_snapshot_every
+    if snapshot is None:
+        return None
+    is_frequent = snapshot.every_s and is_current(snapshot, now, wanted)
+    every_s = snapshot.every_s if is_frequent else settings.snapshot_every.total_seconds()
+    return round(max(every_s, (now - snapshot.at).total_seconds()))

@@ -1,0 +1,1 @@
+"""Prove that the cluster can be restored, while it still runs."""

@@ -1,0 +1,185 @@
+"""List all that would stop or delay a restore, while the cluster still runs. Pure.
+
+The sweep, `regrow status`, `regrow etcd` and each dry run use this list. A fact that could not be
+read is no obstacle.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+
+from functions.control_planes.restore.restore_decision import can_open, silence, snapshot_blocker
+from functions.domain.etcd import StoredSnapshot, Versions
+from functions.domain.facts import Absent, Unknown
+from functions.domain.outdated import Launches
+from functions.domain.printable import names, printable
+from functions.domain.rehearsal import Rehearsals, Result
+from functions.domain.resources import LAUNCH_PROCESS, VERSION_TAG, Group
+from functions.domain.restore import Evidence, OldImage, RemedyKind
+from functions.domain.restrictions import NEEDED_TO_REPLACE, resume_command
+from functions.domain.snapshots import PassedOver, blames_snapshot
+from functions.settings import Settings
+
+_SNAPSHOT, _SURVIVOR = (RemedyKind.SNAPSHOT,), (RemedyKind.SURVIVOR,)
+_NO_TEMPLATE = re.compile(r"InvalidLaunchTemplate\S*NotFound|has no version")
+
+
+@dataclass(frozen=True)
+class RestoreObstacle:
+    """`remedy` completes the sentence "To correct this, …".
+
+    Only an obstacle with an `alert` causes one. The others are the operator's choice, or have
+    alerts of their own.
+    """
+
+    reason: str
+    remedy: str = ""
+    alert: str = ""
+    against: tuple[RemedyKind, ...] = _SNAPSHOT
+
+
+@dataclass(frozen=True)
+class Readiness:
+    """What a restore would need. A fact is None if no restore needs it.
+
+    - `groups`: the groups of control planes.
+    - `snapshot`: the one that a restore would take. `is_stored` says whether the bucket has it.
+    - `authorities`: the fingerprints of the saved ones.
+    - `key_state`: the KeyState of their KMS key, or `Deleted`.
+    - `launches`: what each group would launch, and `images` the tags of these AMIs.
+    - `evidence`: the answers of the machines, which only a dry run asks for.
+    """
+
+    groups: tuple[Group, ...]
+    snapshot: StoredSnapshot | None
+    rehearsals: Rehearsals
+    passed_over: tuple[PassedOver, ...] = ()
+    is_stored: bool | Unknown | None = None
+    authorities: frozenset[str] | Unknown | None = None
+    key_state: str | Unknown | None = None
+    launches: Mapping[str, Launches | Unknown] = field(default_factory=dict)
+    images: Mapping[str, Mapping[str, str] | Absent | Unknown] = field(default_factory=dict)
+    evidence: Evidence | None = None
+
+    @property
+    def unread(self) -> list[str]:
+        of_backups = (self.is_stored, self.authorities, self.key_state)
+        facts = (*of_backups, *self.launches.values(), *self.images.values())
+        reasons = (fact.reason for fact in facts if isinstance(fact, Unknown))
+        return [reason for reason in reasons if not _NO_TEMPLATE.search(reason)]
+
+
+def obstacles(ready: Readiness, settings: Settings) -> list[RestoreObstacle]:
+    return [
+        *_of_cluster(ready, settings),
+        *of_backups(ready, settings),
+        *_of_launches(ready),
+        *_of_rehearsal(ready),
+        *(_of_machines(ready.evidence, ready.snapshot) if ready.evidence else ()),
+    ]
+
+
+def _of_cluster(ready: Readiness, settings: Settings) -> Iterator[RestoreObstacle]:
+    both, evidence = (*_SURVIVOR, *_SNAPSHOT), ready.evidence
+    desired = evidence.desired if evidence else sum(one.desired_machines for one in ready.groups)
+    if settings.policy.is_protected:
+        yield RestoreObstacle("only by hand, if no control plane is left")
+    else:
+        if evidence and not evidence.is_initialised:
+            yield RestoreObstacle("`regrow create` has not initialised this cluster", against=both)
+        if not all(map(settings.policy.mode.acts_on, ready.groups)):
+            remedy = "let Regrow heal their group"
+            yield RestoreObstacle("Regrow only observes the control planes", remedy, against=both)
+        if blocker := snapshot_blocker(ready.snapshot):
+            remedy = "set back_up_authorities = true in the cluster's file"
+            yield RestoreObstacle(blocker, "" if settings.authorities_key else remedy)
+    if desired == 1 and (evidence or not settings.policy.is_protected):
+        yield RestoreObstacle("a single control plane leaves no survivor", against=_SURVIVOR)
+
+
+def of_backups(ready: Readiness, settings: Settings) -> Iterator[RestoreObstacle]:
+    """These also stop a rehearsal."""
+    snapshot, key, state = ready.snapshot, settings.authorities_key, ready.key_state
+    if snapshot and ready.is_stored is False:
+        reason = f"the bucket {settings.snapshot_bucket} lacks the snapshot {snapshot.key}"
+        command = "regrow protect" if settings.policy.is_protected else "regrow create FILE"
+        remedy = f"find out what deletes snapshots. If the bucket is gone, run: {command}"
+        yield RestoreObstacle(reason, remedy, "snapshot")
+    for one in ready.passed_over:
+        if snapshot and one.has_failed and one.covers(snapshot):
+            yield RestoreObstacle(one.reason, "choose another one: regrow snapshots")
+    if isinstance(state, str) and state != "Enabled":
+        reason = f"the KMS key {key} of the saved authorities is in the state {printable(state)}"
+        remedy = "follow 'The saved authorities cannot be opened': regrow runbook etcd"
+        yield RestoreObstacle(reason, remedy, "key")
+    needed = set(snapshot.authorities if snapshot and snapshot.authorities_saved else ())
+    if isinstance(ready.authorities, frozenset) and (gone := needed - ready.authorities):
+        parameter = f"/regrow/{settings.cluster}/authorities/{min(gone)}"
+        reason = f"the parameter {parameter} of a saved authority is gone"
+        remedy = "find out what deletes it. Regrow saves it again with the next regular snapshot"
+        yield RestoreObstacle(reason, remedy, "authorities")
+
+
+def _of_launches(ready: Readiness) -> Iterator[RestoreObstacle]:
+    """Regrow ends its own suspension of launches when the quorum is lost."""
+    versions = ready.snapshot.versions if ready.snapshot else None
+    for group in ready.groups:
+        if (launches := ready.launches.get(group.name)) is None:
+            continue
+        own = {LAUNCH_PROCESS} if group.launch_suspended_until else set()
+        needed = {*NEEDED_TO_REPLACE, "HealthCheck"} - own
+        if suspended := sorted(needed & group.suspended_processes):
+            reason = (
+                f"{', '.join(suspended)} of {group.name} is suspended, so no machine would come"
+            )
+            yield RestoreObstacle(reason, f"run: {resume_command(group, *suspended)}", "suspended")
+        if isinstance(launches, Unknown):
+            if _NO_TEMPLATE.search(launches.reason):
+                reason = f"the launch template of {group.name} is gone"
+                yield RestoreObstacle(reason, "give the group a new launch template", "template")
+            continue
+        for image in launches.images:
+            yield from _of_image(
+                f"the image {image} of {group.name}", ready.images[image], versions
+            )
+
+
+def _of_image(
+    image: str, tags: Mapping[str, str] | Absent | Unknown, needed: Versions | None
+) -> Iterator[RestoreObstacle]:
+    if isinstance(tags, Absent):
+        reason = f"{image} is gone, so no machine could launch"
+        yield RestoreObstacle(reason, "run: regrow create FILE --new-image", "image")
+    elif needed and not isinstance(tags, Unknown):
+        its = printable(tags.get(VERSION_TAG, needed.kubernetes)).removeprefix("v")
+        if not needed.has_minors_of(Versions(its, needed.etcd)):
+            reason = f"{image} has Kubernetes {its}, and the snapshot needs {needed.kubernetes}"
+            yield RestoreObstacle(reason, "give the group an image of that version", "image")
+
+
+def _of_rehearsal(ready: Readiness) -> Iterator[RestoreObstacle]:
+    """If a snapshot was to blame, a restore takes another one."""
+    report = ready.rehearsals.verdict.report if ready.rehearsals.verdict else None
+    if report and report.result is Result.FAILED and not blames_snapshot(report.error):
+        remedy = "remove that cause, and run: regrow restore --rehearse"
+        yield RestoreObstacle(f"the last rehearsal has failed: {report.error}", remedy)
+
+
+def _of_machines(evidence: Evidence, snapshot: StoredSnapshot | None) -> Iterator[RestoreObstacle]:
+    """The present machines stand for those that their group would launch."""
+    members = [machine for machine in evidence.machines if not machine.is_replacement]
+    for machine in members:
+        if isinstance(machine.state, Unknown):
+            reason = f"{machine.id} would block it, because {silence(machine)}"
+            yield RestoreObstacle(reason, against=_SURVIVOR)
+    if old := [machine.id for machine in members if isinstance(machine.state, OldImage)]:
+        yield RestoreObstacle(f"the image of {names(old)} is too old", against=_SURVIVOR)
+    answering = [one for one in members if one.is_survivor and not one.joins_by_itself]
+    if snapshot and answering and not any(can_open(machine, snapshot) for machine in answering):
+        image = ", and an image that reads it compressed" if snapshot.is_compressed else ""
+        reason = (
+            f"the snapshot needs {snapshot.versions}{image}, which no control plane has any more"
+        )
+        yield RestoreObstacle(reason)

@@ -1,0 +1,72 @@
+"""What `regrow status` and `regrow restore --rehearse` say about a restore before it is needed.
+
+`readiness` is the field of that name in an overview or in a dry run of `restore`. Older functions
+leave it out of the overview, and have no `obstacles` and `rehearsals` in it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import datetime, timedelta
+
+from functions.domain.alert_texts import sentence
+from functions.domain.durations import duration_text
+from regrow.advice import follow_up
+from regrow.texts.words import Answer
+
+
+def in_status(overview: Answer) -> Iterator[str]:
+    """Yield one line. If no restore is possible, a line for each remedy follows."""
+    ready = overview.get("readiness")
+    if not ready or overview.get("restore") or overview.get("quorum_lost_since"):
+        return
+    yield ""
+    against = ready["against_snapshot"][1:] if ready["protected"] else ready["against_snapshot"]
+    if against:
+        when = "" if ready["against_survivor"] else " if all control planes are lost"
+        yield f"Restore: not possible{'' if ready['protected'] else when}: {'; '.join(against)}"
+        yield from (f"  {line}" for line in remedies(ready))
+        return
+    parts = ["only on a survivor"] * ready["protected"] + [rehearsed(ready, overview["at"])]
+    if seconds := ready["loses_at_most_s"]:
+        loss = f"{seconds} s" if seconds < 120 else duration_text(timedelta(seconds=seconds))
+        parts.append(f"would lose at most {loss} of writes")
+    yield f"Restore: {'; '.join(parts)}"
+
+
+def remedies(ready: Answer) -> Iterator[str]:
+    for obstacle in ready.get("obstacles", ()):
+        if remedy := obstacle["remedy"]:
+            yield sentence(f"To correct this, {remedy}").rstrip()
+
+
+def rehearsed(ready: Answer, now: str) -> str:
+    verdict = ready["rehearsals"]["verdict"]
+    if verdict is None:
+        command = follow_up("regrow", "restore", "--rehearse")
+        return "not rehearsed yet" if ready["rehearses"] else f"not rehearsed (`{command}`)"
+    age = datetime.fromisoformat(now) - datetime.fromisoformat(verdict["at"])
+    unit = next(one for one in (3600, 60, 1) if age.total_seconds() >= one or one == 1)
+    ago = f"{duration_text(timedelta(seconds=age.total_seconds() // unit * unit))} ago"
+    if verdict["result"] == "passed":
+        return f"rehearsed {ago}"
+    return f"the rehearsal of {verdict['snapshot']['key']} has failed {ago}: {verdict['error']}"
+
+
+def result(rehearsal: Answer) -> str:
+    machine, key = rehearsal["machine"], rehearsal["snapshot"]["key"]
+    if rehearsal["result"] == "postponed":
+        return sentence(
+            f"The rehearsal on {machine} has ended early: {rehearsal['error']}"
+        ).rstrip()
+    if rehearsal["result"] == "failed":
+        return sentence(f"{machine} could not restore {key}: {rehearsal['error']}").rstrip()
+    counts = rehearsal["counts"]
+    lines = [
+        f"{machine} has restored {key} in a scratch folder, and removed it again.",
+        f"Its etcd had {counts['keys']} keys, with {counts['nodes']} Nodes, "
+        f"{counts['namespaces']} namespaces and {counts['secrets']} Secrets.",
+    ]
+    if rehearsal["opens_authorities"]:
+        lines.append("The saved certificate authorities open, and are those of this cluster.")
+    return "\n".join(lines)
