@@ -8,6 +8,7 @@ from typing import Any
 import yaml
 from kubernetes import client
 
+from functions.domain.printable import printable
 from functions.domain.resources import Instance
 from regrow.advice import follow_up
 from regrow.errors import UserMustActError
@@ -17,6 +18,7 @@ from regrow.existing.control_plane_roles import MachineRole, roles_of
 from regrow.existing.install_checks import Check
 from regrow.existing.launch_templates import templates_of
 from regrow.existing.stopping import machine_of
+from regrow.existing.unsaved_files import UnsavedFiles, read_unsaved_files
 
 _KOPS_LABEL = "kops.k8s.io/"
 _NOT_FOUND = 404
@@ -88,6 +90,49 @@ def checks(
     yield from _groups(cluster, profiles, roles)
     yield from _agents(cluster, roles)
     yield from _roles(cluster, roles)
+    yield from _files(_unsaved_files(cluster))
+
+
+def secrets_note(cluster: ConnectedCluster) -> str:
+    """Return what the plan says about the Secrets in a snapshot."""
+    unsaved = _unsaved_files(cluster)
+    if unsaved.has_encryption_key:
+        return "Snapshots contain the encrypted Secrets, but not their key. Keep a copy of it."
+    if unsaved.is_complete:
+        return "Snapshots contain all Secrets."
+    return "Snapshots contain all Secrets. If the API server encrypts them, their key is not saved."
+
+
+def _unsaved_files(cluster: ConnectedCluster) -> UnsavedFiles:
+    api = cluster.kubernetes_api
+    return read_unsaved_files(_kubeadm_configuration(api) or {}, api)
+
+
+def _files(unsaved: UnsavedFiles) -> Iterator[Check]:
+    if not unsaved.is_complete:
+        yield Check(
+            "note",
+            "you may not list the pods of kube-system, so the flags of static pods are not checked",
+            "If the API server has --encryption-provider-config, keep a copy of its key.",
+        )
+    if not unsaved.files:
+        return
+    text, lines = "the control planes need files that Regrow does not save", []
+    if unsaved.has_encryption_key:
+        text = "the API server encrypts Secrets, and Regrow does not save their key"
+        lines += [
+            "Without that key, nobody can read the Secrets in a snapshot. It is in the file of",
+            "--encryption-provider-config. With a KMS plugin, keep the plugin's key and its setup.",
+            "After a rotation, keep the old key for as long as the snapshots that need it.",
+        ]
+    lines += [
+        "A restore on a new machine needs these files, and the files that they name.",
+        "Keep a copy outside the cluster:",
+    ]
+    for file in unsaved.files:
+        only_in_pod = "" if file.is_configured else " (kubeadm-config lacks this flag: add it)"
+        lines.append(f"  {printable(f'--{file.flag}={file.path}')}{only_in_pod}")
+    yield Check("note", text, "\n".join(lines))
 
 
 def _machines(cluster: ConnectedCluster) -> Iterator[Check]:

@@ -46,7 +46,12 @@ from regrow.asking import Confirmation, carry_out
 from regrow.errors import UserMustActError
 from regrow.existing.cluster import ConnectedCluster
 from regrow.existing.connecting import connect_cluster
-from regrow.existing.control_plane_checks import checks, profiles_of, refuse_other_kinds
+from regrow.existing.control_plane_checks import (
+    checks,
+    profiles_of,
+    refuse_other_kinds,
+    secrets_note,
+)
 from regrow.existing.control_plane_programs import delivery, program_removals, running
 from regrow.existing.control_plane_roles import MachineRole, attachments, roles_of
 from regrow.existing.group_tags import (
@@ -136,7 +141,7 @@ def _plan(
         "watch etcd's members, and send alerts",
         "restore etcd on a survivor, but only if you run `regrow restore`",
     ]
-    notes = [AS_ROOT, "They install no package and restart nothing. Snapshots contain all Secrets."]
+    notes = [AS_ROOT, "They install no package and restart nothing.", secrets_note(cluster)]
     if has_key and not is_protected(snapshots):
         notes.append(
             f"The KMS key {key_alias(name)} costs about $1 a month. With it, only the person in a "
