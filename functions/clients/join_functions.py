@@ -42,6 +42,9 @@ class JoinFunctionsClient:
     def check_cluster(self, role: Role) -> JoinResult:
         return self._call(self._mint, {"check": role.value})
 
+    def revoke_again(self) -> JoinResult:
+        return self._call(self._mint, {"revoke": "ended"})
+
     def approve(self, instance: InstanceId | None) -> JoinResult:
         """Let `approve` decide the certificate requests of one machine. None means all machines."""
         request: dict[str, str] = {"machine": instance} if instance else {}

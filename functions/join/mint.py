@@ -1,8 +1,11 @@
 """Give one machine exactly the join token and the bundle that it must have now.
 
-The request is `{"machine": "i-0…"}`. The function reads everything else itself. The only other one
-is `{"check": "control-plane"}` or `"worker"`, which changes nothing. It asks whether the cluster's
-own state would refuse every new machine of that role.
+The request is `{"machine": "i-0…"}`. The function reads everything else itself. There are two
+other requests:
+
+- `{"check": "control-plane"}` or `"worker"` changes nothing. It asks whether the cluster's own
+  state would refuse every new machine of that role.
+- `{"revoke": "ended"}` deletes the tokens of ended joins again, after a restore of etcd.
 
 Two calls may run at once, and a call may crash at any point. So each call first writes a join
 record with the state MINTING. It replaces exactly the record that it has read, so only one of two
@@ -27,6 +30,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any
 
+from functions.domain.ended_joins import revoked_before_expiry
 from functions.domain.facts import Absent, Unknown, read_or_unknown
 from functions.domain.join_records import TOKEN_GROUPS, Invitation, JoinRecord, JoinState
 from functions.domain.resources import Instance, InstanceId, Role, instance_id
@@ -87,6 +91,9 @@ def handle(
         if request == {"check": role.value}:
             result = _check_cluster(role, ports, settings.cluster)
             return {"did": result.did, "machine": None, "reason": redacted(result.reason)}
+    if request == {"revoke": "ended"}:
+        result = _revoke_again(ports, now)
+        return {"did": result.did, "machine": None, "reason": redacted(result.reason)}
     machine = _machine(request)
     try:
         facts = read_join_facts(machine, ports, settings, now=now)
@@ -113,6 +120,21 @@ def _check_cluster(role: Role, ports: MintPorts, cluster: str) -> MintResult:
     if problems := [check for check in checks if isinstance(check, str)]:
         return MintResult("refused", "; ".join(problems))
     return MintResult("nothing", f"the cluster would let a new {role.value} in")
+
+
+def _revoke_again(ports: MintPorts, now: datetime) -> MintResult:
+    """No record is written, because an ended join never gets a token again."""
+
+    def delete(record: JoinRecord) -> None:
+        ports.kubernetes.delete_token(record.token_id, record.secret_uid)
+
+    try:
+        ended = revoked_before_expiry(ports.table.joins(), now)
+        with ports.thread_pool(8) as pool:
+            list(pool.map(delete, ended))
+    except (RetryableError, ConfigurationError) as error:
+        return MintResult("held", str(error))
+    return MintResult("revoked" if ended else "nothing", "no ended join has a valid token")
 
 
 def _machine(request: object) -> InstanceId:

@@ -247,6 +247,9 @@ class Joining(Protocol):
     def check_cluster(self, role: Role) -> JoinResult:
         """Ask `mint` whether it would refuse every new machine of this role. Nothing changes."""
 
+    def revoke_again(self) -> JoinResult:
+        """Let `mint` delete the tokens of ended joins, which a restore of etcd brings back."""
+
     def approve(self, instance: InstanceId | None) -> JoinResult:
         """Decide the pending certificate requests of one machine, or of all machines."""
 

@@ -17,6 +17,7 @@ from functions.control_planes.restore.observe_restore import (
     pause_of,
     read_control_planes,
 )
+from functions.control_planes.restore.restore_joins import clean_up_joins
 from functions.control_planes.restore.restore_opening import stopped
 from functions.control_planes.restore.restore_progress import (
     CleanUp,
@@ -227,6 +228,7 @@ class Restorer:
         running = ports.store.snapshot_begun()
         if isinstance(running, RunningSnapshot) and running.at < restore.stage_since:
             ports.store.end_snapshot(running)
+        notes += clean_up_joins(source, ports, now=now)
         notes += repair_workers(source, ports, self.settings, now=now)
         # Machines that need no token may have joined already. The next pass finds their instances.
         own = {etcd.members[0].id: source.machine} if len(etcd.members) == 1 else {}

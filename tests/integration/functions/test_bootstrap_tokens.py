@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -10,13 +11,16 @@ import pytest
 from functions.clients.bootstrap_tokens import BootstrapTokensClient
 from functions.clients.kubernetes_api import Credentials
 from functions.domain.facts import Absent
+from functions.domain.join_records import JoinState
 from functions.domain.resources import Node, Role
 from functions.errors import ConflictError, RetryableError
 from functions.join.bootstrap_token import BootstrapToken, generate_token
 from functions.join.bundle import ApiServer
+from functions.join.mint import handle
 from tests.integration.functions.answering import Answer, Request, Server, answer_json, answering
 from tests.integration.functions.kubernetes_objects import node_json, not_found, status
-from tests.unit.functions.builders import NOW, ONE
+from tests.unit.functions.builders import NOW, ONE, SETTINGS, join, machine
+from tests.unit.functions.join.mint.mint_world import MintWorld
 
 SECRETS = "/api/v1/namespaces/kube-system/secrets"
 OURS = "system:bootstrappers:regrow:worker"
@@ -116,6 +120,23 @@ def test_a_token_that_is_gone_or_was_replaced_needs_no_deletion(answer: Answer) 
     with answering(answer) as server:
         delete(edge(server))
         assert len(server.requests) == 1
+
+
+def test_after_a_restore_mint_goes_on_past_tokens_that_have_not_come_back() -> None:
+    ended = [
+        join(machine(number), JoinState.ENDED, token_id=f"token{number}", secret_uid=f"uid{number}")
+        for number in range(3)
+    ]
+    world = MintWorld(joins={record.launch: record for record in ended})
+    deleted = answer_json({"kind": "Status", "metadata": {}, "status": "Success"})
+    gone, of_another = not_found("secrets", "bootstrap-token-token0"), status(409, "Conflict")
+    with answering(gone, of_another, deleted) as server:
+        ports = replace(world.ports, kubernetes=edge(server))
+        assert handle({"revoke": "ended"}, ports, SETTINGS, now=NOW)["did"] == "revoked"
+    assert [(one.method, one.path, one.body) for one in server.requests] == [
+        ("DELETE", f"{SECRETS}/bootstrap-token-token{n}", {"preconditions": {"uid": f"uid{n}"}})
+        for n in range(3)
+    ]
 
 
 def test_the_access_review_asks_the_same_question_as_the_controller_manager() -> None:

@@ -16,6 +16,7 @@ from functions.reconcile.ports import JoinResult as Told
 from tests.integration.functions.answering import Answer, answer_json, answering
 from tests.integration.functions.test_aws_errors import client, json_error
 from tests.unit.functions.builders import ONE
+from tests.unit.functions.join.mint.mint_world import MintWorld
 
 CALLS: dict[str, Callable[[JoinFunctionsClient], Told]] = {
     "mint": lambda edge: edge.mint(ONE),
@@ -38,6 +39,14 @@ def test_a_function_receives_the_instance_and_returns_what_it_did(name: str) -> 
     (request,) = server.requests
     assert f"/functions/regrow-drill-{name}/invocations" in request.path
     assert json.loads(request.body) == {"machine": ONE}
+
+
+def test_the_request_to_revoke_again_is_one_that_mint_understands() -> None:
+    with answering(answer_json({"did": "revoked", "reason": "none is left"})) as server:
+        assert edge_at(server.url).revoke_again() == Told("revoked", "none is left")
+    (request,) = server.requests
+    assert "/functions/regrow-drill-mint/invocations" in request.path
+    assert MintWorld().mint(json.loads(request.body))["did"] == "nothing"
 
 
 def test_the_passes_of_a_batch_call_two_at_a_time():

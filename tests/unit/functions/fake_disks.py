@@ -64,6 +64,8 @@ class SavedSnapshot:
     versions: dict[str, str] | None
     is_foreign: bool = False
     reader: InstanceId | None = None
+    tokens: frozenset[InstanceId] = frozenset()
+    uploaded_for: InstanceId | None = None
 
 
 @dataclass
@@ -132,6 +134,9 @@ class Disks:
     authorities_reader: InstanceId | None = None
     # The Nodes that a snapshot lacks. A kubelet registers only when it starts.
     unregistered: dict[str, Node] = field(default_factory=dict)
+    # The machines whose bootstrap token is in etcd, and the one whose kubeadm-certs is.
+    tokens: set[InstanceId] = field(default_factory=set)
+    uploaded_for: InstanceId | None = None
     has_quorum: bool = True
     api_answers: bool = True
     api_answered_at: datetime = NOW
@@ -225,6 +230,8 @@ class Disks:
         data = disk.data or Data(self.cluster, revision_at(world.now), world.now)
         versions = None if disk.is_old else disk.versions
         self.bucket[key] = SavedSnapshot(data, dict(world.nodes), versions)
+        self.bucket[key].tokens = frozenset(self.tokens)
+        self.bucket[key].uploaded_for = self.uploaded_for
 
     def state(self, world: World, one: InstanceId) -> dict[str, Any]:
         """Return what `inspect` prints."""
@@ -374,6 +381,7 @@ class Disks:
             newer = {name: node for name, node in world.nodes.items() if name not in snapshot.nodes}
             self.unregistered |= newer
             world.nodes = dict(snapshot.nodes)
+            self.tokens, self.uploaded_for = set(snapshot.tokens), snapshot.uploaded_for
             self.leases_from = snapshot.data.written_at
         if not disk.joined:
             group = world.group_of(one)

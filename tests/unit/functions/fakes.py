@@ -26,6 +26,7 @@ from functions.domain.alerts import (
     Recurrence,
 )
 from functions.domain.circuit_breaker import CircuitBreaker
+from functions.domain.ended_joins import revoked_before_expiry
 from functions.domain.etcd import (
     COMPONENTS,
     ETCD,
@@ -688,6 +689,7 @@ class FakeJoining(_Edge):
                 world.joins[instance] = join(
                     instance, issued_at=world.now, launched_at=launched_at, group=group, role=role
                 )
+                world.disks.tokens.add(instance)
                 # If a record exists, this call only renews the token of the same launch.
                 if record is None:
                     world.did("mint", instance, machine=None)
@@ -696,9 +698,16 @@ class FakeJoining(_Edge):
                 world.joins[instance] = replace(
                     record, state=JoinState.ENDED, end_reason="it is over"
                 )
+                world.disks.tokens.discard(instance)
                 world.did("revoke", instance, machine=None)
                 return JoinResult("revoked", "it may not join, or has")
             return JoinResult("nothing", "it has nothing to join with")
+
+    def revoke_again(self) -> JoinResult:
+        with self.call("revoke_again") as world:
+            ended = revoked_before_expiry(world.joins.values(), world.now)
+            world.disks.tokens -= {record.instance for record in ended}
+            return JoinResult("revoked", "no ended join has a valid token")
 
     def check_cluster(self, role: Role) -> JoinResult:
         with self.call("check_cluster") as world:
@@ -1785,12 +1794,12 @@ class FakeCommands(_Edge):
 
     def upload_certificates(self, on: InstanceId, *, for_instance: InstanceId) -> datetime:
         with self._run("upload_certificates", on) as world:
-            world.certificates_for = for_instance
+            world.certificates_for = world.disks.uploaded_for = for_instance
             return world.now + timedelta(hours=2)
 
     def delete_certificates(self, on: InstanceId, *, for_instance: InstanceId) -> None:
         with self._run("delete_certificates", on) as world:
-            world.certificates_for = None
+            world.certificates_for = world.disks.uploaded_for = None
 
     @contextmanager
     def _reach(self, method: str, on: InstanceId) -> Iterator[World]:
