@@ -69,6 +69,8 @@ class SavedSnapshot:
     is_damaged: bool = False
     # When it began, which only the bucket knows after the table is lost.
     at: datetime = NOW
+    tokens: frozenset[InstanceId] = frozenset()
+    uploaded_for: InstanceId | None = None
 
 
 @dataclass
@@ -143,6 +145,9 @@ class Disks:
     without_room: set[InstanceId] = field(default_factory=set)
     # The Nodes that a snapshot lacks. A kubelet registers only when it starts.
     unregistered: dict[str, Node] = field(default_factory=dict)
+    # The machines whose bootstrap token is in etcd, and the one whose kubeadm-certs is.
+    tokens: set[InstanceId] = field(default_factory=set)
+    uploaded_for: InstanceId | None = None
     has_quorum: bool = True
     api_answers: bool = True
     api_answered_at: datetime = NOW
@@ -236,6 +241,8 @@ class Disks:
         data = disk.data or Data(self.cluster, revision_at(world.now), world.now)
         versions = None if disk.is_old else disk.versions
         self.bucket[key] = SavedSnapshot(data, dict(world.nodes), versions, at=world.now)
+        self.bucket[key].tokens = frozenset(self.tokens)
+        self.bucket[key].uploaded_for = self.uploaded_for
 
     def state(self, world: World, one: InstanceId) -> dict[str, Any]:
         """Return what `inspect` prints."""
@@ -412,6 +419,7 @@ class Disks:
             newer = {name: node for name, node in world.nodes.items() if name not in snapshot.nodes}
             self.unregistered |= newer
             world.nodes = dict(snapshot.nodes)
+            self.tokens, self.uploaded_for = set(snapshot.tokens), snapshot.uploaded_for
             self.leases_from = snapshot.data.written_at
         if not disk.joined:
             group = world.group_of(one)
