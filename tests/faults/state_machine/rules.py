@@ -100,6 +100,8 @@ class Rules:
             counted == len(refused) if self.cluster.mode == "heal" else counted >= len(refused)
         )
         require(is_right, "refusals are miscounted", counted, refused)
+        # A refusal that usually ends by itself is told only when it has lasted.
+        said |= {key for key in world.said if key.startswith("seen#action-postponed#")}
         for refusal in refused:
             # This breaker closes three minutes after the API is back, and has no alert.
             is_brief = "could not say which kubelets are alive" in str(refusal)
