@@ -198,7 +198,7 @@ renewals:
 
 upkeep:
 	@$(MAKE) $(IN_TURN) drill-certificates drill-certificates-expired drill-etcd-full drill-own-certificates drill-go-back \
-		drill-by-hand
+		drill-by-hand drill-rehearsal drill-all-lost-full drill-all-lost-damaged drill-all-lost-new-table
 
 zones:
 	@$(MAKE) $(IN_TURN) drill-zone-dark drill-zone-half-dark drill-zone-returns drill-zone-hosts-stay-dead \

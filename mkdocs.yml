@@ -78,6 +78,7 @@ nav:
       - docs/how-it-works/control-planes.md
       - docs/how-it-works/protected-control-planes.md
       - docs/how-it-works/restoring.md
+      - docs/how-it-works/rehearsing.md
       - docs/how-it-works/events-and-sweep.md
   - Develop:
       - CONTRIBUTING.md

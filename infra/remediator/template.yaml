@@ -1037,9 +1037,6 @@ Resources:
     - Effect: Allow
       Action: ssm:SendCommand
       Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:document/regrow-${ClusterName}-inspect
-    - Effect: Allow
-      Action: ssm:GetParameter
-      Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/initialised-by
 
  # `remediate` lends a backup to one control plane with a tag. It cannot read the backup itself.
  RestoreEtcd:
@@ -1105,6 +1102,9 @@ Resources:
     - Effect: Allow
       Action: s3:GetObject
       Resource: !Sub arn:${AWS::Partition}:s3:::regrow-${ClusterName}-${AWS::AccountId}-snapshots/etcd/*.json
+    - Effect: Allow
+      Action: ssm:GetParameter
+      Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/initialised-by
 
  InspectProtected:
   Type: AWS::IAM::Policy

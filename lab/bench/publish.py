@@ -106,7 +106,10 @@ def _restores(figures: Figures) -> list[str]:
     sizes = sorted(filter(str.isdigit, figures), key=int)
     rows = [["", *(f"{size} MB" for size in sizes)], ["---"] * (len(sizes) + 1)]
     for name, (title, unit, _) in restores.ROWS.items():
-        rows.append([title, *(_cell({"median": figures[size][name]}, unit) for size in sizes)])
+        values = [figures[size].get(name) for size in sizes]
+        rows.append(
+            [title, *("" if one is None else _cell({"median": one}, unit) for one in values)]
+        )
     rows.append(["runs", *(str(len(figures[size]["runs"])) for size in sizes)])
     return [f"| {' | '.join(row)} |" for row in rows] if sizes else []
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from datetime import UTC, datetime
+from typing import Any
 
 from lab.bench.database import ETCDCTL
 from lab.cluster import Cluster, wait_for
@@ -28,6 +29,12 @@ _WITHIN_S = 900.0
 _PROBE = "/api/v1/namespaces/default"
 _WRITE_EVERY_S = 0.05
 _AFTERMATH_S = 2.0
+_CALM_WRITES = 500
+_UNIT = "regrow-snapshots"
+# The weight is that of the slice of all other services.
+_KEEP_BUSY = """for _ in $(seq $(nproc)); do
+  systemd-run --no-block --property=CPUWeight=100 sh -c 'while :; do :; done'
+done"""
 _TIMER = "/proc/$(pgrep -f 'node[.]snapshot_timer' | head -1)"
 _STOP = f"""rm -rf /root/hand; mkdir /root/hand; {ETCDCTL} snapshot save /root/hand/db
 mv /etc/kubernetes/manifests/* /root/hand/
@@ -82,6 +89,40 @@ def watch_an_interval(drill: DrillContext) -> DrillResult:
         "p99_ratio": with_ms / without_ms,
     }
     return DrillResult("", (), figures)
+
+
+def watch_a_rehearsal(drill: DrillContext) -> DrillResult:
+    """Write before, during and after a rehearsal. No snapshot is taken meanwhile."""
+    cluster, api = drill.cluster, api_server_of(drill.cluster)
+    with (
+        _on_control_planes(cluster, f"systemctl stop {_UNIT}", f"systemctl start {_UNIT}"),
+        closing(
+            http.client.HTTPSConnection(api.host, api.port, timeout=60, context=api.tls)
+        ) as connection,
+    ):
+        calm = [_timed_write(connection)[1] for _ in range(_CALM_WRITES)]
+        asked_at = invoke_drill(cluster, {"do": "restore", "rehearse": True})["at"]
+        during: list[float] = []
+        while not (last := _rehearsals(cluster).get("last")) or last["began_at"] < asked_at:
+            during += [_timed_write(connection)[1] for _ in range(20)]
+            if len(during) * _WRITE_EVERY_S > _WITHIN_S:
+                raise WorldError(f"No rehearsal has ended: {_rehearsals(cluster)}")
+        calm += [_timed_write(connection)[1] for _ in range(_CALM_WRITES)]
+    if last["report"]["result"] != "passed":
+        raise WorldError(f"The rehearsal has not passed: {last['report']}")
+    with_ms, without_ms = (statistics.quantiles(of, n=100)[-1] for of in (during, calm))
+    took = datetime.fromisoformat(last["at"]) - datetime.fromisoformat(last["began_at"])
+    figures = {"rehearsal_s": took.total_seconds(), "rehearsal_p99_ratio": with_ms / without_ms}
+    return DrillResult("", (), {**figures})
+
+
+def watch_busy_machines(drill: DrillContext) -> DrillResult:
+    """The first snapshot on busy machines decides when the second one begins."""
+    cluster = drill.cluster
+    with _on_control_planes(cluster, _KEEP_BUSY, "pkill -f '^sh -c while'"):
+        first = await_frequent_snapshot(cluster)
+        await_frequent_snapshot(cluster, since_s=first["at_s"] + 1)
+        return DrillResult("", (), {"busy_loss_s": time.time() - first["at_s"]})
 
 
 def lose_two(drill: DrillContext) -> DrillResult:
@@ -160,6 +201,24 @@ def _registration_delay(cluster: Cluster) -> Iterator[None]:
         yield
     finally:
         cluster.world.place.registers_at_once.touch()
+
+
+@contextmanager
+def _on_control_planes(cluster: Cluster, before: str, after: str) -> Iterator[None]:
+    machines = cluster.world.control_planes()
+    for machine in machines:
+        cluster.world.shell(machine, before)
+    try:
+        yield
+    finally:
+        for machine in machines:
+            cluster.world.shell(machine, after)
+
+
+def _rehearsals(cluster: Cluster) -> dict[str, Any]:
+    key = {"pk": {"S": "control-plane"}, "sk": {"S": "rehearsals"}}
+    found = cluster.client("dynamodb").get_item(TableName=f"regrow-{cluster.name}", Key=key)
+    return dict(json.loads(found["Item"]["record"]["S"])) if "Item" in found else {}
 
 
 def _timers_cpu_s(cluster: Cluster) -> float:

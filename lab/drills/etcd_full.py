@@ -21,9 +21,7 @@ _NO_SPACE = "database space exceeded"
 def fill_etcd(drill: DrillContext) -> DrillResult:
     """The quota stays small afterwards."""
     cluster, pods, machines = drill.cluster, drill.witness.pods, members_of(drill.cluster)
-    drill.show(f"giving etcd a quota of {_QUOTA_MIB} MiB")
-    _set_quota(cluster)
-    wait_for("Ready Nodes", lambda: all(node.ready for node in drill.witness.nodes.values()))
+    set_quota(drill)
 
     def asks_to_delete() -> bool:
         time.sleep(2)
@@ -31,7 +29,7 @@ def fill_etcd(drill: DrillContext) -> DrillResult:
 
     with control_planes(drill, check_every_s=5.0, keeps_writes=True) as planes:
         drill.timeline.begin()
-        names = _fill(cluster)
+        names = fill(cluster)
         drill.show(f"etcd has raised NOSPACE after {len(names)} objects")
         findings = [drill.expect("Regrow says that objects must go", asks_to_delete, within_s=420)]
         findings.append(Finding("until then, writes fail", not _writes(cluster), _NO_SPACE))
@@ -54,7 +52,9 @@ def fill_etcd(drill: DrillContext) -> DrillResult:
     return DrillResult(cluster.control_plane_group, tuple(findings), {"writes_again_s": took_s})
 
 
-def _set_quota(cluster: Cluster) -> None:
+def set_quota(drill: DrillContext) -> None:
+    drill.show(f"giving etcd a quota of {_QUOTA_MIB} MiB")
+    cluster = drill.cluster
     flag, machines = f"quota-backend-bytes={_QUOTA_MIB << 20}", cluster.world.control_planes()
     edit = f"sed '/quota-backend/d; /- --data-dir/a\\    - --{flag}' {_MANIFEST}"
     for machine in machines:
@@ -66,9 +66,10 @@ def _set_quota(cluster: Cluster) -> None:
         return found.count(flag) == len(machines) == found.count('"ready": true') / 4
 
     wait_for("etcd with its new quota", have_restarted, within_s=400, every_s=3.0)
+    wait_for("Ready Nodes", lambda: all(node.ready for node in drill.witness.nodes.values()))
 
 
-def _fill(cluster: Cluster) -> list[str]:
+def fill(cluster: Cluster) -> list[str]:
     file = cluster.world.place.directory / "filler"
     file.write_text("x" * 300_000)
     names = []

@@ -8,7 +8,15 @@ from dataclasses import dataclass
 from functools import partial
 
 from lab.cluster import CONTROL_PLANES, WORKERS, ZONES, Cluster
-from lab.drills import expiring, false_alarms, member_dead, renewing, restoring, zones
+from lab.drills import (
+    bad_snapshots,
+    expiring,
+    false_alarms,
+    member_dead,
+    renewing,
+    restoring,
+    zones,
+)
 from lab.drills.by_hand import restore_by_hand
 from lab.drills.condition import report_a_condition
 from lab.drills.context import DrillContext, DrillResult
@@ -24,6 +32,7 @@ from lab.drills.losing import lose_a_worker, lose_a_worker_unheard
 from lab.drills.maintaining import plan_maintenance
 from lab.drills.never_joining import launch_what_never_joins
 from lab.drills.quorum_lost import lose_the_quorum
+from lab.drills.rehearsing import rehearse
 from lab.drills.renewing_control_planes import renew_control_planes
 from lab.drills.requests import counted
 from lab.drills.restore_setup import AS_INIT, SNAPSHOT, SURVIVOR, with_lines
@@ -473,6 +482,38 @@ _ALL = (
         control_planes=3,
         workers=1,
         storage=True,
+    ),
+    Kind(
+        "all-lost-full",
+        "all control planes are killed after etcd has raised NOSPACE",
+        "Regrow restores the snapshot of that time, and the API accepts writes",
+        bad_snapshots.lose_all_while_full,
+        with_lines(*SNAPSHOT),
+        workers=1,
+    ),
+    Kind(
+        "all-lost-damaged",
+        "all control planes are killed, and the newest snapshot is damaged",
+        "Regrow waits for the operator, and `regrow restore` takes the snapshot before it",
+        bad_snapshots.lose_all_with_a_damaged_snapshot,
+        with_lines(*SNAPSHOT),
+        workers=1,
+    ),
+    Kind(
+        "all-lost-new-table",
+        "all control planes are killed, and Regrow's table is empty",
+        "Regrow waits for the operator, and `regrow restore` takes the bucket's newest snapshot",
+        bad_snapshots.lose_all_with_a_new_table,
+        with_lines(*SNAPSHOT),
+        workers=1,
+    ),
+    Kind(
+        "rehearsal",
+        "a restore is rehearsed on a good cluster, and then with each of five faults",
+        "each fault gets an alert that names it, etcd serves on, and no copy and no access is left",
+        rehearse,
+        with_lines(*SNAPSHOT, 'settings.REGROW_REHEARSE = "yes"'),
+        workers=1,
     ),
     Kind(
         "go-back",

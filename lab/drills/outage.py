@@ -99,9 +99,16 @@ class Outage:
         wanted = len(confirmed()) + WRITES_BEFORE
         wait_for("some confirmed writes", lambda: len(confirmed()) >= wanted)
 
-    def fail(self, victims: Sequence[str], how: Callable[[Sequence[str]], object]) -> None:
+    def fail(
+        self,
+        victims: Sequence[str],
+        how: Callable[[Sequence[str]], object],
+        *,
+        after_writes: bool = True,
+    ) -> None:
         """Let these machines fail, and wait until no etcd answers."""
-        self.await_writes()
+        if after_writes:
+            self.await_writes()
         self.victims = victims
         self.failed_at = datetime.now(UTC)
         if self.drill.timeline.began_at is None:

@@ -124,6 +124,13 @@ def await_regular_snapshot(cluster: Cluster) -> None:
     wait_for("a new snapshot with saved authorities", is_saved, every_s=1.0)
 
 
+def damage_snapshot(cluster: Cluster) -> str:
+    """Overwrite the newest regular snapshot, and return its key."""
+    key = str(stored_snapshot(cluster)["key"]["S"])
+    cluster.client("s3").put_object(Bucket=cluster.snapshot_bucket(), Key=key, Body=b"\xff" * 65536)
+    return key
+
+
 def resize_control_planes(cluster: Cluster, count: int) -> None:
     """Control planes are protected from scale-in, so those that must go lose their protection."""
     autoscaling, group = cluster.client("autoscaling"), cluster.control_plane_group

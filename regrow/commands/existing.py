@@ -69,12 +69,23 @@ def install(
     help="Also save the keys of the certificate authorities, under a KMS key. Default: as before, "
     "and at first no.",
 )
+@click.option(
+    "--rehearse/--no-rehearse",
+    default=None,
+    help="Also restore a snapshot each day, in a scratch folder of one control plane. Default: as "
+    "before, and at first no.",
+)
 @click.option("--undo", is_flag=True, help="Stop, and remove all of it but the backups.")
 @ask_first
 @of_a_cluster
 @with_context
 def protect(
-    target: Target, confirmation: Confirmation, *, back_up_authorities: bool | None, undo: bool
+    target: Target,
+    confirmation: Confirmation,
+    *,
+    back_up_authorities: bool | None,
+    rehearse: bool | None,
+    undo: bool,
 ) -> None:
     """Let Regrow save etcd each hour, and show its members. For kubeadm with stacked etcd.
 
@@ -83,14 +94,16 @@ def protect(
 
     Run it again after an update of Regrow, and for a new control plane outside any group.
     """
-    if undo and back_up_authorities is not None:
+    if undo and (back_up_authorities, rehearse) != (None, None):
         raise click.UsageError("--undo goes with no other choice. The backups stay.")
     from regrow.existing import protecting
 
     if undo:
         protecting.undo(target, confirmation)
     else:
-        protecting.protect(target, confirmation, back_up_authorities=back_up_authorities)
+        protecting.protect(
+            target, confirmation, back_up_authorities=back_up_authorities, rehearse=rehearse
+        )
 
 
 @click.command()

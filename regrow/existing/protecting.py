@@ -36,7 +36,7 @@ from infra.deployment.control_plane_stacks import (
     programs_template,
 )
 from infra.deployment.previous import Origin, read_previous
-from infra.deployment.settings import AUTHORITIES_KEY, CONTROL_PLANES, PROTECTS
+from infra.deployment.settings import AUTHORITIES_KEY, CONTROL_PLANES, PROTECTS, REHEARSE
 from infra.deployment.stack import describe, remove_stack, standing
 from infra.deployment.stack_changes import stack_changes
 from infra.deployment.template_files import SNAPSHOTS
@@ -75,7 +75,11 @@ _STACK = "control-planes"
 
 
 def protect(
-    target: Target, confirmation: Confirmation, *, back_up_authorities: bool | None
+    target: Target,
+    confirmation: Confirmation,
+    *,
+    back_up_authorities: bool | None,
+    rehearse: bool | None,
 ) -> None:
     cluster = _connect(target)
     refuse_other_kinds(cluster)
@@ -86,8 +90,16 @@ def protect(
     require_checks(f"the control planes of {cluster.name}", checks(cluster, profiles, roles))
     if back_up_authorities is None:
         back_up_authorities = AUTHORITIES_KEY in cluster.previous.settings
+    if rehearse is None:
+        rehearse = cluster.previous.settings.get(REHEARSE) == "yes"
     asks = confirmation.asks_at_terminal
-    plan = _plan(cluster, roles.values(), back_up_authorities=back_up_authorities, asks=asks)
+    plan = _plan(
+        cluster,
+        roles.values(),
+        back_up_authorities=back_up_authorities,
+        rehearse=rehearse,
+        asks=asks,
+    )
     confirmation.about(target.account, cluster.place).approve(plan)
     carry_out(plan)
     if not plan.is_empty:
@@ -96,6 +108,9 @@ def protect(
         f"\nRegrow saves the etcd of {cluster.name}.",
         f"To see its members and its last snapshot:  {follow_up('regrow', 'etcd')}",
     ]
+    if not rehearse:
+        rehearsing = follow_up("regrow", "protect", "--rehearse")
+        lines.append(f"To prove each day that a restore works:    {rehearsing}")
     if cluster.previous.protection is not Protection.HEAL:
         undoing = follow_up("regrow", "protect", "--undo")
         lines += [
@@ -110,6 +125,7 @@ def _plan(
     roles: Iterable[MachineRole],
     *,
     back_up_authorities: bool,
+    rehearse: bool,
     asks: bool,
 ) -> Plan:
     name, account, previous = cluster.name, cluster.account, cluster.previous
@@ -123,6 +139,7 @@ def _plan(
     programs = list(_stack_changes(cluster, "programs", programs_template(name), {}))
     machines = running(cluster.control_plane_instances)
     key = key_alias(name) if back_up_authorities else None
+    settings = {CONTROL_PLANES: stage.value, AUTHORITIES_KEY: key}
     changes = [
         *_stack_changes(cluster, "snapshots", SNAPSHOTS.read_text(), of_backups),
         *_stack_changes(cluster, _STACK, documents, {"ClusterName": name, STAGE: stage.value}),
@@ -131,13 +148,14 @@ def _plan(
         delivery(name, machines, account.client("ssm"), is_new=is_new or bool(programs), asks=asks),
         *rights_changes(previous, PROTECTS, {CONTROL_PLANES: stage.value}),
         *_tag_changes(cluster),
-        *settings_changes(previous, {CONTROL_PLANES: stage.value, AUTHORITIES_KEY: key}),
+        *settings_changes(previous, settings | {REHEARSE: "yes" if rehearse else None}),
     ]
     lines = [
         f"From now on Regrow will, on the control planes of {name}:",
         "store a verified snapshot of etcd each hour, and keep it for 30 days",
         "keep the newest good snapshot until you remove it",
         *(["save the keys of the certificate authorities"] if back_up_authorities else []),
+        *(["rehearse a restore each day, with a second etcd in a scratch folder"] * rehearse),
         "watch etcd's members, and send alerts",
         "restore etcd on a survivor, but only if you run `regrow restore`",
     ]
@@ -202,7 +220,7 @@ def undo(target: Target, confirmation: Confirmation) -> None:
         raise UserMustActError(f"Regrow heals the control planes. Run first: {observe}")
     instances = cluster.control_plane_instances
     changes = [
-        *settings_changes(previous, {CONTROL_PLANES: None, AUTHORITIES_KEY: None}),
+        *settings_changes(previous, dict.fromkeys((CONTROL_PLANES, AUTHORITIES_KEY, REHEARSE))),
         # The tags go at once. Otherwise the functions would send alerts that they cannot ask etcd.
         *_tag_removals(groups, instances, account),
         *(rights_changes(previous, PROTECTS, {}) if PROTECTS in previous.parameters else ()),

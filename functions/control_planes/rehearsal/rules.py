@@ -30,17 +30,21 @@ _ANSWERS_WITHIN = timedelta(minutes=2)
 def subject_of(ready: Readiness, settings: Settings) -> str:
     """Return a text that changes with everything that can break a restore."""
     snapshot = ready.snapshot
-    parts = [settings.version, settings.authorities_key]
+    parts = [
+        settings.version,
+        settings.authorities_key,
+        str(settings.policy.frequent_snapshot_every),
+    ]
     parts += [one.fingerprint for one in ready.launches.values() if isinstance(one, Launches)]
     if snapshot:
-        parts += [str(snapshot.versions), *(one[:8] for one in snapshot.authorities)]
-        parts += [str(snapshot.authorities_saved), str(snapshot.is_compressed)]
+        parts += [str(snapshot.versions), str(snapshot.authorities_saved)]
+        parts += [one[:8] for one in snapshot.authorities]
     return " ".join(parts)
 
 
 def why_due(ready: Readiness, settings: Settings, now: datetime) -> str | None:
     verdict = ready.rehearsals.verdict
-    if not settings.policy.rehearses:
+    if not (settings.policy.rehearses and ready.is_initialised):
         return None
     if verdict is None:
         return "no restore was rehearsed yet"

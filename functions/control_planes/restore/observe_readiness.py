@@ -59,6 +59,8 @@ def read_readiness(
 
 
 def _with_launches(ready: Readiness, ports: Ports) -> Readiness:
+    if read_or_unknown(ports.backups.first_control_plane) is None:
+        return replace(ready, is_initialised=False)
     launches = {
         group.name: read_or_unknown(partial(ports.launch_templates.launches, group))
         for group in ready.groups

@@ -23,6 +23,7 @@ from functions.domain.snapshots import PassedOver, blames_snapshot
 from functions.settings import Settings
 
 _SNAPSHOT, _SURVIVOR = (RemedyKind.SNAPSHOT,), (RemedyKind.SURVIVOR,)
+_BOTH = (*_SURVIVOR, *_SNAPSHOT)
 _NO_TEMPLATE = re.compile(r"InvalidLaunchTemplate\S*NotFound|has no version")
 
 
@@ -56,6 +57,7 @@ class Readiness:
     snapshot: StoredSnapshot | None
     rehearsals: Rehearsals
     passed_over: tuple[PassedOver, ...] = ()
+    is_initialised: bool = True
     is_stored: bool | Unknown | None = None
     authorities: frozenset[str] | Unknown | None = None
     key_state: str | Unknown | None = None
@@ -72,6 +74,8 @@ class Readiness:
 
 
 def obstacles(ready: Readiness, settings: Settings) -> list[RestoreObstacle]:
+    if not ready.is_initialised:
+        return [RestoreObstacle("`regrow create` has not initialised this cluster", against=_BOTH)]
     return [
         *_of_cluster(ready, settings),
         *of_backups(ready, settings),
@@ -82,16 +86,14 @@ def obstacles(ready: Readiness, settings: Settings) -> list[RestoreObstacle]:
 
 
 def _of_cluster(ready: Readiness, settings: Settings) -> Iterator[RestoreObstacle]:
-    both, evidence = (*_SURVIVOR, *_SNAPSHOT), ready.evidence
+    evidence = ready.evidence
     desired = evidence.desired if evidence else sum(one.desired_machines for one in ready.groups)
     if settings.policy.is_protected:
         yield RestoreObstacle("only by hand, if no control plane is left")
     else:
-        if evidence and not evidence.is_initialised:
-            yield RestoreObstacle("`regrow create` has not initialised this cluster", against=both)
         if not all(map(settings.policy.mode.acts_on, ready.groups)):
             remedy = "let Regrow heal their group"
-            yield RestoreObstacle("Regrow only observes the control planes", remedy, against=both)
+            yield RestoreObstacle("Regrow only observes the control planes", remedy, against=_BOTH)
         if blocker := snapshot_blocker(ready.snapshot):
             remedy = "set back_up_authorities = true in the cluster's file"
             yield RestoreObstacle(blocker, "" if settings.authorities_key else remedy)

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from tests.unit.functions.fake_world import World
 
 FIRST_CLUSTER = "f1"
-VERSIONS = {"kubernetes": "1.34.3", "etcd": "3.6.8"}
+VERSIONS = {"kubernetes": "1.36.3", "etcd": "3.6.8"}
 AUTHORITIES = tuple(digit * 64 for digit in "abcd")
 BOOTS_IN = timedelta(seconds=30)
 REHEARSES_IN = timedelta(seconds=25)
