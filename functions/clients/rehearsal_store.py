@@ -10,7 +10,7 @@ import json
 from datetime import datetime
 from typing import Any
 
-from functions.clients.restore_store import passed_over_of, snapshot_of, to_json
+from functions.clients.restore_store import passed_over_of, snapshot_of, time_or_none, to_json
 from functions.clients.table import Table
 from functions.domain.rehearsal import Rehearsal, RehearsalReport, Rehearsals, Result
 from functions.errors import ConflictError
@@ -26,15 +26,16 @@ class RehearsalStore:
         if item is None:
             return Rehearsals()
         record = json.loads(item["record"])
-        checked_at = record["checked_at"]
         return Rehearsals(
             version=record["version"],
             open=_rehearsal_of(record["open"]),
             last=_rehearsal_of(record["last"]),
             verdict=_rehearsal_of(record["verdict"]),
-            checked_at=datetime.fromisoformat(checked_at) if checked_at else None,
+            checked_at=time_or_none(record["checked_at"]),
             waits_for=record["waits_for"],
             passed_over=passed_over_of(record),
+            failures=record["failures"],
+            proven_at=time_or_none(record["proven_at"]),
         )
 
     def save_rehearsals(self, rehearsals: Rehearsals) -> None:

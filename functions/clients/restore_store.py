@@ -69,8 +69,8 @@ class RestoreStore:
             kind=RemedyKind(record["kind"]),
             survivors=tuple(record["survivors"]),
             broken_hosts=tuple(record["broken_hosts"]),
-            snapshot_at=_time_or_none(record["snapshot_at"]),
-            data_not_older_than=_time_or_none(record.get("data_not_older_than")),
+            snapshot_at=time_or_none(record["snapshot_at"]),
+            data_not_older_than=time_or_none(record.get("data_not_older_than")),
             chosen=snapshot_of(record.get("chosen")),
         )
 
@@ -127,7 +127,7 @@ def _restore_of(record: dict[str, Any]) -> Restore:
             survivors=tuple(remedy["survivors"]),
             snapshot=snapshot_of(remedy["snapshot"]),
             keeps_instances=remedy.get("keeps_instances", False),
-            data_not_older_than=_time_or_none(remedy.get("data_not_older_than")),
+            data_not_older_than=time_or_none(remedy.get("data_not_older_than")),
             floor=snapshot_of(remedy.get("floor")),
             is_chosen=remedy.get("is_chosen", False),
             ending=tuple(remedy.get("ending", ())),
@@ -138,14 +138,14 @@ def _restore_of(record: dict[str, Any]) -> Restore:
             RestoreStep(Stage(step["stage"]), datetime.fromisoformat(step["at"]), step["text"])
             for step in record["steps"]
         ),
-        requested_at=_time_or_none(record["requested_at"]),
+        requested_at=time_or_none(record["requested_at"]),
         source=_source_of(source) if source else None,
         waits_for=record["waits_for"],
         notes=tuple(record["notes"]),
         is_reported=record["is_reported"],
         damaged=tuple(record["damaged"]),
         retired=tuple(record["retired"]),
-        automatic_after=_time_or_none(record["automatic_after"]),
+        automatic_after=time_or_none(record["automatic_after"]),
         stopped=record.get("stopped", ""),
         warning=record.get("warning", ""),
         corrupt=tuple(record.get("corrupt", ())),
@@ -187,5 +187,5 @@ def snapshot_of(record: dict[str, Any] | None) -> StoredSnapshot | None:
     )
 
 
-def _time_or_none(text: str | None) -> datetime | None:
+def time_or_none(text: str | None) -> datetime | None:
     return datetime.fromisoformat(text) if text else None

@@ -54,6 +54,7 @@ class Rehearsals:
     - `open`: a rehearsal whose machine may still read the backup.
     - `last`: the last one that has ended.
     - `verdict`: the last one that has passed or failed.
+    - `failures`: how many have failed since one has passed, with the snapshot of `proven_at`.
     - `checked_at`: when a pass has last decided whether one begins. That answers each request.
     - `waits_for`: why none has begun then.
     - `passed_over`: the snapshots that have failed.
@@ -66,3 +67,5 @@ class Rehearsals:
     checked_at: datetime | None = None
     waits_for: str = ""
     passed_over: tuple[PassedOver, ...] = ()
+    failures: int = 0
+    proven_at: datetime | None = None

@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from functions.domain.durations import duration_text
 from functions.domain.etcd import API_SERVER, ETCD, Snapshot, StaticPod, StoredSnapshot
 from functions.domain.facts import Unknown
+from functions.domain.printable import excerpt
 
 # SSM delivers the command within 30 s. Its document stops the command after two minutes.
 SNAPSHOT_ENDS_WITHIN = timedelta(minutes=3)
@@ -23,7 +24,9 @@ _DAMAGE = re.compile(
     r"|describes another|description is not valid|of another cluster|no namespace|etcd's quota"
 )
 TOO_LARGE = "its data needs more than etcd's quota, so a new machine could write nothing"
-_MOST_PASSED_OVER = 20
+_NO_ROOM = re.compile("No space left|out of memory|cannot allocate memory", re.IGNORECASE)
+# This is more than a restore looks at, so that none is offered twice.
+_MOST_FAILURES = 60
 
 
 @dataclass(frozen=True)
@@ -37,7 +40,7 @@ class PassedOver:
 
     @classmethod
     def failed(cls, snapshot: StoredSnapshot, error: str) -> PassedOver:
-        reason = f"the snapshot {snapshot.key} has failed ({error})"
+        reason = f"the snapshot {snapshot.key} has failed ({excerpt(error, 160)})"
         return cls(snapshot.at, snapshot.at, reason, has_failed=True)
 
     @classmethod
@@ -50,12 +53,19 @@ class PassedOver:
 
 
 def with_passed_over(earlier: Iterable[PassedOver], new: PassedOver) -> tuple[PassedOver, ...]:
-    return (*earlier, new)[-_MOST_PASSED_OVER:]
+    """The snapshot right before a rejection is the operator's choice, whatever came earlier."""
+    spans = list(earlier)
+    if not new.has_failed:
+        before_chosen = new.first - timedelta(seconds=2)
+        spans = [replace(one, last=min(one.last, before_chosen)) for one in spans]
+    spans = [one for one in (*spans, new) if one.first <= one.last]
+    failures = [one for one in spans if one.has_failed][-_MOST_FAILURES:]
+    return (*(one for one in spans if not one.has_failed), *failures)
 
 
 def blames_snapshot(error: str) -> bool:
     """Return whether another machine would fail on the snapshot too. A full disk is no reason."""
-    return bool(_DAMAGE.search(error))
+    return bool(_DAMAGE.search(error)) and not _NO_ROOM.search(error)
 
 
 @dataclass(frozen=True)

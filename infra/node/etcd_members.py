@@ -18,7 +18,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from .failures import NodeError, NoRoomError
+from .failures import NodeError, UnfinishedError
 from .machine import locked, run
 
 LOCAL = "https://127.0.0.1:2379"
@@ -409,7 +409,7 @@ def require_space(what: str, size_bytes: int, folder: Path) -> None:
     """Raise NodeError unless `SPARE_BYTES` stay free, because etcd stops when it cannot write."""
     free_bytes = shutil.disk_usage(folder).free
     if free_bytes < size_bytes + SPARE_BYTES:
-        raise NoRoomError(
+        raise UnfinishedError(
             f"{what} needs {size_bytes >> 20} MiB and must leave {SPARE_BYTES >> 20} MiB, but "
             f"{folder} has {free_bytes >> 20} MiB left"
         )

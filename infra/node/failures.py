@@ -7,8 +7,8 @@ class NodeError(Exception):
     """The machine cannot take up its role. The text says why, and what helps."""
 
 
-class NoRoomError(NodeError):
-    """The disk or the memory is too small for a step, so it was not begun."""
+class UnfinishedError(NodeError):
+    """A step has lacked room or time, or was killed. That says nothing about its input."""
 
 
 class AwsError(NodeError):

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Any
 
-from .failures import NodeError, ProgramError
+from .failures import NodeError, ProgramError, UnfinishedError
 from .metadata import Identity
 
 IMAGE_FILE = Path("/etc/regrow/image.json")
@@ -36,6 +36,7 @@ CREDENTIAL_PROVIDER = Path("/etc/regrow/credential-provider/config.json")
 CONSOLE = Path("/dev/console")
 # Matches a bootstrap token in the output of any program.
 TOKEN = re.compile(r"\b[a-z0-9]{6}\.[a-z0-9]{16}\b")
+NO_ROOM = re.compile(r"^.*(no space left on device|out of memory).*$", re.IGNORECASE | re.MULTILINE)
 
 
 @dataclass(frozen=True)
@@ -372,11 +373,14 @@ def run(
     except OSError as problem:
         raise NodeError(f"{command[0]} cannot be started: {problem}") from problem
     except subprocess.TimeoutExpired as problem:
-        raise NodeError(f"{name} did not end within {timeout_s:.0f} s") from problem
+        raise UnfinishedError(f"{name} did not end within {timeout_s:.0f} s") from problem
     if done.returncode:
         output = done.stderr.strip() or done.stdout.strip()
         if done.returncode < 0:
-            raise NodeError(f"{name} was ended by signal {-done.returncode}: {output[-2000:]}")
+            signal = -done.returncode
+            raise UnfinishedError(f"{name} was ended by signal {signal}: {output[-2000:]}")
+        if lack := NO_ROOM.search(output):
+            raise UnfinishedError(f"{name} ended with {done.returncode}: {lack[0][-500:]}")
         raise ProgramError(name, done.returncode, output)
     return done.stdout
 

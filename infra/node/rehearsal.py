@@ -10,6 +10,7 @@ and each request that finds no worker.
 from __future__ import annotations
 
 import json
+import shutil
 import signal
 import time
 from collections.abc import Callable, Iterator
@@ -21,7 +22,7 @@ from typing import Any
 from . import processes, restored_etcd, scratch_etcd
 from .etcd_data import EtcdData
 from .etcd_members import SPARE_BYTES, Etcd, require_space
-from .failures import NodeError, NoRoomError
+from .failures import NodeError, UnfinishedError, UnreachableError
 from .machine import available_memory_mib, is_locked, locked, remove_folder, replace_file, run
 from .restore import SYSTEMD_S, Restore
 from .stored_snapshot import StoredSnapshot
@@ -31,6 +32,8 @@ ENDS_WITHIN_S = 1500.0
 LOW_PRIORITY = ("--slice=-.slice", "--property=CPUWeight=20", "--property=IOWeight=20")
 """A weight ranks a unit only within its slice, and the pods have theirs below the root."""
 _COUNTED = {"nodes": "minions", "namespaces": "namespaces", "secrets": "secrets"}
+_KEPT_FREE = 0.16
+"""By default, the kubelet evicts pods below 15 % ("Node-pressure Eviction", hard thresholds)."""
 _WATCHED_EVERY_S = 0.5
 _READ_S = 60.0
 
@@ -81,9 +84,11 @@ class Rehearsal:
                 self._remove_scratch()
                 with _interrupted_if(lambda: self._reason_to_end(begun)):
                     result = {"state": PASSED, **self._rehearse(begun)}
-            except (_GivesWayError, NoRoomError) as reason:
-                result = {"state": POSTPONED, "error": str(reason)}
-            except (NodeError, OSError, scratch_etcd.EndedError) as problem:
+            except (_GivesWayError, UnfinishedError, UnreachableError, OSError) as reason:
+                result = {"state": POSTPONED, "error": str(reason)[-1000:]}
+            except scratch_etcd.EndedError as end:
+                result = {"state": POSTPONED if end.was_killed else FAILED, "error": str(end)}
+            except NodeError as problem:
                 result = {"state": FAILED, "error": str(problem)[-1000:]}
             finally:
                 self._remove_scratch()
@@ -94,7 +99,7 @@ class Rehearsal:
 
     def _rehearse(self, record: Record) -> Record:
         joining, pods = self.restore.replacement, self.restore.pods
-        self._require_room(self.restore.etcd().own_status().db_size)
+        self._require_room(EtcdData(pods.data).database.stat().st_size)
         replace_file(self._removed_at_boot, f"R! {self.folder}\n")
         self.folder.mkdir(mode=0o700)
         snapshot = StoredSnapshot(
@@ -123,10 +128,12 @@ class Rehearsal:
 
     def _require_room(self, database_bytes: int) -> None:
         """The disk gets the download, its content and the restored copy. etcd maps that copy."""
-        require_space("a rehearsal", 3 * database_bytes, self.folder.parent)
+        kept_bytes = int(_KEPT_FREE * shutil.disk_usage(self.folder.parent).total)
+        what = f"a rehearsal, with {_KEPT_FREE:.0%} of the disk for the kubelet,"
+        require_space(what, 3 * database_bytes + kept_bytes, self.folder.parent)
         needed_mib, available_mib = (database_bytes + SPARE_BYTES) >> 20, available_memory_mib()
         if available_mib < needed_mib:
-            raise NoRoomError(
+            raise UnfinishedError(
                 f"a rehearsal needs {needed_mib} MiB of memory, but {available_mib} MiB are left"
             )
 
@@ -138,6 +145,9 @@ class Rehearsal:
             return "an upgrade or the upkeep needs the machine"
         if available_memory_mib() < SPARE_BYTES >> 21:
             return "the machine runs out of memory"
+        disk = shutil.disk_usage(self.folder.parent)
+        if disk.free < _KEPT_FREE * disk.total:
+            return "the disk runs out of room"
         if time.time() > begun["requested_s"] + ENDS_WITHIN_S:
             return f"it has not ended within {ENDS_WITHIN_S / 60:.0f} minutes"
         return None if self._read() == begun else "it was stopped"
@@ -146,7 +156,7 @@ class Rehearsal:
         properties = (
             "SyslogIdentifier=regrow-rehearsal",
             "OOMScoreAdjust=1000",
-            f"ExecStopPost=flock --nonblock {self._work_lock} rm -rf {self.folder}",
+            f"ExecStopPost=/usr/bin/flock --nonblock {self._work_lock} rm -rf {self.folder}",
         )
         unit = ["--no-block", "--collect", *LOW_PRIORITY, *(f"--property={p}" for p in properties)]
         program = self.restore.services.program()

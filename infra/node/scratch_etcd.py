@@ -14,7 +14,7 @@ from pathlib import Path
 from .etcd_data import EtcdData
 from .etcd_members import Etcd, Membership, read_membership
 from .etcd_tools import serving_etcd
-from .failures import NodeError
+from .failures import UnfinishedError
 from .static_pods import ETCD, StaticPods
 
 NAME = "rehearsal"
@@ -34,13 +34,17 @@ class _ScratchEtcd(Etcd):
 class EndedError(Exception):
     """The scratch etcd has ended. This is no NodeError, so that nothing waits for it."""
 
+    def __init__(self, exit_code: int) -> None:
+        super().__init__(f"the scratch etcd has ended with {exit_code}")
+        self.was_killed = exit_code < 0
+
 
 @contextmanager
 def scratch_etcd(data: Path, pods: StaticPods) -> Iterator[Callable[[], Etcd]]:
     """Start etcd on this restored folder, with the quota of the serving one."""
     serving = serving_etcd(EtcdData(pods.data).database)
     if serving is None:
-        raise NodeError("no etcd runs on this machine")
+        raise UnfinishedError("no etcd runs on this machine")
     flags = {
         "name": NAME,
         "data-dir": data,
@@ -59,7 +63,7 @@ def scratch_etcd(data: Path, pods: StaticPods) -> Iterator[Callable[[], Etcd]]:
 
         def connect() -> Etcd:
             if etcd.poll() is not None:
-                raise EndedError(f"the scratch etcd has ended with {etcd.returncode}")
+                raise EndedError(etcd.returncode)
             # The path of a socket may have only 107 characters.
             return _ScratchEtcd(f"unix:///proc/{etcd.pid}/cwd/{_CLIENT_SOCKET}")
 

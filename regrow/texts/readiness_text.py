@@ -21,14 +21,18 @@ def in_status(overview: Answer) -> Iterator[str]:
     if not ready or overview.get("restore") or overview.get("quorum_lost_since"):
         return
     yield ""
-    against = ready["against_snapshot"][1:] if ready["protected"] else ready["against_snapshot"]
+    against, when = ready["against_snapshot"], " if all control planes are lost"
+    if ready["protected"]:
+        # The first obstacle is that Regrow needs a survivor here.
+        against, when = ready["against_survivor"] + against[1:], ""
     if against:
-        when = "" if ready["against_survivor"] else " if all control planes are lost"
-        yield f"Restore: not possible{'' if ready['protected'] else when}: {'; '.join(against)}"
+        when = "" if ready["against_survivor"] else when
+        yield f"Restore: not possible{when}: {'; '.join(against)}"
         yield from (f"  {line}" for line in remedies(ready))
         return
     parts = ["only on a survivor"] * ready["protected"] + [rehearsed(ready, overview["at"])]
-    if seconds := ready["loses_at_most_s"]:
+    has_failed = (ready["rehearsals"]["verdict"] or {}).get("result") == "failed"
+    if not has_failed and (seconds := ready["loses_at_most_s"]):
         loss = f"{seconds} s" if seconds < 120 else duration_text(timedelta(seconds=seconds))
         parts.append(f"would lose at most {loss} of writes")
     yield f"Restore: {'; '.join(parts)}"

@@ -118,7 +118,20 @@ def test_no_restore_begins_below_a_revision_that_clients_have_seen():
         cluster.recover()
 
 
-def test_with_a_new_table_the_bucket_is_searched_and_the_operator_decides():
+def test_a_second_choice_ends_the_rejection_of_that_snapshot():
+    cluster = running()
+    world = cluster.world
+    first, second = world.now - 8 * MINUTE, world.now - 3 * MINUTE
+    world.disks.timer_error = "the restored cluster takes no snapshot"
+    world.full_disks = world.full_disks | {f"i-{n:017x}" for n in range(0x200)}
+    go_back(cluster, first)
+    chosen = go_back(cluster, second)["snapshot"]
+    lose_all(cluster)
+    assert cluster.shown().snapshot.key == chosen["key"]
+
+
+@pytest.mark.parametrize("has_survivor", [False, True])
+def test_with_a_new_table_the_bucket_is_searched_and_the_operator_decides(has_survivor):
     cluster = running()
     world = cluster.world
     newest = world.disks.frequent[-1]
@@ -127,7 +140,10 @@ def test_with_a_new_table_the_bucket_is_searched_and_the_operator_decides():
     world.snapshots.clear()
     world.records.clear()
     world.lasting_snapshot = world.disks.stored_membership = None
-    lose_all(cluster)
+    cluster.lose(SECOND, THIRD, *[FIRST] * (not has_survivor))
+    if has_survivor:
+        cluster.change_data(FIRST, behind=600)
+    cluster.run(5 * MINUTE)
     assert (cluster.stage, cluster.obstacle) == (None, Obstacle.OLD_SNAPSHOT)
     assert command(cluster, do="snapshots")["snapshots"][0]["key"] == newest.key
     assert restore(cluster)["snapshot"]["key"] == newest.key

@@ -166,6 +166,22 @@ def test_a_damaged_snapshot_gets_one_alert_and_no_restore_takes_it():
     assert cluster.lacks() is None
 
 
+def test_two_damaged_snapshots_in_a_row_speak_against_all_but_the_proven_ones():
+    cluster = running()
+    disks = cluster.world.disks
+    proven = disks.rehearsals.verdict.snapshot
+    for one in disks.bucket.values():
+        one.is_damaged = one.at > proven.at
+    disks.timer_error = "no intact snapshot comes"
+    rehearse(cluster)
+    assert "would lose" not in status(cluster)[0]
+    assert cluster.command(dry_run=True)["readiness"]["against_snapshot"] == []
+    rehearse(cluster)
+    assert status(cluster)[0].startswith("Restore: not possible")
+    at = proven.at.isoformat()
+    assert cluster.command(dry_run=True, at=at)["readiness"]["against_snapshot"] == []
+
+
 def test_a_machine_without_room_leaves_it_to_another_and_only_all_cause_an_alert():
     cluster = running()
     disks = cluster.world.disks

@@ -123,7 +123,11 @@ def postponed(running: Rehearsal, reason: str, now: datetime) -> Rehearsal:
 def closed(stored: Rehearsals, ended: Rehearsal) -> Rehearsals:
     result, error = ended.report.result, ended.report.error
     stored = replace(stored, open=None, last=ended)
-    if result is Result.FAILED and blames_snapshot(error):
+    if result is Result.POSTPONED:
+        return stored
+    if result is Result.PASSED:
+        return replace(stored, verdict=ended, failures=0, proven_at=ended.snapshot.at)
+    if blames_snapshot(error):
         failed = PassedOver.failed(ended.snapshot, error)
         stored = replace(stored, passed_over=with_passed_over(stored.passed_over, failed))
-    return stored if result is Result.POSTPONED else replace(stored, verdict=ended)
+    return replace(stored, verdict=ended, failures=stored.failures + 1)

@@ -50,6 +50,8 @@ def read_readiness(
         key_state = pool.submit(read_or_unknown, lambda: backups.key_state(key) if key else None)
         if not settings.policy.is_protected:
             ready = _with_launches(ready, ports)
+        elif stored := ports.store.membership():
+            ready = replace(ready, voters=sum(member.voter for member in stored.members))
     return replace(
         ready,
         is_stored=is_stored.result(),

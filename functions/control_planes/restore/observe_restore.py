@@ -81,8 +81,7 @@ def evidence_of(
     without_api = {machine.id for machine in machines if machine.unstarted_restore}
     passed_over = (*(last.passed_over if last else ()), *ports.store.rehearsals().passed_over)
     offer = offered_snapshots(ports.store, passed_over, now)
-    has_data = has_quorum or any(machine.is_survivor for machine in machines)
-    if first and not has_data and offer == Offer():
+    if (first or is_protected) and not has_quorum and offer == Offer():
         offer = _from_bucket(passed_over, ports, now)
     return Evidence(
         at=now,

@@ -15,7 +15,7 @@ from functions.domain.etcd import StoredSnapshot, Versions
 from functions.domain.facts import Absent, Unknown
 from functions.domain.outdated import Launches
 from functions.domain.printable import names, printable
-from functions.domain.rehearsal import Rehearsals, Result
+from functions.domain.rehearsal import Rehearsals
 from functions.domain.resources import LAUNCH_PROCESS, VERSION_TAG, Group
 from functions.domain.restore import Evidence, OldImage, RemedyKind
 from functions.domain.restrictions import NEEDED_TO_REPLACE, resume_command
@@ -47,6 +47,7 @@ class Readiness:
 
     - `groups`: the groups of control planes.
     - `snapshot`: the one that a restore would take. `is_stored` says whether the bucket has it.
+    - `voters`: how many a protected etcd has, because its machines may be in no group.
     - `authorities`: the fingerprints of the saved ones.
     - `key_state`: the KeyState of their KMS key, or `Deleted`.
     - `launches`: what each group would launch, and `images` the tags of these AMIs.
@@ -58,6 +59,7 @@ class Readiness:
     rehearsals: Rehearsals
     passed_over: tuple[PassedOver, ...] = ()
     is_initialised: bool = True
+    voters: int = 0
     is_stored: bool | Unknown | None = None
     authorities: frozenset[str] | Unknown | None = None
     key_state: str | Unknown | None = None
@@ -86,8 +88,8 @@ def obstacles(ready: Readiness, settings: Settings) -> list[RestoreObstacle]:
 
 
 def _of_cluster(ready: Readiness, settings: Settings) -> Iterator[RestoreObstacle]:
-    evidence = ready.evidence
-    desired = evidence.desired if evidence else sum(one.desired_machines for one in ready.groups)
+    in_groups = sum(group.desired_machines for group in ready.groups)
+    desired = ready.evidence.desired if ready.evidence else max(in_groups, ready.voters)
     if settings.policy.is_protected:
         yield RestoreObstacle("only by hand, if no control plane is left")
     else:
@@ -97,7 +99,7 @@ def _of_cluster(ready: Readiness, settings: Settings) -> Iterator[RestoreObstacl
         if blocker := snapshot_blocker(ready.snapshot):
             remedy = "set back_up_authorities = true in the cluster's file"
             yield RestoreObstacle(blocker, "" if settings.authorities_key else remedy)
-    if desired == 1 and (evidence or not settings.policy.is_protected):
+    if desired == 1:
         yield RestoreObstacle("a single control plane leaves no survivor", against=_SURVIVOR)
 
 
@@ -162,11 +164,15 @@ def _of_image(
 
 
 def _of_rehearsal(ready: Readiness) -> Iterator[RestoreObstacle]:
-    """If a snapshot was to blame, a restore takes another one."""
-    report = ready.rehearsals.verdict.report if ready.rehearsals.verdict else None
-    if report and report.result is Result.FAILED and not blames_snapshot(report.error):
+    """If one snapshot was to blame, a restore takes another. Two speak against all later ones."""
+    stored, snapshot = ready.rehearsals, ready.snapshot
+    if not stored.failures or stored.verdict is None:
+        return
+    error = stored.verdict.report.error
+    is_older = snapshot and stored.proven_at and snapshot.at <= stored.proven_at
+    if not blames_snapshot(error) or (stored.failures > 1 and not is_older):
         remedy = "remove that cause, and run: regrow restore --rehearse"
-        yield RestoreObstacle(f"the last rehearsal has failed: {report.error}", remedy)
+        yield RestoreObstacle(f"the last rehearsal has failed: {error}", remedy)
 
 
 def _of_machines(evidence: Evidence, snapshot: StoredSnapshot | None) -> Iterator[RestoreObstacle]:

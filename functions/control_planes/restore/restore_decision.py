@@ -332,6 +332,7 @@ def _from_freshest(
     bound = max(current_at - _USUAL_LAG, floor.at if floor else NEVER)
     if _is_fresher(snapshot, survivors):
         reason += ", and the snapshot is newer"
+        reason += f" ({evidence.caveat})" if evidence.caveat else ""
         if floor and _is_fresher(floor, survivors):
             kind, bound = RemedyKind.SNAPSHOT, floor.at
             reason += "" if floor == snapshot else _NEWEST_UNFIT

@@ -15,7 +15,7 @@ from functions.domain.rehearsal import Result
 from functions.domain.snapshots import blames_snapshot
 from infra.node import processes
 from infra.node.backups import PAIRS, Authorities
-from infra.node.failures import NodeError, NoRoomError
+from infra.node.failures import NodeError, UnfinishedError
 from infra.node.machine import available_memory_mib, is_locked, locked, replace_file
 from infra.node.rehearsal import Rehearsal
 from infra.node.retrying import retry_until
@@ -143,10 +143,10 @@ def test_it_needs_room_on_the_disk_and_in_memory(found):
     (plane.root / "state").mkdir()
     require_room = Rehearsal(plane.restore)._require_room
     require_room(1 << 20)
-    with pytest.raises(NoRoomError, match="MiB and must leave"):
+    with pytest.raises(UnfinishedError, match="MiB and must leave"):
         require_room(shutil.disk_usage(plane.root).free // 3)
-    if 4 * (available_memory_mib() << 20) < shutil.disk_usage(plane.root).free:
-        with pytest.raises(NoRoomError, match="MiB of memory"):
+    if 8 * (available_memory_mib() << 20) < shutil.disk_usage(plane.root).free:
+        with pytest.raises(UnfinishedError, match="MiB of memory"):
             require_room(available_memory_mib() << 20)
 
 
