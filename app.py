@@ -28,6 +28,7 @@ from functions.clients.aws import (
     CONFIG_OF_BUNDLES,
     CONFIG_OF_CALLS,
     CONFIG_OF_EARLY_CORDON,
+    CONFIG_OF_PART_CHECKS,
     LazyClient,
 )
 from functions.clients.backups import BackupsClient
@@ -118,13 +119,20 @@ def remediate(event: SQSEvent) -> None:
 
 @app.schedule(Rate(1, unit=Rate.MINUTES))
 def sweep(event: CloudWatchEvent) -> None:
+    from functions.clients.parts import PartsClient
     from functions.reconcile.lease_check import request_lease_checks
+    from functions.sweep.part_check import check_parts
     from functions.sweep.sweep import run_sweep
 
     with _log("sweep") as log:
-        request_lease_checks(_ports(log), _settings(), _now)
-        run_sweep(_ports(log), _settings(), now=_now())
-        _renew_tokens(log, "remediate", ["remediate", "read"])
+        began = _now()
+        try:
+            request_lease_checks(_ports(log), _settings(), _now)
+            run_sweep(_ports(log), _settings(), now=_now())
+            _renew_tokens(log, "remediate", ["remediate", "read"])
+        finally:
+            parts = PartsClient(lambda service: _client(service, CONFIG_OF_PART_CHECKS))
+            check_parts(parts, _ports(log), _settings(), now=began)
 
 
 @app.lambda_function()

@@ -115,6 +115,7 @@ class Settings:
     api_ca: str = ""
     eks_cluster: str = ""
     snapshot_bucket: str = ""
+    issuer_bucket: str = ""
     snapshot_every: timedelta = timedelta(hours=1)
     authorities_key: str = ""
     broken_wait: timedelta = timedelta(minutes=15)
@@ -253,6 +254,7 @@ class Settings:
             alert_level=reader.either(
                 "REGROW_ALERT_LEVEL", lambda name: reader.choice(name, AlertLevel.TROUBLE)
             ),
+            issuer_bucket=reader.deployed("REGROW_ISSUER_BUCKET"),
             custom_limits=reader.words("REGROW_LIMITS_CHANGED"),
             policy=Policy(
                 join_deadline=reader.seconds("REGROW_JOIN_DEADLINE_S", 480, 30, 7200),
@@ -466,6 +468,10 @@ class _Reader:
             )
             return ()
         return tuple(labels.items())
+
+    def deployed(self, name: str) -> str:
+        """Return a variable that only the deployment writes, and that may be missing."""
+        return self._text(name)
 
     def words(self, name: str) -> frozenset[str]:
         """Return the words of a variable. Only the deployment itself writes such variables."""

@@ -34,6 +34,10 @@ CONFIG_OF_CALLS = Config(
 CONFIG_OF_EARLY_CORDON = Config(
     connect_timeout=1, read_timeout=2, retries={"mode": "standard", "total_max_attempts": 1}
 )
+# A VPC may have no way to these services, and the next check comes anyway.
+CONFIG_OF_PART_CHECKS = Config(
+    connect_timeout=1, read_timeout=2, retries={"mode": "standard", "total_max_attempts": 1}
+)
 
 
 class LazyClient:

@@ -458,6 +458,16 @@ Resources:
         Resource: !Sub arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:regrow-${ClusterName}-approve
       # The checks of the Leases wait in the inbox until they are due.
       - {Effect: Allow, Action: "sqs:SendMessage", Resource: !GetAtt InboxQueue.Arn}
+      # It reports lost parts.
+      - Effect: Allow
+        Action: sqs:GetQueueAttributes
+        Resource: [!GetAtt PassQueue.Arn, !GetAtt PassDeadQueue.Arn, !GetAtt InboxQueue.Arn, !GetAtt InboxDeadQueue.Arn]
+      - Effect: Allow
+        Action: events:DescribeRule
+        Resource: !Sub arn:${AWS::Partition}:events:${AWS::Region}:${AWS::AccountId}:rule/regrow-${ClusterName}-events
+      - Effect: Allow
+        Action: s3:ListBucket
+        Resource: !Sub arn:${AWS::Partition}:s3:::regrow-${ClusterName}-issuer-????????????????
       # The sweep asks EC2 for Spot interruptions, because their events may be lost.
       - {Effect: Allow, Action: "ec2:DescribeSpotInstanceRequests", Resource: "*"}
       - Effect: Allow
@@ -758,6 +768,8 @@ Resources:
       - "autoscaling:Describe*"
       - "ec2:Describe*"
       - "elasticloadbalancing:Describe*"
+      - events:DescribeRule
+      - s3:ListBucket
       - "dynamodb:*"
       - "kms:*"
       - "logs:*"

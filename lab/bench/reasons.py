@@ -74,6 +74,9 @@ _REASONS: Mapping[str, Mapping[str, str]] = {
     "sweep": {
         "sns:Publish": "send an alert",
         "arc-zonal-shift:ListManagedResources": "read the zonal shifts of groups that allow them",
+        "events:DescribeRule": "check the event rule, every 30 minutes",
+        "sqs:GetQueueAttributes": "check that each queue exists, every 30 minutes",
+        "s3:ListObjectsV2": "check the issuer's public files, every 30 minutes",
         "autoscaling:DescribeAutoScalingGroups": "read all groups with their instances",
         "dynamodb:GetItem": "read earlier Lease readings, and what was reported",
         "dynamodb:PutItem": "write a Lease reading, its own time, and first records",

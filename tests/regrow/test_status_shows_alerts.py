@@ -36,6 +36,8 @@ PAST_EVENTS = {
     "launch-failed",
     "launches-shifted",
     "not-replaced",
+    # It lasts, but must not change the exit code of the status.
+    "part-missing",
     "rebooting",
     "replacing",
     # Regrow tries a restart once, and goes on with the next repair step.

@@ -19,6 +19,7 @@ from functions.clients.join_bundles import JoinBundlesClient
 from functions.clients.launch_templates import LaunchTemplatesClient
 from functions.clients.load_balancing import LoadBalancingClient
 from functions.clients.parameters import read_credentials, read_first_control_plane
+from functions.clients.parts import PartsClient
 from functions.clients.queues import QueuesClient
 from functions.clients.sns import AlertsClient
 from functions.clients.state_store import StateStore
@@ -307,6 +308,22 @@ CALLS: dict[str, tuple[set[str], Call]] = {
     "suspend launches": (
         {"remediate"},
         lambda edges: edges.autoscaling.suspend_launch(MASTERS, "a test", until=NOW),
+    ),
+    "look for the event rule": (
+        {"sweep"},
+        lambda edges: PartsClient(edges.client).has_enabled_rule(f"regrow-{CLUSTER}-events"),
+    ),
+    "look for a dead-letter queue": (
+        {"sweep"},
+        lambda edges: PartsClient(edges.client).has_queue(
+            edges.account.outputs["PassDeadQueueUrl"]
+        ),
+    ),
+    "look for the issuer's files": (
+        {"sweep"},
+        lambda edges: PartsClient(edges.client).has_issuer_files(
+            f"regrow-{CLUSTER}-issuer-{'0' * 16}"
+        ),
     ),
     "read zonal shifts": ({"remediate", "sweep"}, Edges.read_shifts),
     "suspend a refresh": (
