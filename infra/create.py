@@ -186,6 +186,7 @@ def make_stacks(
             stack.parameters,
             say,
             tags=checked.rules.tags,
+            session=session,
             autoscaling=autoscaling,
             watch=watch if stack.part == "cluster" else None,
         )

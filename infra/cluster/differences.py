@@ -6,21 +6,23 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from typing import Any
 
+from functions.clients.parts import PartsClient
+from functions.domain.facts import read_or_unknown
 from infra.cluster.backups import PROTECT, is_protected, what_protection_adds
 from infra.cluster.checking import Checked
 from infra.cluster.cluster_spec import ClusterSpec
 from infra.cluster.images import TO_BE_BUILT
 from infra.cluster.planned_stacks import OF_NEW_NETWORK, PlannedStack, network_stack, stacks_in
 from infra.deployment import names, template_files
-from infra.deployment.changes import old_and_new
-from infra.deployment.stack import deployed_template, outputs, parameters_of, standing
+from infra.deployment.changes import Action, old_and_new
+from infra.deployment.stack import deployed_template, lost_parts, outputs, parameters_of, standing
 from infra.deployment.stack_changes import (
     changed_parameters,
     changed_tags,
     changed_template,
     stack_changes,
 )
-from infra.workloads import roles, user_data
+from infra.workloads import issuer, roles, user_data
 
 _RISK_OF_OPTIONS = (
     "Warning: with a wrong option, no control plane can be replaced or restored. Renew now, "
@@ -46,13 +48,14 @@ class StackChange:
 
 
 def differences(
-    description: ClusterSpec, checked: Checked, cloudformation: Any
+    description: ClusterSpec, checked: Checked, cloudformation: Any, session: Any = None
 ) -> Iterator[StackChange]:
     """Compare each stack of the cluster with what the description asks for.
 
     `checked` is the result of `check` for this description. Only the parameters and resources of
     stacks are compared. The functions' code and settings, and the stack with the alarms, are not.
-    If the file has manifests, one more entry stands for them.
+    If the file has manifests, one more entry stands for them. With a `session`, this also looks for
+    parts that were deleted outside CloudFormation.
     """
     for planned in _stacks(description, checked, cloudformation):
         name = names.stack(description.name, planned.part)
@@ -66,8 +69,13 @@ def differences(
             continue
         changes = _changes(name, stack, planned, cloudformation) + notes
         changes += tuple(changed_tags(stack, checked.rules.tags))
-        action = "update" if changes else "keep"
-        yield StackChange(name, action, changes)
+        template = planned.template.read_text() if session else None
+        lost = lost_parts(cloudformation, stack, template, session)
+        if session and planned.part == issuer.PART:
+            changes += _of_issuer_files(planned.parameters["BucketName"], session)
+        has_changes = changes or any(one.action is not Action.CHECK for one in lost)
+        changes += tuple(f"{one.action} {one.subject}: {'; '.join(one.details)}" for one in lost)
+        yield StackChange(name, "update" if has_changes else "keep", changes)
     if checked.issuer:
         yield _of_pod_roles(description, checked, cloudformation)
     if description.manifests:
@@ -75,6 +83,11 @@ def differences(
         yield StackChange(
             "manifests", "create" if checked.new else action, checked.manifest_changes
         )
+
+
+def _of_issuer_files(bucket: str, session: Any) -> tuple[str, ...]:
+    has_files = read_or_unknown(lambda: PartsClient(session.client).has_issuer_files(bucket))
+    return (f"publish the missing public files in {bucket}",) if has_files is False else ()
 
 
 def _as_read(planned: PlannedStack, checked: Checked) -> Iterator[str]:

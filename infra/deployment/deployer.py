@@ -21,6 +21,7 @@ from infra.deployment.build_folder import cache
 from infra.deployment.chalice_project import (
     ENVIRONMENT,
     FUNCTIONS,
+    ISSUER_VARIABLE,
     LIMITS_VARIABLE,
     Network,
     Project,
@@ -41,6 +42,7 @@ from infra.deployment.configuring import (
 )
 from infra.deployment.control_plane_stacks import upkeep_template
 from infra.deployment.errors import DeploymentError
+from infra.deployment.forgotten_work import forgotten_work
 from infra.deployment.function_configuration import Configuration
 from infra.deployment.function_extras import extra_changes
 from infra.deployment.hook_timeouts import reject_long_deadlines
@@ -50,7 +52,7 @@ from infra.deployment.progress import Say
 from infra.deployment.resource_tags import tag_changes
 from infra.deployment.settings import API_SERVER, rights_parameters
 from infra.deployment.slack_webhook import slack_changes
-from infra.deployment.stack import describe, outputs, standing
+from infra.deployment.stack import describe, outputs, parameters_of, standing
 from infra.deployment.stack_changes import stack_changes
 from infra.deployment.template_files import REMEDIATOR
 from infra.deployment.verify import Deployed, verify
@@ -140,7 +142,13 @@ class Deployer:
         groups = AutoScalingClient(self._session.client("autoscaling")).groups(previous.cluster)
         changes = [
             *stack_changes(
-                name, previous.stack, REMEDIATOR.read_text(), parameters, formation, tags
+                name,
+                previous.stack,
+                REMEDIATOR.read_text(),
+                parameters,
+                formation,
+                tags,
+                self._session,
             ),
             *rebalancing_changes(previous.cluster, self._session.client("autoscaling")),
             # On an existing cluster, the command applies the rights with the user's kubeconfig.
@@ -158,7 +166,10 @@ class Deployer:
             self._project, self._session, tags, has_tokens=is_existing, expects_new=creates
         )
         summary = f"This deploys Regrow {self.version} for {previous.cluster}."
-        return Plan(changes, summary, list(self._notes()))
+        notes = list(self._notes())
+        if any(change.subject.startswith("table ") for change in changes):
+            notes += forgotten_work(groups)
+        return Plan(changes, summary, notes)
 
     def verify(self) -> list[Deployed]:
         """Return the functions, or raise DeploymentError if the account is not as planned."""
@@ -196,7 +207,21 @@ class Deployer:
         variables = {**self._settings, VERSION_VARIABLE: self.version}
         if changed := limits_variable(self._limits):
             variables[LIMITS_VARIABLE] = changed
+        if self._issuer_bucket:
+            variables[ISSUER_VARIABLE] = self._issuer_bucket
         return variables
+
+    @cached_property
+    def _issuer_bucket(self) -> str:
+        if API_SERVER in self._settings:
+            return ""
+        name = names.stack(self._previous.cluster, "issuer")
+        try:
+            stack = standing(name, self._session.client("cloudformation"))
+        except ClientError as refusal:
+            self._say(f"the sweep will not check the files of an issuer: {refusal}")
+            return ""
+        return parameters_of(stack or {}).get("BucketName", "")
 
     def _wanted(self, stack_outputs: Mapping[str, str]) -> Wanted:
         cluster = self._previous.cluster

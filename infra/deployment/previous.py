@@ -20,6 +20,7 @@ from infra.deployment.chalice_project import (
     CLUSTER_VARIABLE,
     ENVIRONMENT,
     FUNCTIONS,
+    ISSUER_VARIABLE,
     LIMITS_VARIABLE,
     Network,
 )
@@ -125,8 +126,8 @@ class PreviousDeployment:
 
     @property
     def unknown_settings(self) -> list[str]:
-        known = {CLUSTER_VARIABLE, LIMITS_VARIABLE, VERSION_VARIABLE, *ENVIRONMENT, *SETTINGS}
-        return sorted(self._variables.keys() - known)
+        known = {CLUSTER_VARIABLE, ISSUER_VARIABLE, LIMITS_VARIABLE, VERSION_VARIABLE}
+        return sorted(self._variables.keys() - {*known, *ENVIRONMENT, *SETTINGS})
 
     @cached_property
     def changed_limits(self) -> ChangedLimits:

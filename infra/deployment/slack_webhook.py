@@ -8,6 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import suppress
 
+from botocore.exceptions import ClientError
+
+from functions.clients.parts import means_missing
 from infra.deployment import names
 from infra.deployment.changes import Action, Change
 from infra.deployment.previous import PreviousDeployment
@@ -20,13 +23,15 @@ _SUBJECT = "alerts to Slack's incoming webhook"
 def slack_changes(previous: PreviousDeployment, url: str | None) -> Iterator[Change]:
     """Store the URL where only the function can read it, and subscribe the function.
 
-    An empty URL undoes both, and None changes nothing.
+    An empty URL undoes both, and None keeps the stored one.
     """
-    if url is None:
-        return
     ssm = previous.session.client("ssm")
     sns = previous.session.client("sns")
     parameter = names.parameter(previous.cluster, "slack-webhook")
+    if url is None:
+        if _has_lost_topic(previous) and ssm.get_parameters(Names=[parameter])["Parameters"]:
+            yield Change(Action.CREATE, _SUBJECT, lambda _: _subscribe(previous))
+        return
     stored = ssm.get_parameters(Names=[parameter], WithDecryption=True)["Parameters"]
     subscriptions = _subscriptions(previous)
 
@@ -49,10 +54,20 @@ def slack_changes(previous: PreviousDeployment, url: str | None) -> Iterator[Cha
         yield Change(Action.UPDATE, _SUBJECT, connect, ["another URL"])
 
 
+def _has_lost_topic(previous: PreviousDeployment) -> bool:
+    """The same plan creates such a topic again."""
+    try:
+        if topic_arn := previous.outputs.get("TopicArn"):
+            previous.session.client("sns").get_topic_attributes(TopicArn=topic_arn)
+    except ClientError as error:
+        return means_missing(error)
+    return False
+
+
 def _subscriptions(previous: PreviousDeployment) -> list[str]:
     topic_arn = previous.outputs.get("TopicArn")
     function = previous.functions.get("webhook")
-    if not topic_arn or not function:
+    if not topic_arn or not function or _has_lost_topic(previous):
         return []
     paginator = previous.session.client("sns").get_paginator("list_subscriptions_by_topic")
     return [

@@ -8,11 +8,14 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Any
 
+import boto3
 from botocore.exceptions import ClientError
 
 from functions.domain.printable import command_line
 from infra.deployment.attached_policies import detach_policies
+from infra.deployment.changes import Change
 from infra.deployment.errors import DeploymentError
+from infra.deployment.lost_parts import TYPES, part_changes
 from infra.deployment.progress import Say
 from infra.deployment.reports import (
     IN_PROGRESS,
@@ -21,6 +24,7 @@ from infra.deployment.reports import (
     describe_event,
     latest_change,
 )
+from infra.deployment.stack_values import StackValues
 from infra.deployment.template_files import Template, with_long_names
 
 Stack = dict[str, Any]
@@ -59,6 +63,7 @@ def ensure_stack(
     say: Say,
     *,
     tags: Mapping[str, str] | None = None,
+    session: Any = None,
     autoscaling: Any = None,
     watch: Watch | None = None,
     sleep: Callable[[float], None] = time.sleep,
@@ -69,6 +74,9 @@ def ensure_stack(
     group of the stack gets no machine. A stack without groups does not need it. `tags` are added
     to those of the stack, and an empty value removes one.
 
+    With a `template`, lost parts of the stack are created again first. `session` does that, and is
+    boto3's default session if it is None.
+
     The function waits for a change in progress, and then for its own change. A stack that a failed
     creation has left is deleted and created again. If SQS still blocks the name of a deleted queue,
     the function starts over after a minute.
@@ -76,7 +84,11 @@ def ensure_stack(
     Raises DeploymentError with the first failure if the change fails. It also does so if the stack
     is STUCK, and then names the command that frees the stack.
     """
-    stack = _stack_to_update(cloudformation, name, say)
+    stack = stable_stack(cloudformation, name, say)
+    # A lost part would fail the update, and its rollback too.
+    for change in lost_parts(cloudformation, stack, template, session):
+        change.carry_out(say)
+    stack = _stack_to_update(cloudformation, stack, name, say)
     entries = []
     for key, value in sorted(parameters.items()):
         entries.append({"ParameterKey": key, "ParameterValue": value})
@@ -124,6 +136,7 @@ def ensure_stack(
             parameters,
             say,
             tags=tags,
+            session=session,
             autoscaling=autoscaling,
             watch=watch,
             sleep=sleep,
@@ -136,12 +149,27 @@ def ensure_stack(
     raise DeploymentError(f"stack {name} ended as {status}: {reason}")
 
 
-def _stack_to_update(cloudformation: Any, name: str, say: Say) -> Stack | None:
-    """Return the stack once it can be updated, or None if it must be created.
+def lost_parts(
+    cloudformation: Any, stack: Stack | None, template: str | None, session: Any
+) -> list[Change]:
+    """Return what gives the stack the parts of its deployed template again.
+
+    `template` is the wanted one. Commands that keep the deployed one, such as `regrow observe`,
+    repair nothing, so that a denied repair cannot stop them.
+    """
+    if stack is None or not any(kind in (template or "") for kind in TYPES):
+        return []
+    if stack["StackStatus"] not in (*STABLE, "UPDATE_ROLLBACK_FAILED"):
+        return []
+    values = StackValues(stack, deployed_template(cloudformation, stack["StackName"]))
+    return list(part_changes(values, session or boto3.DEFAULT_SESSION or boto3.Session()))
+
+
+def _stack_to_update(cloudformation: Any, stack: Stack | None, name: str, say: Say) -> Stack | None:
+    """Return the stack if it can be updated, or None if it must be created.
 
     A stack in a state of EMPTY_SHELL is deleted first. Raises DeploymentError if it is STUCK.
     """
-    stack = stable_stack(cloudformation, name, say)
     if stack is None:
         return None
     status = stack["StackStatus"]

@@ -15,6 +15,7 @@ from infra.deployment.stack import (
     Stack,
     deployed_template,
     ensure_stack,
+    lost_parts,
     parameters_of,
     tags_of,
     with_tags,
@@ -28,12 +29,14 @@ def stack_changes(
     parameters: Mapping[str, str],
     formation: Any,
     tags: Mapping[str, str] | None = None,
+    session: Any = None,
 ) -> Iterator[Change]:
     """Yield the creation or the update of a stack, unless it is already as wanted.
 
     `stack` is the deployed stack. Its other parameters and tags keep their values. With None as
-    `template`, it also keeps its template.
+    `template`, it also keeps its template. `session` finds lost parts, whose changes come first.
     """
+    yield from lost_parts(formation, stack, template, session)
     deployed = parameters_of(stack or {})
     details = changed_parameters(deployed, parameters) + changed_tags(stack, tags or {})
     present = deployed_template(formation, name) if stack else {}
@@ -46,7 +49,9 @@ def stack_changes(
         for key, declared in wanted.get("Parameters", {}).items()
         if deployed.get(key) not in (None, declared.get("Default"))
     }
-    make = partial(ensure_stack, formation, name, template, {**kept, **parameters}, tags=tags)
+    make = partial(
+        ensure_stack, formation, name, template, {**kept, **parameters}, tags=tags, session=session
+    )
     if stack is None:
         yield Change(Action.CREATE, f"stack {name}", make, details)
         return

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from functions.domain.printable import command_line
 from infra.deployment.chalice_project import FUNCTIONS, Project
 from infra.deployment.chalice_run import LOOPS, deployed_state, recursive_loops
 from infra.deployment.changes import old_and_new
@@ -130,7 +131,11 @@ def _mapping(functions: Any, resource: _Record) -> str:
     queue = resource["queue_arn"]
     state = mapping.get("State")
     if state not in ("Enabled", "Creating", "Enabling", "Updating"):
-        raise DeploymentError(f"the mapping of {queue} is {state}; enable it")
+        enable = command_line(
+            *("aws", "lambda", "update-event-source-mapping", "--enabled"),
+            *("--uuid", resource["event_uuid"], "--region", functions.meta.region_name),
+        )
+        raise DeploymentError(f"the mapping of {queue} is {state}; to enable it, run: {enable}")
     return f"queue {resource['queue']}"
 
 
@@ -149,6 +154,8 @@ def _event_rule(events: Any, cluster: str) -> None:
         ) from error
     state = rule["State"]
     if state != "ENABLED":
+        options = ("--name", name, "--region", events.meta.region_name)
         raise DeploymentError(
-            f"rule {name} is {state}; enable it, because Regrow receives no events without it"
+            f"rule {name} is {state}, so Regrow receives no events. To enable it, run: "
+            f"{command_line('aws', 'events', 'enable-rule', *options)}"
         )

@@ -14,6 +14,7 @@ from botocore.exceptions import ClientError
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
+from functions.clients.parts import ISSUER_FILES
 from infra.cluster.manifests import download
 from infra.deployment import names
 from infra.deployment.build_folder import cache
@@ -25,7 +26,7 @@ from infra.node.machine import Options
 from infra.workloads.spec import OFF, ON, Workloads
 
 PART = "issuer"
-DISCOVERY, KEYS = ".well-known/openid-configuration", "keys.json"
+DISCOVERY, KEYS = ISSUER_FILES
 _OWN = re.compile(r"https://(regrow-[a-z0-9-]+-issuer-[0-9a-f]{16})\.s3\.[a-z0-9.-]+")
 
 

@@ -238,7 +238,7 @@ def _differences(spec: ClusterSpec, checked: Checked) -> list[StackChange]:
             StackChange("image", "keep" if plan.image_id else "create", (str(plan),))
             for plan in planned_images(spec, session)
         ]
-        return [*images, *differences(spec, checked, session.client("cloudformation"))]
+        return [*images, *differences(spec, checked, session.client("cloudformation"), session)]
 
 
 def _as_text(stacks: list[StackChange]) -> str:

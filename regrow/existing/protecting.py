@@ -156,7 +156,9 @@ def _stack_changes(
     formation = cluster.account.client("cloudformation")
     name = names.stack(cluster.name, part)
     tags = AccountRules().over(cluster.previous.stack).tags
-    return stack_changes(name, standing(name, formation), template, parameters, formation, tags)
+    return stack_changes(
+        name, standing(name, formation), template, parameters, formation, tags, cluster.account
+    )
 
 
 def document_changes(cluster: ConnectedCluster, stage: Protection) -> Iterator[Change]:

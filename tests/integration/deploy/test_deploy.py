@@ -19,7 +19,8 @@ from infra.deployment.chalice_run import CHALICE
 from infra.deployment.errors import DeploymentError
 from infra.deployment.names import stack as stack_name
 from infra.deployment.previous import Origin, read_previous
-from infra.deployment.stack import describe
+from infra.deployment.stack import describe, ensure_stack
+from infra.deployment.template_files import ISSUER
 from infra.monitoring.limits import limits_with
 from tests.integration.deploy.conftest import Site, World
 
@@ -300,11 +301,27 @@ def test_roles_stay_until_lambda_has_deleted_its_network_interfaces(site):
     assert describe(cloudformation, stack_name("inside")) is None
 
 
-def test_a_disabled_rule_is_reported_at_the_next_deployment(site: Site) -> None:
+def test_the_next_deployment_enables_rules_and_creates_lost_parts_again(site: Site) -> None:
+    outputs = site.deploy("deaf").outputs
+    events, sns = site.client("events"), site.client("sns")
+    functions, webhook = site.client("lambda"), "regrow-deaf-webhook"
+    rules = ("regrow-deaf-events", "regrow-deaf-sweep-event")
+    for rule in rules:
+        events.disable_rule(Name=rule)
+    site.client("dynamodb").delete_table(TableName="regrow-deaf")
+    site.client("ssm").put_parameter(Name="/regrow/deaf/slack-webhook", Value="x", Type="String")
+    sns.delete_topic(TopicArn=outputs["TopicArn"])
+    issuer = {"ClusterName": "deaf", "BucketName": "regrow-deaf-issuer-0123456789abcdef"}
+    formation = site.client("cloudformation")
+    ensure_stack(formation, "regrow-deaf-issuer", ISSUER.read_text(), issuer, print)
+
     site.deploy("deaf")
-    site.client("events").disable_rule(Name="regrow-deaf-events")
-    with pytest.raises(DeploymentError, match="rule regrow-deaf-events is DISABLED; enable it"):
-        site.deploy("deaf")
+    assert [events.describe_rule(Name=rule)["State"] for rule in rules] == ["ENABLED"] * 2
+    assert "regrow-deaf" in site.client("dynamodb").list_tables()["TableNames"]
+    (receiver,) = sns.list_subscriptions_by_topic(TopicArn=outputs["TopicArn"])["Subscriptions"]
+    assert receiver["Endpoint"].endswith(webhook)
+    sweep = functions.get_function_configuration(FunctionName="regrow-deaf-sweep")
+    assert sweep["Environment"]["Variables"]["REGROW_ISSUER_BUCKET"] == issuer["BucketName"]
 
 
 def test_removing_a_cluster_that_never_existed_succeeds(site: Site) -> None:

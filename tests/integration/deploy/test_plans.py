@@ -147,6 +147,17 @@ def test_install_restores_only_what_has_drifted(user: User) -> None:
     assert "create  tokens of read\n" in plan
 
 
+def test_install_names_a_lost_table_and_creates_it_again(user: User) -> None:
+    dynamodb = boto3.client("dynamodb")
+    dynamodb.delete_table(TableName="regrow-released")
+    plan = user.computer.plan(INSTALL)
+    assert "The new table has no pauses" in plan["plan"]
+    (change,) = plan["changes"]
+    assert (change["action"], change["subject"]) == ("create", "table regrow-released")
+    user.computer.run(f"{INSTALL} --yes", 0)
+    assert dynamodb.list_tables()["TableNames"] == ["regrow-released"]
+
+
 def test_each_step_of_secure_joins_keeps_to_its_plan(user: User) -> None:
     user.runs_as_planned("secure-joins web", exit_code=3)
     user.world.site.change_template(SECURE_TEMPLATE)

@@ -1,0 +1,166 @@
+"""What somebody has deleted outside CloudFormation comes back as its template describes it."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import boto3
+import pytest
+from botocore.exceptions import ClientError
+
+from functions.clients.parts import ISSUER_FILES, PartsClient
+from infra.cluster import image_features
+from infra.cluster.checking import check
+from infra.cluster.cluster_spec import parse_spec
+from infra.cluster.differences import differences
+from infra.create import make_stacks
+from infra.deployment.errors import DeploymentError
+from infra.deployment.stack import describe, ensure_stack, tag_list
+from infra.deployment.stack_changes import stack_changes
+from infra.deployment.template_files import REMEDIATOR
+from infra.workloads import issuer
+from tests.integration.deploy.conftest import Site, World
+from tests.lab.cloud.access.test_pod_roles import PUBLIC
+
+NAME = "regrow-lost-remediator"
+PARAMETERS = {"ClusterName": "lost", "AlarmEmail": "ops@example.org"}
+BUCKET = "regrow-lost-123456789012-snapshots"
+
+
+def ensure(site: Site, session: Any = None, **parameters: str) -> dict[str, str]:
+    formation, text = site.client("cloudformation"), REMEDIATOR.read_text()
+    given = PARAMETERS | parameters
+    return ensure_stack(formation, NAME, text, given, print, session=session or site.session)
+
+
+def plan(site: Site) -> list[str]:
+    formation, text = site.client("cloudformation"), REMEDIATOR.read_text()
+    stack = describe(formation, NAME)
+    changes = stack_changes(NAME, stack, text, PARAMETERS, formation, session=site.session)
+    return [f"{change.action} {change.subject}" for change in changes]
+
+
+def denying(*operations: str) -> Any:
+    def deny(model: Any, **_: object) -> None:
+        if model.name in operations:
+            raise ClientError({"Error": {"Code": "AccessDenied", "Message": "no"}}, model.name)
+
+    session = boto3.Session()
+    session.events.register("before-call", deny)
+    return session
+
+
+def state_of_parts(site: Site, made: dict[str, str]) -> Iterator[Any]:
+    sqs, sns, events = map(site.client, ("sqs", "sns", "events"))
+    dynamodb, table = site.client("dynamodb"), {"TableName": made["TableName"]}
+    for url in queues(made):
+        found = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["All"])["Attributes"]
+        yield [json.loads(found.get(name) or "null") for name in ("Policy", "RedrivePolicy")]
+        yield [
+            found.get(one) for one in ("FifoQueue", "VisibilityTimeout", "MessageRetentionPeriod")
+        ]
+    for topic in (made["TopicArn"], made["ClearedTopicArn"]):
+        listed = sns.list_subscriptions_by_topic(TopicArn=topic)["Subscriptions"]
+        yield [(one["Protocol"], one["Endpoint"]) for one in listed]
+    yield dynamodb.describe_table(**table)["Table"]["KeySchema"]
+    yield dynamodb.describe_time_to_live(**table)["TimeToLiveDescription"]
+    backups = dynamodb.describe_continuous_backups(**table)["ContinuousBackupsDescription"]
+    yield backups["PointInTimeRecoveryDescription"]["PointInTimeRecoveryStatus"]
+    yield json.loads(events.describe_rule(Name="regrow-lost-events")["EventPattern"])
+    yield events.list_targets_by_rule(Rule="regrow-lost-events")["Targets"]
+
+
+def queues(made: dict[str, str]) -> list[str]:
+    return [url for output, url in made.items() if output.endswith("QueueUrl")]
+
+
+def test_all_parts_of_the_functions_come_back_before_an_update(world: World) -> None:
+    site = world.site
+    made = ensure(site)
+    parts, before = PartsClient(site.client), list(state_of_parts(site, made))
+
+    def sweep_finds() -> set[bool]:
+        rule, table = parts.has_enabled_rule("regrow-lost-events"), parts.has_table("regrow-lost")
+        return {rule, table, *map(parts.has_queue, queues(made))}
+
+    assert (plan(site), sweep_finds()) == ([], {True})
+    for url in queues(made):
+        site.client("sqs").delete_queue(QueueUrl=url)
+    for topic in (made["TopicArn"], made["ClearedTopicArn"]):
+        site.client("sns").delete_topic(TopicArn=topic)
+    site.client("dynamodb").delete_table(TableName="regrow-lost")
+    site.client("events").remove_targets(Rule="regrow-lost-events", Ids=["inbox"])
+    site.client("events").delete_rule(Name="regrow-lost-events")
+    assert (len(plan(site)), sweep_finds()) == (8, {False})
+
+    assert ensure(site, Mode="observe") == made
+    assert list(state_of_parts(site, made)) == before
+    assert (plan(site), sweep_finds()) == ([], {True})
+
+
+def test_a_denied_read_changes_nothing_and_a_denied_creation_names_the_part(world: World) -> None:
+    site = world.site
+    ensure(site)
+    site.client("dynamodb").delete_table(TableName="regrow-lost")
+    ensure(site, denying("DescribeTable"))
+    ensure(site, denying("GetCallerIdentity"))
+    ensure(site, boto3.Session(region_name="eu-west-1"))
+    with pytest.raises(DeploymentError, match=r"table regrow-lost .*CreateTable.*Correct that"):
+        ensure(site, denying("CreateTable"))
+    assert plan(site) == ["create table regrow-lost"]
+    with pytest.raises(DeploymentError, match="It is incomplete now"):
+        ensure(site, denying("UpdateTimeToLive"))
+
+
+def test_diff_names_lost_buckets_and_create_makes_them_again(world: World) -> None:
+    site, s3 = world.site, world.site.client("s3")
+    file = {"name": "lost", "image": site.image(), "workers": {"worker": {}}, "pod_identity": "on"}
+    site.client("ec2").create_tags(Resources=[file["image"]], Tags=tag_list(image_features.TAGS))
+    spec = parse_spec(file | {"back_up_authorities": True})
+    make_stacks(spec, site.session, print)
+    url = check(spec, site.session, print).issuer
+    issuer.publish("lost", url, PUBLIC, site.session)
+    public = issuer.bucket_of(url)
+
+    def diff() -> str:
+        checked, formation = check(spec, site.session, print), site.client("cloudformation")
+        found = differences(spec, checked, formation, site.session)
+        return "\n".join(f"{one.action} {line}" for one in found for line in one.changes)
+
+    def settings() -> list[Any]:
+        return [
+            json.loads(s3.get_bucket_policy(Bucket=public)["Policy"]),
+            json.loads(s3.get_bucket_policy(Bucket=BUCKET)["Policy"]),
+            s3.get_bucket_versioning(Bucket=BUCKET)["Status"],
+            s3.get_bucket_lifecycle_configuration(Bucket=BUCKET)["Rules"],
+            s3.get_public_access_block(Bucket=BUCKET)["PublicAccessBlockConfiguration"],
+            s3.get_bucket_tagging(Bucket=BUCKET)["TagSet"],
+        ]
+
+    before = settings()
+    assert diff() == ""
+    for key in ISSUER_FILES:
+        s3.delete_object(Bucket=public, Key=key)
+        assert diff() == f"update publish the missing public files in {public}"
+    for bucket in (BUCKET, public):
+        # moto would give the tags to the next bucket of this name.
+        s3.delete_bucket_tagging(Bucket=bucket)
+        s3.delete_bucket(Bucket=bucket)
+        assert f"update create bucket {bucket}" in diff()
+
+    with pytest.raises(DeploymentError, match=f"bucket {BUCKET} .*PutBucketPolicy"):
+        make_stacks(spec, denying("PutBucketPolicy"), print)
+    make_stacks(spec, site.session, print)
+    issuer.publish("lost", url, PUBLIC, site.session)
+    assert (settings(), diff()) == (before, "")
+
+    kms, said = site.client("kms"), []
+    key = kms.describe_key(KeyId="alias/regrow-lost-backups")["KeyMetadata"]["KeyId"]
+    kms.disable_key(KeyId=key)
+    assert diff().startswith(f"keep check KMS key {key}: it is Disabled")
+    kms.schedule_key_deletion(KeyId=key)
+    make_stacks(spec, site.session, said.append)
+    assert f"aws kms cancel-key-deletion --key-id {key}" in " ".join(said)
+    assert kms.describe_key(KeyId=key)["KeyMetadata"]["KeyState"] == "PendingDeletion"
