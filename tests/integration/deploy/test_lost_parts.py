@@ -156,7 +156,8 @@ def test_diff_names_lost_buckets_and_create_makes_them_again(world: World) -> No
     issuer.publish("lost", url, PUBLIC, site.session)
     assert (settings(), diff()) == (before, "")
 
-    kms, said = site.client("kms"), []
+    kms = site.client("kms")
+    said: list[str] = []
     key = kms.describe_key(KeyId="alias/regrow-lost-backups")["KeyMetadata"]["KeyId"]
     kms.disable_key(KeyId=key)
     assert diff().startswith(f"keep check KMS key {key}: it is Disabled")

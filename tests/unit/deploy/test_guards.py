@@ -212,7 +212,8 @@ def test_a_network_without_internet_has_an_endpoint_for_every_service_called_fro
     """The test derives the services from the prefixes of the actions that the roles are allowed."""
     named = {"cloudwatch": "monitoring"}
     # SSM calls KMS on behalf of the caller. Lambda writes the functions' logs itself.
-    not_from_inside = {"kms", "logs"}
+    # Without EventBridge, the sweep only skips its check of the event rule.
+    not_from_inside = {"kms", "logs", "events"}
     called = {
         action.partition(":")[0]
         for _, one in statements()
