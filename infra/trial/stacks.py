@@ -62,7 +62,8 @@ def make_removal(
         **rules.parameters(),
     }
     formation, functions = session.client("cloudformation"), session.client("lambda")
-    ensure_stack(formation, name, TEMPLATE.read_text(), parameters, say, tags=rules.tags)
+    template = TEMPLATE.read_text()
+    ensure_stack(formation, name, template, parameters, say, tags=rules.tags, session=session)
     functions.update_function_code(FunctionName=name, ZipFile=_package())
     functions.get_waiter("function_updated_v2").wait(FunctionName=name)
     # IAM needs some seconds until it knows a new role's policy.
@@ -77,7 +78,10 @@ def make_experiment(trial: str, rules: AccountRules, session: Any, say: Say) -> 
     template = TEMPLATE.with_name("spot.yaml").read_text()
     formation, name = session.client("cloudformation"), f"regrow-{trial}-interruption"
     parameters = {"Trial": trial, **rules.parameters()}
-    return ensure_stack(formation, name, template, parameters, say, tags=rules.tags)["Experiment"]
+    made = ensure_stack(
+        formation, name, template, parameters, say, tags=rules.tags, session=session
+    )
+    return made["Experiment"]
 
 
 def tag_the_rest(trial: str, session: Any) -> None:

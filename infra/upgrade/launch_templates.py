@@ -43,9 +43,10 @@ class LaunchTemplates:
         images = list(map(str, planned_images(self.spec, self.session)))
         spec = with_existing_images(self.spec, self.session)
         checked = check(spec, self.session, self.say)
+        formation = self.session.client("cloudformation")
         changes = [
             f"{stack.stack}: {change}"
-            for stack in differences(spec, checked, self.session.client("cloudformation"))
+            for stack in differences(spec, checked, formation, self.session)
             if stack.stack != names.stack(spec.name, "remediator")
             for change in stack.changes or [stack.action]
             if change != "keep"

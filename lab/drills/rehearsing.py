@@ -16,8 +16,8 @@ from regrow.checks.findings import Finding, judge_none
 from regrow.checks.outage_findings import judge_kept
 
 _LEFT_ON_A_MACHINE = (
-    "ls -d /var/lib/regrow/rehearsal /etc/tmpfiles.d/regrow-rehearsal.conf 2> /dev/null; "
-    "pgrep -f '[-]-name=rehearsal'; true"
+    "ls -d /var/lib/regrow/rehearsal /etc/tmpfiles.d/regrow-rehearsal.conf 2> /dev/null || true; "
+    "pgrep -f '[-]-name=rehearsal' || true"
 )
 _SERVING = "pgrep -f '^etcd .*--data-dir=/var/lib/etcd'"
 
