@@ -20,7 +20,13 @@ from infra.deployment.hook_timeouts import reject_long_deadlines
 from infra.deployment.patience import patiently
 from infra.deployment.previous import PreviousDeployment
 from infra.deployment.progress import Say
-from infra.deployment.settings import AUTHORITIES_KEY, CONTROL_PLANES, MODE, rights_parameters
+from infra.deployment.settings import (
+    AUTHORITIES_KEY,
+    CONTROL_PLANES,
+    MODE,
+    REHEARSE,
+    rights_parameters,
+)
 from infra.deployment.stack import ensure_stack, outputs, standing
 from infra.deployment.stack_changes import stack_changes
 from infra.monitoring.limits import Limit, changed_of_machines
@@ -41,7 +47,7 @@ def settings_changes(
     previous.refuse_files()
     changed = _with(previous.settings, settings)
     # A new stage cannot make a deadline wrong, and nothing may keep the user from observing.
-    if not settings.keys() <= {MODE, CONTROL_PLANES, AUTHORITIES_KEY}:
+    if not settings.keys() <= {MODE, CONTROL_PLANES, AUTHORITIES_KEY, REHEARSE}:
         reject_long_deadlines(previous.cluster, changed, previous.session)
     if MODE in settings:
         yield from rights_changes(previous, "Mode", changed)

@@ -334,8 +334,7 @@ Resources:
       - Effect: Allow
         Action: [autoscaling:DescribeAutoScalingInstances, autoscaling:DescribeScalingActivities, ec2:DescribeImages]
         Resource: "*"
-      # A pass for control planes covers all of them and has no single event. So it asks EC2
-      # for Spot interruptions.
+      # A pass for all control planes has no single event, so it asks EC2 for Spot interruptions.
       - {Effect: Allow, Action: "ec2:DescribeSpotInstanceRequests", Resource: "*"}
       - Effect: Allow
         Action:
@@ -403,9 +402,7 @@ Resources:
         Resource: !GetAtt Table.Arn
         Condition: {"ForAllValues:StringEquals": {"dynamodb:LeadingKeys": [brake]}}
       - {Effect: Allow, Action: "sns:Publish", Resource: !Ref Topic}
-   # The function may send only these documents, and only to machines of this cluster. IAM
-   # cannot limit a document to some of the machines. But the documents for control planes find
-   # no etcd on a worker.
+   # IAM cannot limit a document to some machines. But those for control planes find no etcd on a worker.
    - PolicyName: ask-machines
      PolicyDocument:
       Version: "2012-10-17"
@@ -458,7 +455,6 @@ Resources:
         Resource: !Sub arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:regrow-${ClusterName}-approve
       # The checks of the Leases wait in the inbox until they are due.
       - {Effect: Allow, Action: "sqs:SendMessage", Resource: !GetAtt InboxQueue.Arn}
-      # It reports lost parts.
       - Effect: Allow
         Action: sqs:GetQueueAttributes
         Resource: [!GetAtt PassQueue.Arn, !GetAtt PassDeadQueue.Arn, !GetAtt InboxQueue.Arn, !GetAtt InboxDeadQueue.Arn]
@@ -1094,7 +1090,7 @@ Resources:
       Action: s3:DeleteObjectTagging
       Resource: !Sub arn:${AWS::Partition}:s3:::regrow-${ClusterName}-${AWS::AccountId}-snapshots/etcd/*
 
- # These functions see whether a restore has all that it needs. A description has no secret.
+ # A snapshot's description has no secret.
  CheckRestores:
   Type: AWS::IAM::Policy
   Condition: Restores
@@ -1105,8 +1101,9 @@ Resources:
     Version: "2012-10-17"
     Statement:
     - Effect: Allow
-      Action: [ec2:DescribeImages, ec2:DescribeLaunchTemplateVersions, kms:DescribeKey, ssm:DescribeParameters]
+      Action: [ec2:DescribeImages, ec2:DescribeLaunchTemplateVersions, ssm:DescribeParameters]
       Resource: "*"
+    - {Effect: Allow, Action: "kms:DescribeKey", Resource: !Sub "arn:${AWS::Partition}:kms:${AWS::Region}:*:key/*"}
     - Effect: Allow
       Action: s3:ListBucket
       Resource: !Sub arn:${AWS::Partition}:s3:::regrow-${ClusterName}-${AWS::AccountId}-snapshots

@@ -19,7 +19,7 @@ from infra.deployment.chalice_project import CHECKOUT, Network, Project, write_p
 from infra.deployment.package import build_package
 from infra.deployment.previous import read_previous
 from infra.deployment.progress import Progress
-from infra.deployment.settings import AUTHORITIES_KEY, CONTROL_PLANES
+from infra.deployment.settings import AUTHORITIES_KEY, CONTROL_PLANES, REHEARSE
 from infra.deployment.version import VERSION_VARIABLE, own_version
 from infra.deployment.whole_template import CODE, whole_template
 from infra.monitoring.limits import read_limits
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from regrow.installation import Account
 
 _TEMPLATE = "regrow.json"
-_OF_PROTECT = (CONTROL_PLANES, AUTHORITIES_KEY)
+_OF_PROTECT = (CONTROL_PLANES, AUTHORITIES_KEY, REHEARSE)
 """The files have neither the documents nor the bucket that these settings need."""
 
 

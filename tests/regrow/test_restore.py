@@ -289,12 +289,13 @@ def test_etcd_says_that_both_restores_are_possible(functions):
     place(served(functions, SURVIVOR), "a", "b", "c")
     result = run("etcd")
     assert result.exit_code == 0, result.output
-    assert rows(result.stdout)[-7:] == [
+    assert rows(result.stdout)[-8:] == [
         "restore from a survivor possible",
         "restore from a snapshot possible",
         "age of the last verified snapshot 2 min",
         "time between snapshots 1 h",
         "authorities' keys saved yes",
+        "rehearsal not rehearsed (`regrow restore --rehearse`)",
         "too old an image none",
         'restore = "survivor" by itself: start instances, and restore from a survivor',
     ]

@@ -36,8 +36,11 @@ PAST_EVENTS = {
     "launch-failed",
     "launches-shifted",
     "not-replaced",
-    # It lasts, but must not change the exit code of the status.
+    # These last, but must not change the exit code of the status. test_rehearsals.py reads it.
     "part-missing",
+    "rehearsal-failed",
+    "rehearsal-overdue",
+    "restore-obstacle",
     "rebooting",
     "replacing",
     # Regrow tries a restart once, and goes on with the next repair step.

@@ -32,8 +32,13 @@ def move_pods(cluster: Cluster, is_on: bool) -> None:
         cluster.tag(name, {MOVE_PODS_TAG: "yes" if is_on else "no"})
 
 
+def rehearse(cluster: Cluster, is_on: bool) -> None:
+    settings = cluster.drive.settings
+    cluster.drive.settings = replace(settings, policy=replace(settings.policy, rehearses=is_on))
+
+
 Switch = Callable[[Cluster, bool], None]
-SWITCHES: tuple[Switch, ...] = (survive_zones, survive_zones, fast_replace, move_pods)
+SWITCHES: tuple[Switch, ...] = (survive_zones, survive_zones, fast_replace, move_pods, rehearse)
 
 
 @dataclass(frozen=True)

@@ -34,6 +34,7 @@ def test_the_example_file_is_a_valid_cluster_description() -> None:
         "REGROW_DRAIN_OVERDUE": "delete-in-time",
         "REGROW_FREQUENT_SNAPSHOT_S": "60",
         "REGROW_RESTORE_WAIT_S": "10",
+        "REGROW_REHEARSE": "yes",
         "REGROW_DRAIN_DEADLINE_S": "900",
     }
 

@@ -25,7 +25,7 @@ EVERY = pytest.mark.parametrize("template", TEMPLATES, ids=lambda path: path.par
 KNOW_NO_RESOURCE = re.compile(
     # Source: the Service Authorization Reference of each service.
     r"(ec2|autoscaling|elasticloadbalancing):Describe\w+"
-    r"|ec2:\w+(NetworkInterface|PrivateIpAddresses)|ssm:GetCommandInvocation"
+    r"|ec2:\w+(NetworkInterface|PrivateIpAddresses)|ssm:(GetCommandInvocation|DescribeParameters)"
     r"|arc-zonal-shift:ListManagedResources"
     r"|(ssmmessages|ec2messages):\w+|ssm:(Describe|Get|List|Update)\w*(Association|Document|InstanceInformation)\w*"
 )

@@ -316,9 +316,10 @@ def test_each_action_that_changes_a_control_plane_is_in_one_document() -> None:
         content_of(document)["parameters"]["action"]["allowedValues"]
         for document in ("ControlPlaneDocument", "RestoreDocument")
     )
-    assert set(restoring) == {action.value for action in Action}
-    # Only the machine's own systemd unit runs `continue-restore`.
-    assert set(usual) == set(ACTIONS) - {"members", "inspect", "continue-restore", *restoring}
+    rehearsing = {"rehearse", "rehearse-snapshot", "stop-rehearsal"}
+    assert set(restoring) == {action.value for action in Action} | rehearsing
+    of_systemd_units = {"continue-restore", "continue-rehearsal"}
+    assert set(usual) == set(ACTIONS) - {"members", "inspect", *of_systemd_units, *restoring}
 
 
 @pytest.mark.parametrize(

@@ -136,6 +136,7 @@ WORDS = {
     "REGROW_DRAIN_BY_PRIORITY": "yes",
     "REGROW_FAST_REPLACE": "yes",
     "REGROW_REPAIR_FLAPPING": "yes",
+    "REGROW_REHEARSE": "yes",
     "REGROW_MOVE_PODS": "no",
     "REGROW_REBALANCE": "drain",
     "REGROW_TELL": "all",

@@ -458,7 +458,7 @@ GATES: dict[str, tuple[ControlPlaneState, str]] = {
         seen(etcd_member(2), etcd_member(3), etcd_member(4)),
         "etcd has 3 voters",
     ),
-    "one voter too few": (seen(etcd_member(3)), "etcd has 1 voters"),
+    "one voter too few": (seen(etcd_member(3)), f"etcd has no member of {TWO}"),
     "another joins": (
         replace(TWO_THREE, joining=frozenset({FOUR})),
         f"it waits for its turn: {FOUR} is joining",

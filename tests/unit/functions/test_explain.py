@@ -76,6 +76,7 @@ READS = {
     *("failed_status_checks", "is_refreshing", "history"),
     *("failed_ebs_checks", "own_hooks", "active_alerts", "first_seen"),
     *("launches", "renewals", "renewal_requests"),
+    *("rehearsals", "regular_snapshots", "has_snapshot", "first_control_plane"),
 }
 
 

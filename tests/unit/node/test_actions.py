@@ -35,6 +35,10 @@ CALLS = {
     "start": ["999999"],
     "thaw": ["1"],
     "continue-restore": [],
+    "rehearse": ["4", "regrow-drill-123456789012-snapshots", "etcd/1.db"],
+    "rehearse-snapshot": ["4", "regrow-drill-123456789012-snapshots", "etcd/1.db"],
+    "stop-rehearsal": ["4"],
+    "continue-rehearsal": [],
 }
 HOSTILE = [
     "$(reboot)",

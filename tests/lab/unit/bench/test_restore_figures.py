@@ -20,6 +20,6 @@ def test_the_benchmark_has_the_settings_of_regrow_init(tmp_path, monkeypatch):
 
 
 def test_a_row_above_the_limit_of_its_size_fails_the_benchmark():
-    figures = dict.fromkeys(ROWS, 1) | {"two_lost_s": 61}
+    figures = dict.fromkeys(ROWS, 0.1) | {"two_lost_s": 61}
     (missed,) = misses({"50": figures, "500": figures})
     assert missed.startswith("50 MB: two of three")

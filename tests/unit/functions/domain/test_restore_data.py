@@ -111,7 +111,7 @@ def test_the_bound_is_that_of_the_freshest_data_that_a_machine_can_open():
             old - 10 * SECOND,
             None,
         ),
-        (asked(replacement()), RemedyKind.SNAPSHOT, SNAPSHOT.at, None),
+        (asked(replacement()), RemedyKind.SNAPSHOT, SNAPSHOT.at, SNAPSHOT),
     ]:
         assert (remedy.kind, remedy.data_not_older_than, remedy.floor) == (kind, bound, floor)
         assert f"{bound:%FT%TZ}" in remedy.loss
