@@ -92,7 +92,7 @@ class PlainMachine(Plane):
         )
         assert not done.stderr, done.stderr.decode()
         answer = json.loads(done.stdout)
-        assert done.returncode == ("error" in answer)
+        assert done.returncode == (answer.keys() == {"error"})
         return answer
 
     @property

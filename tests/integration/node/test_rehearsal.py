@@ -59,7 +59,8 @@ def held_with_its_etcd(machine, number):
     real = machine.root / "opt/regrow-etcd/tools/etcdctl"
     if not real.with_suffix(".real").exists():
         real.rename(real.with_suffix(".real"))
-        hold = f'case "$*" in *unix:*) [ -e "$ROOT/hold" ] && exec {shutil.which("sleep")} 4;; esac'
+        sleep = shutil.which("sleep")
+        hold = f'case "$*" in */cwd/client:*) [ -e "$ROOT/hold" ] && exec {sleep} 4;; esac'
         real.write_text(f'#!/bin/sh\n{hold}\nexec {real}.real "$@"\n')
         real.chmod(0o700)
     (machine.root / "hold").touch()

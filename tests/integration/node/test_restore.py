@@ -317,7 +317,7 @@ def test_a_snapshot_of_a_full_etcd_accepts_writes_if_its_data_fits(
     if is_deleted:
         plane.ctl("del", "--prefix", "large/")
     else:
-        manifest.write_text(manifest.read_text().replace(str(3 << 20), str(2 << 20)))
+        manifest.write_text(manifest.read_text().replace(str(3 << 20), str(1 << 20)))
     snapshot = snapshot_of(plane, api, "etcd/full.db")
     plane.ask("freezing", 1)
     restored = plane.ask("restoring", 1, snapshot)
