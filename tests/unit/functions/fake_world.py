@@ -17,7 +17,7 @@ from functions.admin.dead_letters import DeadLetter
 from functions.domain.alerts import AlertAttributes, AlertMessage, PendingAlert
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.etcd import EtcdMember, RunningSnapshot, Snapshot, StoredSnapshot
-from functions.domain.facts import Case, FailedLaunch, InstanceRecord, Pause
+from functions.domain.facts import Absent, Case, FailedLaunch, InstanceRecord, Pause
 from functions.domain.health import problem_conditions
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
 from functions.domain.leases import LeaseReading
@@ -222,7 +222,7 @@ class World:
     # What each group would launch. Without an entry, that is not known.
     launches: dict[str, Launches] = field(default_factory=dict)
     # Images without an entry have the version of the API server.
-    image_tags: dict[str, dict[str, str]] = field(default_factory=dict)
+    image_tags: dict[str, dict[str, str] | Absent] = field(default_factory=dict)
     version: str = "v1.36.3"
     # The minor version in the image of each kind of static pod.
     running_minors: dict[str, str] = field(default_factory=dict)
