@@ -366,8 +366,7 @@ Resources:
         Action: [ec2:GetConsoleOutput, ec2:RebootInstances]
         Resource: !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:instance/*
         Condition: {StringEquals: {"ec2:ResourceTag/regrow:cluster": !Ref ClusterName}}
-      # This call skips the shutdown of a dead host. It reaches only workers in a group, which
-      # the function may also terminate through Auto Scaling.
+      # This skips a dead host's shutdown. It reaches only workers that Auto Scaling would end too.
       - Effect: Allow
         Action: ec2:TerminateInstances
         Resource: !Sub arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:instance/*
@@ -774,7 +773,7 @@ Resources:
       - ssm:GetParameters
       - ssm:PutParameter
       - s3:ListBucket
-      # Only CheckRestores, LendSnapshots and RestoreEtcd allow these.
+      # Only the policies for restores allow these.
       - s3:GetObject
       - s3:PutObjectTagging
       - s3:DeleteObjectTagging
@@ -919,8 +918,7 @@ Resources:
    PolicyDocument:
     Version: "2012-10-17"
     Statement:
-    # Lambda itself makes the network interfaces with the function's role. These are the
-    # actions of AWSLambdaVPCAccessExecutionRole.
+    # Lambda itself uses these, as in AWSLambdaVPCAccessExecutionRole.
     - Effect: Allow
       Action:
       - ec2:CreateNetworkInterface
@@ -930,8 +928,7 @@ Resources:
       - ec2:AssignPrivateIpAddresses
       - ec2:UnassignPrivateIpAddresses
       Resource: "*"
-    # Requests of the functions' own code have this key, and those of Lambda itself do not. So
-    # only Lambda can use these actions.
+    # Only requests of the functions' own code have this key.
     - Effect: Deny
       Action:
       - ec2:*NetworkInterface*
@@ -1091,6 +1088,19 @@ Resources:
       Resource: !Sub arn:${AWS::Partition}:s3:::regrow-${ClusterName}-${AWS::AccountId}-snapshots/etcd/*
 
  # A snapshot's description has no secret.
+ FindSnapshots:
+  Type: AWS::IAM::Policy
+  Condition: Restores
+  Properties:
+   PolicyName: find-snapshots
+   Roles: [!Ref RemediateRole, !Ref DrillRole, !Ref ReadRole]
+   PolicyDocument:
+    Version: "2012-10-17"
+    Statement:
+    - Effect: Allow
+      Action: s3:GetObject
+      Resource: !Sub arn:${AWS::Partition}:s3:::regrow-${ClusterName}-${AWS::AccountId}-snapshots/etcd/*.json
+
  CheckRestores:
   Type: AWS::IAM::Policy
   Condition: Restores
@@ -1107,9 +1117,6 @@ Resources:
     - Effect: Allow
       Action: s3:ListBucket
       Resource: !Sub arn:${AWS::Partition}:s3:::regrow-${ClusterName}-${AWS::AccountId}-snapshots
-    - Effect: Allow
-      Action: s3:GetObject
-      Resource: !Sub arn:${AWS::Partition}:s3:::regrow-${ClusterName}-${AWS::AccountId}-snapshots/etcd/*.json
     - Effect: Allow
       Action: ssm:GetParameter
       Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/initialised-by

@@ -37,6 +37,7 @@ class Account:
     outputs: dict[str, str]
     subnet: str
     _clients: dict[tuple[str, str, str | None], Any] = field(default_factory=dict)
+    region_name = REGION
 
     def client(self, service: str, keys: dict[str, str] | None = None) -> Any:
         """Return a client that signs with these keys, or by default as the administrator."""

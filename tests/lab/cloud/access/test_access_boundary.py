@@ -21,7 +21,7 @@ def test_a_stack_gives_its_roles_a_boundary_and_takes_it_away(account: Account) 
         ensure_stack(formation, "remediator", REMEDIATOR.read_text(), parameters, print)
         return [
             outcome(account.client("ec2", keys), "describe_instances"),
-            outcome(account.client("ec2", keys), "describe_images", ImageIds=["ami-03cf127a"]),
+            outcome(account.client("ec2", keys), "describe_volumes"),
             outcome(account.client("autoscaling", keys), "describe_auto_scaling_groups"),
         ]
 

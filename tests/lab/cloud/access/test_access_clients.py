@@ -42,6 +42,7 @@ from tests.unit.functions.join.mint.launches import join
 
 WORKERS, MASTERS = f"regrow-{CLUSTER}-worker", f"regrow-{CLUSTER}-control-plane"
 FUNCTIONS = ("remediate", "sweep", "drill", "read", "mint", "approve")
+CHECK_RESTORES = {"remediate", "sweep", "drill", "read"}
 IDENTITY = {
     "remediate": "remediate",
     "sweep": "remediate",
@@ -146,23 +147,35 @@ class Edges:
     def founder(self) -> InstanceId | None:
         return read_first_control_plane(self.client("ssm"), CLUSTER)
 
+    @property
+    def backups(self) -> BackupsClient:
+        return BackupsClient(
+            *map(self.client, ("ssm", "s3", "kms")),
+            cluster=CLUSTER,
+            bucket=self.account.outputs["SnapshotBucket"],
+            beside_arn=self.account.outputs["TopicArn"],
+        )
+
     def lend_backups(self) -> None:
         bucket, key = self.account.outputs["SnapshotBucket"], "etcd/lent.db"
         self.account.client("s3").put_object(Bucket=bucket, Key=key, Body=b"")
         self.account.client("ssm").put_parameter(
             Name=f"/regrow/{CLUSTER}/authorities/ab", Value="v", Type="String", Overwrite=True
         )
-        backups = BackupsClient(
-            self.client("ssm"),
-            self.client("s3"),
-            self.client("kms"),
-            cluster=CLUSTER,
-            bucket=bucket,
-            beside_arn=self.account.outputs["TopicArn"],
-        )
         snapshot = StoredSnapshot(key, NOW, authorities=("ab",))
-        backups.grant(snapshot, _some_machine(), authorities=True)
-        backups.revoke(snapshot, authorities=True)
+        self.backups.grant(snapshot, _some_machine(), authorities=True)
+        self.backups.revoke(snapshot, authorities=True)
+
+    def find_snapshots(self) -> None:
+        for key in ("etcd/found.db", "etcd/found.db.json"):
+            self.account.client("s3").put_object(
+                Bucket=self.account.outputs["SnapshotBucket"], Key=key, Body=b"{}"
+            )
+        assert self.backups.snapshots_until(KEPT, count=9)
+
+    def read_key_state(self) -> None:
+        key = self.account.client("kms").create_key()["KeyMetadata"]["Arn"]
+        assert self.backups.key_state(key) == "Enabled"
 
     def write_join(self) -> None:
         first = join(JoinState.MINTING, instance=_some_machine())
@@ -233,7 +246,7 @@ CALLS: dict[str, tuple[set[str], Call]] = {
     "see the fleet": (set(FUNCTIONS), lambda edges: edges.ec2.instances(CLUSTER)),
     "see the groups": (set(FUNCTIONS), lambda edges: edges.autoscaling.groups(CLUSTER)),
     "see what an image is tagged with": (
-        {"mint", "remediate"},
+        {"mint", *CHECK_RESTORES},
         lambda edges: edges.ec2.image_tags(IMAGE),
     ),
     "see the hooks of other programs": (
@@ -407,10 +420,14 @@ CALLS: dict[str, tuple[set[str], Call]] = {
         ),
     ),
     "leave a bundle and delete it": ({"mint"}, Edges.bundle),
-    "read which machine founded the cluster": (
-        {"approve", "remediate", "drill", "read"},
-        Edges.founder,
+    "read which machine founded the cluster": ({"approve", *CHECK_RESTORES}, Edges.founder),
+    "look for a snapshot": (
+        CHECK_RESTORES,
+        lambda edges: edges.backups.has(StoredSnapshot("etcd/some.db", NOW)),
     ),
+    "look for saved authorities": (CHECK_RESTORES, lambda edges: edges.backups.saved_authorities()),
+    "read the state of their key": (CHECK_RESTORES, Edges.read_key_state),
+    "find snapshots without the table": ({"remediate", "drill", "read"}, Edges.find_snapshots),
     "lend backups to a machine": ({"remediate"}, Edges.lend_backups),
     "store etcd's members": (
         {"remediate"},
@@ -434,7 +451,7 @@ CALLS: dict[str, tuple[set[str], Call]] = {
         lambda edges: edges.autoscaling.is_refreshing(WORKERS),
     ),
     "read what a group would launch": (
-        {"remediate", "drill", "read"},
+        CHECK_RESTORES,
         lambda edges: LaunchTemplatesClient(edges.client("ec2")).launches(_workers(edges)),
     ),
     "start and cancel a refresh": ({"remediate"}, Edges.a_refresh),
