@@ -9,7 +9,7 @@ from lab.drills.etcd_full import fill, set_quota
 from lab.drills.outage import Outage, outage, regrow, stored_restore
 from lab.drills.restore_setup import await_regular_snapshot, damage_snapshot
 from regrow.checks.findings import Finding
-from regrow.checks.outage_findings import judge_reported_loss
+from regrow.checks.outage_findings import judge_kept, judge_reported_loss
 
 
 def lose_all_while_full(drill: DrillContext) -> DrillResult:
@@ -21,7 +21,10 @@ def lose_all_while_full(drill: DrillContext) -> DrillResult:
         names = fill(cluster)
         await_regular_snapshot(cluster)
         lost.fail(cluster.world.control_planes(), lost.planes.kill, after_writes=False)
-        result = _recovered(lost)
+        if lost.await_recovery():
+            promise = "no write is lost, because the full etcd had accepted none"
+            lost.findings.append(judge_kept(promise, lost.written_before, lost.found))
+        result = lost.result()
     if result.has_api:
         cluster.kubectl("delete", "configmap", "--ignore-not-found", *names)
     return result
