@@ -36,14 +36,14 @@ def lose_all_with_a_damaged_snapshot(drill: DrillContext) -> DrillResult:
         for _ in range(2):
             lost.await_writes()
             await_regular_snapshot(cluster)
-        damaged = damage_snapshot(cluster)
+        damaged = damage_snapshot(cluster).rpartition("/")[2]
         lost.fail(cluster.world.control_planes(), lost.planes.kill)
         lost.expect(
             "the restore fails, and the alert names the damage",
-            lambda: bool(drill.alerts.heard("is damaged", name="restore-failed")),
+            lambda: bool(drill.alerts.heard(f"{damaged} is damaged", name="restore-failed")),
         )
         lost.number_before = stored_restore(cluster)["number"]
-        _ask(lost, f"{damaged} has failed")
+        _ask(lost, "a restore has failed")
         return _recovered(lost)
 
 

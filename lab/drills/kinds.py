@@ -35,7 +35,7 @@ from lab.drills.quorum_lost import lose_the_quorum
 from lab.drills.rehearsing import rehearse
 from lab.drills.renewing_control_planes import renew_control_planes
 from lab.drills.requests import counted
-from lab.drills.restore_setup import AS_INIT, SNAPSHOT, SURVIVOR, with_lines
+from lab.drills.restore_setup import AS_INIT, SHORT_WAIT, SNAPSHOT, SURVIVOR, with_lines
 from lab.drills.setup import as_it_is, one_more_worker, one_spot_worker, two_more_workers
 from lab.drills.silent_host import cut_off_and_return, lose_a_silent_host
 from lab.drills.stopping import stop_and_start
@@ -488,7 +488,7 @@ _ALL = (
         "all control planes are killed after etcd has raised NOSPACE",
         "Regrow restores the snapshot of that time, and the API accepts writes",
         bad_snapshots.lose_all_while_full,
-        with_lines(*SNAPSHOT),
+        with_lines(*SNAPSHOT, SHORT_WAIT),
         workers=1,
     ),
     Kind(
@@ -496,7 +496,7 @@ _ALL = (
         "all control planes are killed, and the newest snapshot is damaged",
         "Regrow waits for the operator, and `regrow restore` takes the snapshot before it",
         bad_snapshots.lose_all_with_a_damaged_snapshot,
-        with_lines(*SNAPSHOT),
+        with_lines(*SNAPSHOT, SHORT_WAIT),
         workers=1,
     ),
     Kind(
@@ -504,7 +504,7 @@ _ALL = (
         "all control planes are killed, and Regrow's table is empty",
         "Regrow waits for the operator, and `regrow restore` takes the bucket's newest snapshot",
         bad_snapshots.lose_all_with_a_new_table,
-        with_lines(*SNAPSHOT),
+        with_lines(*SNAPSHOT, SHORT_WAIT),
         workers=1,
     ),
     Kind(

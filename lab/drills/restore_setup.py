@@ -18,11 +18,12 @@ from regrow.checks.witness import Witness
 
 SURVIVOR = ('restore = "survivor"',)
 SNAPSHOT = ('restore = "snapshot"', "back_up_authorities = true")
+SHORT_WAIT = 'settings.REGROW_RESTORE_WAIT_S = "10"'
 AS_INIT = (
     *SNAPSHOT,
     'settings.REGROW_FAST_REPLACE = "yes"',
     'settings.REGROW_FREQUENT_SNAPSHOT_S = "60"',
-    'settings.REGROW_RESTORE_WAIT_S = "10"',
+    SHORT_WAIT,
     'settings.REGROW_REPAIR_FLAPPING = "yes"',
     'settings.REGROW_DRAIN_OVERDUE = "delete-in-time"',
     'settings.REGROW_REHEARSE = "yes"',
