@@ -48,7 +48,7 @@ def _follow(installation: Installation, asked_at: datetime) -> tuple[Answer | No
         answer = read_patiently(installation, {"do": "restore-progress"})
         now, found = datetime.fromisoformat(answer["at"]), answer["rehearsals"]
         last, checked_at = found["last"], found["checked_at"]
-        if last and datetime.fromisoformat(last["began_at"]) >= asked_at:
+        if last and _answers(last, asked_at):
             return last, None
         if running := found["open"]:
             idle_since = now
@@ -62,3 +62,9 @@ def _follow(installation: Installation, asked_at: datetime) -> tuple[Answer | No
         elif now - idle_since > _UNANSWERED_AFTER:
             return None, "no pass has answered the request; `regrow status` may say why"
         time.sleep(_READ_EVERY_S)
+
+
+def _answers(ended: Answer, asked_at: datetime) -> bool:
+    """An earlier rehearsal that fails meanwhile counts too. The next takes an older snapshot."""
+    moment = ended["at" if ended["result"] == "failed" else "began_at"]
+    return datetime.fromisoformat(moment) >= asked_at

@@ -84,7 +84,7 @@ _REASONS: Mapping[str, Mapping[str, str]] = {
         "events:DescribeRule": "check the event rule, every 30 minutes",
         "sqs:GetQueueAttributes": "check that each queue exists, every 30 minutes",
         "s3:ListObjectsV2": "check that the snapshot and the issuer's public files exist",
-        "ssm:GetParameter": "read its credentials for Kubernetes, and whether the cluster has begun",
+        "ssm:GetParameter": "read its credentials for Kubernetes, and the first control plane",
         "ssm:DescribeParameters": "check the saved authorities, every 5 minutes",
         "kms:DescribeKey": "check their KMS key, every 5 minutes",
         "ec2:DescribeLaunchTemplateVersions": "find the images that groups launch",

@@ -8,6 +8,7 @@ import pytest
 from functions.domain.facts import Absent
 from functions.domain.outdated import Launch, Launches
 from functions.domain.rehearsal import Result
+from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.resources import VERSION_TAG
 from functions.domain.restore import Stage
 from functions.errors import ConfigurationError, RetryableError
@@ -139,6 +140,22 @@ def test_without_the_setting_only_a_request_rehearses_and_the_leader_is_spared()
         one for one in cluster.world.etcd.values() if one.name == verdict.machine
     ).is_leader
     cluster.run(10 * MINUTE)
+    assert len(cluster.done("rehearse")) == 1
+
+
+def test_a_request_during_a_pass_causes_one_rehearsal():
+    cluster = running(SNAPSHOT)
+    world, usual = cluster.world, cluster.world.before
+
+    def ask(call):
+        if call.method == "rehearsals":
+            world.before = usual
+            world.now += timedelta(seconds=1)
+            cluster.command(rehearse=True)
+
+    world.before = ask
+    world.passes.append(ReconcileRequest(ALL_CONTROL_PLANES, "an event"))
+    cluster.run(5 * MINUTE)
     assert len(cluster.done("rehearse")) == 1
 
 

@@ -96,8 +96,9 @@ class Rehearser:
         return self._follow(move, None)
 
     def _is_requested(self, now: datetime) -> bool:
+        """A request that is newer than this pass has a pass of its own."""
         at, checked_at = self.ports.store.rehearsal_requested_at(), self.stored.checked_at
-        if at is None or (checked_at and at <= checked_at):
+        if at is None or at > now or (checked_at and at <= checked_at):
             return False
         last = self.stored.last
         return bool(self.stored.open) or now - max(at, last.at if last else at) < REQUEST_VALID_FOR
