@@ -10,11 +10,12 @@ and each request that finds no worker.
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import signal
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -34,8 +35,10 @@ LOW_PRIORITY = ("--slice=-.slice", "--property=CPUWeight=20", "--property=IOWeig
 _COUNTED = {"nodes": "minions", "namespaces": "namespaces", "secrets": "secrets"}
 _KEPT_FREE = 0.16
 """By default, the kubelet evicts pods below 15 % ("Node-pressure Eviction", hard thresholds)."""
-_WATCHED_EVERY_S = 0.5
-_READ_S = 60.0
+_WATCHED_EVERY_S = 0.25
+_LEAST_CPU_PERCENT = 5
+_BYTES_PER_CPU_PERCENT = 100_000_000
+"""On an idle machine, only a quota slows the writes that delay those of the serving etcd."""
 
 Record = dict[str, Any]
 
@@ -82,7 +85,7 @@ class Rehearsal:
                 return begun
             try:
                 self._remove_scratch()
-                with _interrupted_if(lambda: self._reason_to_end(begun)):
+                with _interrupted_by(lambda: self._watch(begun)):
                     result = {"state": PASSED, **self._rehearse(begun)}
             except (_GivesWayError, UnfinishedError, UnreachableError, OSError) as reason:
                 result = {"state": POSTPONED, "error": str(reason)[-1000:]}
@@ -99,7 +102,7 @@ class Rehearsal:
 
     def _rehearse(self, record: Record) -> Record:
         joining, pods = self.restore.replacement, self.restore.pods
-        self._require_room(EtcdData(pods.data).database.stat().st_size)
+        self._require_room(self._database_bytes)
         replace_file(self._removed_at_boot, f"R! {self.folder}\n")
         self.folder.mkdir(mode=0o700)
         snapshot = StoredSnapshot(
@@ -137,6 +140,16 @@ class Rehearsal:
                 f"a rehearsal needs {needed_mib} MiB of memory, but {available_mib} MiB are left"
             )
 
+    def _watch(self, begun: Record) -> None:
+        """The serving etcd would wait for one large fsync. So write to the disk in small parts."""
+        if reason := self._reason_to_end(begun):
+            raise _GivesWayError(reason)
+        # The programs of a restore move and delete their files at any time.
+        with suppress(FileNotFoundError):
+            for file in filter(Path.is_file, self.folder.rglob("*")):
+                with file.open("rb") as content:
+                    os.fsync(content)
+
     def _reason_to_end(self, begun: Record) -> str | None:
         restore = self.restore.records.read()
         if restore and not restore.is_over:
@@ -153,7 +166,9 @@ class Rehearsal:
         return None if self._read() == begun else "it was stopped"
 
     def _start_worker(self) -> None:
+        percent = max(_LEAST_CPU_PERCENT, self._database_bytes // _BYTES_PER_CPU_PERCENT)
         properties = (
+            f"CPUQuota={percent}%",
             "SyslogIdentifier=regrow-rehearsal",
             "OOMScoreAdjust=1000",
             f"ExecStopPost=/usr/bin/flock --nonblock {self._work_lock} rm -rf {self.folder}",
@@ -168,6 +183,10 @@ class Rehearsal:
         processes.end(lambda process: any(word.startswith(flag) for word in process.command))
         remove_folder(self.folder)
         self._removed_at_boot.unlink(missing_ok=True)
+
+    @property
+    def _database_bytes(self) -> int:
+        return EtcdData(self.restore.pods.data).database.stat().st_size
 
     @property
     def _removed_at_boot(self) -> Path:
@@ -191,16 +210,15 @@ class Rehearsal:
 
 def _count(etcd: Etcd, kind: str) -> int:
     command = ["get", f"/registry/{kind}/", "--prefix", "--keys-only", "--limit=1"]
-    return int(etcd.query(command, timeout_s=_READ_S).get("count", 0))
+    return int(etcd.query(command).get("count", 0))
 
 
 @contextmanager
-def _interrupted_if(find_reason: Callable[[], str | None]) -> Iterator[None]:
-    """Raise _GivesWayError wherever the block is. `subprocess` then kills the running program."""
+def _interrupted_by(step: Callable[[], None]) -> Iterator[None]:
+    """An error of `step` is raised wherever the block is. `subprocess` then kills its program."""
 
     def watch(*_: object) -> None:
-        if reason := find_reason():
-            raise _GivesWayError(reason)
+        step()
         signal.setitimer(signal.ITIMER_REAL, _WATCHED_EVERY_S)
 
     before = signal.signal(signal.SIGALRM, watch)

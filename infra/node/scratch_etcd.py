@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import subprocess
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -21,9 +21,14 @@ NAME = "rehearsal"
 PEER_URL = "unix://peer:0"
 """etcd wants HOST:PORT for a Unix socket too, and takes that as the name of its file."""
 _CLIENT_SOCKET = "client:0"
+_CALL_S = 60.0
+"""etcd and etcdctl share a small part of a processor."""
 
 
 class _ScratchEtcd(Etcd):
+    def run(self, command: Sequence[str], *, endpoint: str = "", timeout_s: float = 0) -> str:
+        return super().run(command, endpoint=endpoint, timeout_s=max(timeout_s, _CALL_S))
+
     def _list(self, consistency: str) -> Membership:  # noqa: ARG002 - it is its own quorum
         return read_membership(self.query(["member", "list"]))
 
