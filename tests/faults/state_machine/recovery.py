@@ -68,7 +68,9 @@ def recover(cluster: Cluster) -> None:
             return
         _help(cluster)
         cluster.settle(world)
-        cluster.run(10 * MINUTE, until=lambda: not _lack(cluster))
+        # Regrow gets passes without gaps before its time is over.
+        skips = world.now < end - 20 * MINUTE
+        cluster.run(10 * MINUTE, until=lambda: not _lack(cluster), skips=skips)
     # It would go on removing empty workers.
     cluster.autoscaler = None
     cluster.run(5 * MINUTE)
