@@ -16,6 +16,7 @@ _ROUND_TRIP_S = {
     "autoscaling": 0.15,
     "load_balancing": 0.15,
     "zonal_shifts": 0.15,
+    "backups": 0.1,
     "kubernetes": 0.02,
     "table": 0.01,
     "queues": 0.02,

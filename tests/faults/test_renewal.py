@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shlex
+from collections import Counter
 from dataclasses import replace
 from datetime import timedelta
 
@@ -85,10 +86,16 @@ def test_the_operators_protection_keeps_a_worker_and_stays() -> None:
     assert scene.renewal.reason.endswith(f"protection from scale-in are left: {ONE}")
 
 
+def usual_calls(scene) -> set[str]:
+    """Leave out the one launch template that each check of a restore's obstacles reads."""
+    counts = Counter(call.method for call in scene.world.calls)
+    return set(counts - Counter(launches=counts["first_control_plane"]))
+
+
 def test_without_a_window_or_a_request_nothing_is_read_or_replaced() -> None:
     scene = aged_cluster()
     scene.run(minutes(5))
-    assert not {"launches", "renewals", "renewal"} & {call.method for call in scene.world.calls}
+    assert not {"launches", "renewals", "renewal"} & usual_calls(scene)
     assert scene.old_left() == [ONE, TWO, THREE]
 
 
@@ -99,7 +106,7 @@ def test_after_a_renewal_the_sweep_makes_its_usual_calls() -> None:
     scene.run(minutes(1))
     scene.world.calls.clear()
     scene.run(minutes(3))
-    assert not {"launches", "renewals"} & {call.method for call in scene.world.calls}
+    assert not {"launches", "renewals"} & usual_calls(scene)
 
 
 def test_an_image_that_never_joins_costs_no_old_worker_and_causes_one_alert() -> None:
