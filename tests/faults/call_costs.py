@@ -34,6 +34,8 @@ _INSTANCE_S, _NODE_S, _SMALL_ITEM_S = 0.003, 0.001, 0.0002
 _FIND_HOOKS = ("DescribeAutoScalingInstances", "DescribeLifecycleHooks")
 _ACTIONS: dict[str, dict[str, tuple[str, ...]]] = {
     "ec2": {
+        "launches": ("DescribeLaunchTemplateVersions",),
+        "image_tags": ("DescribeImages",),
         "instance": ("DescribeInstances",),
         "instances": ("DescribeInstances",),
         "listed": ("DescribeInstances",),
