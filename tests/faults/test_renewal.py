@@ -86,7 +86,7 @@ def test_the_operators_protection_keeps_a_worker_and_stays() -> None:
     assert scene.renewal.reason.endswith(f"protection from scale-in are left: {ONE}")
 
 
-def usual_calls(scene) -> set[str]:
+def usual_calls(scene: Renewing) -> set[str]:
     """Leave out the one launch template that each check of a restore's obstacles reads."""
     counts = Counter(call.method for call in scene.world.calls)
     return set(counts - Counter(launches=counts["first_control_plane"]))

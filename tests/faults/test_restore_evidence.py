@@ -120,6 +120,7 @@ def test_old_data_without_a_snapshot_waits_for_the_operator() -> None:
     cluster = Cluster.of(3, SURVIVOR)
     cluster.lose(SECOND, THIRD)
     cluster.world.snapshots.clear()
+    cluster.world.disks.bucket.clear()
     assert cluster.obstacle is None
     cluster.change_data(FIRST, behind=3 * 3600)
     assert cluster.obstacle is Obstacle.OLD_DATA

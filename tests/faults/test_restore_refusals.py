@@ -258,7 +258,9 @@ def test_a_snapshot_of_another_cluster_never_serves() -> None:
     assert "another cluster" in cluster.text_of("restore-failed")
     assert (saved.reader, disks.authorities_reader) == (None, None)
     saved.is_foreign = False
-    cluster.ask()
+    assert "regrow restore --at" in cluster.command(dry_run=True)["refused"]["lifted_by"]
+    at = cluster.world.now.isoformat()
+    cluster.command(at=at, accept=cluster.command(at=at, dry_run=True)["accept"])
     restores(cluster)
 
 

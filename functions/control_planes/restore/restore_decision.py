@@ -43,6 +43,7 @@ _USUAL_LAG = timedelta(seconds=10)
 _RECORDED_EVERY = timedelta(minutes=30)
 _YOU_ASK = "you run: regrow restore"
 _BY_HAND = "you restore by hand: regrow runbook etcd"
+_CHOOSE_AGAIN = f"you choose that snapshot with `regrow restore --at TIME`, or {_BY_HAND}"
 _NEWEST_UNFIT = ", and no machine can open the newest snapshot"
 _HAS_QUORUM = NoRemedy(Obstacle.HAS_QUORUM, "etcd has a quorum")
 
@@ -406,7 +407,8 @@ def _from_snapshot(
     hosts = [one for one in to_freeze if one.is_survivor and snapshot and can_open(one, snapshot)]
     blocker = None if hosts else snapshot_blocker(snapshot)
     if snapshot is None or blocker:
-        return NoRemedy(Obstacle.NO_SNAPSHOT, f"{reason}, and {blocker}", _BY_HAND)
+        step = _CHOOSE_AGAIN if snapshot is None and evidence.caveat else _BY_HAND
+        return NoRemedy(Obstacle.NO_SNAPSHOT, f"{reason}, and {blocker}", step)
     pending = [one for one in evidence.machines if one.member and one.member.pending]
     hosts = hosts or [one for one in pending if can_open(one, snapshot)][:1]
     if not hosts:
