@@ -423,7 +423,7 @@ def test_a_control_plane_is_not_replaced_during_an_instance_refresh() -> None:
 
 
 @pytest.mark.before_release
-def test_a_kubelet_that_flaps_below_the_thresholds_for_a_day_is_left_alone() -> None:
+def test_a_kubelet_that_flaps_below_the_thresholds_for_a_day_is_only_reported() -> None:
     world = a_plane()
 
     def flap(_: Call) -> None:
@@ -435,7 +435,8 @@ def test_a_kubelet_that_flaps_below_the_thresholds_for_a_day_is_left_alone() -> 
 
     world.before = flap
     run_for(world, timedelta(hours=24))
-    assert (tried(world), world.effects, world.alerts, world.violations) == ([], [], [], [])
+    assert (tried(world), world.effects, world.violations) == ([], [], [])
+    assert [alert for alert, _ in world.alerts] == [f"node-flapping {SECOND}"]
 
 
 def denying(method: str) -> Callable[[Call], None]:
