@@ -109,7 +109,10 @@ def programs_hash(module: str = _PLAIN) -> str:
 
 @cache
 def _files(module: str) -> bytes:
-    """Return the paths and texts of the module and of all that it imports, between NULs."""
+    """Return the paths and texts of the module and of all that it imports, between NULs.
+
+    The texts are shortened, because a template is small.
+    """
     files = {"__main__.py": _MAIN.format(module=module)}
     waiting = [_NODE / f"{module}.py"]
     while waiting:
@@ -132,15 +135,37 @@ def _imported_by(path: Path) -> list[Path]:
 
 
 def _without_prose(path: Path) -> str:
-    """Empty docstrings and comments, because a template is small. The lines keep their numbers."""
-    text = path.read_text()
+    """Empty docstrings and comments, and indent by one space. The lines keep their numbers."""
+    text = _without_types(path.read_text())
     lines = text.split("\n")
     for token in tokenize.generate_tokens(io.StringIO(text).readline):
         if token.type == tokenize.COMMENT:
             row, column = token.start
             lines[row - 1] = lines[row - 1][:column].rstrip()
+    in_texts: set[int] = set()
     for node in ast.walk(ast.parse(text)):
+        if isinstance(node, ast.Constant | ast.JoinedStr):
+            in_texts.update(range(node.lineno, node.end_lineno or 0))
         if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
             first, last = node.lineno - 1, node.end_lineno or node.lineno
             lines[first:last] = [lines[first][: node.col_offset] + '""', *[""] * (last - first - 1)]
+    for row in set(range(len(lines))) - in_texts:
+        code = lines[row].lstrip(" ")
+        lines[row] = " " * ((len(lines[row]) - len(code)) // 4) + code
     return "\n".join(lines)
+
+
+def _without_types(text: str) -> str:
+    """Take the annotations of one line out of each signature. Data classes need theirs."""
+    lines = text.encode().split(b"\n")
+    spans = []
+    for node in ast.walk(ast.parse(text)):
+        if isinstance(node, ast.arg) and node.annotation and node.lineno == node.end_lineno:
+            spans.append((node.lineno - 1, node.col_offset + len(node.arg), node.end_col_offset))
+        returns = node.returns if isinstance(node, ast.FunctionDef) else None
+        if returns and returns.lineno == returns.end_lineno:
+            arrow = lines[returns.lineno - 1].rindex(b" ->", 0, returns.col_offset)
+            spans.append((returns.lineno - 1, arrow, returns.end_col_offset))
+    for row, start, end in sorted(spans, reverse=True):
+        lines[row] = lines[row][:start] + lines[row][end:]
+    return b"\n".join(lines).decode()

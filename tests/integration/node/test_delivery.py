@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import json
 import os
 import shutil
@@ -12,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from infra.deployment import machine_programs
 from infra.deployment.machine_programs import programs_document, programs_hash
 from infra.node.aws import Api
 from infra.node.machine import run
@@ -55,6 +57,22 @@ def test_the_document_leaves_room_in_the_body_of_a_template() -> None:
     document = json.dumps(programs_document("own"))
     assert len(document) < 46_000
     assert "{{" not in document
+
+
+def test_the_shortened_programs_are_the_same_code_on_the_same_lines() -> None:
+    def code(text: str) -> tuple[str, list[int]]:
+        tree = ast.parse(text)
+        for node in ast.walk(tree):
+            if isinstance(node, ast.arg):
+                node.annotation = None
+            elif isinstance(node, ast.FunctionDef):
+                node.returns = None
+            elif isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant):
+                node.value.value = ""
+        return ast.dump(tree), [one.lineno for one in ast.walk(tree) if isinstance(one, ast.stmt)]
+
+    for file in machine_programs._NODE.rglob("*.py"):
+        assert code(machine_programs._without_prose(file)) == code(file.read_text()), file
 
 
 def test_a_machine_that_has_not_joined_gets_the_programs_and_loses_them_again(
