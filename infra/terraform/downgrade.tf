@@ -1,15 +1,9 @@
+# The provider reads the stack's template with each plan, so this check needs no further right.
 # The order of versions is that of `is_older` in Regrow: by release, and then by the commit's time.
-data "aws_lambda_functions" "all" {}
-
-data "aws_lambda_function" "installed" {
-  count         = contains(data.aws_lambda_functions.all.function_names, local.written.version_function) ? 1 : 0
-  function_name = local.written.version_function
-}
-
 locals {
   versions = {
     written   = local.written.version
-    installed = try(data.aws_lambda_function.installed[0].environment[0].variables[local.written.version_variable], "")
+    installed = try(regex("\"${local.written.version_variable}\":\\s*\"([^\"]*)\"", aws_cloudformation_stack.regrow.template_body)[0], "")
   }
   releases = {
     for name, version in local.versions :

@@ -67,10 +67,6 @@ resource "aws_s3_object" "code" {
       condition     = local.written.account == data.aws_caller_identity.this.account_id && local.written.region == data.aws_region.this.region
       error_message = "These files were written for the account ${local.written.account} in ${local.written.region}, but the provider uses ${data.aws_caller_identity.this.account_id} in ${data.aws_region.this.region}."
     }
-    precondition {
-      condition     = var.allow_downgrade || !local.is_downgrade
-      error_message = "${local.written.cluster} has Regrow ${local.versions.installed}, which is newer than these files (${local.versions.written}). Get the newer files, or go back with allow_downgrade = true."
-    }
   }
 }
 

@@ -31,4 +31,10 @@ output "read_policy_arn" {
 output "stack_outputs" {
   description = "All outputs of the stack: queues, table and roles."
   value       = aws_cloudformation_stack.regrow.outputs
+
+  # No resource can have this condition, because it reads the stack as it is before the change.
+  precondition {
+    condition     = var.allow_downgrade || !local.is_downgrade
+    error_message = "${local.written.cluster} has Regrow ${local.versions.installed}, which is newer than these files (${local.versions.written}). Get the newer files, or go back with allow_downgrade = true."
+  }
 }

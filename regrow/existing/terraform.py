@@ -46,7 +46,6 @@ def write_module(cluster: ExistingCluster, folder: Path, *, account: str, region
         "region": region,
         "stack": names.stack(cluster.name),
         "version": own_version(),
-        "version_function": names.function(cluster.name, "remediate"),
         "version_variable": VERSION_VARIABLE,
         "token_parameters": [
             names.parameter(cluster.name, f"kubeconfig/{name}") for name in accounts

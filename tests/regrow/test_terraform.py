@@ -11,9 +11,10 @@ from dataclasses import replace
 from hashlib import sha256
 
 import pytest
+from botocore.exceptions import ClientError
 
 from infra.deployment.chalice_project import Network
-from infra.deployment.version import RELEASE, VERSION_VARIABLE, is_older, own_version
+from infra.deployment.version import VERSION_VARIABLE, is_older
 from lab.building import opentofu
 from lab.paths import WorldError
 from regrow.existing.cluster import ApiServer, ExistingCluster
@@ -164,9 +165,8 @@ def test_variables_reach_the_stack_and_a_plan_names_wrong_ones(aws, tofu):
             tofu.run("plan")
 
     iam = aws.client("iam")
-    everything = {"Version": "2012-10-17", "Statement": [ALLOWED]}
-    policy = iam.create_policy(PolicyName="boundary", PolicyDocument=json.dumps(everything))
-    boundary = policy["Policy"]["Arn"]
+    created = iam.create_policy(PolicyName="boundary", PolicyDocument=policy(ALLOWED))
+    boundary = created["Policy"]["Arn"]
     tofu.configure(
         SOURCE,
         bucket="code",
@@ -189,26 +189,60 @@ def test_variables_reach_the_stack_and_a_plan_names_wrong_ones(aws, tofu):
 
 
 def test_a_plan_refuses_older_files_unless_a_downgrade_is_allowed(aws, tofu):
-    def install(version):
-        name = {"FunctionName": "regrow-prod-remediate"}
-        environment = aws.client("lambda").get_function_configuration(**name)["Environment"]
-        environment["Variables"][VERSION_VARIABLE] = version
-        aws.client("lambda").update_function_configuration(**name, Environment=environment)
+    def written_by(version):
+        file = tofu.folder / "regrow/terraform-module/installation.json"
+        file.write_text(json.dumps(json.loads(file.read_text()) | {"version": version}))
+        template = json.loads((tofu.folder / "regrow/regrow.json").read_text())
+        for resource in template["Resources"].values():
+            if resource["Type"] == "AWS::Lambda::Function":
+                resource["Properties"]["Environment"]["Variables"][VERSION_VARIABLE] = version
+        (tofu.folder / "regrow/regrow.json").write_text(json.dumps(template))
 
+    installed = "0.9.0+20300101000000.gabc"
+    written_by(installed)
     tofu.configure(SOURCE, bucket="code", groups={})
     tofu.apply()
-    for version in ("", "0.0.10", RELEASE, f"{RELEASE}+20000101000000.gabc"):
-        install(version)
-        assert not is_older(own_version(), than=version)
+    for version in ("0.9.0", "0.9.0+20310101000000.gabc", "0.10.0"):
+        written_by(version)
+        assert not is_older(version, than=installed)
         tofu.run("plan")
-    for version in (f"{RELEASE}+29990101000000.gabc", f"{RELEASE.partition('.')[0]}.100.0"):
-        install(version)
-        assert is_older(own_version(), than=version)
-        with pytest.raises(WorldError, match=re.escape(f"prod has Regrow {version},")):
-            tofu.run("plan")
+    for version in ("0.9.0+20290101000000.gabc", "0.8.10"):
+        written_by(version)
+        assert is_older(version, than=installed)
+        with pytest.raises(WorldError, match=re.escape(f"prod has Regrow {installed},")):
+            tofu.apply()
+    assert settings(aws, VERSION_VARIABLE) == {installed}
     tofu.configure(SOURCE, bucket="code", groups={}, allow_downgrade=True)
-    tofu.run("plan")
+    tofu.apply()
+    assert settings(aws, VERSION_VARIABLE) == {"0.8.10"}
 
+    written_by("0.1.0")
     tofu.configure(SOURCE, bucket="code", groups={})
     tofu.run("destroy", "-auto-approve")
     assert functions(aws) == []
+
+
+def test_a_plan_needs_no_right_to_read_functions(aws, tofu):
+    """The first version of the module read none."""
+    tofu.configure(SOURCE, bucket="code", groups={})
+    tofu.apply()
+    iam = aws.client("iam")
+    trust = {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": "*"}}
+    role = iam.create_role(RoleName="pipeline", AssumeRolePolicyDocument=policy(trust))["Role"]
+    denied = {"Effect": "Deny", "Action": "lambda:*", "Resource": "*"}
+    iam.put_role_policy(
+        RoleName="pipeline", PolicyName="all", PolicyDocument=policy(ALLOWED, denied)
+    )
+    keys = aws.client("sts").assume_role(RoleArn=role["Arn"], RoleSessionName="plan")["Credentials"]
+    login = {
+        "AWS_ACCESS_KEY_ID": keys["AccessKeyId"],
+        "AWS_SECRET_ACCESS_KEY": keys["SecretAccessKey"],
+        "AWS_SESSION_TOKEN": keys["SessionToken"],
+    }
+    with pytest.raises(ClientError, match="AccessDenied"):
+        aws.client("lambda", **{name.lower(): one for name, one in login.items()}).list_functions()
+    assert replace(tofu, environment={**tofu.environment, **login}).planned() == []
+
+
+def policy(*statements):
+    return json.dumps({"Version": "2012-10-17", "Statement": statements})
