@@ -18,6 +18,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+import click
+
 from regrow.errors import NotReadError, UserMustActError
 
 PLUGIN = "session-manager-plugin"
@@ -27,7 +29,9 @@ _PORTS = range(20000, 30000)
 """Linux and macOS give outgoing connections higher ports."""
 _RESPONSE = "AWS_SSM_START_SESSION_RESPONSE"
 OLDEST_PLUGIN = (1, 2, 764, 0)
-"""AWS refuses older versions, because they do not sign OpenDataChannel."""
+"""Older versions do not sign OpenDataChannel, and AWS has announced the end of their support."""
+_READS_ENVIRONMENT = (1, 2, 536)
+"""An older version takes the session's token only on its command line."""
 _INSTALL = (
     "https://docs.aws.amazon.com/systems-manager/latest/userguide/"
     "session-manager-working-with-install-plugin.html"
@@ -116,12 +120,13 @@ class Tunnel:
         self, plugin: str, ssm: Any, request: dict[str, Any], session: str, log: Path
     ) -> subprocess.Popen[bytes]:
         """The arguments are those that the AWS CLI gives. The profile is in the environment."""
+        response = _RESPONSE if _version(plugin) >= _READS_ENVIRONMENT else session
         region, endpoint = ssm.meta.region_name, ssm.meta.endpoint_url
         with self._pid_file.open("w") as pid_file, log.open("wb") as output:
             fcntl.flock(pid_file, fcntl.LOCK_EX)
             # kubectl would wait for a process that inherits its pipes.
             process = subprocess.Popen(
-                [plugin, _RESPONSE, region, "StartSession", "", json.dumps(request), endpoint],
+                [plugin, response, region, "StartSession", "", json.dumps(request), endpoint],
                 env={**os.environ, _RESPONSE: session},
                 stdin=subprocess.DEVNULL,
                 stdout=output,
@@ -151,11 +156,17 @@ def find_plugin() -> str:
             f"The tunnel to the API needs AWS's {PLUGIN}, which is not in PATH. To install it, see "
             f"{_INSTALL}"
         )
-    done = subprocess.run([plugin, "--version"], capture_output=True, text=True, check=False)
-    version = re.search(r"\d+(\.\d+)+", done.stdout)
-    if version is None or tuple(map(int, version[0].split("."))) < OLDEST_PLUGIN:
-        raise UserMustActError(
-            f"{plugin} has {f'the version {version[0]}' if version else 'no version'}, but AWS "
-            f"needs {'.'.join(map(str, OLDEST_PLUGIN))} or newer. To update it, see {_INSTALL}"
+    if (version := _version(plugin)) < OLDEST_PLUGIN:
+        found = f"the version {'.'.join(map(str, version))}" if version else "no version"
+        click.echo(
+            f"Warning: {plugin} has {found}, and AWS may refuse any before "
+            f"{'.'.join(map(str, OLDEST_PLUGIN))}. To update it, see {_INSTALL}",
+            err=True,
         )
     return plugin
+
+
+def _version(plugin: str) -> tuple[int, ...]:
+    done = subprocess.run([plugin, "--version"], capture_output=True, text=True, check=False)
+    version = re.search(r"\d+(\.\d+)+", done.stdout)
+    return tuple(map(int, version[0].split("."))) if version else ()

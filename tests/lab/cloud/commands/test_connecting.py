@@ -296,9 +296,16 @@ def test_each_obstacle_is_named_and_no_kubeconfig_is_written(computer, control_p
     assert "Use --tunnel." in computer.connect("--direct", exit_code=3).output
     monkeypatch.setenv("PATH", str(computer.home))
     assert "needs AWS's session-manager-plugin" in computer.connect(exit_code=3).output
-    monkeypatch.setenv("PATH", str(session_manager.ensure() / "old"))
-    assert "version 1.2.0.0, but AWS needs 1.2.764.0" in computer.connect(exit_code=3).output
     assert not (computer.home / "config").exists()
+
+
+def test_an_old_plugin_gets_a_warning_and_opens_the_tunnel(computer, control_plane, monkeypatch):
+    monkeypatch.setenv("PATH", str(session_manager.ensure() / "old"), prepend=os.pathsep)
+    control_plane.name_server(f"https://127.0.0.1:{closed_port()}")
+    connected = computer.connect("-o", "json")
+    assert "version 1.2.0.0, and AWS may refuse any before 1.2.764.0" in connected.stderr
+    assert computer.kept.answers_at(json.loads(connected.stdout)["server"], 60)
+    computer.connect("--close")
 
 
 @pytest.mark.before_release
