@@ -24,7 +24,7 @@ from infra.cluster.applying import apply_add_ons, apply_pod_network
 from infra.cluster.autoscaler_tags import ensure_tags
 from infra.cluster.backups import authorities_path, what_stays
 from infra.cluster.checking import Checked, check, read_cluster_file
-from infra.cluster.cluster_spec import ClusterSpec, read_spec
+from infra.cluster.cluster_spec import ClusterSpec, read_name, read_spec
 from infra.cluster.given_subnets import affordable_settings, vpc_of
 from infra.cluster.group_sizes import allow_fewer, ensure_size
 from infra.cluster.launches import resume_launches
@@ -369,11 +369,12 @@ def main(arguments: list[str] | None = None) -> int:
     """Run the command. Return the exit code, which is 1 if a step fails or AWS refuses a call."""
     options = parse(arguments)
     try:
+        if options.remove:
+            name = read_name(options.description)
+            remove(name, session=functions.session_of_environment(), build=options.build_dir)
+            return 0
         description = read_cluster_file(options.description, functions.session_of_environment)
         session = functions.session_of_environment()
-        if options.remove:
-            remove(description.name, session=session, build=options.build_dir)
-            return 0
         if options.new_image:
             description = with_new_image(description)
         created = create(description, session=session, build=options.build_dir)

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field, fields
 from datetime import timedelta
 from ipaddress import IPv4Network
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from functions.domain.printable import excerpt, printable, quoted
 from functions.domain.renewal_tags import MAX_AGE_TAG, PERCENT_TAG, WINDOW_TAG, usual_spelling
@@ -106,6 +106,7 @@ RESTORE_FIELDS = {"restore": "REGROW_RESTORE", "back_up_authorities": "REGROW_AU
 KUBERNETES_VERSION = re.compile(r"1(\.(0|[1-9][0-9]{0,2})){1,2}")
 RESTORES = ("ask", "survivor", "snapshot")
 
+Parsed = TypeVar("Parsed")
 Table = Mapping[str, Any]
 """A table of the file as TOML parses it. Its values are not checked yet."""
 Parameters = dict[str, str]
@@ -177,6 +178,24 @@ def read_spec(file: Path, deployed: Deployed | None = None) -> ClusterSpec:
     With `deployed`, an existing cluster may keep a `pod_cidr` that a new one would not get.
     Raises DeploymentError that names every invalid field and what its value must be.
     """
+    return _read(file, lambda content: parse_spec(content, deployed, file.parent))
+
+
+def read_name(file: Path) -> str:
+    """Read only the cluster's name, so that no other field can stand in the way of a removal."""
+
+    def name_in(content: Table) -> str:
+        if "name" not in content:
+            raise DeploymentError("name is missing")
+        name = _text(content["name"])
+        if wrong := wrong_with(name, parameters(CLUSTER)["ClusterName"]):
+            raise DeploymentError(f"name is {quoted(content['name'])}; it must be {wrong}")
+        return name
+
+    return _read(file, name_in)
+
+
+def _read(file: Path, parse: Callable[[Table], Parsed]) -> Parsed:
     name = printable(str(file))
     try:
         content = read_toml(file)
@@ -185,7 +204,7 @@ def read_spec(file: Path, deployed: Deployed | None = None) -> ClusterSpec:
             f"{name} cannot be read ({error.strerror}); see the example infra/cluster/example.toml"
         ) from error
     try:
-        return parse_spec(content, deployed, file.parent)
+        return parse(content)
     except DeploymentError as error:
         raise DeploymentError(f"{name}: {error}") from error
 

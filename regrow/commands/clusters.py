@@ -306,13 +306,13 @@ def destroy(account: Account, file: Path, confirmation: Confirmation) -> None:
 def _remove(
     account: Account, file: Path, build_dir: Path | None, confirmation: Confirmation
 ) -> None:
-    from infra.cluster.checking import read_cluster_file
+    from infra.cluster.cluster_spec import read_name
     from infra.create import all_that_stays, remove
     from infra.deploy import session_of_environment
     from infra.workloads.leftovers import refuse_load_balancers
 
     with deployment_errors():
-        name = read_cluster_file(file, session_of_environment).name
+        name = read_name(file)
     what = f"{name} in {account.region_name}, with all its machines"
     try:
         with deployment_errors():

@@ -173,6 +173,20 @@ def test_a_file_that_cannot_be_read_is_explained(tmp_path: Path) -> None:
     assert "mine.toml" in result.output
 
 
+@pytest.mark.usefixtures("aws")
+@pytest.mark.parametrize("command", [("destroy",), ("create", "--remove")])
+def test_a_removal_needs_only_the_name_of_the_file(command, tmp_path):
+    file = tmp_path / "mine.toml"
+    for name, exit_code, says in (
+        ('name = "mine"', 0, "This removes mine"),
+        ('name = "Mine!"', 1, "name is 'Mine!'; it must be"),
+        ("", 1, "name is missing"),
+    ):
+        file.write_text(f'{name}\n[tell]\nslack = "$NOT_SET"\n[workers.a]\nrenew_window = "9-5"')
+        result = CliRunner().invoke(main, [*command, str(file), "--dry-run"])
+        assert (result.exit_code, says in result.output) == (exit_code, True), result.output
+
+
 def test_create_checks_the_file_before_anything_else(
     tmp_path: Path, capfd: pytest.CaptureFixture[str]
 ) -> None:
