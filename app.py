@@ -67,7 +67,7 @@ if sys.argv[0].endswith("/chalice"):
             "`regrow create FILE` first, then `chalice deploy --stage NAME`."
         )
     # Only a checkout has this package.
-    from infra.deployment.checkout import refuse_downgrade_by_chalice
+    from regrow.deploy.checkout import refuse_downgrade_by_chalice
 
     refuse_downgrade_by_chalice(CLUSTER)
 

@@ -19,8 +19,6 @@ from typing import Any
 
 import boto3
 
-from infra.deployment.package import fetch_requirements
-from infra.deployment.version import DOWNGRADE_VARIABLE
 from lab.building import build, emulator
 from lab.building.cache import cache_root
 from lab.building.services import FLANNEL_MANIFEST, build_with_services
@@ -29,6 +27,8 @@ from lab.paths import CHECKOUT, CODE_TAG, WorldError, has_services
 from lab.progress import Progress
 from lab.versions import ETCD_VARIABLE, OLD_ETCD, chosen_etcd
 from lab.worlds.world import World
+from regrow.basics.version import DOWNGRADE_VARIABLE
+from regrow.deploy.packaging.package import fetch_requirements
 
 API_ADDRESS = "10.77.1.10"
 POD_NETWORK = "10.200.0.0/14"

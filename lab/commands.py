@@ -12,7 +12,6 @@ from dataclasses import dataclass
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from infra.deployment.errors import DeploymentError
 from lab import cluster, plain
 from lab.building.tools import SetupError
 from lab.drills import existing_kinds
@@ -29,6 +28,7 @@ from lab.paths import WorldError
 from lab.progress import Progress
 from lab.worlds import status as world_status
 from lab.worlds.world import World, clean
+from regrow.basics.errors import DeploymentError
 
 DEFAULT_WORLD = "drill"
 FIXABLE_ERRORS = (

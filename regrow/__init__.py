@@ -1,7 +1,8 @@
 """The command `regrow`.
 
 - `cli` lists all commands, and `commands` has their options and their help.
-- `existing` does the work on a cluster that people already have.
+- `cluster` makes a cluster from a file, and `existing` works on one that people already have.
+- `deploy` installs the functions for both.
 - `installation` calls the functions in AWS, and `texts` turns their answers into text.
 
 An installed package carries the project in `regrow/project`. In a checkout, the project is the

@@ -5,7 +5,7 @@ from __future__ import annotations
 from botocore.exceptions import BotoCoreError, ClientError
 
 from functions.domain.printable import printable
-from infra.deployment.alert_targets import unconfirmed
+from regrow.deploy.alert_targets import unconfirmed
 from regrow.installation import Installation
 
 

@@ -12,8 +12,8 @@ from typing import Any
 import click
 
 from functions.domain.printable import printable_lines
-from infra.deployment.changes import Plan
-from infra.deployment.progress import Progress
+from regrow.basics.changes import Plan
+from regrow.basics.progress import Progress
 from regrow.errors import deployment_errors
 from regrow.installation import Account
 

@@ -7,7 +7,7 @@ import sys
 import click
 
 from functions.errors import RegrowError
-from infra.deployment.version import own_version
+from regrow.basics.version import own_version
 from regrow.commands import (
     acting,
     clusters,
@@ -164,6 +164,6 @@ def _show_version(context: click.Context, _: click.Parameter, wanted: bool) -> N
 def main(context: click.Context) -> None:
     """Heal the machines under a self-managed Kubernetes cluster on AWS."""
     if context.invoked_subcommand in _NEED_UNIX:
-        from infra.deployment.errors import refuse_windows
+        from regrow.basics.errors import refuse_windows
 
         refuse_windows()

@@ -15,7 +15,7 @@ import click
 
 from functions.domain.printable import command_line, printable_lines
 from functions.errors import RetryableError
-from infra.deployment.errors import DeploymentError
+from regrow.basics.errors import DeploymentError
 
 IN_TROUBLE = 1
 NOT_READ = 3

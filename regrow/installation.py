@@ -15,8 +15,8 @@ from typing import Any
 import click
 
 from functions.domain.printable import printable, printable_lines, quoted
-from infra.deployment import names
-from infra.deployment.version import VERSION_VARIABLE
+from regrow.aws import names
+from regrow.basics.version import VERSION_VARIABLE
 from regrow.errors import NotReadError, OlderFunctionsError, UserMustActError, aws_errors
 
 _FUNCTION = re.compile(r"regrow-(?P<cluster>.+)-(?P<name>drill|read)")

@@ -18,12 +18,12 @@ from functions.clients.command_answers import read_report
 from functions.domain.printable import printable
 from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, Role
 from functions.domain.upkeep import Report
-from infra.deployment.errors import DeploymentError
-from infra.deployment.machine_programs import travelling
-from infra.deployment.progress import Say
-from infra.image.remote import Job, Shell
 from infra.node.certificate_files import validity
 from infra.node.machine import KUBELET_CLIENT
+from regrow.aws.shell import Job, Shell
+from regrow.basics.errors import DeploymentError
+from regrow.basics.progress import Say
+from regrow.deploy.packaging.machine_programs import travelling
 
 # The file also has the kubelet's key, which must not reach Systems Manager.
 _READ_KUBELET = f"sed -n '/BEGIN CERTIFICATE/,/END CERTIFICATE/p' {KUBELET_CLIENT.as_posix()}"

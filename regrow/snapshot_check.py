@@ -14,7 +14,7 @@ from typing import Any
 from botocore.exceptions import ClientError
 from zstandard import ZstdDecompressor, ZstdError
 
-from infra.cluster.backups import authorities_path
+from regrow.aws.backups import authorities_path
 from regrow.errors import aws_errors
 from regrow.installation import Account
 

@@ -15,8 +15,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from infra.deployment.version import RELEASE, is_older
 from lab.releases import RELEASES
+from regrow.basics.version import RELEASE, is_older
 from tests.parts import CHECKOUT, without_a_pass
 
 UNRELEASED = "\n## Unreleased\n"
@@ -40,7 +40,7 @@ def obstacles(version: str, *, changed: str, changelog: str, untested: Sequence[
 
 
 def release(version: str, copy: Path) -> None:
-    _replace(copy / "infra/deployment/version.py", f'= "{RELEASE}"', f'= "{version}"')
+    _replace(copy / "regrow/basics/version.py", f'= "{RELEASE}"', f'= "{version}"')
     _replace(copy / "CHANGELOG.md", UNRELEASED, f"\n## {version}\n")
     _git(copy, "commit", "--all", "--message", f"Release {version}")
     commit = _git(copy, "rev-parse", "HEAD")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from infra.deployment.template_files import REMEDIATOR, resources
+from regrow.aws.template_files import REMEDIATOR, resources
 
 
 def event_pattern() -> dict[str, Any]:

@@ -9,7 +9,7 @@ from typing import Any
 
 from botocore.loaders import JSONFileLoader, Loader
 
-# Only the package has this folder (infra/deployment/small_models.py).
+# Only the package has this folder (regrow/deploy/packaging/small_models.py).
 _SMALL_MODELS = Path(__file__).with_name("small_models")
 
 

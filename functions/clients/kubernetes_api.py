@@ -2,7 +2,7 @@
 
 Within `functions`, only this module imports the `kubernetes` library. It does so on first use,
 because most events are about machines outside the cluster and need no connection. In the deployed
-package, the library loads only the parts that are used (infra/deployment/lazy_imports.py).
+package, the library loads only the parts that are used (regrow/deploy/packaging/lazy_imports.py).
 
 Answers are read as plain JSON, because creating the library's model objects takes longer than the
 request.

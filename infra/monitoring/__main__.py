@@ -1,58 +1,6 @@
-"""`python -m infra.monitoring` writes the limits of limits.json into docs/monitoring.md."""
+"""`python -m infra.monitoring`: see lab.pages.limits."""
 
-from __future__ import annotations
-
-import re
-from collections.abc import Iterator
-from pathlib import Path
-
-from infra.monitoring.limits import Limit, LimitScope, read_limits
-from infra.monitoring.metrics import source_of
-
-PAGE = Path(__file__).parents[2] / "docs" / "monitoring.md"
-HEADING = "## The limits\n"
-_TITLES = {
-    LimitScope.MACHINE: "Each machine",
-    LimitScope.CONTROL_PLANE: "Each control plane",
-    LimitScope.CLUSTER: "The cluster",
-    LimitScope.REMEDIATOR: "Regrow itself",
-}
-
-
-def with_limits(page: str) -> str:
-    """Return the page with new lists below HEADING.
-
-    All text after that heading is replaced. Raises ValueError if the page does not have it.
-    """
-    heading_position = page.index(HEADING)
-    introduction = page[:heading_position]
-    lists = "\n".join(_lists())
-    return introduction + HEADING + lists
-
-
-def _lists() -> Iterator[str]:
-    """Yield the lines of one Markdown list for each scope, with the default limits."""
-    limits = read_limits()
-    for scope, title in _TITLES.items():
-        yield f"\n### {title} (`{scope}`)\n"
-        for limit in limits:
-            if limit.of is scope:
-                yield _entry(limit)
-    yield ""
-
-
-def _entry(limit: Limit) -> str:
-    """Return when a limit's alarm fires, what that means, and what to do.
-
-    A path such as docs/NAME.md in the advice becomes a link.
-    """
-    # Links on the page are relative, and the run-books are in a folder beside it.
-    advice = re.sub(r"docs/(\S+)\.md", r"[\1](\1.md)", limit.do)
-    source = source_of(limit)
-    heading = f"- **`{limit.name}`**: the alarm fires if it is {limit.text}. Source: {source}."
-    return f"{heading}\n  {limit.because}\n  - {advice}"
-
+from lab.pages.limits import main
 
 if __name__ == "__main__":
-    new_page = with_limits(PAGE.read_text())
-    PAGE.write_text(new_page)
+    main()

@@ -171,7 +171,7 @@ Resources:
       Environment:
         Variables: {TRIAL: !Ref Trial, ENDS_AT: !Ref EndsAt}
       # The command uploads this module, and tries the function, before it makes anything else.
-      Code: {ZipFile: from infra.trial.remover import handler}
+      Code: {ZipFile: from regrow.trial.remover import handler}
   Schedule:
     Type: AWS::Events::Rule
     Properties:

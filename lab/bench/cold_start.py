@@ -24,8 +24,8 @@ from lab.building.cache import cache_root
 _BUILD = """
 import sys
 from pathlib import Path
-from infra.deployment.chalice_project import Project, write_project
-from infra.deployment.package import build_package
+from regrow.deploy.packaging.chalice_project import Project, write_project
+from regrow.deploy.packaging.package import build_package
 
 project = Project(Path(sys.argv[1]), "bench")
 write_project(Path.cwd(), project)

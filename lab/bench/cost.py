@@ -12,9 +12,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from infra.monitoring.limits import LimitScope, read_limits
 from infra.node.agent.agent import SEND_EVERY_S
 from lab.bench.counting import CHECKS, IDLE, Called, Tallies, Tally
+from regrow.deploy.monitoring.limits import LimitScope, read_limits
 
 PRICES = Path(__file__).with_name("prices.json")
 MINUTES = 30 * 24 * 60

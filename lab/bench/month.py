@@ -11,8 +11,6 @@ from dataclasses import asdict, astuple
 from pathlib import Path
 from typing import Any
 
-from infra.deployment.template_files import NETWORK
-from infra.monitoring.limits import read_limits
 from lab.bench import Figures
 from lab.bench.calls import CASES
 from lab.bench.cost import (
@@ -30,6 +28,8 @@ from lab.bench.cost import (
 from lab.bench.counting import CHECKS, IDLE, Metric, Tallies, Tally
 from lab.bench.reasons import reason_of
 from lab.paths import CHECKOUT
+from regrow.aws.template_files import NETWORK
+from regrow.deploy.monitoring.limits import read_limits
 
 DOCS = CHECKOUT / "docs" / "calls.md"
 EVENTS_A_MONTH = 10 * 30

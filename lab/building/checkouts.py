@@ -13,7 +13,7 @@ from lab.progress import Progress
 _FETCH_REQUIREMENTS = """
 import sys
 from pathlib import Path
-from infra.deployment.package import fetch_requirements
+from regrow.deploy.packaging.package import fetch_requirements
 fetch_requirements(Path("requirements.txt").resolve(), Path(sys.argv[1]), print)
 """
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from ipaddress import IPv4Network
 from typing import Any
 
-from infra.cluster import image_features
 from lab.cloud.extension import REGION
 from lab.paths import VERSION_TAG
 from lab.versions import chosen
+from regrow.aws import image_features
 
 
 def subnets_of(vpc: IPv4Network) -> dict[str, IPv4Network]:

@@ -6,7 +6,7 @@ from typing import Any
 
 import jmespath
 
-from infra.trial import names
+from regrow.aws import trial_names
 
 _LISTS = (
     (
@@ -72,7 +72,7 @@ def of(session: Any) -> set[str]:
 
 def add_foreign(session: Any, cluster: str = "trial-0123abcd") -> None:
     """Make resources without machines, with the names and tags of another cluster."""
-    ec2, tags = session.client("ec2"), {"regrow:cluster": cluster, names.TAG: cluster}
+    ec2, tags = session.client("ec2"), {"regrow:cluster": cluster, trial_names.TAG: cluster}
     listed = [{"Key": key, "Value": value} for key, value in tags.items()]
     zone = ec2.describe_availability_zones()["AvailabilityZones"][0]["ZoneName"]
     made = [

@@ -15,7 +15,6 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
 
-from infra.trial import names
 from lab.building.tools import run
 from lab.cluster import Cluster
 from lab.drills import inventory
@@ -24,6 +23,7 @@ from lab.drills.from_nothing import type_command
 from lab.drills.recipes import account_for_recipes
 from lab.drills.terminal import Process
 from lab.progress import Progress
+from regrow.aws import trial_names
 from regrow.checks.findings import Finding, judge_none
 
 _EBS_REPOSITORY = "https://github.com/kubernetes-sigs/aws-ebs-csi-driver"
@@ -88,7 +88,7 @@ def kill_during_the_creation(drill: ExistingDrill) -> None:
 
     with _compared(drill) as before:
         trial = _name(type_command(drill, *_TRIAL, exit_code=-signal.SIGKILL, hear=hear))
-        name, events = names.removal(trial), cluster.client("events")
+        name, events = trial_names.removal(trial), cluster.client("events")
         cluster.client("lambda").update_function_configuration(
             FunctionName=name,
             Environment={"Variables": {"TRIAL": trial, "ENDS_AT": "2000-01-01T00:00:00+00:00"}},
@@ -100,7 +100,7 @@ def kill_during_the_creation(drill: ExistingDrill) -> None:
                 break
             time.sleep(2)
         left = inventory.of(cluster.session) - before
-        left = {one for one in left if name not in one and names.witness(trial) not in one}
+        left = {one for one in left if name not in one and trial_names.witness(trial) not in one}
         drill.findings.append(judge_none("the function leaves only its own stack", sorted(left)))
         type_command(drill, "trial", "--remove", "--yes")
 
@@ -179,7 +179,7 @@ def _scenes(report: dict[str, Any]) -> dict[str, dict[str, Any]]:
 
 
 def _name(output: str) -> str:
-    return str(names.NAME.findall(output)[0])
+    return str(trial_names.NAME.findall(output)[0])
 
 
 def _home(cluster: Cluster) -> Path:

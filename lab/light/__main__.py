@@ -11,12 +11,12 @@ import signal
 import sys
 from pathlib import Path
 
-from infra.deployment.errors import DeploymentError
 from lab.building.tools import SetupError
 from lab.host import probe
 from lab.light import world as worlds
 from lab.light.world import LightWorld, demo_place
 from lab.paths import WorldError
+from regrow.basics.errors import DeploymentError
 
 
 def demo(arguments: argparse.Namespace) -> int:

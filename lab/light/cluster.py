@@ -16,12 +16,12 @@ from typing import Any
 
 import boto3
 
-from infra.deployment.package import fetch_requirements
 from lab.building import servers
 from lab.building.cache import cache_root
 from lab.light.world import LightWorld
 from lab.paths import CHECKOUT, WorldError, WorldPaths
 from lab.progress import Progress
+from regrow.deploy.packaging.package import fetch_requirements
 
 WORKERS = "workers"
 

@@ -56,7 +56,7 @@ def certificates(
 def _recover(
     installation: Installation, target: Target, confirmation: Confirmation, *, replace_workers: bool
 ) -> None:
-    from infra.deployment.progress import Progress
+    from regrow.basics.progress import Progress
     from regrow.recovering import Recovery
     from regrow.texts import certificates_text
     from regrow.texts.output import show

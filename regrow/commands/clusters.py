@@ -25,10 +25,10 @@ from regrow.errors import NotReadError, deployment_errors
 from regrow.installation import Account
 
 if TYPE_CHECKING:
-    from infra.cluster.checking import Checked
-    from infra.cluster.cluster_spec import ClusterSpec
-    from infra.cluster.differences import StackChange
-    from infra.deployment.previous import PreviousDeployment
+    from regrow.cluster.create.checking import Checked
+    from regrow.cluster.create.differences import StackChange
+    from regrow.cluster.file.cluster_spec import ClusterSpec
+    from regrow.deploy.previous import PreviousDeployment
 
 _file = click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 """Adds the argument FILE, the description of a cluster, to a command."""
@@ -81,16 +81,16 @@ def create(
     allow_downgrade: bool,
 ) -> None:
     """Make the cluster that FILE describes, or change it to what FILE says now."""
-    from infra import create as clusters
-    from infra.cluster.checking import read_cluster_file
-    from infra.deploy import session_of_environment
-    from infra.deployment.previous import read_previous
-    from infra.deployment.progress import Progress
-    from infra.deployment.version import own_version
-    from infra.image.for_cluster import with_new_image
-    from infra.upgrade.launch_templates import other_version_note
-    from regrow.creating.dns import protect_dns
-    from regrow.creating.waiting import Waiter
+    from regrow.basics.progress import Progress
+    from regrow.basics.version import own_version
+    from regrow.cluster.create import creating as clusters
+    from regrow.cluster.create.checking import read_cluster_file
+    from regrow.cluster.create.dns import protect_dns
+    from regrow.cluster.create.waiting import Waiter
+    from regrow.cluster.images.for_cluster import with_new_image
+    from regrow.deploy.deploying import session_of_environment
+    from regrow.deploy.previous import read_previous
+    from regrow.upgrade.launch_templates import other_version_note
 
     if remove:
         _remove(account, file, build_dir, confirmation)
@@ -143,9 +143,9 @@ def create(
 
 
 def _cost(spec: ClusterSpec, checked: Checked | None = None) -> str:
-    from infra.deploy import session_of_environment
-    from regrow.creating.cost import monthly_cost
-    from regrow.creating.prices import PriceList
+    from regrow.cluster.create.cost import monthly_cost
+    from regrow.cluster.create.prices import PriceList
+    from regrow.deploy.deploying import session_of_environment
 
     return printable_lines(monthly_cost(spec, PriceList(session_of_environment()), checked))
 
@@ -154,12 +154,12 @@ def _notes_on_creating(
     spec: ClusterSpec, previous: PreviousDeployment, ec2: object
 ) -> Iterator[str]:
     """Yield what the file changes beside the stacks."""
-    from infra.cluster.given_subnets import affordable_settings
-    from infra.deployment.alert_targets import AlertTargets
-    from infra.deployment.changes import old_and_new
-    from infra.deployment.configuring import changed_limits
-    from infra.deployment.deployer import NO_RECEIVER
-    from infra.deployment.version import own_version
+    from regrow.basics.changes import old_and_new
+    from regrow.basics.version import own_version
+    from regrow.cluster.create.given_subnets import affordable_settings
+    from regrow.deploy.alert_targets import AlertTargets
+    from regrow.deploy.configuring import changed_limits
+    from regrow.deploy.deployer import NO_RECEIVER
 
     yield from old_and_new({"version": previous.version}, {"version": own_version()})
     warnings: list[str] = []
@@ -176,7 +176,7 @@ def _notes_on_creating(
 @in_an_account
 def check(account: Account, file: Path, output: str) -> None:
     """Check FILE and the account as `create` does, and change nothing."""
-    from infra.cluster.given_subnets import affordable_settings
+    from regrow.cluster.create.given_subnets import affordable_settings
 
     spec, checked = _checked(file)
     warnings = _warnings(account, spec, checked)
@@ -205,7 +205,7 @@ def diff(account: Account, file: Path, output: str) -> None:
 
 
 def _warnings(account: Account, spec: ClusterSpec, checked: Checked) -> list[str]:
-    from infra.cluster.warnings import account_warnings, expiry_warnings, warnings_about
+    from regrow.cluster.create.warnings import account_warnings, expiry_warnings, warnings_about
 
     with deployment_errors():
         found = warnings_about(spec, checked) + account_warnings(spec, checked, account)
@@ -228,9 +228,9 @@ def _show_differences(spec: ClusterSpec, checked: Checked, output: str) -> bool:
 
 def _differences(spec: ClusterSpec, checked: Checked) -> list[StackChange]:
     """Return what `create` would do with each image and stack."""
-    from infra.cluster.differences import StackChange, differences
-    from infra.deploy import session_of_environment
-    from infra.image.for_cluster import planned_images
+    from regrow.cluster.create.differences import StackChange, differences
+    from regrow.cluster.images.for_cluster import planned_images
+    from regrow.deploy.deploying import session_of_environment
 
     with deployment_errors():
         session = session_of_environment()
@@ -256,11 +256,11 @@ def _checked(file: Path, *, new_image: bool = False) -> tuple[ClusterSpec, Check
     Return the description in the file, and what the checks found in the account. A problem raises
     ClickException.
     """
-    from infra.cluster.checking import check as check_account
-    from infra.cluster.checking import read_cluster_file
-    from infra.create import with_as_many_control_planes
-    from infra.deploy import reject_ended_runtime, session_of_environment
-    from infra.image.for_cluster import with_existing_images, with_new_image
+    from regrow.cluster.create.checking import check as check_account
+    from regrow.cluster.create.checking import read_cluster_file
+    from regrow.cluster.create.creating import with_as_many_control_planes
+    from regrow.cluster.images.for_cluster import with_existing_images, with_new_image
+    from regrow.deploy.deploying import reject_ended_runtime, session_of_environment
 
     with deployment_errors():
         session = session_of_environment()
@@ -306,10 +306,10 @@ def destroy(account: Account, file: Path, confirmation: Confirmation) -> None:
 def _remove(
     account: Account, file: Path, build_dir: Path | None, confirmation: Confirmation
 ) -> None:
-    from infra.cluster.cluster_spec import read_name
-    from infra.create import all_that_stays, remove
-    from infra.deploy import session_of_environment
-    from infra.workloads.leftovers import refuse_load_balancers
+    from regrow.cluster.create.creating import all_that_stays, remove
+    from regrow.cluster.file.cluster_spec import read_name
+    from regrow.cluster.workloads.leftovers import refuse_load_balancers
+    from regrow.deploy.deploying import session_of_environment
 
     with deployment_errors():
         name = read_name(file)
@@ -398,9 +398,9 @@ def deploy(
     Without options, the network, the receivers of alerts, the settings and the limits stay as they
     are. An option replaces all deployed values of its kind. The plan names each of them.
     """
-    from infra import deploy as functions
-    from infra.deployment.account_rules import AccountRules
-    from infra.deployment.build_folder import project_of
+    from regrow.aws.account_rules import AccountRules
+    from regrow.deploy import deploying as functions
+    from regrow.deploy.packaging.build_folder import project_of
 
     if bool(name) == bool(cluster):
         raise click.UsageError("Name the cluster once, as NAME or with --cluster.")

@@ -57,11 +57,11 @@ def image(
 
     `create` does this by itself if the cluster's file names a version of Kubernetes.
     """
-    from infra.deploy import session_of_environment
-    from infra.deployment.account_rules import AccountRules
-    from infra.deployment.progress import Progress
-    from infra.image.building import carry_out, plan_image
-    from infra.image.spec import ImageSpec, read_builder
+    from regrow.aws.account_rules import AccountRules
+    from regrow.basics.progress import Progress
+    from regrow.cluster.file.builder import ImageSpec, read_builder
+    from regrow.cluster.images.building import carry_out, plan_image
+    from regrow.deploy.deploying import session_of_environment
 
     with deployment_errors():
         given = {name: value for name, value in builder.items() if value is not None}

@@ -7,10 +7,7 @@ from pathlib import Path
 import click
 
 from functions.domain.printable import command_line, quoted
-from regrow.creating.first_file import (
-    KUBERNETES,
-    first_file,
-)
+from regrow.cluster.file.first_file import KUBERNETES, first_file
 
 
 @click.command()
@@ -34,9 +31,9 @@ def init(name: str, kubernetes: str, control_planes: str) -> None:
 
     It needs no AWS account, and never overwrites a file.
     """
-    from infra.cluster.cluster_spec import KUBERNETES_VERSION
-    from infra.cluster.images import refuse_old_control_planes
-    from infra.deployment.build_folder import refuse_invalid_name
+    from regrow.cluster.file.cluster_spec import KUBERNETES_VERSION
+    from regrow.cluster.images.checks import refuse_old_control_planes
+    from regrow.deploy.packaging.build_folder import refuse_invalid_name
 
     name = name.removesuffix(".toml")
     refuse_invalid_name(name)

@@ -96,7 +96,7 @@ def _demo_is_up() -> bool:
     """A world holds its lock while it runs."""
     import fcntl
 
-    from infra.deployment.build_folder import cache
+    from regrow.deploy.packaging.build_folder import cache
 
     try:
         with (cache() / "light" / "worlds" / "demo" / "lock").open() as lock:

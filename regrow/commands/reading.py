@@ -16,9 +16,9 @@ from typing import Any
 import click
 
 from functions.domain.printable import printable, quoted
-from infra.deployment.version import other_version
 from regrow import PROJECT
 from regrow.advice import follow_up
+from regrow.basics.version import other_version
 from regrow.commands.options import installation_or_none, of_a_cluster, with_context
 from regrow.errors import (
     IN_TROUBLE,

@@ -50,7 +50,7 @@ def settings(
 
 
 def _show(target: Target, name: str | None, group: str | None) -> None:
-    from infra.deployment.previous import read_previous
+    from regrow.deploy.previous import read_previous
     from regrow.settings.listing import read_groups, rows
     from regrow.texts import settings_text
     from regrow.texts.output import show
@@ -63,7 +63,7 @@ def _show(target: Target, name: str | None, group: str | None) -> None:
 def _change(
     target: Target, name: str, value: str | None, group: str | None, confirmation: Confirmation
 ) -> None:
-    from infra.deployment.previous import read_previous
+    from regrow.deploy.previous import read_previous
     from regrow.settings.changing import plan_change
 
     previous = read_previous(target.installation().cluster, target.account.session)

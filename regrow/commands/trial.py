@@ -58,8 +58,8 @@ def trial(
     Exit code: 0 every scene that was tried has passed, 1 one has failed or something is left,
     3 the trial could not be finished.
     """
-    from infra.deployment.account_rules import AccountRules
-    from infra.image.spec import read_builder
+    from regrow.aws.account_rules import AccountRules
+    from regrow.cluster.file.builder import read_builder
     from regrow.trial.running import remove_trials, run_trial
     from regrow.trial.scripts import SCRIPTS
 

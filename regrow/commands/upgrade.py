@@ -25,12 +25,12 @@ def upgrade(account: Account, file: Path, output: str, confirmation: Confirmatio
     all machines. It never skips a minor version, and never goes back. After an interruption or a
     failure, run it again, from any computer.
     """
-    from infra.cluster.checking import read_cluster_file
-    from infra.deploy import session_of_environment
-    from infra.deployment.progress import Progress
-    from infra.upgrade.control_planes import ControlPlanes
-    from infra.upgrade.launch_templates import LaunchTemplates
-    from regrow.upgrading import Upgrade
+    from regrow.basics.progress import Progress
+    from regrow.cluster.create.checking import read_cluster_file
+    from regrow.deploy.deploying import session_of_environment
+    from regrow.upgrade.control_planes import ControlPlanes
+    from regrow.upgrade.launch_templates import LaunchTemplates
+    from regrow.upgrade.upgrading import Upgrade
 
     say = Progress().say
     with deployment_errors():

@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives import serialization as forms
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from infra.deployment.run_command import failure_of, run
+from regrow.aws.run_command import failure_of, run
 from regrow.connecting.control_planes import ControlPlanes
 from regrow.connecting.credential import Credential
 from regrow.errors import NotReadError, UserMustActError, aws_errors

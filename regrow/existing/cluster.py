@@ -13,9 +13,9 @@ from kubernetes.dynamic import DynamicClient
 
 from functions.domain.printable import printable, quoted
 from functions.domain.resources import CLUSTER_TAG, Group, Instance, Node
-from infra.deployment.chalice_project import Network
-from infra.deployment.previous import PreviousDeployment
 from regrow.advice import follow_up
+from regrow.deploy.packaging.chalice_project import Network
+from regrow.deploy.previous import PreviousDeployment
 from regrow.errors import UserMustActError
 from regrow.existing.eks import EksCluster
 from regrow.installation import Account

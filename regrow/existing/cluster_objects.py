@@ -15,9 +15,9 @@ from typing import Any
 import yaml
 from kubernetes.dynamic.exceptions import NotFoundError
 
-from infra.deployment.changes import Action, Change
-from infra.deployment.progress import Say
 from regrow import PROJECT
+from regrow.basics.changes import Action, Change
+from regrow.basics.progress import Say
 from regrow.existing.cluster import ConnectedCluster, ExistingCluster
 
 _MANIFESTS = PROJECT / "infra" / "kubernetes"

@@ -21,9 +21,9 @@ from functions.domain.resources import (
     Node,
     Role,
 )
-from infra.deployment.previous import PreviousDeployment, read_previous
-from infra.deployment.settings import API_CA, API_SERVER
 from regrow.advice import follow_up
+from regrow.deploy.previous import PreviousDeployment, read_previous
+from regrow.deploy.settings import API_CA, API_SERVER
 from regrow.errors import UserMustActError
 from regrow.existing.api_server import find_api_server, is_loopback
 from regrow.existing.cluster import ConnectedCluster, cluster_name

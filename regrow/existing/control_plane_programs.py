@@ -11,11 +11,12 @@ from typing import Any
 import click
 
 from functions.domain.resources import Instance, InstanceId, InstanceState
-from infra.deployment import machine_programs, run_command
-from infra.deployment.changes import Action, Change
-from infra.deployment.control_plane_stacks import programs_name
-from infra.deployment.progress import Say
 from infra.node.plain_pods import PROGRAMS, STATE
+from regrow.aws import run_command
+from regrow.basics.changes import Action, Change
+from regrow.basics.progress import Say
+from regrow.deploy.control_plane_stacks import programs_name
+from regrow.deploy.packaging import machine_programs
 from regrow.errors import UserMustActError
 
 # The pattern also matches the unit of the snap, which Ubuntu has.

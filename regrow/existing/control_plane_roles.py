@@ -10,10 +10,10 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code
-from infra.deployment.changes import Action, Change
-from infra.deployment.control_plane_stacks import policy_name
-from infra.deployment.progress import Say
 from regrow.advice import follow_up
+from regrow.basics.changes import Action, Change
+from regrow.basics.progress import Say
+from regrow.deploy.control_plane_stacks import policy_name
 from regrow.errors import UserMustActError
 
 

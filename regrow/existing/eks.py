@@ -15,9 +15,9 @@ from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code
 from functions.domain.resources import Instance
-from infra.deployment import names
-from infra.deployment.changes import Action, Change, old_and_new
-from infra.deployment.progress import Say
+from regrow.aws import names
+from regrow.basics.changes import Action, Change, old_and_new
+from regrow.basics.progress import Say
 
 _READS = "regrow:observers"
 _HEALS = "regrow:remediators"

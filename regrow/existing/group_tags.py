@@ -38,8 +38,8 @@ from functions.domain.resources import (
     Role,
     Transition,
 )
-from infra.deployment.changes import Action, Change, old_and_new
-from infra.deployment.progress import Say
+from regrow.basics.changes import Action, Change, old_and_new
+from regrow.basics.progress import Say
 from regrow.installation import Account
 
 HOOK_TIMEOUT_S = 300

@@ -18,14 +18,14 @@ from functions.domain.policy import Mode, Protection
 from functions.domain.repair_policy import NEWER_TAGS, REPAIR_FLAPPING_TAG, repair_policy_of
 from functions.domain.resources import MODE_TAG, SURVIVE_ZONES_TAG, Group, Role
 from functions.settings import Settings
-from infra.deployment.changes import Change, Plan
-from infra.deployment.configuring import settings_changes
-from infra.deployment.hook_timeouts import Hook, reject_long_deadlines
-from infra.deployment.previous import Origin, PreviousDeployment, read_previous
-from infra.deployment.settings import API_SERVER, CONTROL_PLANES
-from infra.deployment.zone_rights import zone_rights_changes
 from regrow.advice import follow_up, in_code
 from regrow.asking import Confirmation, carry_out
+from regrow.basics.changes import Change, Plan
+from regrow.deploy.configuring import settings_changes
+from regrow.deploy.hook_timeouts import Hook, reject_long_deadlines
+from regrow.deploy.previous import Origin, PreviousDeployment, read_previous
+from regrow.deploy.settings import API_SERVER, CONTROL_PLANES
+from regrow.deploy.zone_rights import zone_rights_changes
 from regrow.errors import UserMustActError
 from regrow.existing.cluster import ConnectedCluster, group_named
 from regrow.existing.connecting import connect_cluster

@@ -16,12 +16,12 @@ from kubernetes import client
 from functions.control_planes.api_outage import api_address_warnings
 from functions.domain.printable import printable_lines
 from functions.domain.resources import OWN_HOOK_PREFIX
-from infra.deploy import reject_ended_runtime
-from infra.deployment.chalice_project import Network
-from infra.deployment.errors import DeploymentError
-from infra.deployment.lookups import if_allowed
-from infra.deployment.way_out import endpoint_warnings, refuse_closed_subnets
 from regrow.advice import follow_up
+from regrow.aws.lookups import if_allowed
+from regrow.aws.way_out import endpoint_warnings, refuse_closed_subnets
+from regrow.basics.errors import DeploymentError
+from regrow.deploy.deploying import reject_ended_runtime
+from regrow.deploy.packaging.chalice_project import Network
 from regrow.errors import NotReadError, UserMustActError, aws_errors
 from regrow.existing.aws_rights import denied_actions
 from regrow.existing.cluster import ExistingCluster

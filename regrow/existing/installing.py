@@ -14,19 +14,20 @@ from pathlib import Path
 import click
 
 from functions.domain.policy import Mode, Protection
-from infra.deployment import names
-from infra.deployment.account_rules import AccountRules
-from infra.deployment.build_folder import project_of, single_deployment
-from infra.deployment.chalice_project import CHECKOUT, Network
-from infra.deployment.changes import Plan
-from infra.deployment.deployer import Choices, Deployer
-from infra.deployment.previous import Origin
-from infra.deployment.progress import Progress
-from infra.deployment.settings import MODE
-from infra.deployment.version import own_version
+from regrow import PROJECT
 from regrow.advice import follow_up
 from regrow.alert_receivers import receiver_warning
 from regrow.asking import Confirmation, carry_out
+from regrow.aws import names
+from regrow.aws.account_rules import AccountRules
+from regrow.basics.changes import Plan
+from regrow.basics.progress import Progress
+from regrow.basics.version import own_version
+from regrow.deploy.deployer import Choices, Deployer
+from regrow.deploy.packaging.build_folder import project_of, single_deployment
+from regrow.deploy.packaging.chalice_project import Network
+from regrow.deploy.previous import Origin
+from regrow.deploy.settings import MODE
 from regrow.errors import NotReadError, UserMustActError
 from regrow.existing.api_server import refuse_users_own_way
 from regrow.existing.cluster import ConnectedCluster, ExistingCluster
@@ -72,7 +73,7 @@ def install(target: Target, options: Options, confirmation: Confirmation) -> Non
     progress = Progress()
     project = project_of(cluster.name, None)
     with single_deployment(project):
-        deployer = Deployer(previous, _choices(cluster, options), project, CHECKOUT, progress.say)
+        deployer = Deployer(previous, _choices(cluster, options), project, PROJECT, progress.say)
         plan = _plan(cluster, deployer)
         confirmation.about(target.account, cluster.place).approve(plan, "Install?")
         carry_out(plan, progress)
@@ -181,7 +182,7 @@ def sweep_now(cluster: ConnectedCluster) -> None:
     """The first sweep records which Node belongs to which machine, before a machine can die."""
     cluster.account.client("lambda").invoke(
         FunctionName=names.function(cluster.name, "sweep"),
-        Payload=(CHECKOUT / "events" / "sweep.json").read_bytes(),
+        Payload=(PROJECT / "events" / "sweep.json").read_bytes(),
     )
 
 

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Network
 from typing import Any
 
-from infra.deployment.chalice_project import Network
+from regrow.deploy.packaging.chalice_project import Network
 
 PORT = 10250
 _IDS_IN_A_FILTER = 200

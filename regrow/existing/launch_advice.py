@@ -19,8 +19,8 @@ import click
 from functions.domain.printable import quoted
 from functions.domain.resources import VERSION_TAG
 from functions.settings import LABEL_PAIR
-from infra.cluster.cluster_spec import KUBELET_SETTABLE_LABELS
 from regrow.advice import follow_up
+from regrow.cluster.file.cluster_spec import KUBELET_SETTABLE_LABELS
 from regrow.errors import UserMustActError
 from regrow.existing.launch_templates import (
     BOOT,

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from functions.domain.resources import Group
-from infra.deployment.chalice_project import Network
-from infra.deployment.errors import DeploymentError
-from infra.deployment.way_out import refuse_closed_subnets
+from regrow.aws.way_out import refuse_closed_subnets
+from regrow.basics.errors import DeploymentError
+from regrow.deploy.packaging.chalice_project import Network
 from regrow.existing.eks import EksCluster
 
 # Lambda API reference, VpcConfig.

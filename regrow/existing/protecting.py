@@ -24,25 +24,25 @@ from functions.domain.resources import (
     InstanceState,
     Role,
 )
-from infra.cluster.backups import PROTECT, is_protected, key_alias, what_stays
-from infra.deployment import names
-from infra.deployment.account_rules import AccountRules
-from infra.deployment.changes import Action, Change, Plan
-from infra.deployment.configuring import rights_changes, settings_changes
-from infra.deployment.control_plane_stacks import (
+from regrow.advice import follow_up, in_code
+from regrow.asking import Confirmation, carry_out
+from regrow.aws import names
+from regrow.aws.account_rules import AccountRules
+from regrow.aws.backups import PROTECT, is_protected, key_alias, what_stays
+from regrow.aws.stack import describe, remove_stack, standing
+from regrow.aws.stack_changes import stack_changes
+from regrow.aws.template_files import SNAPSHOTS
+from regrow.basics.changes import Action, Change, Plan
+from regrow.basics.version import is_older, own_version
+from regrow.deploy.configuring import rights_changes, settings_changes
+from regrow.deploy.control_plane_stacks import (
     STAGE,
     control_planes_template,
     policy_name,
     programs_template,
 )
-from infra.deployment.previous import Origin, read_previous
-from infra.deployment.settings import AUTHORITIES_KEY, CONTROL_PLANES, PROTECTS, REHEARSE
-from infra.deployment.stack import describe, remove_stack, standing
-from infra.deployment.stack_changes import stack_changes
-from infra.deployment.template_files import SNAPSHOTS
-from infra.deployment.version import is_older, own_version
-from regrow.advice import follow_up, in_code
-from regrow.asking import Confirmation, carry_out
+from regrow.deploy.previous import Origin, read_previous
+from regrow.deploy.settings import AUTHORITIES_KEY, CONTROL_PLANES, PROTECTS, REHEARSE
 from regrow.errors import UserMustActError
 from regrow.existing.cluster import ConnectedCluster
 from regrow.existing.connecting import connect_cluster

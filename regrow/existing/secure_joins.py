@@ -23,16 +23,15 @@ from kubernetes import client
 from functions.clients.ec2 import Ec2Client
 from functions.domain.policy import Mode
 from functions.domain.resources import JOINS_TAG, MODE_TAG, Group, Instance, InstanceId, Node
-from infra.deployment import names
-from infra.deployment.account_rules import AccountRules
-from infra.deployment.changes import Action, Change, Plan
-from infra.deployment.previous import read_previous
-from infra.deployment.progress import Say
-from infra.deployment.stack import standing
-from infra.deployment.stack_changes import stack_changes
-from infra.deployment.worker_role import worker_role_template
 from regrow.advice import follow_up, in_code
 from regrow.asking import Confirmation, carry_out
+from regrow.aws import names
+from regrow.aws.account_rules import AccountRules
+from regrow.aws.stack import standing
+from regrow.aws.stack_changes import stack_changes
+from regrow.basics.changes import Action, Change, Plan
+from regrow.basics.progress import Say
+from regrow.deploy.previous import read_previous
 from regrow.errors import UserMustActError
 from regrow.existing.cluster import ConnectedCluster, require_installed
 from regrow.existing.cluster_objects import object_deletions
@@ -41,6 +40,7 @@ from regrow.existing.group_tags import read_again, tag_changes, tag_deletions
 from regrow.existing.launch_advice import Wanted, advice_for_joins, advice_to_undo
 from regrow.existing.stages import rights_to_give
 from regrow.existing.stopping import as_user, machine_of
+from regrow.existing.worker_role import worker_role_template
 from regrow.installation import Target
 
 _OLDEST_KUBERNETES = (1, 31)

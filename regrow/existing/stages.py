@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from functions.domain.policy import Mode
-from infra.deployment.changes import Action, Change
-from infra.deployment.configuring import settings_changes
-from infra.deployment.previous import Origin
-from infra.deployment.settings import API_CA, API_SERVER, EKS_CLUSTER, MODE
-from infra.deployment.version import is_older, other_version, own_version
 from regrow.advice import follow_up
+from regrow.basics.changes import Action, Change
+from regrow.basics.version import is_older, other_version, own_version
+from regrow.deploy.configuring import settings_changes
+from regrow.deploy.previous import Origin
+from regrow.deploy.settings import API_CA, API_SERVER, EKS_CLUSTER, MODE
 from regrow.existing.cluster import ConnectedCluster, ExistingCluster
 from regrow.existing.cluster_objects import (
     object_changes,

@@ -35,9 +35,9 @@ from functions.domain.resources import (
 from functions.reconcile.plan import RemoveMarks
 from functions.reconcile.ports import Kubernetes, LoadBalancing
 from functions.reconcile.steps.node import restore
-from infra.deployment.changes import Action, Change
-from infra.deployment.progress import Say
 from regrow.advice import follow_up
+from regrow.basics.changes import Action, Change
+from regrow.basics.progress import Say
 from regrow.errors import NotReadError, UserMustActError
 from regrow.existing.cluster import ConnectedCluster
 from regrow.existing.group_tags import hook_deletions, read_again, tag_changes

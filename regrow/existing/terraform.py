@@ -15,10 +15,10 @@ from functions.clients.own_tokens import ACCOUNTS
 from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG, LAUNCH_HOOK, TERMINATE_HOOK
 from functions.domain.policy import Mode
 from functions.domain.resources import CLUSTER_TAG, JOINS_TAG, MODE_TAG, Transition
-from infra.deployment import names
-from infra.deployment.chalice_project import CHECKOUT
-from infra.deployment.settings import OF_EXISTING_CLUSTERS, SETTINGS
-from infra.deployment.version import VERSION_VARIABLE, own_version
+from regrow import PROJECT
+from regrow.aws import names
+from regrow.basics.version import VERSION_VARIABLE, own_version
+from regrow.deploy.settings import OF_EXISTING_CLUSTERS, SETTINGS
 from regrow.existing.group_tags import HOOK_TIMEOUT_S, tags_of, tags_to_heal
 
 if TYPE_CHECKING:
@@ -36,7 +36,7 @@ def write_module(cluster: ExistingCluster, folder: Path, *, account: str, region
     module = folder / MODULE
     if module.exists():
         shutil.rmtree(module)
-    shutil.copytree(CHECKOUT / "infra" / "terraform", module)
+    shutil.copytree(PROJECT / "infra" / "terraform", module)
     always = tags_of(cluster.name)
     del always[JOINS_TAG]
     accounts = () if cluster.api.eks else ACCOUNTS

@@ -8,9 +8,9 @@ from datetime import UTC, datetime, timedelta
 
 from functions.clients.kubernetes_api import KubernetesApi
 from functions.clients.own_tokens import ACCOUNTS, JOIN_ACCOUNTS, NAMESPACE, write_tokens
-from infra.deployment import names
-from infra.deployment.changes import Action, Change
-from infra.deployment.progress import Say
+from regrow.aws import names
+from regrow.basics.changes import Action, Change
+from regrow.basics.progress import Say
 from regrow.existing.cluster import ConnectedCluster
 from regrow.existing.cluster_objects import read_object
 from regrow.kubeconfig.kubeconfig import no_credentials

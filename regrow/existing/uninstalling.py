@@ -21,17 +21,17 @@ from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
 from functions.domain.policy import Mode
 from functions.domain.resources import CLUSTER_TAG, MODE_TAG, Group, Role
-from infra.cluster.backups import authorities_path
-from infra.create import delete_parameters
-from infra.deploy import remove
-from infra.deployment import names
-from infra.deployment.changes import Action, Change, Plan
-from infra.deployment.previous import Origin, PreviousDeployment, read_previous
-from infra.deployment.progress import Progress
-from infra.deployment.settings import EKS_CLUSTER
-from infra.deployment.stack import describe, remove_stack
 from regrow.advice import follow_up
 from regrow.asking import Confirmation, carry_out
+from regrow.aws import names
+from regrow.aws.backups import authorities_path
+from regrow.aws.stack import describe, remove_stack
+from regrow.basics.changes import Action, Change, Plan
+from regrow.basics.progress import Progress
+from regrow.cluster.create.creating import delete_parameters
+from regrow.deploy.deploying import remove
+from regrow.deploy.previous import Origin, PreviousDeployment, read_previous
+from regrow.deploy.settings import EKS_CLUSTER
 from regrow.errors import NotReadError, UserMustActError, kubernetes_errors
 from regrow.existing.cluster import ConnectedCluster, ExistingCluster
 from regrow.existing.cluster_objects import object_deletions, objects_of

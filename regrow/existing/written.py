@@ -13,16 +13,17 @@ import yaml
 
 from functions.domain.printable import command_line
 from functions.domain.resources import CLUSTER_TAG, MODE_TAG
-from infra.deployment import names
-from infra.deployment.build_folder import cache
-from infra.deployment.chalice_project import CHECKOUT, Network, Project, write_project
-from infra.deployment.package import build_package
-from infra.deployment.previous import read_previous
-from infra.deployment.progress import Progress
-from infra.deployment.settings import AUTHORITIES_KEY, CONTROL_PLANES, REHEARSE
-from infra.deployment.version import VERSION_VARIABLE, own_version
-from infra.deployment.whole_template import CODE, whole_template
-from infra.monitoring.limits import read_limits
+from regrow import PROJECT
+from regrow.aws import names
+from regrow.basics.progress import Progress
+from regrow.basics.version import VERSION_VARIABLE, own_version
+from regrow.deploy.monitoring.limits import read_limits
+from regrow.deploy.packaging.build_folder import cache
+from regrow.deploy.packaging.chalice_project import Network, Project, write_project
+from regrow.deploy.packaging.package import build_package
+from regrow.deploy.previous import read_previous
+from regrow.deploy.settings import AUTHORITIES_KEY, CONTROL_PLANES, REHEARSE
+from regrow.deploy.whole_template import CODE, whole_template
 from regrow.existing.cluster_objects import Objects, objects_to_heal, objects_to_observe
 from regrow.existing.eks import access_entries
 from regrow.existing.group_tags import HOOK_TIMEOUT_S, TERMINATE_HOOK, tags_of, tags_to_heal
@@ -54,7 +55,7 @@ def write_files(
     deployed = {key: value for key, value in settings.items() if key not in _OF_PROTECT}
     template = whole_template(
         cluster.name,
-        app=CHECKOUT / "app.py",
+        app=PROJECT / "app.py",
         network=cluster.network or Network(),
         settings={**deployed, **settings_of(cluster), VERSION_VARIABLE: own_version()},
         limits=read_limits(),
@@ -78,7 +79,7 @@ def _write_code(cluster: str, target: Path) -> None:
     """Build the functions' package in a temporary folder, and copy it to the file `target`."""
     with TemporaryDirectory() as build:
         project = Project(Path(build), cluster)
-        write_project(CHECKOUT, project)
+        write_project(PROJECT, project)
         package = build_package(project, cache(), Progress().say)
         shutil.copyfile(package.path, target)
 

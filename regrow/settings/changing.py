@@ -19,13 +19,13 @@ from functions.domain.repair_policy import RepairPolicy, repair_policy_of
 from functions.domain.resources import JOINS_TAG, MODE_TAG, Group
 from functions.domain.silent_hosts import MOVE_PODS_TAG
 from functions.settings import FREQUENT_SNAPSHOTS
-from infra.deployment.changes import Plan
-from infra.deployment.configuring import limits_changes, settings_changes
-from infra.deployment.deployed_limits import as_changes
-from infra.deployment.previous import Origin, PreviousDeployment
-from infra.deployment.settings import AUTHORITIES_KEY, MODE, SET_BY_COMMAND, lacks_authorities
-from infra.monitoring.limits import Limit, limits_with, read_limits
 from regrow.advice import in_code
+from regrow.basics.changes import Plan
+from regrow.deploy.configuring import limits_changes, settings_changes
+from regrow.deploy.deployed_limits import as_changes
+from regrow.deploy.monitoring.limits import Limit, limits_with, read_limits
+from regrow.deploy.previous import Origin, PreviousDeployment
+from regrow.deploy.settings import AUTHORITIES_KEY, MODE, SET_BY_COMMAND, lacks_authorities
 from regrow.existing.group_tags import tag_changes, tag_deletions
 from regrow.installation import Account
 from regrow.settings.listing import NO_ALARM, Kind, chosen, find, names_of, read_groups

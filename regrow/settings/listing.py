@@ -15,8 +15,8 @@ from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.condition_rules import RULE_TAG
 from functions.domain.printable import printable, quoted
 from functions.domain.resources import Group
-from infra.deployment.previous import PreviousDeployment
-from infra.monitoring.limits import read_limits
+from regrow.deploy.monitoring.limits import read_limits
+from regrow.deploy.previous import PreviousDeployment
 
 NO_ALARM = "none"
 _OF_CONDITION = re.compile(f"{RULE_TAG}[^\\s:]+(?P<reason>:[^\\s:]+)?")

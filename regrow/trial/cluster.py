@@ -19,11 +19,10 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from infra.deployment import names as resource_names
-from infra.deployment.account_rules import AccountRules
-from infra.deployment.lookups import listed
-from infra.trial import names
-from infra.trial.remover import FUNCTIONS
+from regrow.aws import names as resource_names
+from regrow.aws import trial_names
+from regrow.aws.account_rules import AccountRules
+from regrow.aws.lookups import listed
 from regrow.checks.news import machines_of
 from regrow.checks.writer import ApiServer
 from regrow.connecting.connection import Connection
@@ -31,6 +30,7 @@ from regrow.connecting.credential import SERVER_NAME, replace_file
 from regrow.connecting.tunnel import Tunnel
 from regrow.errors import NotReadError
 from regrow.installation import Account, Installation
+from regrow.trial.remover import FUNCTIONS
 
 _DENIAL = re.compile(r'[^"]*(?:AccessDenied|UnauthorizedOperation|not authorized to)[^"]*')
 _CHECK_TUNNEL_EVERY_S = 3.0
@@ -136,7 +136,9 @@ class TrialCluster:
 
     @cached_property
     def _queue(self) -> str:
-        return str(self.client("sqs").get_queue_url(QueueName=names.witness(self.name))["QueueUrl"])
+        return str(
+            self.client("sqs").get_queue_url(QueueName=trial_names.witness(self.name))["QueueUrl"]
+        )
 
     def denials(self, since: datetime) -> list[str]:
         """Return the refusals of AWS that the functions have logged."""

@@ -9,9 +9,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from functions.domain.printable import excerpt
-from infra.deployment.account_rules import AccountRules
-from infra.trial.names import TAG
-from regrow.creating.first_file import KUBERNETES, first_file
+from regrow.aws.account_rules import AccountRules
+from regrow.aws.trial_names import TAG
+from regrow.cluster.file.first_file import KUBERNETES, first_file
 from regrow.errors import NotReadError
 
 EBS_DRIVER = (

@@ -6,12 +6,12 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
-from infra.trial.stacks import tag_the_rest
 from regrow.checks.findings import Finding, judge_none
 from regrow.checks.observer import judge_budget, watch
 from regrow.checks.outage_findings import judge_same_pods
 from regrow.trial.cluster import NotTriedError
 from regrow.trial.scene import Scene
+from regrow.trial.stacks import tag_the_rest
 
 
 def shift_a_zone(scene: Scene) -> None:

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from infra.deployment.lookups import listed
-from infra.trial import names
 from regrow.advice import follow_up
+from regrow.aws.lookups import listed
+from regrow.aws.trial_names import removal
 from regrow.errors import NotReadError, aws_errors
 from regrow.existing.install_checks import Check
 from regrow.installation import Account
@@ -111,7 +111,7 @@ def plan_text(
         "",
         f"time      about {CREATION_MIN + scenes_min + REMOVAL_MIN} minutes",
         f"cost      about {cost.usual_usd:.2f} USD, and at most {cost.most_usd:.2f}, at {prices}",
-        f"deadline  {deadline_min(scenes_min)} minutes. Then the function {names.removal(name)}",
+        f"deadline  {deadline_min(scenes_min)} minutes. Then the function {removal(name)}",
         "          removes the trial, also without this computer.",
         f"report    {report}, which is sent nowhere",
         "",

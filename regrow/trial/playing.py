@@ -11,9 +11,8 @@ import click
 from kubernetes import client
 
 from functions.domain.printable import printable_lines
-from infra.deployment.stack import outputs, standing
-from infra.trial import names
-from infra.trial.stacks import make_removal, tag_the_rest
+from regrow.aws import trial_names
+from regrow.aws.stack import outputs, standing
 from regrow.checks.alerts import Subscriber
 from regrow.checks.findings import Finding, judge_none
 from regrow.checks.news import News
@@ -23,6 +22,7 @@ from regrow.errors import NotReadError, deployment_errors, kubernetes_errors
 from regrow.trial.cluster import NotTriedError, TrialCluster
 from regrow.trial.report import PASSED, Outcome, Report
 from regrow.trial.scene import BrokenPromiseError, Scene, Script
+from regrow.trial.stacks import make_removal, tag_the_rest
 
 CREATION = "create"
 _WHOLE_WITHIN_S = 1500.0
@@ -43,7 +43,7 @@ def play_all(cluster: TrialCluster, scripts: Sequence[Script], report: Report) -
         return
     session = cluster.account.session
     stack = standing(f"regrow-{cluster.name}-remediator", cluster.client("cloudformation"))
-    topic, queue = outputs(stack or {})["TopicArn"], names.listener(cluster.name)
+    topic, queue = outputs(stack or {})["TopicArn"], trial_names.listener(cluster.name)
     alerts = Subscriber(session, topic, region=session.region_name, queue=queue)
     for script in scripts:
         is_whole = False

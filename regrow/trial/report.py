@@ -11,7 +11,6 @@ from html import escape
 from pathlib import Path
 from typing import Any
 
-from infra.trial.stacks import Removal
 from regrow.checks.alerts import Alert
 from regrow.checks.findings import Finding
 from regrow.checks.page import drill_page
@@ -20,6 +19,7 @@ from regrow.connecting.credential import replace_file
 from regrow.texts.page import document, sections
 from regrow.trial.questions import Answers
 from regrow.trial.redaction import Redactor
+from regrow.trial.stacks import Removal
 
 PASSED, FAILED, NOT_TRIED = "passed", "failed", "not tried"
 _SOURCES = {

@@ -16,22 +16,21 @@ from tempfile import TemporaryDirectory
 import click
 
 from functions.domain.printable import printable_lines
-from infra.cluster.checking import check
-from infra.cluster.cluster_spec import read_spec
-from infra.deploy import is_aws, reject_ended_runtime
-from infra.deployment.account_rules import AccountRules
-from infra.deployment.errors import DeploymentError
-from infra.deployment.progress import Progress
-from infra.deployment.version import own_version
-from infra.trial import names
-from infra.trial.stacks import Removal, existing_trials, remove_trial
-from infra.workloads.issuer import refuse_blocked_buckets
 from regrow.advice import follow_up
 from regrow.asking import Confirmation
+from regrow.aws import trial_names
+from regrow.aws.account_rules import AccountRules
+from regrow.basics.errors import DeploymentError
+from regrow.basics.progress import Progress
+from regrow.basics.version import own_version
+from regrow.cluster.create.checking import check
+from regrow.cluster.create.cost import hourly_usd
+from regrow.cluster.create.prices import PriceList
+from regrow.cluster.file.cluster_spec import read_spec
+from regrow.cluster.file.first_file import KUBERNETES
+from regrow.cluster.workloads.issuer import refuse_blocked_buckets
 from regrow.connecting.tunnel import find_plugin
-from regrow.creating.cost import hourly_usd
-from regrow.creating.first_file import KUBERNETES
-from regrow.creating.prices import PriceList
+from regrow.deploy.deploying import is_aws, reject_ended_runtime
 from regrow.errors import IN_TROUBLE, INTERRUPTED, NOT_READ, NotReadError
 from regrow.existing.install_checks import require_checks
 from regrow.installation import Account
@@ -43,6 +42,7 @@ from regrow.trial.redaction import Redactor
 from regrow.trial.report import FAILED, PASSED, Outcome, Report, summary
 from regrow.trial.scene import Script
 from regrow.trial.scripts import SCRIPTS
+from regrow.trial.stacks import Removal, existing_trials, remove_trial
 
 
 def run_trial(
@@ -56,8 +56,8 @@ def run_trial(
     output: str,
 ) -> int:
     """Return the exit code."""
-    name, session = names.new_name(), account.session
-    rules = replace(rules, tags={**rules.tags, names.TAG: name})
+    name, session = trial_names.new_name(), account.session
+    rules = replace(rules, tags={**rules.tags, trial_names.TAG: name})
     find_plugin()
     reject_ended_runtime(session, sys.version_info[:2])
     with TemporaryDirectory(prefix="regrow-") as folder:

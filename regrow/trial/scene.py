@@ -13,7 +13,7 @@ from typing import Any
 from botocore.exceptions import ClientError
 from kubernetes import config
 
-from infra.deployment import run_command
+from regrow.aws import run_command
 from regrow.checks.context import Observation
 from regrow.checks.etcd import EtcdState, judge_etcd, read_state, state_script
 from regrow.checks.findings import (

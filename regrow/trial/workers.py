@@ -8,13 +8,13 @@ from datetime import UTC, datetime
 from botocore.exceptions import ClientError
 from kubernetes import client
 
-from infra.deployment.errors import DeploymentError
-from infra.deployment.reports import failed_launch
-from infra.trial.stacks import make_experiment
+from regrow.aws.reports import failed_launch
+from regrow.basics.errors import DeploymentError
 from regrow.checks.findings import Before, Finding, judge_gone, judge_pods
 from regrow.checks.observer import WATCHED_LATE_S, in_order, judge_evictions, watch
 from regrow.trial.cluster import NotTriedError
 from regrow.trial.scene import Scene
+from regrow.trial.stacks import make_experiment
 
 # Every image has Python. 0x8914 is SIOCSIFFLAGS. The pause lets Run Command report first.
 _INTERFACE_DOWN = """import fcntl, socket, struct, time

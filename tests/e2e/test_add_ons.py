@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 import yaml
 
-from infra.cluster.add_ons import Source
-from infra.cluster.applying import Applier
-from infra.deployment.errors import DeploymentError
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.add_ons.applying import Applier
+from regrow.cluster.file.add_ons import Source
 from tests.e2e.scene import Scene
 
 pytestmark = pytest.mark.before_release

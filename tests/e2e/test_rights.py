@@ -16,10 +16,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 from kubernetes import client
 
-from infra.deployment.cluster_roles import apply_roles
 from lab.cluster import wait_for
 from lab.drills.csrs import client_csr, dns, serving_csr
 from lab.drills.stolen_token import connection, is_known
+from regrow.deploy.cluster_roles import apply_roles
 from tests.e2e.scene import Scene, settings_of
 
 TYPE = "bootstrap.kubernetes.io/token"

@@ -10,7 +10,7 @@ from functions.domain.lasting_snapshots import LASTING_PREFIX, REGULAR_USED_FOR
 from functions.errors import RetryableError
 from functions.reconcile.plan import TakeSnapshot
 from functions.reconcile.steps.etcd import take_snapshot
-from infra.deployment.template_files import SNAPSHOTS, with_long_names
+from regrow.aws.template_files import SNAPSHOTS, with_long_names
 from tests.faults.operating import come_back_after
 from tests.faults.restores import ASK, FIRST, MINUTE, SECOND, THIRD, Cluster
 from tests.unit.functions.fake_world import Crash

@@ -1,7 +1,7 @@
 """With an empty table, Regrow ends its work in AWS, or the plan of the new table names it."""
 
 from functions.domain.zones import ShiftKind, ZoneRecord
-from infra.deployment.forgotten_work import forgotten_work
+from regrow.deploy.forgotten_work import forgotten_work
 from tests.faults.renewals import aged_cluster
 from tests.faults.restores import MINUTE
 from tests.faults.test_return_from_standby import zone_returns

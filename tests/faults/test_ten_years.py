@@ -7,8 +7,8 @@ from click.testing import CliRunner
 
 from functions.domain.upkeep import YEAR
 from functions.settings import Settings
-from infra.cluster.cluster_spec import read_spec
 from regrow.cli import main
+from regrow.cluster.file.cluster_spec import read_spec
 from regrow.texts import certificates_text
 from tests.faults.operating import come_back_after, command
 from tests.faults.restores import Cluster

@@ -10,10 +10,10 @@ from contextlib import contextmanager
 import boto3
 from botocore.exceptions import ClientError
 
-from infra.cluster.autoscaler_tags import ensure_tags, wanted_tags
 from lab.drills.recipes import blocks
 from lab.light.api import Api, ApiError
 from lab.light.autoscaler import Autoscaler
+from regrow.cluster.file.autoscaler_tags import ensure_tags, wanted_tags
 
 RECIPE = "The Cluster Autoscaler"
 QUICK = {

@@ -9,9 +9,9 @@ from moto import mock_aws
 
 from functions.clients.state_store import StateStore
 from functions.domain.upkeep import YEAR, Certificate, Report, Task, Upkeep
-from infra.cluster.warnings import expiry_warnings
-from infra.deployment.template_files import REMEDIATOR, resources
+from regrow.aws.template_files import REMEDIATOR, resources
 from regrow.cli import main
+from regrow.cluster.create.warnings import expiry_warnings
 from regrow.recovering import Found
 from regrow.texts import certificates_text
 from tests.unit.functions.builders import NOW, ONE

@@ -10,11 +10,11 @@ from typing import Any
 import boto3
 import pytest
 
-from infra.cluster.cluster_spec import parse_spec
-from infra.deployment.deployer import COST
 from regrow import PROJECT
-from regrow.creating.cost import monthly_cost, regrow_usd
-from regrow.creating.prices import PriceList
+from regrow.cluster.create.cost import monthly_cost, regrow_usd
+from regrow.cluster.create.prices import PriceList
+from regrow.cluster.file.cluster_spec import parse_spec
+from regrow.deploy.deployer import COST
 from tests.integration.functions.answering import Answer, Request, Server, answer_json, answering
 
 LINUX = {

@@ -6,8 +6,8 @@ import boto3
 import pytest
 from botocore.stub import Stubber
 
-from infra.deployment.changes import Plan
-from infra.deployment.template_files import REMEDIATOR, resources
+from regrow.aws.template_files import REMEDIATOR, resources
+from regrow.basics.changes import Plan
 from regrow.existing.cluster import cluster_name
 from regrow.existing.eks import (
     EksCluster,

@@ -10,7 +10,7 @@ from moto import mock_aws
 from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG
 from functions.domain.repair_policy import RepairPolicy, repair_policy_of
 from functions.domain.resources import CLUSTER_TAG, JOINS_TAG
-from infra.deployment.changes import Plan
+from regrow.basics.changes import Plan
 from regrow.existing.group_tags import (
     hook_deletions,
     missing_tags,

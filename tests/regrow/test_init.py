@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from infra.cluster.cluster_spec import read_spec
 from regrow.cli import main
+from regrow.cluster.file.cluster_spec import read_spec
 
 
 @pytest.fixture(autouse=True)

@@ -9,8 +9,8 @@ import pytest
 from botocore.stub import ANY, Stubber
 from moto import mock_aws
 
-from infra.deployment.chalice_project import Network
-from infra.deployment.way_out import CALLED_BY_FUNCTIONS
+from regrow.aws.way_out import CALLED_BY_FUNCTIONS
+from regrow.deploy.packaging.chalice_project import Network
 from regrow.errors import UserMustActError
 from regrow.existing import installing
 from regrow.existing.cluster import ApiServer, ExistingCluster

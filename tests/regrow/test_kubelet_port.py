@@ -11,7 +11,7 @@ import pytest
 from botocore.stub import Stubber
 from moto import mock_aws
 
-from infra.deployment.chalice_project import Network
+from regrow.deploy.packaging.chalice_project import Network
 from regrow.existing.cluster import ApiServer, ExistingCluster
 from regrow.existing.install_checks import _kubelet_port as check_port
 from tests.unit.functions.builders import instance

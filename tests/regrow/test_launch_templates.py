@@ -10,8 +10,8 @@ import boto3
 import pytest
 from moto import mock_aws
 
-from infra.deployment.worker_role import worker_role_template
 from regrow.existing.launch_templates import BOOT, templates_of
+from regrow.existing.worker_role import worker_role_template
 
 OWN_SCRIPT = {"UserData": b64encode(b"#!/bin/sh\nkubeadm join").decode(), "ImageId": "ami-1"}
 WANTED = {"UserData": b64encode(f"#!/bin/sh\npython3 {BOOT}".encode()).decode()}

@@ -6,7 +6,7 @@ import boto3
 import pytest
 from moto import mock_aws
 
-from infra.deployment.chalice_project import Network
+from regrow.deploy.packaging.chalice_project import Network
 from regrow.existing.eks import EksCluster
 from regrow.existing.network import network_of
 from tests.unit.functions.builders import group, member

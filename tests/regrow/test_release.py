@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from infra.deployment.version import RELEASE
+from regrow.basics.version import RELEASE
 from tests.parts import CHECKOUT
 from tests.release import UNRELEASED, obstacles
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import os
 import re
 import zipfile
@@ -11,12 +12,11 @@ from dataclasses import replace
 from hashlib import sha256
 
 import pytest
-from botocore.exceptions import ClientError
 
-from infra.deployment.chalice_project import Network
-from infra.deployment.version import VERSION_VARIABLE, is_older
 from lab.building import opentofu
 from lab.paths import WorldError
+from regrow.basics.version import VERSION_VARIABLE, is_older
+from regrow.deploy.packaging.chalice_project import Network
 from regrow.existing.cluster import ApiServer, ExistingCluster
 from regrow.existing.group_tags import tags_of, tags_to_heal
 from regrow.existing.written import write_files
@@ -165,8 +165,9 @@ def test_variables_reach_the_stack_and_a_plan_names_wrong_ones(aws, tofu):
             tofu.run("plan")
 
     iam = aws.client("iam")
-    created = iam.create_policy(PolicyName="boundary", PolicyDocument=policy(ALLOWED))
-    boundary = created["Policy"]["Arn"]
+    everything = {"Version": "2012-10-17", "Statement": [ALLOWED]}
+    policy = iam.create_policy(PolicyName="boundary", PolicyDocument=json.dumps(everything))
+    boundary = policy["Policy"]["Arn"]
     tofu.configure(
         SOURCE,
         bucket="code",
@@ -222,27 +223,12 @@ def test_a_plan_refuses_older_files_unless_a_downgrade_is_allowed(aws, tofu):
     assert functions(aws) == []
 
 
-def test_a_plan_needs_no_right_to_read_functions(aws, tofu):
+def test_a_plan_needs_no_right_to_read_functions(aws, tofu, caplog):
     """The first version of the module read none."""
     tofu.configure(SOURCE, bucket="code", groups={})
     tofu.apply()
-    iam = aws.client("iam")
-    trust = {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": "*"}}
-    role = iam.create_role(RoleName="pipeline", AssumeRolePolicyDocument=policy(trust))["Role"]
-    denied = {"Effect": "Deny", "Action": "lambda:*", "Resource": "*"}
-    iam.put_role_policy(
-        RoleName="pipeline", PolicyName="all", PolicyDocument=policy(ALLOWED, denied)
-    )
-    keys = aws.client("sts").assume_role(RoleArn=role["Arn"], RoleSessionName="plan")["Credentials"]
-    login = {
-        "AWS_ACCESS_KEY_ID": keys["AccessKeyId"],
-        "AWS_SECRET_ACCESS_KEY": keys["SecretAccessKey"],
-        "AWS_SESSION_TOKEN": keys["SessionToken"],
-    }
-    with pytest.raises(ClientError, match="AccessDenied"):
-        aws.client("lambda", **{name.lower(): one for name, one in login.items()}).list_functions()
-    assert replace(tofu, environment={**tofu.environment, **login}).planned() == []
-
-
-def policy(*statements):
-    return json.dumps({"Version": "2012-10-17", "Statement": statements})
+    with caplog.at_level(logging.DEBUG, logger="lab.cloud.server"):
+        assert tofu.planned() == []
+        assert "/2015-03-31/functions" not in caplog.text
+        assert functions(aws)
+        eventually(lambda: "/2015-03-31/functions" in caplog.text)

@@ -10,17 +10,16 @@ from io import BytesIO
 import pytest
 from click.testing import CliRunner
 
-from infra.cluster.cluster_spec import read_spec
-from infra.deployment.account_rules import AccountRules
-from infra.trial import stacks
-from infra.trial.remover import FUNCTIONS
 from lab.paths import CHECKOUT
+from regrow.aws.account_rules import AccountRules
 from regrow.checks.findings import Finding
 from regrow.cli import main
-from regrow.trial import plan
+from regrow.cluster.file.cluster_spec import read_spec
+from regrow.trial import plan, stacks
 from regrow.trial.cluster_file import EBS_DRIVER, write_file
 from regrow.trial.questions import QUESTIONS
 from regrow.trial.redaction import Redactor
+from regrow.trial.remover import FUNCTIONS
 from regrow.trial.report import Outcome, Report
 from regrow.trial.scripts import SCRIPTS
 
@@ -129,7 +128,7 @@ def test_the_clusters_file_keeps_the_rules_of_the_account(tmp_path):
 
 def test_the_function_has_all_modules_that_it_imports(tmp_path):
     zipfile.ZipFile(BytesIO(stacks._package())).extractall(tmp_path)
-    script = "import index, infra; print(infra.__file__)"
+    script = "import index, regrow; print(regrow.__file__)"
     said = subprocess.check_output([sys.executable, "-E", "-c", script], cwd=tmp_path, text=True)
     assert said.startswith(str(tmp_path))
 

@@ -10,13 +10,13 @@ from typing import Any, cast
 import pytest
 
 from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
-from infra.deployment.errors import DeploymentError
-from infra.image.remote import ScriptError
-from infra.upgrade.control_planes import ControlPlanes
-from infra.upgrade.launch_templates import LaunchTemplates
-from infra.upgrade.versions import ControlPlane, Version, refusal
+from regrow.aws.shell import ScriptError
+from regrow.basics.errors import DeploymentError
 from regrow.installation import Account, Installation
-from regrow.upgrading import Upgrade
+from regrow.upgrade.control_planes import ControlPlanes
+from regrow.upgrade.launch_templates import LaunchTemplates
+from regrow.upgrade.upgrading import Upgrade
+from regrow.upgrade.versions import ControlPlane, Version, refusal
 from tests.integration.functions.answering import Server
 from tests.regrow.installed import serve
 from tests.unit.functions.builders import CLUSTER, ONE, WORKERS, pause

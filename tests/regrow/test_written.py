@@ -8,7 +8,7 @@ import re
 import yaml
 from moto import mock_aws
 
-from infra.deployment.chalice_project import Network
+from regrow.deploy.packaging.chalice_project import Network
 from regrow.existing.cluster import ApiServer, ExistingCluster
 from regrow.existing.written import write_files
 from regrow.installation import Account

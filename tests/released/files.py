@@ -67,8 +67,8 @@ def terraform() -> Json:
 
 def monitoring() -> Json:
     """Return the template of alarms and dashboard, which the deployment makes from the limits."""
-    from infra.monitoring.limits import read_limits
-    from infra.monitoring.template import template
+    from regrow.deploy.monitoring.limits import read_limits
+    from regrow.deploy.monitoring.template import template
 
     return dict(json.loads(template(read_limits(), cluster="drill", topic_arn=TOPIC)))
 
@@ -137,7 +137,7 @@ def cluster_file() -> Json:
 
 def stacks_of(text: str) -> Json:
     """Return the parameters and settings that `make create` takes from a cluster file."""
-    from infra.deployment.cluster_spec import read_spec
+    from infra.create import read_spec
 
     with TemporaryDirectory() as folder:
         file = Path(folder, "cluster.toml")

@@ -19,19 +19,15 @@ FUNCTIONS = (
     "infra.deploy.deploy",
     "infra.deploy.remove",
 )
-MAKES_SETTINGS = "infra.deployment.settings.read_settings"
-"""Its result is an argument too, but has no type of its own."""
 
 
 def python_api() -> Json:
-    """Return each name under its own module, and under those of MODULES that import it."""
-    things = [*map(pkgutil.resolve_name, (*FUNCTIONS, MAKES_SETTINGS)), *classes(), *makers()]
-    found = {}
-    for thing in things:
-        for module in (thing.__module__, *MODULES):
-            if vars(importlib.import_module(module)).get(thing.__name__) == thing:
-                found[f"{module}.{thing.__name__}"] = described(thing)
-    return found
+    return {name: described(thing) for name, thing in exported().items()}
+
+
+def exported() -> dict[str, Any]:
+    modules = map(importlib.import_module, MODULES)
+    return {f"{one.__name__}.{name}": vars(one)[name] for one in modules for name in one.__all__}
 
 
 def classes() -> set[type]:
@@ -54,7 +50,7 @@ def classes_in(thing: Any, but: str = "") -> Iterator[type]:
 
 
 def is_own(kind: type) -> bool:
-    return kind.__module__.startswith("infra.")
+    return kind.__module__.startswith(("infra.", "regrow."))
 
 
 def makers() -> Iterator[Any]:

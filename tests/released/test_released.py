@@ -25,7 +25,7 @@ from tests.released.data import plain, written
 from tests.released.files import paths, rights, stacks_of, templates
 from tests.released.kubernetes_api import Json
 from tests.released.open_work import reopened
-from tests.released.python_api import classes, described
+from tests.released.python_api import classes, described, exported, makers
 from tests.released.record import is_set, recorded, recorded_by
 from tests.released.settings import documented, read, setting
 from tests.released.story import Story, story
@@ -210,6 +210,10 @@ def test_each_name_that_programs_import_works_as_before(name: str) -> None:
     check(before, now, name)
     assert set(now.get("required", ())) <= set(before.get("required", ())), "more is required"
     assert not inspect.isclass(thing) or thing in classes(), "the functions use another class"
+
+
+def test_all_that_a_caller_needs_is_exported() -> None:
+    assert {*classes(), *makers()} <= set(exported().values())
 
 
 def test_files_that_users_open_stay_where_they_were() -> None:

@@ -13,11 +13,11 @@ import boto3
 import pytest
 
 from functions.domain.resources import VERSION_TAG
-from infra import deploy as command
 from lab.cloud.balancing import balancer_api
 from lab.cloud.balancing.balancer import Balancer
 from lab.cloud.server import Cloud
 from lab.paths import CHECKOUT
+from regrow.deploy import deploying as command
 from tests.integration.deploy.plain_aws import plain_aws
 from tests.lab.cloud.machines.rig import QUICK, ListedMachines
 

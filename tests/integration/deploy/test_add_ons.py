@@ -10,14 +10,14 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from infra.cluster import image_features
-from infra.cluster.checking import check
-from infra.cluster.cluster_spec import ClusterSpec
-from infra.cluster.differences import differences
-from infra.cluster.warnings import ebs_key_warnings
-from infra.create import make_stacks
-from infra.deployment.errors import DeploymentError
+from regrow.aws import image_features
+from regrow.basics.errors import DeploymentError
 from regrow.cli import main
+from regrow.cluster.create.checking import check
+from regrow.cluster.create.creating import make_stacks
+from regrow.cluster.create.differences import differences
+from regrow.cluster.create.warnings import ebs_key_warnings
+from regrow.cluster.file.cluster_spec import ClusterSpec
 from tests.integration.deploy.conftest import Site, World
 from tests.integration.deploy.test_create import described, stacks
 from tests.unit.deploy.test_network_pods import OF_FLANNEL, workload

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from infra.cluster.cluster_spec import parse_spec
-from infra.create import allow_scaling, make_stacks, remove
 from lab.cloud.account import add_nat_gateway
+from regrow.cluster.create.creating import allow_scaling, make_stacks, remove
+from regrow.cluster.file.cluster_spec import parse_spec
 from tests.integration.deploy.conftest import World
 from tests.lab.cloud.machines.rig import eventually
 

@@ -12,10 +12,10 @@ import boto3
 import pytest
 from botocore.exceptions import ClientError
 
-from infra.cluster.cluster_spec import parse_spec
-from infra.create import make_stacks
-from infra.deployment.stack import describe, tags_of
 from lab.cloud.access.company import demanding
+from regrow.aws.stack import describe, tags_of
+from regrow.cluster.create.creating import make_stacks
+from regrow.cluster.file.cluster_spec import parse_spec
 from tests.integration.deploy.computer import computer, copy_of_regrow
 from tests.integration.deploy.recorded import recorded
 from tests.integration.deploy.test_plans import DEPLOY, INSTALL, User

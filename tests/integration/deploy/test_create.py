@@ -10,22 +10,22 @@ from botocore.exceptions import ClientError
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.resources import InstanceId, Transition
-from infra.cluster.checking import check
-from infra.cluster.cluster_spec import ClusterSpec, parse_spec
-from infra.cluster.differences import differences
-from infra.cluster.given_subnets import vpc_of
-from infra.cluster.images import image_of
-from infra.cluster.instance_types import refuse_free_plan, refuse_unfit_types
-from infra.cluster.planned_stacks import network_stack
-from infra.cluster.zones import choose_zones
-from infra.create import Created, create, make_stacks, remove, table
-from infra.deploy import Progress
-from infra.deployment.changes import NOTHING_TO_CHANGE
-from infra.deployment.emptying import release_machines
-from infra.deployment.errors import DeploymentError
-from infra.deployment.lookups import if_allowed
-from infra.deployment.stack import ensure_stack
-from infra.deployment.template_files import NETWORK, WORKERS
+from regrow.aws.emptying import release_machines
+from regrow.aws.instance_types import refuse_free_plan, refuse_unfit_types
+from regrow.aws.lookups import if_allowed
+from regrow.aws.stack import ensure_stack
+from regrow.aws.template_files import NETWORK, WORKERS
+from regrow.aws.zones import choose_zones
+from regrow.basics.changes import NOTHING_TO_CHANGE
+from regrow.basics.errors import DeploymentError
+from regrow.basics.progress import Progress
+from regrow.cluster.create.checking import check
+from regrow.cluster.create.creating import Created, create, make_stacks, remove, table
+from regrow.cluster.create.differences import differences
+from regrow.cluster.create.given_subnets import vpc_of
+from regrow.cluster.create.planned_stacks import network_stack
+from regrow.cluster.file.cluster_spec import ClusterSpec, parse_spec
+from regrow.cluster.images.checks import image_of
 from tests.integration.deploy.conftest import Site, World
 from tests.lab.cloud.machines.rig import eventually
 

@@ -12,16 +12,17 @@ import pytest
 from botocore.exceptions import ClientError
 
 from infra import deploy as command
-from infra.deploy import CHECKOUT
-from infra.deployment.alert_targets import AlertTargets
-from infra.deployment.chalice_project import Network
-from infra.deployment.chalice_run import CHALICE
-from infra.deployment.errors import DeploymentError
-from infra.deployment.names import stack as stack_name
-from infra.deployment.previous import Origin, read_previous
-from infra.deployment.stack import describe, ensure_stack
-from infra.deployment.template_files import ISSUER
-from infra.monitoring.limits import limits_with
+from lab.paths import CHECKOUT
+from regrow.aws.names import stack as stack_name
+from regrow.aws.stack import describe, ensure_stack
+from regrow.aws.template_files import ISSUER
+from regrow.basics.errors import DeploymentError
+from regrow.deploy.alert_targets import AlertTargets
+from regrow.deploy.chalice_run import CHALICE
+from regrow.deploy.deploying import table
+from regrow.deploy.monitoring.limits import limits_with
+from regrow.deploy.packaging.chalice_project import Network
+from regrow.deploy.previous import Origin, read_previous
 from tests.integration.deploy.conftest import Site, World
 
 NAMES = ("intake", "remediate", "sweep", "drill", "read", "mint", "approve", "webhook")
@@ -501,7 +502,7 @@ def test_a_deployment_reports_missing_subscribers_until_somebody_has_subscribed(
     site: Site,
 ) -> None:
     mute = site.deploy("mute")
-    said = command.table(mute).splitlines()[-1]
+    said = table(mute).splitlines()[-1]
     assert said.startswith(
         "alerts have no receiver. To subscribe: aws sns subscribe --topic-arn arn:"
     )
@@ -509,4 +510,4 @@ def test_a_deployment_reports_missing_subscribers_until_somebody_has_subscribed(
     site.client("sns").subscribe(TopicArn=topic, Protocol="email", Endpoint="ops@example.org")
     heard = site.deploy("mute")
     assert heard.untold == ""
-    assert command.table(heard).splitlines()[-1].startswith("package ")
+    assert table(heard).splitlines()[-1].startswith("package ")

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from infra.create import worker_stacks
-from infra.deploy import deploy
-from infra.deployment.errors import DeploymentError
-from infra.deployment.previous import read_previous
-from infra.deployment.version import DOWNGRADE_VARIABLE, VERSION_VARIABLE, version_of
 from lab.paths import CHECKOUT
+from regrow.basics.errors import DeploymentError
+from regrow.basics.version import DOWNGRADE_VARIABLE, VERSION_VARIABLE, version_of
+from regrow.cluster.create.creating import worker_stacks
+from regrow.deploy.deploying import deploy
+from regrow.deploy.previous import read_previous
 from tests.integration.deploy.test_create import described, made
 
 NEWER = "999.0.0"

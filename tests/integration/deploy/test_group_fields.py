@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from infra.cluster.checking import check
-from infra.cluster.cluster_spec import ClusterSpec, parse_spec
-from infra.cluster.differences import differences
-from infra.create import allow_scaling, make_stacks
-from infra.deployment.errors import DeploymentError
 from lab.cloud.account import add_nat_gateway
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.create.checking import check
+from regrow.cluster.create.creating import allow_scaling, make_stacks
+from regrow.cluster.create.differences import differences
+from regrow.cluster.file.cluster_spec import ClusterSpec, parse_spec
 from tests.integration.deploy.conftest import Site, World
 from tests.integration.deploy.test_create import capacity, described
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import kubernetes
 import pytest
 
-from infra.deployment.lazy_imports import defer_imports
+from regrow.deploy.packaging.lazy_imports import defer_imports
 
 
 @pytest.fixture(scope="module")

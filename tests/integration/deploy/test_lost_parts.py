@@ -11,16 +11,16 @@ import pytest
 from botocore.exceptions import ClientError
 
 from functions.clients.parts import ISSUER_FILES, PartsClient
-from infra.cluster import image_features
-from infra.cluster.checking import check
-from infra.cluster.cluster_spec import parse_spec
-from infra.cluster.differences import differences
-from infra.create import make_stacks
-from infra.deployment.errors import DeploymentError
-from infra.deployment.stack import describe, ensure_stack, tag_list
-from infra.deployment.stack_changes import stack_changes
-from infra.deployment.template_files import REMEDIATOR
-from infra.workloads import issuer
+from regrow.aws import image_features
+from regrow.aws.stack import describe, ensure_stack, tag_list
+from regrow.aws.stack_changes import stack_changes
+from regrow.aws.template_files import REMEDIATOR
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.create.checking import check
+from regrow.cluster.create.creating import make_stacks
+from regrow.cluster.create.differences import differences
+from regrow.cluster.file.cluster_spec import parse_spec
+from regrow.cluster.workloads import issuer
 from tests.integration.deploy.conftest import Site, World
 from tests.lab.cloud.access.test_pod_roles import PUBLIC
 

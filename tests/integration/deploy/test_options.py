@@ -4,16 +4,16 @@ import subprocess
 import sys
 
 from functions.domain.resources import VERSION_TAG
-from infra.cluster.cluster_spec import parse_spec
-from infra.cluster.image_features import TAGS
-from infra.create import make_stacks
-from infra.upgrade.launch_templates import LaunchTemplates
 from lab.building.checkouts import checkout_of
+from regrow.aws.image_features import TAGS
+from regrow.cluster.create.creating import make_stacks
+from regrow.cluster.file.cluster_spec import parse_spec
+from regrow.upgrade.launch_templates import LaunchTemplates
 from tests.integration.deploy.test_add_ons import tag_as_new
 
 RELEASED = checkout_of("80c4c5e1")
 MAKE = """import boto3
-from infra.cluster.cluster_spec import parse_spec
+from regrow.cluster.file.cluster_spec import parse_spec
 from infra.create import make_stacks
 make_stacks(parse_spec({}), boto3.Session(), print)"""
 

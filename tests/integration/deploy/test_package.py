@@ -12,12 +12,12 @@ from pathlib import Path
 import kubernetes
 import pytest
 
-from infra.deploy import CHECKOUT
-from infra.deployment.build_folder import cache
-from infra.deployment.chalice_project import Project, write_project
-from infra.deployment.errors import DeploymentError
-from infra.deployment.lazy_imports import defer_imports
-from infra.deployment.package import (
+from lab.paths import CHECKOUT
+from regrow.basics.errors import DeploymentError
+from regrow.deploy.packaging.build_folder import cache
+from regrow.deploy.packaging.chalice_project import Project, write_project
+from regrow.deploy.packaging.lazy_imports import defer_imports
+from regrow.deploy.packaging.package import (
     LOCK,
     UNUSED_DEPENDENCIES,
     Package,

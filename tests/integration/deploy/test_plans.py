@@ -13,7 +13,7 @@ from pathlib import Path
 import boto3
 import pytest
 
-from infra.deployment.version import RELEASE
+from regrow.basics.version import RELEASE
 from tests.integration.deploy.computer import Computer, computer, copy_of_regrow
 from tests.integration.deploy.history import commit_at
 from tests.integration.deploy.recorded import Recorded, planned, recorded

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from functions.domain.resources import CLUSTER_TAG, ROLE_TAG
-from infra.deployment.az_rebalance import rebalancing_changes
-from infra.deployment.changes import Plan
+from regrow.aws.az_rebalance import rebalancing_changes
+from regrow.basics.changes import Plan
 from tests.integration.deploy.conftest import Site
 
 

@@ -13,8 +13,8 @@ from pathlib import Path
 import boto3
 import pytest
 
-from infra.deploy import remove
-from infra.deployment.progress import Progress
+from regrow.basics.progress import Progress
+from regrow.deploy.deploying import remove
 from tests.integration.deploy.computer import Computer, computer, copy_of_regrow
 from tests.integration.deploy.recorded import Recorded, recorded
 from tests.released.installing import CLUSTER

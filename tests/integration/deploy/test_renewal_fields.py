@@ -8,10 +8,10 @@ import pytest
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.renewal_tags import EXAMPLES, MAX_AGE_TAG, PERCENT_TAG, WINDOW_TAG
-from infra.cluster.checking import check
-from infra.cluster.cluster_spec import parse_spec
-from infra.cluster.differences import differences
-from infra.deployment.errors import DeploymentError
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.create.checking import check
+from regrow.cluster.create.differences import differences
+from regrow.cluster.file.cluster_spec import parse_spec
 from tests.integration.deploy.conftest import World
 from tests.integration.deploy.test_create import described, made
 

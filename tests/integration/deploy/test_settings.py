@@ -10,8 +10,8 @@ import boto3
 import pytest
 
 from functions.catalogue import GROUP_TAGS, SETTINGS
-from infra.monitoring.limits import read_limits
-from infra.monitoring.template import alarm_name
+from regrow.deploy.monitoring.limits import read_limits
+from regrow.deploy.monitoring.template import alarm_name
 from tests.integration.deploy.computer import computer, copy_of_regrow
 from tests.integration.deploy.history import commit_at
 from tests.integration.deploy.recorded import recorded

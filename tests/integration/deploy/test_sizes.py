@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from infra.cluster.group_sizes import allow_fewer, ensure_size
+from regrow.aws.group_sizes import allow_fewer, ensure_size
 from tests.integration.deploy.conftest import Site
 
 NAME = "regrow-mine-worker"

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from botocore.loaders import Loader
 
-from infra.deployment.small_models import SERVICES, write_small_models
 from lab.paths import CHECKOUT
+from regrow.deploy.packaging.small_models import SERVICES, write_small_models
 
 
 @pytest.fixture(scope="module")

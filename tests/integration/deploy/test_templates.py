@@ -9,18 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from infra.deployment.chalice_project import FUNCTIONS
-from infra.deployment.stack import ensure_stack, remove_stack
-from infra.deployment.template_files import (
-    CLUSTER,
-    NETWORK,
-    REMEDIATOR,
-    SNAPSHOTS,
-    WORKERS,
-)
-from infra.image import builder
-from infra.monitoring.limits import read_limits
-from infra.monitoring.template import template as monitoring
+from regrow.aws.stack import ensure_stack, remove_stack
+from regrow.aws.template_files import CLUSTER, NETWORK, REMEDIATOR, SNAPSHOTS, WORKERS
+from regrow.cluster.images import builder
+from regrow.deploy.monitoring.limits import read_limits
+from regrow.deploy.monitoring.template import template as monitoring
+from regrow.deploy.packaging.chalice_project import FUNCTIONS
 from tests.integration.deploy.conftest import Site
 from tests.unit.deploy.roles import ROLES, shared_policies
 

@@ -8,17 +8,18 @@ import jmespath
 import pytest
 from botocore.exceptions import ClientError
 
-from infra.deployment.account_rules import AccountRules
-from infra.deployment.stack import ensure_stack
-from infra.deployment.template_files import INFRA, resources
-from infra.trial import names, stacks
-from infra.trial.remover import Remover
-from infra.trial.stacks import TEMPLATE, existing_trials, tag_the_rest
 from lab.drills import inventory
+from regrow.aws import trial_names
+from regrow.aws.account_rules import AccountRules
+from regrow.aws.stack import ensure_stack
+from regrow.aws.template_files import INFRA, resources
 from regrow.existing.install_checks import Check
 from regrow.installation import Account
+from regrow.trial import stacks
 from regrow.trial.cluster import NotTriedError, TrialCluster
 from regrow.trial.plan import quota_checks
+from regrow.trial.remover import Remover
+from regrow.trial.stacks import TEMPLATE, existing_trials, tag_the_rest
 from tests.integration.deploy.test_create import described, made
 from tests.lab.cloud.machines.rig import eventually
 
@@ -53,11 +54,11 @@ def not_deletable(types):
 def role_of_function(site):
     parameters = {
         "Trial": TRIAL,
-        "Builder": f"regrow-builder-{names.image_fingerprint(TRIAL)}",
+        "Builder": f"regrow-builder-{trial_names.image_fingerprint(TRIAL)}",
         "EndsAt": "2030-01-01T00:00:00+00:00",
         "Runtime": "python3.13",
     }
-    name, tags = names.removal(TRIAL), {names.TAG: TRIAL}
+    name, tags = trial_names.removal(TRIAL), {trial_names.TAG: TRIAL}
     ensure_stack(
         site.client("cloudformation"), name, TEMPLATE.read_text(), parameters, print, tags=tags
     )
@@ -78,7 +79,7 @@ def test_a_trial_touches_nothing_of_a_cluster_with_a_similar_name(world, tmp_pat
     made(site, described(site, SIMILAR))
     as_function = role_of_function(site)
     before = inventory.of(site.session)
-    made(site, described(site, TRIAL, account={"tags": {names.TAG: TRIAL}}))
+    made(site, described(site, TRIAL, account={"tags": {trial_names.TAG: TRIAL}}))
     tag_the_rest(TRIAL, site.session)
     assert list(existing_trials(site.session)) == [TRIAL]
 
@@ -129,7 +130,7 @@ def test_the_command_removes_what_the_function_cannot(world, monkeypatch):
         raise ClientError({"Error": {"Code": "ServiceException"}}, "Invoke")
 
     site.session.events.register("before-call.lambda.Invoke", refuse)
-    made(site, described(site, TRIAL, account={"tags": {names.TAG: TRIAL}}))
+    made(site, described(site, TRIAL, account={"tags": {trial_names.TAG: TRIAL}}))
     removal = stacks.remove_trial(TRIAL, site.session, print)
     assert f"the group regrow-{TRIAL}-control-plane" in removal.by_command
     assert "ServiceException" in removal.errors[0]

@@ -8,7 +8,7 @@ from pathlib import Path
 import boto3
 import pytest
 
-from infra.deployment.previous import read_previous
+from regrow.deploy.previous import read_previous
 from tests.integration.deploy.computer import computer, copy_of_regrow
 from tests.integration.deploy.recorded import planned, recorded
 

@@ -7,12 +7,12 @@ from typing import Any
 import pytest
 
 from functions.domain.resources import VERSION_TAG
-from infra.cluster.checking import check
-from infra.cluster.cluster_spec import ClusterSpec, parse_spec
-from infra.cluster.differences import differences
-from infra.create import make_stacks
-from infra.deployment.errors import DeploymentError
-from infra.upgrade.launch_templates import LaunchTemplates, other_version_note
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.create.checking import check
+from regrow.cluster.create.creating import make_stacks
+from regrow.cluster.create.differences import differences
+from regrow.cluster.file.cluster_spec import ClusterSpec, parse_spec
+from regrow.upgrade.launch_templates import LaunchTemplates, other_version_note
 from tests.integration.deploy.conftest import World
 
 

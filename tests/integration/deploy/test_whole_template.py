@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 
-from infra.deploy import CHECKOUT
-from infra.deployment.chalice_project import Network
-from infra.deployment.version import RELEASE, VERSION_VARIABLE
-from infra.deployment.whole_template import CODE, whole_template
-from infra.monitoring.limits import read_limits
+from lab.paths import CHECKOUT
+from regrow.basics.version import RELEASE, VERSION_VARIABLE
+from regrow.deploy.monitoring.limits import read_limits
+from regrow.deploy.packaging.chalice_project import Network
+from regrow.deploy.whole_template import CODE, whole_template
 
 DEPLOYED, WRITTEN = "deployed", "written"
 CONFIGURED = ("Handler", "Runtime", "Role", "Timeout", "MemorySize", "Environment", "CodeSha256")

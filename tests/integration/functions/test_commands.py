@@ -15,10 +15,10 @@ from functions.clients.ssm_commands import SsmCommandsClient
 from functions.domain.etcd import Etcd, EtcdMember, RunningSnapshot, Snapshot
 from functions.domain.snapshots import SNAPSHOT_ENDS_WITHIN
 from functions.errors import ConfigurationError, PermanentError, RegrowError, RetryableError
-from infra.deployment.machine_programs import MISSING
-from infra.deployment.template_files import resources
 from infra.node import etcd_members as node_members
 from lab.paths import CHECKOUT
+from regrow.aws.template_files import resources
+from regrow.deploy.packaging.machine_programs import MISSING
 from tests.integration.functions.answering import Answer, Server, answer_json, answering
 from tests.integration.functions.test_aws_errors import client, json_error
 from tests.unit.functions.builders import ONE, TWO

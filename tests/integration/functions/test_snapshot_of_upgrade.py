@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from functions.clients.state_store import StateStore
-from infra.cluster.cluster_spec import parse_spec
-from infra.deployment.errors import DeploymentError
-from infra.upgrade.control_planes import ControlPlanes
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.file.cluster_spec import parse_spec
+from regrow.upgrade.control_planes import ControlPlanes
 from tests.integration.functions.surroundings import a_table
 from tests.unit.functions.builders import CLUSTER, ONE
 

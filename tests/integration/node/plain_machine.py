@@ -14,7 +14,6 @@ from typing import Any
 
 import pytest
 
-from infra.deployment.machine_programs import command, programs_document, removal_script
 from infra.node.aws import Api
 from infra.node.etcd_35 import Etcd35
 from infra.node.failures import NodeError
@@ -22,6 +21,7 @@ from infra.node.restore_record import WHEN_DONE
 from infra.node.retrying import retry_until
 from lab.building import build, etcd_35, modules
 from lab.progress import Progress
+from regrow.deploy.packaging.machine_programs import command, programs_document, removal_script
 from tests.integration.node.etcd_members import write_pki
 from tests.integration.node.restoring import Plane
 

@@ -13,8 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from infra.deployment import machine_programs
-from infra.deployment.machine_programs import programs_document, programs_hash
 from infra.node.aws import Api
 from infra.node.machine import run
 from infra.node.plain_pods import PlainPods
@@ -22,6 +20,8 @@ from infra.node.retrying import retry_until
 from lab.building.image import write_image
 from lab.machines.files import containerd_settings
 from lab.versions import chosen
+from regrow.deploy.packaging import machine_programs
+from regrow.deploy.packaging.machine_programs import programs_document, programs_hash
 from tests.integration.node.etcd_members import write_pki
 from tests.integration.node.plain_machine import (
     PlainMachine,

@@ -8,9 +8,9 @@ from itertools import count
 import pytest
 from kubernetes import client
 
-from infra.deployment.errors import DeploymentError
 from infra.node.init_cluster import MANIFESTS
-from regrow.creating.dns import BUDGET, CoreDns
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.create.dns import BUDGET, CoreDns
 
 pytestmark = pytest.mark.before_release
 SYSTEM, LABELS = "kube-system", {"k8s-app": "kube-dns"}

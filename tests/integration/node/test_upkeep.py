@@ -11,13 +11,13 @@ import pytest
 
 from functions.clients.command_answers import read_report
 from functions.domain.upkeep import Task
-from infra.deployment.machine_programs import travelling
 from infra.node.certificate_renewal import CertificateRenewal
 from infra.node.failures import NodeError, ProgramError
 from infra.node.machine import locked
 from infra.node.plain_pods import PlainPods
 from infra.node.retrying import retry_until
 from infra.node.static_pods import CLIENTS
+from regrow.deploy.packaging.machine_programs import travelling
 
 RENEWS = """for name in apiserver.crt etcd/peer.key etcd/healthcheck-client.crt \\
   etcd/healthcheck-client.key ../admin.conf; do echo >> "$ROOT/etc/kubernetes/pki/$name"; done"""

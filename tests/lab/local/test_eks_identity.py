@@ -13,10 +13,10 @@ from botocore.credentials import Credentials as AwsCredentials
 
 from functions.clients.eks_identity import EksIdentity
 from functions.clients.kubernetes_api import ApiError, Credentials, KubernetesApi
-from infra.deploy import CHECKOUT
 from lab.building.build import build
 from lab.building.modules import AUTHENTICATOR, compiled
 from lab.light.servers import free_ports
+from lab.paths import CHECKOUT
 from lab.progress import Progress
 from tests.lab.local.control_plane import control_plane
 from tests.lab.local.sts import OWNER, REGION, sts

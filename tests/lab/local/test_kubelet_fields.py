@@ -3,10 +3,10 @@
 import json
 import re
 
-from infra.workloads.kubelet_fields import TYPES_FILE
 from lab.building import modules
 from lab.progress import Progress
 from lab.versions import UPGRADED_TO
+from regrow.cluster.file.kubelet_fields import TYPES_FILE
 
 FILES = {
     "k8s.io/kubelet": ["config/v1beta1/types.go"],

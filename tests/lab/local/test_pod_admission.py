@@ -5,11 +5,11 @@ import json
 import pytest
 from kubernetes import client
 
-from infra.workloads import admission, issuer
 from lab.building.build import build
 from lab.cluster import wait_for
 from lab.progress import Progress
 from lab.versions import UPGRADED_TO
+from regrow.cluster.workloads import admission, issuer
 from tests.lab.local.control_plane import control_plane
 
 APP = {"name": "app", "image": "app"}

@@ -7,8 +7,8 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.domain.resources import VERSION_TAG
-from infra.cluster.images import image_of
-from infra.deployment.template_files import WORKERS
+from regrow.aws.template_files import WORKERS
+from regrow.cluster.images.checks import image_of
 
 
 class AccountWithoutLaunches:

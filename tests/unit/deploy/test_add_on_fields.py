@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from infra.cluster.checking import Checked
-from infra.cluster.cluster_spec import ClusterSpec, parse_spec, read_spec
-from infra.cluster.warnings import warnings_about
-from infra.deployment.errors import DeploymentError
-from infra.deployment.template_files import CLUSTER
+from regrow.aws.template_files import CLUSTER
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.create.checking import Checked
+from regrow.cluster.create.warnings import warnings_about
+from regrow.cluster.file.cluster_spec import ClusterSpec, parse_spec, read_spec
 
 SMALLEST: dict[str, Any] = {"name": "mine", "kubernetes": "1.36", "workers": {"worker": {}}}
 FLANNEL = {"name": "flannel", "path": "flannel.yaml"}

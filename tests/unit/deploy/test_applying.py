@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from infra.cluster.add_ons import Source
-from infra.cluster.applying import Applier, planned_changes
-from infra.cluster.image_features import TAGS
-from infra.cluster.manifests import load
-from infra.cluster.refusals import API_S, MISSING_S, patience_s
-from infra.deployment.errors import DeploymentError
-from infra.deployment.template_files import CLUSTER, resources
+from regrow.aws.image_features import TAGS
+from regrow.aws.template_files import CLUSTER, resources
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.add_ons.applying import Applier, planned_changes
+from regrow.cluster.add_ons.manifests import load
+from regrow.cluster.add_ons.refusals import API_S, MISSING_S, patience_s
+from regrow.cluster.file.add_ons import Source
 from tests.unit.deploy.test_cluster_rights import DONE, FAILED, NOT_DELIVERED, ONE, TWO
 
 INVALID = 'The Service "web" is invalid: spec.ports: Required value'

@@ -10,7 +10,7 @@ import boto3
 import pytest
 from moto import mock_aws
 
-from infra.deployment.stack import describe, remove_stack
+from regrow.aws.stack import describe, remove_stack
 
 SOMETHING = {
     "Version": "2012-10-17",

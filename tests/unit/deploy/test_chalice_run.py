@@ -6,11 +6,11 @@ from types import SimpleNamespace
 import pytest
 from botocore.exceptions import ClientError
 
-from infra.deployment import chalice_run
-from infra.deployment.chalice_project import Project
-from infra.deployment.chalice_run import recursive_loops
-from infra.deployment.patience import patiently
-from infra.deployment.stack import ensure_stack
+from regrow.aws.patience import patiently
+from regrow.aws.stack import ensure_stack
+from regrow.deploy import chalice_run
+from regrow.deploy.chalice_run import recursive_loops
+from regrow.deploy.packaging.chalice_project import Project
 
 IN_USE = "ResourceInUseException"
 

@@ -15,8 +15,8 @@ from typing import Any
 
 import pytest
 
-from infra.deployment.cluster_roles import apply_roles
-from infra.deployment.template_files import CLUSTER, resources
+from regrow.aws.template_files import CLUSTER, resources
+from regrow.deploy.cluster_roles import apply_roles
 
 ONE, TWO = "i-00000000000000001", "i-00000000000000002"
 DONE = {

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import json
 
-from infra.deployment.control_plane_stacks import control_planes_template, programs_template
-from infra.deployment.machine_programs import programs_hash
-from infra.deployment.template_files import REMEDIATOR, resources
 from infra.node.upkeep import TASKS
+from regrow.aws.template_files import REMEDIATOR, resources
+from regrow.deploy.control_plane_stacks import control_planes_template, programs_template
+from regrow.deploy.packaging.machine_programs import programs_hash
 from tests.unit.deploy.test_function_rights import who_may
 
 

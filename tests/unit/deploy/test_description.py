@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from infra.cluster.cluster_spec import RESTORE_FIELDS, parse_spec, read_spec
-from infra.deployment.errors import DeploymentError
-from infra.deployment.template_files import CLUSTER, NETWORK, WORKERS, defaults
+from regrow.aws.template_files import CLUSTER, NETWORK, WORKERS, defaults
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.file.cluster_spec import RESTORE_FIELDS, parse_spec, read_spec
 
 SMALLEST: dict[str, Any] = {"name": "mine", "image": "ami-1", "workers": {"worker": {}}}
 

@@ -6,7 +6,7 @@ import boto3
 from botocore.session import get_session
 from moto import mock_aws
 
-from infra.deployment.template_files import NETWORK, with_long_names
+from regrow.aws.template_files import NETWORK, with_long_names
 
 OPENED_BEFORE_2024 = {
     *("af-south-1", "ap-east-1", "ap-northeast-1", "ap-northeast-2", "ap-northeast-3"),

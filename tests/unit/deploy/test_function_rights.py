@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from infra.deployment.template_files import REMEDIATOR, resources
+from regrow.aws.template_files import REMEDIATOR, resources
 from tests.unit.deploy.roles import ROLES, named, shared_policies
 
 

@@ -11,14 +11,14 @@ import boto3
 import pytest
 from moto import mock_aws
 
-from infra.cluster.checking import Checked, read_cluster_file
-from infra.cluster.cluster_spec import ClusterSpec, parse_spec
-from infra.cluster.given_subnets import affordable_settings, called_services, check_subnets
-from infra.cluster.planned_stacks import network_stack
-from infra.cluster.warnings import account_warnings
-from infra.deployment.errors import DeploymentError
-from infra.deployment.template_files import NETWORK
-from infra.deployment.way_out import CALLED_BY_FUNCTIONS, refuse_closed_subnets
+from regrow.aws.template_files import NETWORK
+from regrow.aws.way_out import CALLED_BY_FUNCTIONS, refuse_closed_subnets
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.create.checking import Checked, read_cluster_file
+from regrow.cluster.create.given_subnets import affordable_settings, called_services, check_subnets
+from regrow.cluster.create.planned_stacks import network_stack
+from regrow.cluster.create.warnings import account_warnings
+from regrow.cluster.file.cluster_spec import ClusterSpec, parse_spec
 
 ZONES = ("us-east-1a", "us-east-1b", "us-east-1c")
 

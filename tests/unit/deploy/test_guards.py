@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from infra.deployment.template_files import (
+from regrow.aws.template_files import (
     CLUSTER,
     LARGEST_BYTES,
     NETWORK,

@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 from botocore.exceptions import ClientError, EndpointConnectionError
 
-from infra.deployment.errors import DeploymentError
-from infra.image.remote import wait_for
-from infra.image.scripts import preparing, pulling
-from infra.image.spec import ImageSpec, read_builder
 from infra.node.failures import NodeError
 from infra.node.prepare_image import own_sources, parse
+from regrow.aws.shell import wait_for
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.file.builder import ImageSpec, read_builder
+from regrow.cluster.images.scripts import preparing, pulling
 
 
 @pytest.mark.parametrize(

@@ -6,8 +6,8 @@ import shlex
 
 import pytest
 
-from infra.deployment.alert_targets import AlertTargets, unconfirmed
-from infra.deployment.errors import DeploymentError
+from regrow.basics.errors import DeploymentError
+from regrow.deploy.alert_targets import AlertTargets, unconfirmed
 
 TOPIC = "arn:aws:sns:eu-west-1:123456789012:regrow-mine-alarms"
 PENDING = {

@@ -9,13 +9,13 @@ from typing import Any
 import pytest
 
 from functions.domain.restore import Action
-from infra.deployment.template_files import CLUSTER, SNAPSHOTS, WORKERS, parameters, resources
 from infra.node.actions import ACTIONS
 from infra.node.agent.main import NAMESPACE
 from infra.node.roles import AS_UNIT
 from infra.node.service_restarts import IN_ORDER_S, ONCE_ENDED_S, UNITS
 from lab.cloud.access.access import Access, context_of
 from lab.cloud.access.policies import Decision, Policy, decide
+from regrow.aws.template_files import CLUSTER, SNAPSHOTS, WORKERS, parameters, resources
 from tests.unit.deploy.roles import named
 
 

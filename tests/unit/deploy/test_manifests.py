@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from infra.cluster.add_ons import PodNetwork, Source
-from infra.cluster.manifests import LARGEST_MIB, Manifest, load, refuse_other_addresses
-from infra.deployment.errors import DeploymentError
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.add_ons.manifests import LARGEST_MIB, Manifest, load, refuse_other_addresses
+from regrow.cluster.file.add_ons import PodNetwork, Source
 from tests.integration.functions.answering import Answer, answering, closed_port
 
 GOOD = b"apiVersion: v1\nkind: Namespace\nmetadata: {name: a}\n"

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from infra.deployment.chalice_project import Network
-from infra.deployment.network_interfaces import await_interfaces_gone
+from regrow.deploy.network_interfaces import await_interfaces_gone
+from regrow.deploy.packaging.chalice_project import Network
 
 OURS = Network(("subnet-1", "subnet-2"), ("sg-1",))
 FORGOTTEN = Network()

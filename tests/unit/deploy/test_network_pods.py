@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from infra.cluster.add_ons import Source
-from infra.cluster.manifests import Manifest
-from infra.cluster.network_pods import container_images, refuse_untolerated_taints
-from infra.deployment.errors import DeploymentError
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.add_ons.manifests import Manifest
+from regrow.cluster.add_ons.network_pods import container_images, refuse_untolerated_taints
+from regrow.cluster.file.add_ons import Source
 
 OF_FLANNEL = "{operator: Exists, effect: NoSchedule}"
 

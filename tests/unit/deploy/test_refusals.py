@@ -12,13 +12,20 @@ import pytest
 
 from functions.join.token_decision import MINT_LOCK
 from functions.settings import Settings
-from infra.deploy import CHECKOUT, reject_ended_runtime
-from infra.deployment.alert_targets import AlertTargets
-from infra.deployment.build_folder import project_of, single_deployment
-from infra.deployment.chalice_project import ENVIRONMENT, FUNCTIONS, Network, Project, configuration
-from infra.deployment.errors import DeploymentError
-from infra.deployment.settings import SETTINGS, read_settings
-from infra.deployment.template_files import REMEDIATOR, parameters
+from lab.paths import CHECKOUT
+from regrow.aws.template_files import REMEDIATOR, parameters
+from regrow.basics.errors import DeploymentError
+from regrow.deploy.alert_targets import AlertTargets
+from regrow.deploy.deploying import reject_ended_runtime
+from regrow.deploy.packaging.build_folder import project_of, single_deployment
+from regrow.deploy.packaging.chalice_project import (
+    ENVIRONMENT,
+    FUNCTIONS,
+    Network,
+    Project,
+    configuration,
+)
+from regrow.deploy.settings import SETTINGS, read_settings
 
 OUTPUTS = {
     **{output: f"value-of-{output}" for output in ENVIRONMENT.values()},

@@ -5,9 +5,9 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from botocore.exceptions import ClientError
 
-from infra.deployment.errors import DeploymentError
-from infra.deployment.reports import Reports
-from infra.deployment.stack import ensure_stack
+from regrow.aws.reports import Reports
+from regrow.aws.stack import ensure_stack
+from regrow.basics.errors import DeploymentError
 
 NAME = "regrow-mine-workers-worker"
 GROUP = "regrow-mine-worker"

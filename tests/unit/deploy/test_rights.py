@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from infra import rights
-from infra.deployment.template_files import resources
+from lab.pages import rights
+from regrow.aws.template_files import resources
 
 
 def test_the_page_of_rights_matches_the_templates_and_manifests() -> None:

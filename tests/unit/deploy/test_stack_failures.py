@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from infra.deployment.errors import DeploymentError
-from infra.deployment.stack import ensure_stack, first_failure
+from regrow.aws.stack import ensure_stack, first_failure
+from regrow.basics.errors import DeploymentError
 
 
 def test_the_failure_that_caused_the_others_is_reported() -> None:

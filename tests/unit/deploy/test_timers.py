@@ -12,8 +12,8 @@ from moto import mock_aws
 
 from functions.domain.policy import Policy
 from functions.domain.resources import CLUSTER_TAG, Transition
-from infra.deployment.errors import DeploymentError
-from infra.deployment.hook_timeouts import LONGEST, SLACK, Hook, reject_long_deadlines, too_long
+from regrow.basics.errors import DeploymentError
+from regrow.deploy.hook_timeouts import LONGEST, SLACK, Hook, reject_long_deadlines, too_long
 from tests.unit.functions.builders import CLUSTER, SETTINGS
 
 

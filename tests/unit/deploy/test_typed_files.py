@@ -5,11 +5,11 @@ import json
 import pytest
 
 from functions.settings import Settings
-from infra.cluster.cluster_spec import read_spec
-from infra.deployment.errors import DeploymentError
-from infra.deployment.typed_files import DEEPEST, LARGEST_KIB, read_json
-from infra.monitoring.limits import read_limits
-from infra.monitoring.template import template
+from regrow.basics.errors import DeploymentError
+from regrow.basics.typed_files import DEEPEST, LARGEST_KIB, read_json
+from regrow.cluster.file.cluster_spec import read_spec
+from regrow.deploy.monitoring.limits import read_limits
+from regrow.deploy.monitoring.template import template
 
 TOP = 'name = "mine"\nimage = "ami-1"\n'
 CLUSTER = TOP + "# Größe\n[workers.worker]\ncount = 3\n"

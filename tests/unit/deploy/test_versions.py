@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from infra.deployment.version import RELEASE, is_older, version_of
+from regrow.basics.version import RELEASE, is_older, version_of
 from tests.integration.deploy.history import commit_at
 
 JUNE, JULY = "0.1.0+20300601120000.gffffffff", "0.1.0+20300701120000.g00000000"

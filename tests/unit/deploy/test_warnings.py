@@ -10,13 +10,13 @@ import boto3
 import pytest
 from botocore.stub import Stubber
 
-from infra.cluster.add_ons import read_add_ons
-from infra.cluster.checking import Checked
-from infra.cluster.cluster_spec import parse_spec
-from infra.cluster.manifests import has_ebs_volumes, load
-from infra.cluster.warnings import ebs_key_warnings, warnings_about
-from infra.workloads.spec import PodRole
 from lab.drills.recipes import blocks
+from regrow.cluster.add_ons.manifests import has_ebs_volumes, load
+from regrow.cluster.create.checking import Checked
+from regrow.cluster.create.warnings import ebs_key_warnings, warnings_about
+from regrow.cluster.file.add_ons import read_add_ons
+from regrow.cluster.file.cluster_spec import parse_spec
+from regrow.cluster.file.workloads import PodRole
 
 FILE = {"name": "mine", "image": "ami-0123456789abcdef0", "workers": {"worker": {}}}
 

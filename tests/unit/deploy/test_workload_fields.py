@@ -9,15 +9,15 @@ import zlib
 import pytest
 from joserfc import jwk
 
-from infra.cluster.cluster_spec import read_spec
-from infra.deployment.account_rules import AccountRules
-from infra.deployment.errors import DeploymentError
 from infra.node.machine import Options
 from infra.node.options import pack, unpack
-from infra.workloads import issuer, roles, user_data
-from infra.workloads.spec import PodRole, Workloads
 from lab.drills.recipes import blocks
-from regrow.creating import first_file
+from regrow.aws.account_rules import AccountRules
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.file import first_file
+from regrow.cluster.file.cluster_spec import read_spec
+from regrow.cluster.file.workloads import PodRole, Workloads
+from regrow.cluster.workloads import issuer, roles, user_data
 
 KUBELET, API, FILES = "workers.a.kubelet.", "control_planes.api_server.", "control_planes.files"
 ROLE = 'pod_identity = "on"\n[[pod_roles]]\nservice_account = "a/b"\npolicies = ["good.json"]\n'

@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from infra.deployment.errors import DeploymentError
-from infra.monitoring.__main__ import PAGE, with_limits
-from infra.monitoring.limits import Limit, changed_of_machines, read_limits
+from lab.pages.limits import PAGE, with_limits
+from regrow.basics.errors import DeploymentError
+from regrow.deploy.monitoring.limits import Limit, changed_of_machines, read_limits
 
 
 def changed(tmp_path: Path, changes: Any) -> dict[str, Limit]:

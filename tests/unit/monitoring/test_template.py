@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from infra.monitoring.limits import read_limits
-from infra.monitoring.template import template
+from regrow.deploy.monitoring.limits import read_limits
+from regrow.deploy.monitoring.template import template
 
 LONGEST_NAME = "a" * 28
 TOPIC = f"arn:aws:sns:ap-southeast-1:123456789012:regrow-{LONGEST_NAME}-alarms"

@@ -8,10 +8,6 @@ from dataclasses import replace
 import pytest
 
 from functions.domain.resources import VERSION_TAG
-from infra.cluster.cluster_spec import parse_spec
-from infra.create import allow_scaling, make_stacks
-from infra.deployment.stack import ensure_stack
-from infra.deployment.template_files import REMEDIATOR
 from lab.cloud import extension
 from lab.cloud.account import add_nat_gateway
 from lab.cloud.balancing import balancer_api
@@ -19,6 +15,10 @@ from lab.cloud.balancing.balancer import Balancer
 from lab.cloud.delays import Delays
 from lab.cloud.queues import fifo
 from lab.cloud.server import Cloud
+from regrow.aws.stack import ensure_stack
+from regrow.aws.template_files import REMEDIATOR
+from regrow.cluster.create.creating import allow_scaling, make_stacks
+from regrow.cluster.file.cluster_spec import parse_spec
 from tests.lab.cloud.access.account import CLUSTER, IMAGE, Account
 from tests.lab.cloud.machines.rig import QUICK, ListedMachines
 

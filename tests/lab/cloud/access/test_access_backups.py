@@ -14,11 +14,11 @@ import pytest
 from moto.iam.aws_managed_policies import aws_managed_policies_data
 
 from functions.domain.lasting_snapshots import LASTING_PREFIX, lasting_key
-from infra.cluster.backups import authorities_path, key_alias, what_stays
-from infra.cluster.checking import check
-from infra.cluster.cluster_spec import ClusterSpec, parse_spec
-from infra.cluster.differences import differences
-from infra.create import delete_parameters, make_stacks
+from regrow.aws.backups import authorities_path, key_alias, what_stays
+from regrow.cluster.create.checking import check
+from regrow.cluster.create.creating import delete_parameters, make_stacks
+from regrow.cluster.create.differences import differences
+from regrow.cluster.file.cluster_spec import ClusterSpec, parse_spec
 from tests.lab.cloud.access.account import ACCOUNT, CLUSTER, IMAGE, Account, instance_arn, outcome
 
 CONTROL_PLANE, WORKER = f"regrow-{CLUSTER}-control-plane", f"regrow-{CLUSTER}-worker"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 
-from infra.deployment.stack import ensure_stack
-from infra.deployment.template_files import REMEDIATOR
+from regrow.aws.stack import ensure_stack
+from regrow.aws.template_files import REMEDIATOR
 from tests.lab.cloud.access.account import CLUSTER, Account, outcome
 
 

@@ -14,7 +14,7 @@ from functions.clients.zonal_shifts import ZonalShiftsClient
 from functions.domain.resources import InstanceId
 from functions.domain.zones import Impairment, ShiftKind, Swap, ZonalShift, ZoneRecord
 from functions.errors import ConfigurationError, ConflictError
-from infra.deployment.zone_rights import zone_rights_changes
+from regrow.deploy.zone_rights import zone_rights_changes
 from regrow.existing.group_tags import shift_changes
 from tests.lab.cloud.access.account import CLUSTER
 

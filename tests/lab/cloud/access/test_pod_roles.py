@@ -6,16 +6,16 @@ import boto3
 import pytest
 from joserfc import jwk, jwt
 
-from infra.cluster import image_features
-from infra.cluster.checking import check
-from infra.cluster.cluster_spec import parse_spec
-from infra.cluster.differences import differences
-from infra.create import allow_scaling, make_stacks, remove
-from infra.deployment.errors import DeploymentError
-from infra.deployment.stack import outputs, standing
-from infra.workloads import issuer
-from infra.workloads.identity import make_roles
 from lab.drills.recipes import blocks
+from regrow.aws import image_features
+from regrow.aws.stack import outputs, standing
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.create.checking import check
+from regrow.cluster.create.creating import allow_scaling, make_stacks, remove
+from regrow.cluster.create.differences import differences
+from regrow.cluster.file.cluster_spec import parse_spec
+from regrow.cluster.workloads import issuer
+from regrow.cluster.workloads.identity import make_roles
 from tests.lab.cloud.access.account import CLUSTER, IMAGE, outcome
 
 KEY, OTHER_KEY = jwk.RSAKey.generate_key(2048), jwk.RSAKey.generate_key(2048)

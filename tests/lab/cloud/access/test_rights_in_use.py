@@ -22,8 +22,8 @@ from functions.domain.resources import InstanceId, Transition
 from functions.errors import ConfigurationError, PermanentError, RetryableError
 from functions.reconcile.message_hold import HELD_FOR
 from infra.node.signing import Credentials
-from infra.rights import of_roles
 from lab.cloud.access import trail
+from lab.pages.rights import of_roles
 from tests.lab.cloud.access.account import CLUSTER, Account
 from tests.lab.cloud.access.test_access_clients import (
     CALLS,

@@ -17,11 +17,11 @@ from functions.domain.resources import Instance, InstanceId, InstanceState
 from functions.join.token_decision import _metadata_problem
 from functions.sweep.group_setup import hook_finding
 from functions.sweep.stuck import _by_force
-from infra.deployment.alert_targets import unconfirmed
-from infra.deployment.chalice_project import Network
-from infra.deployment.template_files import SNAPSHOTS
 from lab.drills.run_book import blocks
 from lab.paths import CHECKOUT
+from regrow.aws.template_files import SNAPSHOTS
+from regrow.deploy.alert_targets import unconfirmed
+from regrow.deploy.packaging.chalice_project import Network
 from regrow.existing.kubelet_port import missing_rules
 from tests.lab.cloud.advice.shell import follow, paste
 from tests.lab.cloud.machines.fleet import Fleet

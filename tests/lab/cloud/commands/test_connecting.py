@@ -28,11 +28,11 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from moto.ssm.models import ssm_backends
 
-from infra.deployment.run_command import run
 from lab.building import session_manager
 from lab.cloud.access.access import Access
 from lab.cloud.access.authority import Authority
 from lab.cloud.access.policies import Decision
+from regrow.aws.run_command import run
 from regrow.cli import main
 from regrow.connecting.certificate import SUBJECT
 from regrow.connecting.credential import Credential

@@ -12,8 +12,8 @@ from typing import Any
 import click
 import pytest
 
-from regrow.creating.boots import booting, has_failed
-from regrow.creating.waiting import Waiter
+from regrow.cluster.create.boots import booting, has_failed
+from regrow.cluster.create.waiting import Waiter
 from regrow.errors import UserMustActError
 from regrow.installation import Account
 from tests.integration.functions.answering import Answer, Request, Server, answer_json

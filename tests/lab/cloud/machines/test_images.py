@@ -10,31 +10,37 @@ from typing import Any
 import pytest
 from moto.ec2.models import ec2_backends
 
-from infra.cluster.cluster_spec import ClusterSpec, parse_spec
-from infra.deployment.account_rules import AccountRules
-from infra.deployment.errors import DeploymentError
-from infra.deployment.progress import Say
-from infra.deployment.stack import describe, ensure_stack
-from infra.image.builder import LIFETIME, PREPARED_TAG, Builder, stack_name, stack_parameters
-from infra.image.building import (
+from lab.cloud.access.company import demanding
+from lab.cloud.extension import ACCOUNT, REGION
+from regrow.aws.account_rules import AccountRules
+from regrow.aws.shell import Job
+from regrow.aws.stack import describe, ensure_stack
+from regrow.basics.errors import DeploymentError
+from regrow.basics.progress import Say
+from regrow.cluster.file.builder import ARCHITECTURES, SYSTEMS, BuilderSpec, ImageSpec
+from regrow.cluster.file.cluster_spec import ClusterSpec, parse_spec
+from regrow.cluster.images.builder import (
+    LIFETIME,
+    PREPARED_TAG,
+    Builder,
+    stack_name,
+    stack_parameters,
+)
+from regrow.cluster.images.building import (
     FINGERPRINT_TAG,
     OPTIONS_TAG,
     PlannedImage,
     carry_out,
     plan_image,
 )
-from infra.image.for_cluster import (
+from regrow.cluster.images.for_cluster import (
     images_of,
     planned_images,
     with_existing_images,
     with_images,
     with_new_image,
 )
-from infra.image.remote import Job
-from infra.image.spec import ARCHITECTURES, SYSTEMS, BuilderSpec, ImageSpec
-from infra.upgrade.launch_templates import LaunchTemplates
-from lab.cloud.access.company import demanding
-from lab.cloud.extension import ACCOUNT, REGION
+from regrow.upgrade.launch_templates import LaunchTemplates
 from tests.lab.cloud.machines.rig import Aws, eventually
 from tests.unit.deploy.test_network_pods import workload
 

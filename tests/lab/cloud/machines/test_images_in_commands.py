@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from click.testing import CliRunner
 
-from infra.image.for_cluster import with_images
 from regrow.cli import main
+from regrow.cluster.images.for_cluster import with_images
 from tests.lab.cloud.machines.test_images import cluster, deploy, ec2_backend, leave_prepared
 
 __all__ = ["ec2_backend"]

@@ -8,16 +8,16 @@ from collections.abc import Iterator
 import boto3
 import pytest
 
-from infra.deployment import names
-from infra.deployment.stack import ensure_stack
-from infra.deployment.template_files import REMEDIATOR
-from infra.monitoring.limits import read_limits
-from infra.monitoring.template import template
 from lab.cloud import extension
 from lab.cloud.extension import REGION
 from lab.cloud.queues import fifo
 from lab.cloud.server import Cloud
 from lab.cloud.watching import alarm_api
+from regrow.aws import names
+from regrow.aws.stack import ensure_stack
+from regrow.aws.template_files import REMEDIATOR
+from regrow.deploy.monitoring.limits import read_limits
+from regrow.deploy.monitoring.template import template
 from tests.lab.cloud.machines.rig import QUICK, ListedMachines
 from tests.lab.cloud.watching.watched import Watched
 from tests.unit.functions.builders import CLUSTER

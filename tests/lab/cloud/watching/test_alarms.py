@@ -18,14 +18,14 @@ from functions.join import approve
 from functions.reconcile.plan import AlertLaunchFailed
 from functions.reconcile.steps.joining import report_failed_launch
 from functions.sweep.sweep import run_sweep
-from infra.monitoring.limits import MACHINES_REPORT_EACH_MIN, Limit, read_limits
-from infra.monitoring.template import alarm_name
 from infra.node.agent.main import NAMESPACE, dimensions_of
 from infra.node.machine import Image, Machine
 from infra.node.metadata import Identity
 from lab.cloud import metrics
 from lab.cloud.watching.evaluation import LOOKS_FURTHER_BACK, State
 from lab.drills.csrs import client_csr
+from regrow.deploy.monitoring.limits import MACHINES_REPORT_EACH_MIN, Limit, read_limits
+from regrow.deploy.monitoring.template import alarm_name
 from tests.lab.cloud.watching.watched import Watched
 from tests.unit.functions.builders import CLUSTER, NOW, ONE, SETTINGS, TWO, WORKERS, not_ready
 from tests.unit.functions.fake_world import Call, World

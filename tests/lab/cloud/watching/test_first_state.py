@@ -9,10 +9,10 @@ import pytest
 from moto.cloudwatch.models import cloudwatch_backends
 
 from functions.events.cleared_alarms import split_cleared
-from infra.monitoring.limits import read_limits
-from infra.monitoring.template import template
 from lab.cloud.extension import ACCOUNT, REGION
 from lab.cloud.watching.evaluation import State
+from regrow.deploy.monitoring.limits import read_limits
+from regrow.deploy.monitoring.template import template
 from tests.lab.cloud.watching.watched import Watched
 from tests.unit.functions.builders import CLUSTER
 

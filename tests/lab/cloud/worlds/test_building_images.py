@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-from infra.deployment.errors import DeploymentError
-from infra.image import building
-from infra.image.builder import Builder, stack_name, stack_parameters
-from infra.image.remote import Job, ScriptError, Shell
-from infra.image.spec import BuilderSpec, ImageSpec
 from lab.paths import CHECKOUT
+from regrow.aws.shell import Job, ScriptError, Shell
+from regrow.basics.errors import DeploymentError
+from regrow.cluster.file.builder import BuilderSpec, ImageSpec
+from regrow.cluster.images import building
+from regrow.cluster.images.builder import Builder, stack_name, stack_parameters
 from tests.lab.cloud.machines.test_images import ensure_image
 from tests.lab.cloud.worlds.conftest import Session, Site
 

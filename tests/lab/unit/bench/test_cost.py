@@ -8,12 +8,12 @@ from collections import Counter
 
 import pytest
 
-from infra.monitoring.limits import read_limits
 from lab.bench.cost import MINUTES, Month, agents_usd, fixed_usd, of_month, of_tally, prices
 from lab.bench.counting import Called, Tally, read_units, write_units
 from lab.bench.month import DOCS, page
 from lab.drills.invocations import Invocations
 from lab.paths import CHECKOUT
+from regrow.deploy.monitoring.limits import read_limits
 
 USD = {
     "lambda_request": 1.0,

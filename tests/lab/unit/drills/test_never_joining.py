@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from infra.deployment.template_files import WORKERS
 from lab.drills.never_joining import (
     RIGHT_PATH,
     SUSPENDED_BECAUSE,
@@ -19,6 +18,7 @@ from lab.drills.never_joining import (
     judge_suspension,
 )
 from lab.paths import CHECKOUT
+from regrow.aws.template_files import WORKERS
 from regrow.checks.alerts import Alert
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)

@@ -1,1 +1,0 @@
-"""The file that describes a cluster, its checks, and the template made from it."""

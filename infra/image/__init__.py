@@ -1,1 +1,0 @@
-"""Builds the machine images of a cluster, and finds those that exist."""

@@ -1,1 +1,0 @@
-"""What `regrow trial` has in AWS beside its cluster, above all the function that removes it."""

@@ -1,1 +1,0 @@
-"""What workloads need of a created cluster: options, roles for pods, and pulls from ECR."""

@@ -1,0 +1,1 @@
+"""Writes the pages of the manual that follow from templates and limits."""

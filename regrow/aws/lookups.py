@@ -1,0 +1,28 @@
+"""Shared ways to read from AWS."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from botocore.exceptions import ClientError
+
+from regrow.basics.progress import Say
+
+
+def listed(client: Any, operation: str, path: str, by: dict[str, list[str]]) -> list[Any]:
+    filters = [{"Name": name, "Values": values} for name, values in by.items()]
+    return list(client.get_paginator(operation).paginate(Filters=filters).search(path))
+
+
+@contextmanager
+def if_allowed(say: Say) -> Iterator[None]:
+    """Skip a check if the caller has no right to make it, because a deployment works without it."""
+    try:
+        yield
+    except ClientError as refusal:
+        code = refusal.response["Error"]["Code"]
+        if code != "UnauthorizedOperation":
+            raise
+        say(f"not checked: {refusal}")

@@ -1,0 +1,76 @@
+"""Versions such as `0.1.0+20261226124700.g775bba15`: a release, a commit's time in UTC, its id.
+
+The build of a wheel runs this file, so it imports no other package.
+"""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from datetime import UTC, datetime
+from functools import cache
+from pathlib import Path
+
+from regrow import PROJECT
+
+RELEASE = "0.2.0"
+VERSION_VARIABLE = "REGROW_VERSION"
+"""The functions' variable with the version that was deployed."""
+DOWNGRADE_VARIABLE = "REGROW_ALLOW_DOWNGRADE"
+"""With `yes`, each way to deploy may replace a newer version."""
+_VERSION = re.compile(r"(?P<release>\d{1,9}(?:\.\d{1,9})*)(?:\+(?P<time>\d{14})\b)?")
+
+
+@cache
+def own_version() -> str:
+    """Return the version of the running code, in a checkout or in an installed package."""
+    return version_of(PROJECT)
+
+
+def version_of(source: Path) -> str:
+    """Return the version of the code in this folder. It ends in `.modified` after local changes.
+
+    Without git's history, only the release is known.
+    """
+    is_packaged = source.parts[-2:] == ("regrow", "project")
+    if is_packaged:
+        # This import is slow, and `regrow --help` does not need it.
+        from importlib import metadata
+
+        return metadata.version("regrow")
+    if not (source / ".git").exists():
+        return RELEASE
+    try:
+        seconds, commit = _git(
+            source, "log", "-1", "--no-show-signature", "--format=%ct %H"
+        ).split()
+        # A deployment itself writes into .chalice.
+        changed = _git(source, "status", "--porcelain", "-uno", "--", ".", ":!.chalice")
+    except (OSError, subprocess.CalledProcessError):
+        return RELEASE
+    time = datetime.fromtimestamp(int(seconds), UTC)
+    return f"{RELEASE}+{time:%Y%m%d%H%M%S}.g{commit[:8]}{'.modified' if changed else ''}"
+
+
+def is_older(version: str, than: str) -> bool:
+    """Compare releases, and then the times of commits. The answer is no if the order is unknown."""
+    one, other = _VERSION.match(version), _VERSION.match(than)
+    if not one or not other:
+        return False
+    releases = [tuple(map(int, found["release"].split("."))) for found in (one, other)]
+    if releases[0] != releases[1]:
+        return releases[0] < releases[1]
+    return bool(one["time"] and other["time"] and one["time"] < other["time"])
+
+
+def other_version(installed: str) -> str:
+    """Return a sentence with both versions, or nothing if this command has the installed one."""
+    if installed == own_version():
+        return ""
+    theirs = f"the version {installed}" if installed else "an earlier version"
+    return f"The functions have {theirs}. This command has the version {own_version()}."
+
+
+def _git(folder: Path, *arguments: str) -> str:
+    command = ["git", "--no-optional-locks", *arguments]
+    return subprocess.run(command, cwd=folder, capture_output=True, text=True, check=True).stdout

@@ -1,0 +1,1 @@
+"""A cluster that Regrow makes from a file."""

@@ -1,0 +1,1 @@
+"""Reads, checks and applies the pod network and the add-ons."""

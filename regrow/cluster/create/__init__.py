@@ -1,0 +1,1 @@
+"""Checks, plans, creates and removes a whole cluster."""

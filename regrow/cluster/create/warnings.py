@@ -1,0 +1,139 @@
+"""Find what a cluster's file allows, but the operator may not want."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from math import ceil
+from typing import Any
+
+from botocore.exceptions import ClientError
+
+from functions.clients.state_store import StateStore
+from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.zones import zone_warning
+from regrow.aws import template_files
+from regrow.aws.lookups import if_allowed
+from regrow.aws.template_files import defaults
+from regrow.aws.way_out import endpoint_warnings
+from regrow.cluster.create.checking import Checked
+from regrow.cluster.create.given_subnets import called_services
+from regrow.cluster.file.add_ons import FLANNEL
+from regrow.cluster.file.addresses import nodes_in
+from regrow.cluster.file.cluster_spec import ClusterSpec
+from regrow.cluster.file.group_zones import Spread, lost_zone_warning, volume_warnings
+from regrow.cluster.workloads import admission
+
+
+def warnings_about(spec: ClusterSpec, checked: Checked) -> list[str]:
+    """Auto Scaling spreads the control planes evenly. Each given subnet is in another zone."""
+    count = int((defaults(template_files.CLUSTER) | spec.cluster)["ControlPlaneCount"])
+    zones = len(spec.subnets or checked.zones)
+    address = spec.cluster.get("ApiAddress")
+    warning = zone_warning("One zone", ceil(count / zones), count)
+    if address and count > 1:
+        warning = (
+            "With api_address, the API is reached through one zone, and the control planes use "
+            "only two. So the cluster does not survive the loss of each zone."
+        )
+    groups = [
+        Spread(
+            name,
+            checked.group_zones.get(name, checked.subnet_zones),
+            defaults(template_files.WORKERS) | given,
+            is_autoscaled=name in spec.autoscaled,
+        )
+        for name, given in spec.workers.items()
+    ]
+    found = (
+        warning,
+        lost_zone_warning(groups) if spec.cluster.get("SurviveZones") == "true" else None,
+        *(volume_warnings(groups) if checked.has_volumes else ()),
+        _too_few_addresses(spec, count),
+        _no_registry(spec),
+        _no_admission(spec, checked),
+    )
+    return [text for text in found if text]
+
+
+def account_warnings(spec: ClusterSpec, checked: Checked, session: Any) -> list[str]:
+    """Return what in the account may keep machines from booting."""
+    ec2 = session.client("ec2")
+    found: list[str] = []
+    if spec.subnets:
+        with if_allowed(found.append):
+            vpc = checked.vpc["VpcId"]
+            found += endpoint_warnings(spec.subnets, vpc, ec2, called_services(spec))
+    if checked.new:
+        found += ebs_key_warnings(ec2, session.client("kms"))
+    return found
+
+
+def ebs_key_warnings(ec2: Any, kms: Any) -> list[str]:
+    """Regrow encrypts all disks, so the default key applies even without encryption by default.
+
+    See the Auto Scaling guide, "Required AWS KMS key policy for use with encrypted volumes".
+    """
+    try:
+        is_default = ec2.get_ebs_encryption_by_default()["EbsEncryptionByDefault"]
+        # An account without any key has none of its own.
+        if not is_default and not kms.list_keys(Limit=1)["Keys"]:
+            return []
+        key_id = ec2.get_ebs_default_kms_key_id()["KmsKeyId"]
+        if key_id.endswith("alias/aws/ebs"):
+            return []
+        key = kms.describe_key(KeyId=key_id)["KeyMetadata"]
+    except ClientError as error:
+        return [f"The default key of EBS was not checked: {error}"]
+    if key["KeyManager"] == "AWS":
+        return []
+    return [
+        f"EBS encrypts with your own key {key_id}. Machines start only if its policy lets the role "
+        "AWSServiceRoleForAutoScaling use the key and create grants."
+    ]
+
+
+def expiry_warnings(cluster: str, dynamodb: Any, now: datetime) -> list[str]:
+    """Read the dates that the functions of an existing cluster have stored."""
+    upkeep = read_or_unknown(StateStore(dynamodb, table=f"regrow-{cluster}").upkeep)
+    if isinstance(upkeep, Unknown):
+        return [f"The dates of the certificates were not read: {upkeep.reason}"]
+    if upkeep and (first := upkeep.ending_soon(now)):
+        return [f"A certificate ends on {first.not_after:%F}. For details: regrow certificates"]
+    return []
+
+
+def _no_admission(spec: ClusterSpec, checked: Checked) -> str | None:
+    if not spec.workloads.roles or checked.minor >= admission.SINCE:
+        return None
+    return (
+        "Before Kubernetes 1.36, Regrow makes pod_roles but cannot change pods. Give each pod its "
+        "token and its role yourself: see docs/workloads.md."
+    )
+
+
+def _no_registry(spec: ClusterSpec) -> str | None:
+    if not spec.pod_network or spec.network.get("WayOut") != "endpoints":
+        return None
+    # Another network may have an operator, whose manifest does not name all images.
+    is_built = not any("ImageId" in group for group in (spec.cluster, *spec.workers.values()))
+    if is_built and spec.pod_network.name == FLANNEL and spec.builder.container_images is None:
+        return None
+    return (
+        'With way_out = "endpoints", machines reach no public registry. No Node becomes Ready '
+        "unless the machines' image has the container images of pod_network: see "
+        "container_images in docs/images.md."
+    )
+
+
+def _too_few_addresses(spec: ClusterSpec, control_planes: int) -> str | None:
+    if spec.pod_network is None:
+        return None
+    workers = defaults(template_files.WORKERS)
+    most = control_planes + sum(int((workers | one)["Maximum"]) for one in spec.workers.values())
+    nodes = nodes_in(spec.pod_network.cidr)
+    if most <= nodes:
+        return None
+    return (
+        f"pod_network.cidr has addresses for {nodes} Nodes, but the groups may grow to {most} "
+        "machines. It cannot change later."
+    )

@@ -1,0 +1,69 @@
+"""The tags by which the Cluster Autoscaler finds a group, and knows the Nodes of an empty one.
+
+A template cannot make a tag for each label and taint, so they are set beside the stack.
+Source: cluster-autoscaler/cloudprovider/aws/README.md in kubernetes/autoscaler.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from functions.domain.printable import excerpt
+from regrow.basics.progress import Say
+
+OWNER_TAG = "regrow:autoscaler"
+"""Says that the tags come from the file. Without it, they are the operator's, and stay."""
+_PREFIX = "k8s.io/cluster-autoscaler/"
+_LABEL, _TAINT = (f"{_PREFIX}node-template/{kind}/" for kind in ("label", "taint"))
+# Auto Scaling guide, "Tag naming and usage restrictions".
+_LONGEST_KEY = 128
+
+
+def wanted_tags(cluster: str, parameters: Mapping[str, str]) -> dict[str, str]:
+    """`parameters` are those of the group's stack."""
+    tags = {OWNER_TAG: "yes", f"{_PREFIX}enabled": "true", _PREFIX + cluster: "owned"}
+    for prefix, parameter in ((_LABEL, "NodeLabels"), (_TAINT, "NodeTaints")):
+        for pair in filter(None, parameters.get(parameter, "").split(",")):
+            key, _, value = pair.partition("=")
+            tags[prefix + key] = value
+    return tags
+
+
+def too_long_keys(path: str, parameters: Mapping[str, str]) -> list[str]:
+    return [
+        f"{path}.autoscaler needs a tag for {excerpt(key[len(_LABEL) :])}; so the name of a label "
+        f"or a taint can have at most {_LONGEST_KEY - len(_LABEL)} characters"
+        for key in wanted_tags("", parameters)
+        if len(key) > _LONGEST_KEY
+    ]
+
+
+def replaced_tags(
+    cluster: str, group: str, wanted: Mapping[str, str], autoscaling: Any
+) -> dict[str, str]:
+    """Return the group's present tags that `wanted` replaces. A new group has none."""
+    answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[group])
+    tags = {tag["Key"]: tag["Value"] for one in answer["AutoScalingGroups"] for tag in one["Tags"]}
+    if not wanted and OWNER_TAG not in tags:
+        return {}
+    return {
+        key: value
+        for key, value in tags.items()
+        if key in wanted_tags(cluster, {}) or key.startswith((_LABEL, _TAINT))
+    }
+
+
+def ensure_tags(
+    cluster: str, group: str, wanted: Mapping[str, str], autoscaling: Any, say: Say
+) -> None:
+    """`wanted` is empty for a group without `autoscaler = true`."""
+    present = replaced_tags(cluster, group, wanted, autoscaling)
+    of_group = {"ResourceId": group, "ResourceType": "auto-scaling-group"}
+    if new := [key for key, value in wanted.items() if present.get(key) != value]:
+        say(f"group {group} gets {len(new)} tags for the Cluster Autoscaler")
+        tags = [{"Key": key, "Value": wanted[key], "PropagateAtLaunch": False} for key in new]
+        autoscaling.create_or_update_tags(Tags=[of_group | tag for tag in tags])
+    if old := sorted(present.keys() - wanted.keys()):
+        say(f"group {group} loses {len(old)} tags for the Cluster Autoscaler")
+        autoscaling.delete_tags(Tags=[of_group | {"Key": key} for key in old])

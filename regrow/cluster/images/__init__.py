@@ -1,0 +1,1 @@
+"""Builds the machine images (AMIs) of a cluster, and finds and checks those that exist."""

@@ -1,0 +1,79 @@
+"""Gives the pods of a running cluster their roles, and removes all that this has made."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from botocore.exceptions import ClientError
+
+from regrow.aws import names
+from regrow.aws.shell import Shell, wait_for
+from regrow.aws.stack import describe, ensure_stack, parameters_of, remove_stack, standing
+from regrow.basics.errors import DeploymentError
+from regrow.basics.progress import Say
+from regrow.cluster.add_ons.applying import Applier
+from regrow.cluster.file.add_ons import POD_ROLES, Source
+from regrow.cluster.file.cluster_spec import ClusterSpec
+from regrow.cluster.file.workloads import OFF
+from regrow.cluster.images.checks import minor_of_image
+from regrow.cluster.workloads import admission, issuer, roles
+from regrow.cluster.workloads.user_data import deployed_options
+from regrow.deploy.cluster_roles import control_planes
+
+_KEY_WITHIN_S = 600.0
+_POLICY_COUNTS_AFTER_S = 3.0
+"""Each API server reads its admission policies once a second."""
+
+
+def apply_pod_roles(
+    spec: ClusterSpec, session: Any, say: Say, sleep: Callable[[float], None]
+) -> None:
+    """Call this before the add-ons, because a pod gets its role only when it is created."""
+    if spec.workloads.identity == OFF:
+        return
+    key = wait_for(
+        "the public key of the service accounts",
+        lambda: _public_key(spec.name, session, say),
+        say,
+        _KEY_WITHIN_S,
+    )
+    arns = make_roles(spec, key, session, say)
+    for account, arn in arns.items():
+        say(f"{account} has the role {arn}")
+    applier = Applier(spec.name, session, say, sleep=sleep)
+    has_policies = minor_of_image(spec.cluster["ImageId"], session.client("ec2")) >= admission.SINCE
+    if has_policies and (arns or applier.has_applied(POD_ROLES)):
+        applier.apply([Source(POD_ROLES, text=admission.policy(arns, session.region_name))])
+        sleep(_POLICY_COUNTS_AFTER_S)
+
+
+def make_roles(spec: ClusterSpec, public_key: bytes, session: Any, say: Say) -> dict[str, str]:
+    """Return each service account's role. IAM reads the issuer's files when it adds a provider."""
+    formation, wanted = session.client("cloudformation"), spec.workloads.roles
+    stack = standing(names.stack(spec.name, "cluster"), formation)
+    url, rules = deployed_options(parameters_of(stack or {})).issuer, spec.rules.over(stack)
+    issuer.publish(spec.name, url, public_key, session)
+    template = roles.template(spec.name, url, wanted, rules)
+    name = names.stack(spec.name, roles.PART)
+    made = ensure_stack(formation, name, template, {}, say, tags=rules.tags)
+    return {one.service_account: made[roles.logical_id(spec.name, one)] for one in wanted}
+
+
+def remove_pod_roles(cluster: str, session: Any, say: Say) -> None:
+    formation, name = session.client("cloudformation"), names.stack(cluster, roles.PART)
+    if describe(formation, name):
+        remove_stack(formation, name, say)
+    issuer.remove(cluster, session, say)
+
+
+def _public_key(cluster: str, session: Any, say: Say) -> bytes | None:
+    for machine in control_planes(cluster, session.client("autoscaling")):
+        try:
+            shell = Shell(session.client("ssm"), machine, say)
+            return shell.run("cat /etc/kubernetes/pki/sa.pub").encode()
+        except (DeploymentError, ClientError) as error:
+            if isinstance(error, ClientError) and "InvalidInstanceId" not in str(error):
+                raise
+            say(f"{machine} has not sent the public key of the service accounts: {error}")
+    return None

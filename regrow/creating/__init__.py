@@ -1,1 +1,0 @@
-"""What `regrow create` shows and waits for: the cost, the boots and the finished cluster."""

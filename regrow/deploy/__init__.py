@@ -1,0 +1,1 @@
+"""Deploys Regrow's functions into an account."""

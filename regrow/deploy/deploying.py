@@ -1,0 +1,299 @@
+"""Deploys or removes Regrow's functions, and checks the result."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+import sys
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import UTC, date, datetime
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import boto3
+
+from functions.domain.printable import command_line
+from regrow import PROJECT
+from regrow.aws import names
+from regrow.aws.account_rules import AccountRules
+from regrow.aws.stack import describe, remove_stack
+from regrow.basics.changes import NOTHING_TO_CHANGE, Action, Plan
+from regrow.basics.errors import DeploymentError
+from regrow.basics.progress import Progress
+from regrow.basics.version import version_of
+from regrow.deploy import chalice_run
+from regrow.deploy.alert_targets import AlertTargets, unconfirmed_reason
+from regrow.deploy.checkout import forget_stage
+from regrow.deploy.deployer import Choices, Deployer
+from regrow.deploy.monitoring.limits import Limit, read_limits
+from regrow.deploy.network_interfaces import await_interfaces_gone
+from regrow.deploy.packaging.build_folder import project_of, single_deployment
+from regrow.deploy.packaging.chalice_project import Network
+from regrow.deploy.packaging.package import Package
+from regrow.deploy.packaging.runtimes import ended_runtime
+from regrow.deploy.previous import Origin, read_previous
+from regrow.deploy.settings import (
+    AUTHORITIES_KEY,
+    CONTROL_PLANES,
+    OF_EXISTING_CLUSTERS,
+    read_settings,
+)
+from regrow.deploy.verify import Deployed
+
+
+@dataclass(frozen=True)
+class Deployment:
+    """The result of one deployment.
+
+    - `outputs`: the outputs of the remediator's stack, such as `TopicArn`
+    - `package`: the zip that all functions run
+    - `functions`: each function as the account has it
+    - `untold`: the receivers that get no alerts yet, and what to do; empty if all get alerts
+    """
+
+    cluster: str
+    outputs: dict[str, str]
+    package: Package
+    functions: list[Deployed]
+    untold: str
+    duration_s: float
+
+    def to_json(self) -> str:
+        """Return the text that `--output json` prints."""
+        return json.dumps(dataclasses.asdict(self), indent=2, default=str)
+
+
+class RolesMissingError(DeploymentError):
+    """Everything is deployed except the functions' rights in the cluster."""
+
+
+def deploy(
+    cluster: str,
+    *,
+    session: Any,
+    source: Path = PROJECT,
+    build: Path | None = None,
+    network: Network | None = None,
+    listeners: AlertTargets | None = None,
+    settings: Mapping[str, str] | None = None,
+    kept_settings: Collection[str] = (),
+    limits: Sequence[Limit] | None = None,
+    keeps_limits: bool = False,
+    rules: AccountRules | None = None,
+    progress: Progress | None = None,
+    approve: Callable[[Plan], None] | None = None,
+    allow_downgrade: bool = False,
+) -> Deployment:
+    """Deploy this cluster's functions and alarms, as the checkout has them now.
+
+    These defaults apply:
+
+    - `network`: the network in the cluster's own stack, or else the present one of the functions
+    - `listeners`, `settings`, `limits` and `rules`: the deployed values
+    - `build`: the usual folder; `chalice deploy` then works from the checkout too
+
+    `settings` replace all deployed ones. Only those in `kept_settings` stay, unless `settings` has
+    another value for them. With `keeps_limits`, `limits` count only if there are no alarms yet.
+
+    `approve` gets the Plan before anything changes, and may end the deployment with an error.
+
+    Raises DeploymentError if a step fails, if a newer version is deployed, or if the user deploys
+    this stack from files of `regrow install --write`. RolesMissingError comes only at the end.
+    """
+    progress = progress or Progress()
+    project = project_of(cluster, build, source)
+    reject_ended_runtime(session, sys.version_info[:2])
+    with single_deployment(project):
+        previous = read_previous(cluster, session)
+        previous.refuse_downgrade(version_of(source), allowed=allow_downgrade)
+        if CONTROL_PLANES in kept_settings and CONTROL_PLANES in previous.settings:
+            kept_settings = (*kept_settings, AUTHORITIES_KEY)
+        if settings is not None:
+            kept = {
+                name: value for name, value in previous.settings.items() if name in kept_settings
+            }
+            settings = {**kept, **settings}
+        choices = Choices(
+            network=network,
+            listeners=listeners,
+            slack_webhook=listeners.slack_webhook if listeners else None,
+            settings=settings,
+            limits=None if keeps_limits and previous.alarms else limits,
+            rules=rules or AccountRules(),
+        )
+        deployer = Deployer(
+            previous, choices, project, source, progress.say, shares_stage=build is None
+        )
+        plan = deployer.plan()
+        if approve:
+            approve(plan)
+        elif previous.functions:
+            _report(plan, progress)
+        plan.carry_out(progress.say)
+        functions = deployer.verify()
+    if deployer.missing_roles:
+        raise RolesMissingError(
+            "the functions are deployed, but their rights in the cluster may be outdated: "
+            f"{deployer.missing_roles}"
+        )
+    has_slack = bool(deployer.listeners.slack)
+    untold = unconfirmed_reason(
+        deployer.outputs["TopicArn"], session.client("sns"), slack=has_slack
+    )
+    duration_s = round(progress.elapsed_s(), 1)
+    return Deployment(cluster, deployer.outputs, deployer.package, functions, untold, duration_s)
+
+
+def _report(plan: Plan, progress: Progress) -> None:
+    """Show the old and new values as progress, for callers that do not show the plan."""
+    if plan.is_empty:
+        progress.say(NOTHING_TO_CHANGE)
+    for change in plan.changes:
+        if change.action is Action.UPDATE:
+            for detail in change.details:
+                progress.say(f"{change.subject}: {detail}")
+    for note in plan.notes:
+        progress.say(note)
+
+
+def remove(
+    cluster: str,
+    *,
+    session: Any,
+    source: Path = PROJECT,
+    build: Path | None = None,
+    progress: Progress | None = None,
+) -> None:
+    """Delete the functions and their stacks. It is not an error if something is already gone.
+
+    The function `drill` goes first, so that `regrow status` can tell an interrupted removal. The
+    alarms go before the other functions. The remediator's stack goes last, because Lambda needs its
+    roles to release the functions' network interfaces. That may take twenty minutes.
+    """
+    progress = progress or Progress()
+    project = project_of(cluster, build, source)
+    formation = session.client("cloudformation")
+    with single_deployment(project):
+        previous = read_previous(cluster, session)
+        if "drill" in previous.functions:
+            drill = names.function(cluster, "drill")
+            progress.say(f"deleting function {drill}")
+            chalice_run.delete_function(drill, session.client("lambda"))
+        remove_stack(formation, names.stack(cluster, "monitoring"), progress.say)
+        remove_stack(formation, names.stack(cluster, "upkeep"), progress.say)
+        iam = session.client("iam")
+        remove_stack(formation, names.stack(cluster, "zones"), progress.say, iam=iam)
+        chalice_run.remove(project, session, progress.say)
+        if build is None:
+            forget_stage(cluster, source)
+        # Lambda needs the roles of this stack to delete an interface. So wait only if it exists.
+        remediator_stack = names.stack(cluster)
+        if describe(formation, remediator_stack):
+            await_interfaces_gone(cluster, previous.network, session, progress.say)
+        remove_stack(formation, remediator_stack, progress.say, iam=iam)
+
+
+def refuse_existing_cluster(cluster: str, session: Any) -> None:
+    """Raise DeploymentError if `regrow install` has also changed groups and the cluster.
+
+    `remove` would leave these changes behind.
+    """
+    if read_previous(cluster, session).origin in (Origin.INSTALL, Origin.FILES):
+        uninstall = command_line("regrow", "uninstall", "--cluster", cluster)
+        raise DeploymentError(
+            f"`regrow install` has also changed the cluster and its groups; run: {uninstall}"
+        )
+
+
+def is_aws(session: Any) -> bool:
+    """Return whether the session's endpoint belongs to AWS, and not to a simulation."""
+    host = urlsplit(session.client("lambda").meta.endpoint_url).hostname or ""
+    return host.endswith((".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".api.aws"))
+
+
+def reject_ended_runtime(session: Any, version: tuple[int, ...], today: date | None = None) -> None:
+    """Raise DeploymentError if Lambda no longer creates functions of this Python version.
+
+    `version` is a pair such as (3, 12). The check applies only if the session's endpoint belongs to
+    AWS, so a simulated AWS accepts any version.
+    """
+    if not is_aws(session):
+        return
+    today = today or datetime.now(UTC).date()
+    if ended := ended_runtime(version, today):
+        raise DeploymentError(ended)
+
+
+def table(deployment: Deployment) -> str:
+    """Return the result for a terminal: a row for each function, then size and duration.
+
+    If some receivers get no alerts yet, the last line says what to do.
+    """
+    rows = [("function", "runtime", "memory", "timeout", "woken by")]
+    for function in deployment.functions:
+        memory = f"{function.memory_mib} MiB"
+        timeout = f"{function.timeout_s} s"
+        wakes = ", ".join(function.wakes)
+        rows.append((function.name, function.runtime, memory, timeout, wakes))
+    lines = _aligned(rows)
+    lines.append("")
+    size = f"{deployment.package.size_mb:.1f} MB"
+    duration = f"{deployment.duration_s:.1f} s"
+    lines.append(f"package {size}, {duration}")
+    if deployment.untold:
+        lines.append(deployment.untold)
+    return "\n".join(lines)
+
+
+def _aligned(rows: Sequence[Sequence[str]]) -> list[str]:
+    """Return a line for each row, with each column as wide as its longest cell.
+
+    Two spaces separate the columns. All rows must have the same number of cells.
+    """
+    columns = zip(*rows, strict=True)
+    widths = [max(map(len, column)) for column in columns]
+    lines = []
+    for row in rows:
+        cells = [cell.ljust(width) for cell, width in zip(row, widths, strict=True)]
+        line = "  ".join(cells)
+        lines.append(line.rstrip())
+    return lines
+
+
+def session_of_environment() -> boto3.Session:
+    """Return the AWS session. Raises DeploymentError if no region is set."""
+    session = boto3.Session()
+    if not session.region_name:
+        raise DeploymentError(
+            "no region is set; export AWS_DEFAULT_REGION or choose a profile with one"
+        )
+    return session
+
+
+def arguments_of(
+    *,
+    subnet_ids: str | None,
+    security_group_ids: str | None,
+    alarm_email: str | None,
+    slack: str | None,
+    webhook: str | None,
+    setting: Sequence[str],
+    limits: Path | None,
+) -> dict[str, Any]:
+    """Check the options that both command lines have, and return them as arguments of `deploy`.
+
+    An empty option counts as given, so that the user can clear a deployed value.
+    """
+    arguments: dict[str, Any] = {"kept_settings": OF_EXISTING_CLUSTERS}
+    if {subnet_ids, security_group_ids} != {None}:
+        arguments["network"] = Network.of_options(subnet_ids, security_group_ids)
+    if {alarm_email, slack, webhook} != {None}:
+        arguments["listeners"] = AlertTargets(alarm_email or "", slack or "", webhook or "")
+        arguments["listeners"].refuse_incoming_webhook()
+    if setting:
+        arguments["settings"] = read_settings(setting)
+    if limits:
+        arguments["limits"] = read_limits(limits)
+    return arguments

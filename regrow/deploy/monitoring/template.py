@@ -1,0 +1,119 @@
+"""The stack with the alarms and their dashboard, as data.
+
+This module generates it, because CloudFormation cannot read the limits itself.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Sequence
+from typing import Any
+
+from regrow.deploy.monitoring.dashboard import dashboard
+from regrow.deploy.monitoring.limits import MACHINES_REPORT_EACH_MIN, Limit
+from regrow.deploy.monitoring.metrics import OF_FUNCTIONS, metric_of, worst_of_machines
+
+
+def template(
+    limits: Sequence[Limit], *, cluster: str, topic_arn: str, through_intake: bool = False
+) -> str:
+    """Return a template in JSON, with an alarm for each limit and one dashboard.
+
+    The topic `topic_arn` gets a message when an alarm fires or clears. The partition, region and
+    account of the alarms are read from this ARN. So it must be a real ARN, not a reference.
+
+    With `through_intake`, functions/events/cleared_alarms.py keeps the first OK of each alarm back.
+    """
+    _, partition, _, region, account, _ = topic_arn.split(":")
+    arn_prefix = f"arn:{partition}:cloudwatch:{region}:{account}:alarm:"
+    resources: dict[str, Any] = {}
+    arns = []
+    for limit in limits:
+        alarm = _alarm(limit, cluster, topic_arn)
+        alarm["OKActions"] = [f"{topic_arn}-cleared" if through_intake else topic_arn]
+        logical_name = f"{limit.name}Alarm"
+        resources[logical_name] = {"Type": "AWS::CloudWatch::Alarm", "Properties": alarm}
+        arns.append(arn_prefix + alarm["AlarmName"])
+    body = dashboard(limits, cluster=cluster, region=region, alarms=arns)
+    resources["Dashboard"] = {
+        "Type": "AWS::CloudWatch::Dashboard",
+        "Properties": {
+            "DashboardName": f"regrow-{cluster}",
+            "DashboardBody": json.dumps(body, separators=(",", ":")),
+        },
+    }
+    stack = {
+        "AWSTemplateFormatVersion": "2010-09-09",
+        "Description": f"What is watched of the cluster {cluster}, "
+        "made from Regrow's infra/node/limits.json",
+        "Resources": resources,
+    }
+    return json.dumps(stack, ensure_ascii=False)
+
+
+def alarm_name(limit: Limit, cluster: str) -> str:
+    """Return a name such as `regrow-mine-nodes-not-ready` for the limit `NodesNotReady`."""
+    hyphenated = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "-", limit.name)
+    name = hyphenated.lower()
+    return f"regrow-{cluster}-{name}"
+
+
+def _alarm(limit: Limit, cluster: str, topic_arn: str) -> dict[str, Any]:
+    """Return the properties of a limit's alarm.
+
+    Its description says what has happened, what the operator must do, and when the alarm fires.
+    """
+    condition = f"This alarm fires when {limit.name} is {limit.text}."
+    description = f"{limit.because} {limit.do} {condition}"
+    comparison = "LessThanThreshold" if limit.below else "GreaterThanThreshold"
+    return {
+        "AlarmName": alarm_name(limit, cluster),
+        "AlarmDescription": description,
+        "ComparisonOperator": comparison,
+        "Threshold": limit.bound,
+        **_watched(limit, cluster),
+        "AlarmActions": [topic_arn],
+    }
+
+
+def _watched(limit: Limit, cluster: str) -> dict[str, Any]:
+    """Return the metric, the periods, and how the alarm treats missing data.
+
+    If a value should come each minute and does not, the alarm reports insufficient data. A counter
+    of failures may be missing. A counter of something that must happen may not.
+    """
+    if limit.of.reported_by_machines:
+        worst = {
+            "Id": "worst",
+            "Expression": worst_of_machines(limit, cluster),
+            "Period": MACHINES_REPORT_EACH_MIN * 60,
+            "ReturnData": True,
+        }
+        return {
+            "Metrics": [worst],
+            "EvaluationPeriods": limit.minutes // MACHINES_REPORT_EACH_MIN,
+            "TreatMissingData": "missing",
+        }
+    metric = metric_of(limit, cluster)
+    dimensions = [{"Name": name, "Value": value} for name, value in metric.dimensions.items()]
+    if limit.summed:
+        statistic = "Sum"
+        period_s = 60 * limit.minutes
+        periods = 1
+        missing_data = "breaching" if limit.below else "notBreaching"
+    else:
+        statistic = "Maximum"
+        period_s = 60
+        periods = limit.minutes
+        # SQS sends no metrics for inactive queues.
+        missing_data = "missing" if metric.namespace == OF_FUNCTIONS else "notBreaching"
+    return {
+        "Namespace": metric.namespace,
+        "MetricName": metric.name,
+        "Dimensions": dimensions,
+        "Statistic": statistic,
+        "Period": period_s,
+        "EvaluationPeriods": periods,
+        "TreatMissingData": missing_data,
+    }

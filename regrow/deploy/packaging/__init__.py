@@ -1,0 +1,1 @@
+"""Builds the zip of the functions, and the programs that travel to control planes."""

@@ -1,0 +1,175 @@
+"""What is installed for a cluster. Every command that changes an installation reads it here.
+
+All of it comes from the account, so any computer gets the same answer. Any part may be missing,
+because an installation or a removal may have been interrupted.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import Enum, auto
+from functools import cached_property
+from typing import Any
+
+from functions.domain.policy import Mode, Protection
+from regrow.aws import names
+from regrow.aws.stack import Stack, outputs, parameters_of, standing
+from regrow.basics.errors import DeploymentError
+from regrow.basics.version import DOWNGRADE_VARIABLE, VERSION_VARIABLE, is_older
+from regrow.deploy.alert_targets import AlertTargets
+from regrow.deploy.deployed_limits import ChangedLimits, read_changed_limits
+from regrow.deploy.function_configuration import Configuration
+from regrow.deploy.monitoring.limits import Limit, limits_with
+from regrow.deploy.packaging.chalice_project import (
+    CLUSTER_VARIABLE,
+    ENVIRONMENT,
+    FUNCTIONS,
+    ISSUER_VARIABLE,
+    LIMITS_VARIABLE,
+    Network,
+)
+from regrow.deploy.settings import API_SERVER, MODE, SETTINGS, protection_of
+
+
+class Origin(Enum):
+    NONE = auto()
+    """Nothing is installed."""
+    DEPLOY = auto()
+    """`regrow create` or `regrow deploy`."""
+    INSTALL = auto()
+    """`regrow install`."""
+    FILES = auto()
+    """The user deploys the files of `regrow install --write`."""
+
+
+@dataclass(frozen=True)
+class PreviousDeployment:
+    """What is installed, or the defaults for what is not.
+
+    `functions` has Lambda's description of each function that exists, by its short name. Stacks are
+    read once, on first use, because a login that only reads may not describe them.
+    """
+
+    cluster: str
+    functions: Mapping[str, Mapping[str, Any]]
+    session: Any = field(repr=False, compare=False)
+
+    @cached_property
+    def stack(self) -> Stack | None:
+        """The remediator's stack."""
+        return standing(names.stack(self.cluster), self.session.client("cloudformation"))
+
+    @cached_property
+    def alarms(self) -> Stack | None:
+        """The stack of the alarms."""
+        name = names.stack(self.cluster, "monitoring")
+        return standing(name, self.session.client("cloudformation"))
+
+    @property
+    def parameters(self) -> dict[str, str]:
+        return parameters_of(self.stack or {})
+
+    @property
+    def outputs(self) -> dict[str, str]:
+        return outputs(self.stack or {})
+
+    @property
+    def origin(self) -> Origin:
+        if self.parameters.get("ExistingCluster") == "files":
+            return Origin.FILES
+        if self.functions:
+            return Origin.INSTALL if API_SERVER in self.settings else Origin.DEPLOY
+        if self.stack is None:
+            return Origin.NONE
+        return Origin.INSTALL if self.parameters.get("ExistingCluster") == "yes" else Origin.DEPLOY
+
+    @property
+    def mode(self) -> Mode:
+        """Where the functions act. Without functions, Regrow acts nowhere."""
+        if not self.functions:
+            return Mode.OBSERVE
+        return Mode(self.settings.get(MODE, Mode.HEAL.value))
+
+    @property
+    def protection(self) -> Protection:
+        """What the functions do for the control planes of an existing cluster."""
+        return protection_of(self.settings)
+
+    @property
+    def version(self) -> str:
+        """The deployed version. It is empty if that version did not record itself."""
+        return self._variables.get(VERSION_VARIABLE, "")
+
+    @property
+    def listeners(self) -> AlertTargets:
+        """The receivers of alerts. An incoming webhook of Slack is never among them."""
+        parameters = self.parameters
+        slack_ids = (parameters.get("SlackWorkspaceId"), parameters.get("SlackChannelId"))
+        return AlertTargets(
+            email=parameters.get("AlarmEmail", ""),
+            slack="/".join(filter(None, slack_ids)),
+            webhook=parameters.get("WebhookUrl", ""),
+        )
+
+    @property
+    def network(self) -> Network:
+        in_vpc = [function.name for function in FUNCTIONS if function.in_vpc]
+        present = (self.functions[name] for name in in_vpc if name in self.functions)
+        return Configuration.of(next(present, {})).network
+
+    @property
+    def settings(self) -> dict[str, str]:
+        """The settings that were chosen, as far as this version knows them."""
+        return {name: value for name, value in self._variables.items() if name in SETTINGS}
+
+    @property
+    def unknown_settings(self) -> list[str]:
+        known = {CLUSTER_VARIABLE, ISSUER_VARIABLE, LIMITS_VARIABLE, VERSION_VARIABLE}
+        return sorted(self._variables.keys() - {*known, *ENVIRONMENT, *SETTINGS})
+
+    @cached_property
+    def changed_limits(self) -> ChangedLimits:
+        if self.alarms is None:
+            return {}
+        return read_changed_limits(self.alarms, self.session.client("cloudformation"))
+
+    @property
+    def limits(self) -> tuple[Limit, ...]:
+        return limits_with(self.changed_limits)
+
+    def refuse_files(self) -> None:
+        """Raise DeploymentError if the user's own tools deploy the stack and the functions."""
+        if self.origin is Origin.FILES:
+            raise DeploymentError(
+                f"the stack {names.stack(self.cluster)} comes from files of "
+                "`regrow install --write`; the README beside them says how to change it"
+            )
+
+    def refuse_downgrade(self, version: str, *, allowed: bool = False) -> None:
+        allowed = allowed or os.environ.get(DOWNGRADE_VARIABLE) == "yes"
+        if not allowed and is_older(version, than=self.version):
+            raise DeploymentError(
+                f"{self.cluster} has Regrow {self.version}, which is newer than {version}. "
+                "Get the newer one, or go back with --allow-downgrade. Commands without that "
+                f"option need {DOWNGRADE_VARIABLE}=yes."
+            )
+
+    @property
+    def _variables(self) -> Mapping[str, str]:
+        """Those of `remediate`. The others differ from them only after an interrupted change."""
+        described = self.functions.get("remediate") or next(iter(self.functions.values()), {})
+        return Configuration.of(described).variables
+
+
+def read_previous(cluster: str, session: Any) -> PreviousDeployment:
+    client = session.client("lambda")
+    functions = {}
+    for function in FUNCTIONS:
+        name = names.function(cluster, function.name)
+        try:
+            functions[function.name] = client.get_function_configuration(FunctionName=name)
+        except client.exceptions.ResourceNotFoundException:
+            continue
+    return PreviousDeployment(cluster, functions, session)
