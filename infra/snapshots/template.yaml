@@ -63,11 +63,12 @@ Resources:
       # Without versions, the right to write a snapshot would be the right to destroy one.
       VersioningConfiguration: {Status: Enabled}
       # No rule may expire the current objects below etcd/lasting/. An object that expires becomes a
-      # noncurrent version. Where rules overlap, S3 applies the shorter time.
+      # noncurrent version. S3 may refuse rules whose prefixes overlap.
       LifecycleConfiguration:
         Rules:
           - Id: replaced
             Status: Enabled
+            Prefix: etcd/lasting/
             NoncurrentVersionExpiration: {NoncurrentDays: 30}
           # The key of a regular snapshot begins with its year.
           - Id: expire

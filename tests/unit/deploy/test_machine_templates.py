@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from itertools import permutations
 from pathlib import Path
 from typing import Any
 
@@ -394,7 +395,9 @@ def test_snapshots_are_encrypted_kept_for_a_month_and_never_public() -> None:
     assert set(bucket["PublicAccessBlockConfiguration"].values()) == {True}
     rules = {rule.get("Prefix"): rule for rule in bucket["LifecycleConfiguration"]["Rules"]}
     assert rules["etcd/2"]["ExpirationInDays"] == 30
-    assert rules[None]["NoncurrentVersionExpiration"] == {"NoncurrentDays": 30}
+    assert rules["etcd/lasting/"]["NoncurrentVersionExpiration"] == {"NoncurrentDays": 30}
+    assert "ExpirationInDays" not in rules["etcd/lasting/"]
+    assert not [(one, other) for one, other in permutations(rules, 2) if one.startswith(other)]
     refused = made["SnapshotBucketPolicy"]["Properties"]["PolicyDocument"]["Statement"][0]
     assert (refused["Effect"], refused["Condition"]) == (
         "Deny",
