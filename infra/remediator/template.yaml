@@ -3,8 +3,7 @@
 # that have no resource-level permissions.
 AWSTemplateFormatVersion: "2010-09-09"
 Description: >-
- What Regrow's functions stand on, for one cluster: queues with dead letters, the table, the alarms' topic, and a role
- of its own for each function. The functions themselves are deployed by chalice with this stack's outputs.
+ The queues, table, topic and roles of Regrow's functions for one cluster. Chalice deploys the functions.
 
 Parameters:
  ClusterName:
@@ -146,29 +145,34 @@ Resources:
    Targets:
    - {Id: inbox, Arn: !GetAtt InboxQueue.Arn}
    EventPattern:
-    source: [aws.autoscaling, aws.ec2, aws.health, aws.cloudwatch, aws.arc-zonal-shift]
     $or:
     - source: [aws.arc-zonal-shift]
-    - detail-type: [EC2 Instance-launch Lifecycle Action, EC2 Instance-terminate Lifecycle Action]
+    - source: [aws.autoscaling]
+      detail-type: [EC2 Instance-launch Lifecycle Action, EC2 Instance-terminate Lifecycle Action]
       detail:
        LifecycleTransition: ["autoscaling:EC2_INSTANCE_LAUNCHING", "autoscaling:EC2_INSTANCE_TERMINATING"]
-    - detail-type:
+    - source: [aws.autoscaling]
+      detail-type:
       - EC2 Instance Launch Successful
       - EC2 Instance Launch Unsuccessful
       - EC2 Instance Terminate Successful
       - EC2 Instance Terminate Unsuccessful
-    - detail-type: [EC2 Instance State-change Notification]
+    - source: [aws.ec2]
+      detail-type: [EC2 Instance State-change Notification]
       detail:
        state: [running, shutting-down, terminated, stopping, stopped]
-    - detail-type:
+    - source: [aws.ec2]
+      detail-type:
       - EC2 Spot Instance Interruption Warning
       - EC2 Capacity Reservation Instance Interruption Warning
       - EC2 Instance Rebalance Recommendation
-    - detail-type: [AWS Health Event]
+    - source: [aws.health]
+      detail-type: [AWS Health Event]
       detail:
        service: [EC2]
        eventTypeCategory: [scheduledChange]
-    - detail-type: [CloudWatch Alarm State Change]
+    - source: [aws.cloudwatch]
+      detail-type: [CloudWatch Alarm State Change]
       detail:
        state: {value: [ALARM]}
        configuration: {metrics: {metricStat: {metric: {dimensions: {InstanceId: [{prefix: i-}]}}}}}

@@ -4,7 +4,10 @@ moto compares the values. However, it does not support arrays of objects. EventB
 array as one object. Each of its fields has all values that the field has in any object of the
 array.
 
-Source: EventBridge user guide, "Comparison operators" and "Matching arrays".
+If a pattern names a field twice, also beside `$or` and inside it, only the last one counts.
+
+Source: EventBridge user guide, "Comparison operators", "Matching arrays" and "Considerations when
+creating event patterns".
 """
 
 from __future__ import annotations
@@ -13,10 +16,26 @@ from typing import Any
 
 from moto.events.models import EventPattern
 
+_Pattern = dict[str, Any]
+
 
 def matches(pattern: EventPattern, event: dict[str, Any]) -> bool:
     """Return whether a rule with this pattern matches the event."""
-    return bool(pattern.matches_event(_merged(event)))
+    merged = _merged(event)
+    alternatives = _alternatives(pattern.get_pattern(), "", [{}])
+    return any(EventPattern(None, one).matches_event(merged) for one in alternatives)
+
+
+def _alternatives(pattern: _Pattern, prefix: str, found: list[_Pattern]) -> list[_Pattern]:
+    """Return patterns without `$or`, whose keys are paths such as `detail.state`."""
+    for name, value in pattern.items():
+        if name == "$or":
+            found = [one for branch in value for one in _alternatives(branch, prefix, found)]
+        elif isinstance(value, dict):
+            found = _alternatives(value, f"{prefix}{name}.", found)
+        else:
+            found = [one | {prefix + name: value} for one in found]
+    return found
 
 
 def _merged(value: Any) -> Any:

@@ -24,6 +24,19 @@ from tests.unit.functions.samples import (
 RULE = EventPattern.load(json.dumps(event_pattern()))
 
 
+@pytest.mark.parametrize("step", [1, -1])
+def test_the_rule_does_not_depend_on_the_order_of_its_keys(step):
+    rule = EventPattern.load(json.dumps(dict(list(event_pattern().items())[::step])))
+    assert matches(rule, sample("ec2-terminated"))
+    assert not matches(rule, sample("ec2-terminated") | {"detail-type": "EBS Volume Notification"})
+
+
+def test_of_a_field_beside_or_and_inside_it_only_the_last_counts():
+    outer, branches = {"source": ["a", "b"]}, {"$or": [{"source": ["a"]}, {"id": ["1"]}]}
+    for pattern, expected in ((outer | branches, False), (branches | outer, True)):
+        assert matches(EventPattern.load(json.dumps(pattern)), {"source": "b"}) is expected
+
+
 @pytest.mark.parametrize(
     "name", sorted(LOOKED_AT.keys() | DROPPED.keys() | INBOX.keys() | NO_EVENTS)
 )
