@@ -23,7 +23,7 @@ from lab.building import build, emulator
 from lab.building.cache import cache_root
 from lab.building.services import FLANNEL_MANIFEST, build_with_services
 from lab.host import probe
-from lab.paths import CHECKOUT, CODE_TAG, WorldError, has_services
+from lab.paths import CHECKOUT, CODE_TAG, CURRENT_HEADER, WorldError, has_services
 from lab.progress import Progress
 from lab.versions import ETCD_VARIABLE, OLD_ETCD, chosen_etcd
 from lab.worlds.world import World
@@ -39,9 +39,9 @@ WORKERS = 2
 WORKER_GROUPS = 1
 CONTROL_PLANES = 1
 ZONES = 2
-READY_WITHIN_S = 300.0
+READY_WITHIN_S = 600.0
 """Fail if a new cluster makes no progress for this long. Control planes join one after another."""
-COMES_WITHIN_S = 300.0
+COMES_WITHIN_S = 600.0
 """The default limit of `wait_for`.
 
 It is long, because the host may be busy. It only prevents endless waiting. The benchmarks measure
@@ -240,7 +240,13 @@ def enter(world: World) -> Cluster:
     for name, value in world.environment().items():
         if name.startswith("AWS_"):
             os.environ[name] = value
-    return Cluster(world, boto3.Session())
+    session = boto3.Session()
+    session.events.register("before-send", _ask_for_the_present)
+    return Cluster(world, session)
+
+
+def _ask_for_the_present(request: Any, **_: Any) -> None:
+    request.headers[CURRENT_HEADER] = "yes"
 
 
 def up(

@@ -176,7 +176,7 @@ def _world_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--delays",
         default="instant",
-        choices=["instant", "aws"],
+        choices=["instant", "aws", "slow"],
         help="the speed of the simulated AWS (default: instant)",
     )
     parser.add_argument(

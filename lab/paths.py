@@ -26,6 +26,8 @@ SERVICE_IMAGES = "service-images"
 """The folder beside the programs with the images that Services need. Most worlds have none."""
 
 VERSION_TAG = "regrow:kubernetes-version"
+CURRENT_HEADER = "X-Local-Current"
+"""The local AWS answers a request with this header without lag."""
 CODE_TAG = "regrow:local-checkout"
 PROGRAMS_TAG = "regrow:local-programs"
 """The tags of machine images.

@@ -58,7 +58,7 @@ def serving(
 
     `claim` gives this host the address of a load balancer.
     """
-    bus = EventBus(functions, delay_s=delays.eventbridge_s, log=paths.log / "events.log")
+    bus = EventBus(functions, delays, log=paths.log / "events.log")
     balancer = Balancer(
         claim=claim,
         registration_s=delays.registration_s,
@@ -66,11 +66,13 @@ def serving(
     )
     cloud = new_cloud(bus.publish)
     cloud.install()
-    fifo.install()
+    fifo.install(delays=delays)
     lambda_api.install(functions, delays.mapping_settles_s, delays.mapping_deletes_s)
     topic_api.install(functions)
     rule_api.install(bus)
-    balancer_api.install(balancer.health_of, balancer.second_s, delays.deregistration_s)
+    balancer_api.install(
+        balancer.health_of, balancer.second_s, delays.deregistration_s, delays.deregistration_lag_s
+    )
     alarm_api.install()
     pollers = Pollers(functions, pickup_s=delays.poller_s)
     watch = Watch(bus.publish, delays.alarm_second_s)

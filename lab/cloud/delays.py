@@ -1,11 +1,12 @@
 """How long AWS takes for the things that it does by itself.
 
-There are two presets: `instant` for quick tests, and `aws` for honest measurements.
+There are three presets: `instant` for quick tests, `aws` for honest measurements, and `slow` to
+find what assumes speed or order.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 
 @dataclass(frozen=True)
@@ -78,6 +79,20 @@ class Delays:
     """Time from when a message becomes visible until a queue mapping receives it."""
     async_retry_s: tuple[float, float]
     """Time before the first and the second retry of a failed asynchronous invocation."""
+    boot_s: float = 0.0
+    """Time from `running` until the machine's first program starts."""
+    event_spread_s: float = 0.0
+    """Each delivery of an event, and each repeated message, is later by up to this time."""
+    repeated_share: float = 0.0
+    """The share of events, and of messages in standard queues, that arrive twice."""
+    empty_poll_share: float = 0.0
+    """The share of short polls of a standard queue that find nothing, whatever it holds."""
+    describe_lag_s: float = 0.0
+    """DescribeInstances and DescribeInstanceStatus show the instances of up to this time ago."""
+    invocation_lag_s: float = 0.0
+    """Time from SendCommand until GetCommandInvocation knows the command."""
+    deregistration_lag_s: float = 0.0
+    """How long a deregistered target still gets health checks and new connections."""
 
     @classmethod
     def named(cls, name: str) -> Delays:
@@ -85,7 +100,7 @@ class Delays:
 
         Raise ValueError, which lists the choices, if there is none.
         """
-        presets = {preset.name: preset for preset in (INSTANT, AWS)}
+        presets = {preset.name: preset for preset in (INSTANT, AWS, SLOW)}
         if name not in presets:
             choices = ", ".join(sorted(presets))
             raise ValueError(f"There are no delays named '{name}'; choose one of: {choices}.")
@@ -180,4 +195,36 @@ AWS = Delays(
     poller_s=0.2,
     # Lambda developer guide: the second attempt comes after one minute, the third after two more.
     async_retry_s=(60.0, 120.0),
+)
+
+SLOW = replace(
+    AWS,
+    name="slow",
+    # These are guesses. AWS promises no time for a launch, a boot or a termination.
+    pending_s=20.0,
+    boot_s=60.0,
+    shutting_down_s=60.0,
+    shutting_down_skip_os_s=30.0,
+    stopping_s=60.0,
+    autoscaling_step_s=5.0,
+    # A guess. The Auto Scaling user guide says only that a group checks "periodically".
+    autoscaling_notice_s=120.0,
+    # AWS Support names 180 to 300 s for a registration and for a deregistration
+    # (kubernetes-sigs/aws-load-balancer-controller#1834). Users measured 120 s for each
+    # (awsdocs/elb-network-load-balancers-user-guide#11, aws/containers-roadmap#470).
+    registration_s=180.0,
+    deregistration_lag_s=120.0,
+    # The user guides of EventBridge and of SQS's standard queues promise neither an order nor a
+    # single delivery. The figures are guesses.
+    event_spread_s=30.0,
+    repeated_share=0.2,
+    poller_s=1.0,
+    # SQS developer guide, "Short and long polling": a short poll asks only some of the servers.
+    # The share is a guess.
+    empty_poll_share=0.5,
+    # EC2 developer guide, "Eventual consistency in the Amazon EC2 API". Users saw an old state
+    # after its event (boto/boto3#4386). The time is a guess.
+    describe_lag_s=20.0,
+    # API reference, GetCommandInvocation: Run Command is eventually consistent. This is a guess.
+    invocation_lag_s=2.0,
 )

@@ -15,7 +15,7 @@ from moto.moto_server.werkzeug_app import (
 )
 from werkzeug.serving import BaseWSGIServer, make_server
 
-from lab.cloud import lookups, loop_detection, quotas, tables, zonal_shifts
+from lab.cloud import lag, lookups, loop_detection, quotas, tables, zonal_shifts
 from lab.cloud.access import simulator
 from lab.cloud.access.gate import Application, Gate
 from lab.cloud.balancing import classic
@@ -162,12 +162,11 @@ class Cloud:
         `prepare` receives the endpoint and may use it. GET / is answered only after `prepare`
         returns.
         """
-        moto_app = DomainDispatcherApplication(create_backend_app)
+        delays = self.services.delays
+        moto_app = lag.with_lag(DomainDispatcherApplication(create_backend_app), delays)
         served = AgentApi(zonal_shifts.with_zonal_shifts(without_prices_and_shield(moto_app)))
         registry = Registry(self.services.world.storage if self.services.world else None)
-        gate = Gate(
-            registry.with_logins(served), self.services.delays.refill_second_s, self.admin_key
-        )
+        gate = Gate(registry.with_logins(served), delays.refill_second_s, self.admin_key)
         app = Readiness(registry.with_pulls(gate))
         self._server = make_server(*self._address, app, threaded=True, request_handler=QuietHandler)
         serve = self._server.serve_forever

@@ -34,7 +34,7 @@ def drill(
 
     - `name` is a key in `kinds.KINDS` or in `existing_kinds.KINDS`.
     - `world` is the name of the world. A drill of `kinds.KINDS` uses this world if it already runs.
-    - `delays` is the speed of the simulated AWS: `instant` or `aws`.
+    - `delays` is the speed of the simulated AWS: `instant`, `aws` or `slow`.
     - `control_planes` is their required number. The default is what the drill needs.
 
     The world is stopped after a drill of `existing_kinds`, and after a drill that cannot be undone.

@@ -8,7 +8,7 @@ from lab.cluster import Cluster
 from regrow.checks.context import Observation
 from regrow.checks.findings import Finding
 
-HEALED_WITHIN_S = {"instant": 360.0, "aws": 660.0}
+HEALED_WITHIN_S = {"instant": 360.0, "aws": 660.0, "slow": 900.0}
 """The time limits for each speed of the simulated AWS.
 
 They are long, because the host may be busy. The record of a drill has the real times.

@@ -34,7 +34,7 @@ from regrow.checks.writer import LONGEST_GAP_S, Writer, judge_writes
 MEMBER_REMOVED_WITHIN_S = 15.0
 """The time limit from the event about the machine's end to the removal of its etcd member."""
 
-REPLACED_WITHIN_S = {"instant": 90.0, "aws": 240.0}
+REPLACED_WITHIN_S = {"instant": 90.0, "aws": 240.0, "slow": 420.0}
 """The time limits from the kill until the replacement's etcd member votes and its Node is Ready.
 
 With AWS's delays, the replacement is launched a minute later.

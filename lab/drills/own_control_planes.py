@@ -39,7 +39,7 @@ def _scenes(cluster: OwnCluster) -> None:
         with _scene(cluster, "the same address") as name:
             _reuse_the_address(cluster, name)
         # Without AWS's delays, a replacement boots before any program could remove the member.
-        if cluster.drill.cluster.delays == "aws":
+        if cluster.drill.cluster.delays != "instant":
             with _scene(cluster, "a script that joins at boot") as name:
                 plain_group.join_at_boot(cluster.drill.cluster)
                 _replace_dead(cluster, name, cluster.leader())

@@ -87,12 +87,14 @@ class ProbedTargetGroup(FakeTargetGroup):
     health_of: HealthOf
     second_s = 1.0
     deregistration_s = 300.0
+    deregistration_lag_s = 0.0
 
     def __init__(self, *arguments: Any, **named: Any) -> None:
         super().__init__(*arguments, **named)
         self.attributes["deregistration_delay.timeout_seconds"] = f"{self.deregistration_s:.0f}"
         self.draining_until: dict[str, _Drain] = {}
         """Deregistered targets by id. An entry stays until its target is registered again."""
+        self._served_until: dict[str, _Drain] = {}
         if self.protocol in ("TCP", "TLS", "UDP", "TCP_UDP"):
             self.attributes.update(_NETWORK_DEFAULTS)
             # NLB user guide, "Client IP preservation": it is off by default only for IP targets
@@ -134,6 +136,8 @@ class ProbedTargetGroup(FakeTargetGroup):
             registered = self._same_target(known, target)
             if registered is not None:
                 self.draining_until[target_id] = (registered, until)
+                lags_until = time.monotonic() + self.deregistration_lag_s * self.second_s
+                self._served_until[target_id] = (registered, lags_until)
                 self.deregistered_targets[target_id] = registered
                 self.targets.pop(target_id, None)
 
@@ -155,6 +159,12 @@ class ProbedTargetGroup(FakeTargetGroup):
         if int(known["Port"]) != port:
             return None
         return known
+
+    def served(self) -> list[_Target]:
+        """Return the targets of the load balancer's nodes, which learn of a deregistration late."""
+        targets, now = dict(self.targets), time.monotonic()
+        late = {name: one for name, (one, until) in dict(self._served_until).items() if now < until}
+        return list((late | targets).values())
 
     def draining(self) -> dict[str, _Target]:
         """Return the deregistered targets whose deregistration delay has not ended, by id."""
@@ -263,7 +273,12 @@ class BalancedELB(ELBv2Backend):
         return next(address for address in from_the_end if address not in used)
 
 
-def install(health_of: HealthOf, second_s: float = 1.0, deregistration_s: float = 300.0) -> None:
+def install(
+    health_of: HealthOf,
+    second_s: float = 1.0,
+    deregistration_s: float = 300.0,
+    deregistration_lag_s: float = 0.0,
+) -> None:
     """Install this extension in moto. Call this before the first backend is created.
 
     `health_of` supplies the measured health, as `Balancer.health_of` does. `Balancer` explains
@@ -274,6 +289,7 @@ def install(health_of: HealthOf, second_s: float = 1.0, deregistration_s: float 
         "health_of": staticmethod(health_of),
         "second_s": second_s,
         "deregistration_s": deregistration_s,
+        "deregistration_lag_s": deregistration_lag_s,
     }
     group_class = type("ProbedGroup", (ProbedTargetGroup,), probed)
     replace(models, "FakeTargetGroup", group_class)

@@ -64,7 +64,7 @@ class Plan:
     """All listeners, targets and target groups at one moment.
 
     - `listeners` has the target groups to which each endpoint forwards.
-    - `targets` has the registered targets of these groups. A draining target is not among them.
+    - `targets` has the targets of these groups that may get new connections.
     - `groups` has the settings of these groups, by their ARN.
     - `avoided` has the instances to which an endpoint sends nothing, because of a zonal shift.
     """
@@ -94,7 +94,7 @@ def current(second_s: float) -> Plan:
         check = _check(group, second_s)
         # Read the targets before the draining ones, so that a target which is deregistered
         # meanwhile is not missing in both.
-        for target in list(group.targets.values()):
+        for target in group.served():
             target_id = target["Id"]
             address = _address(group, target_id)
             key = TargetKey(group.arn, target_id)

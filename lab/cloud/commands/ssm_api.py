@@ -20,6 +20,7 @@ from lab.cloud.commands.documents import ACTION
 from lab.cloud.commands.invocations import Command, Invocation, Status
 from lab.cloud.commands.refusals import InvocationDoesNotExistError, NotKnownHereError
 from lab.cloud.commands.run_command import RunCommandBackend
+from lab.cloud.lag import delays_of_request
 from lab.cloud.services import Services
 
 DELIVERY_TIMEOUT_S = 3600
@@ -69,6 +70,9 @@ class CommandsResponse(SimpleSystemManagerResponse):
         command_id = self._get_param("CommandId")
         instance_id = self._get_param("InstanceId")
         command, invocation = self._commands.invocation(command_id, instance_id)
+        age_s = time.time() - command.requested_at.replace(tzinfo=UTC).timestamp()
+        if age_s < delays_of_request.get().invocation_lag_s:
+            raise InvocationDoesNotExistError
         if self._get_param("PluginName") not in (None, command.document.step):
             raise InvocationDoesNotExistError
         ended_at = invocation.ended_at if invocation.started_at else None

@@ -35,6 +35,7 @@ from lab.cloud.compute.power import Power
 from lab.cloud.compute.spot import ONE_TIME, Spot
 from lab.cloud.compute.status_checks import StatusChecks
 from lab.cloud.events.payloads import Location
+from lab.cloud.lag import described_as_of_s
 from lab.cloud.services import Services
 
 NO_TOKEN = "ABCDE"  # noqa: S105 - not a secret
@@ -323,7 +324,10 @@ class MachinesBackend(EC2Backend):
     def all_reservations(self, filters: Any = None) -> list[Reservation]:
         """Return the reservations. The lock hides an instance until it has all its tags."""
         with self.lock:
-            return list(super().all_reservations(filters))
+            found = super().all_reservations(filters)
+        if described_as_of_s.get() is None:
+            return list(found)
+        return [one for one in found if MachineInstance.of(one.instances[0]).described_state]
 
     def create_tags(self, resource_ids: list[str], tags: dict[str, str]) -> bool:
         """Set the tags under the lock, so that `describe_tags` never sees a part of the change."""

@@ -14,6 +14,8 @@ from moto.ec2.models.elastic_network_interfaces import NetworkInterface
 from moto.ec2.models.instances import Instance, InstanceState, StateReason
 from moto.ec2.models.subnets import Subnet
 
+from lab.cloud.lag import described_as_of_s
+
 STATE_CODES = {
     "pending": 0,
     "running": 16,
@@ -69,11 +71,27 @@ class MachineInstance(Instance):
     """
 
     def __init__(self, *arguments: Any, **keywords: Any) -> None:
+        self._states: list[tuple[float, InstanceState]] = []
         super().__init__(*arguments, **keywords)
-        self._state = InstanceState("pending", STATE_CODES["pending"])
+        self._states = [(time.monotonic(), InstanceState("pending", STATE_CODES["pending"]))]
         self.running_since: float | None = None
         """The `time.monotonic()` when the instance began to run, or None in any other state."""
         self.spot_instance_request_id: str | None = None
+
+    @property
+    def _state(self) -> InstanceState:
+        return self.described_state or self._states[0][1]
+
+    @_state.setter
+    def _state(self, state: InstanceState) -> None:
+        self._states.append((time.monotonic(), state))
+
+    @property
+    def described_state(self) -> InstanceState | None:
+        """The state that the current request sees. It is None if it sees no instance yet."""
+        as_of_s = described_as_of_s.get()
+        seen = (one for at_s, one in reversed(self._states) if as_of_s is None or at_s <= as_of_s)
+        return next(seen, None)
 
     @staticmethod
     def of(instance: Instance) -> MachineInstance:

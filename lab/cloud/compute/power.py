@@ -151,19 +151,35 @@ class Power:
         with self._machine_locks[instance.id]:
             if instance.state != "pending":
                 return
-            try:
-                self._services.hardware.start(self._spec(instance))
-                if instance.placement.zone in self.dark_zones:
-                    self._services.hardware.cut(instance.id)
-            except Exception:
-                log.exception("Machine %s did not start", instance.id)
-                self._fail_launch(instance)
+            boot_s = self._services.delays.boot_s
+            if not boot_s and not self._start_machine(instance):
                 return
             with self.lock:
                 if instance.state != "pending":
                     return
                 instance.move("running")
                 self._announce(instance, instance.state)
+                if boot_s:
+                    self._services.timers.after(
+                        boot_s, self._boot, instance, instance.running_since
+                    )
+
+    def _boot(self, instance: MachineInstance, running_since: float) -> None:
+        with self._machine_locks[instance.id]:
+            is_on = instance.id in self._services.hardware.running()
+            if instance.running_since == running_since and not is_on:
+                self._start_machine(instance)
+
+    def _start_machine(self, instance: MachineInstance) -> bool:
+        try:
+            self._services.hardware.start(self._spec(instance))
+            if instance.placement.zone in self.dark_zones:
+                self._services.hardware.cut(instance.id)
+        except Exception:
+            log.exception("Machine %s did not start", instance.id)
+            self._fail_launch(instance)
+            return False
+        return True
 
     def _fail_launch(self, instance: MachineInstance) -> None:
         """Terminate an instance whose machine did not start."""

@@ -19,9 +19,11 @@ from uuid import uuid4
 from moto.events.models import Rule, events_backends
 from moto.events.utils import EventTemplateParser
 
+from lab.cloud.delays import Delays
 from lab.cloud.events.patterns import matches
 from lab.cloud.extension import ACCOUNT, REGION
 from lab.cloud.functions.environments import Functions
+from lab.cloud.lag import happens, up_to
 from lab.cloud.queues.destinations import send, service_of
 from lab.cloud.timers import Timers
 
@@ -49,13 +51,10 @@ class Delivery:
 class EventBus:
     """Delivers events through the enabled rules of moto's EventBridge."""
 
-    def __init__(self, functions: Functions, delay_s: float, log: Path) -> None:
-        """`delay_s` is the time from publication to delivery.
-
-        `log` is a file that gets a JSON line for each publication and delivery.
-        """
+    def __init__(self, functions: Functions, delays: Delays, log: Path) -> None:
+        """`log` is a file that gets a JSON line for each publication and delivery."""
         self._functions = functions
-        self._delay_s = delay_s
+        self._delays = delays
         self._log = log
         self._lock = threading.Lock()
         self._published: list[Event] = []
@@ -87,7 +86,9 @@ class EventBus:
         with self._lock:
             self._published.append(complete)
             self._write({"at": _now(), "published": complete})
-        self._timers.after(self._delay_s, self._through_rules, complete, bus)
+        for _ in range(1 + happens(self._delays.repeated_share)):
+            delay_s = self._delays.eventbridge_s + up_to(self._delays.event_spread_s)
+            self._timers.after(delay_s, self._through_rules, complete, bus)
 
     def deliver(self, rule: Rule, event: Event) -> None:
         """Send the event to every target of the rule, whether or not the rule's pattern matches."""

@@ -20,6 +20,8 @@ from moto.sqs import models
 from moto.sqs.exceptions import InvalidParameterValue
 from moto.sqs.models import Message, Queue, SQSBackend
 
+from lab.cloud import lag
+from lab.cloud.delays import INSTANT, Delays
 from lab.cloud.extension import ACCOUNT, REGION, replace, replace_backend
 from lab.cloud.loop_detection import ATTRIBUTE, trace_of_request
 
@@ -66,6 +68,7 @@ class OrderedQueue(Queue):
     """
 
     clock: Callable[[], float] = staticmethod(time.time)
+    delays = INSTANT
 
     def __init__(self, name: str, region: str, account_id: str, **kwargs: Any) -> None:
         self._deduplication = Deduplication(self.clock)
@@ -110,6 +113,11 @@ class OrderedQueue(Queue):
                 self._sequence += 256
                 message.sequence_number = f"{self._sequence:020d}"
             self._accept(message)
+            if not self.fifo_queue and lag.happens(self.delays.repeated_share):
+                again = deepcopy(message)
+                due_ms = max(message.delayed_until, unix_time_millis())
+                again.delayed_until = due_ms + 1000 * lag.up_to(self.delays.event_spread_s)
+                self._accept(again)
 
     def take(
         self,
@@ -279,6 +287,9 @@ class OrderedSQS(SQSBackend):
         for.
         """
         queue = _ordered(self.get_queue(queue_name))
+        is_sampled = not wait_seconds_timeout and not queue.fifo_queue
+        if is_sampled and lag.happens(lag.delays_of_request.get().empty_poll_share):
+            return []
         received = queue.take(count, wait_seconds_timeout, visibility_timeout)
         messages = deepcopy(received)
         for message in messages:
@@ -307,13 +318,15 @@ def queue_of(arn: str) -> OrderedQueue | None:
     return None if queue is None else _ordered(queue)
 
 
-def install(clock: Callable[[], float] = time.time) -> None:
+def install(clock: Callable[[], float] = time.time, delays: Delays = INSTANT) -> None:
     """Install the corrections in moto.
 
     Call this before the first backend is created. `clock` returns seconds. It measures the five
     minutes of deduplication.
     """
-    queue_class = type("ClockedQueue", (OrderedQueue,), {"clock": staticmethod(clock)})
+    queue_class = type(
+        "ClockedQueue", (OrderedQueue,), {"clock": staticmethod(clock), "delays": delays}
+    )
     replace(models, "Queue", queue_class)
     replace_backend(models.sqs_backends, OrderedSQS)
 

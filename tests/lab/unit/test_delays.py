@@ -6,7 +6,7 @@ import dataclasses
 
 import pytest
 
-from lab.cloud.delays import AWS, INSTANT, Delays
+from lab.cloud.delays import AWS, INSTANT, SLOW, Delays
 
 
 def test_a_preset_is_found_by_its_name() -> None:
@@ -23,7 +23,8 @@ def test_no_preset_shortens_the_time_that_proves_a_termination() -> None:
     assert INSTANT.terminated_described_s == AWS.terminated_described_s == 3600
 
 
-def test_the_preset_instant_is_never_slower_than_aws() -> None:
+def test_instant_is_never_slower_than_aws_and_aws_never_slower_than_slow() -> None:
     for field in dataclasses.fields(Delays):
         if field.name != "name":
-            assert getattr(INSTANT, field.name) <= getattr(AWS, field.name), field.name
+            instant, aws, slow = (getattr(one, field.name) for one in (INSTANT, AWS, SLOW))
+            assert instant <= aws <= slow, field.name

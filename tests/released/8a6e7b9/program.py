@@ -6,13 +6,13 @@ from dataclasses import replace
 from pathlib import Path
 
 import boto3
-
-from infra import create, deploy
 from infra.deployment.description import describe
 from infra.deployment.failure import DeploymentError
 from infra.deployment.listeners import Listeners
 from infra.deployment.project import Network
 from infra.monitoring.limits import Of, read_limits
+
+from infra import create, deploy
 
 
 class Quiet(deploy.Progress):

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from botocore.exceptions import ClientError
+from moto.elbv2 import models
 
 from lab.cloud.balancing.probes import FAILED, probe
 from lab.cloud.balancing.targets import HealthCheck
@@ -21,6 +22,7 @@ from tests.lab.cloud.balancing.servers import (
     self_signed,
 )
 from tests.lab.cloud.functions.local_aws import eventually
+from tests.lab.cloud.machines.rig import never
 
 PORT = 7443
 
@@ -136,6 +138,20 @@ def test_a_draining_target_keeps_its_connections_and_gets_no_new_ones(elb: Balan
             eventually(lambda: connection.recv(100))
     for server in servers:
         server.end()
+
+
+def test_with_a_lag_a_deregistered_target_gets_new_connections_for_a_while(elb, monkeypatch):
+    monkeypatch.setattr(models.FakeTargetGroup, "deregistration_lag_s", 30.0)
+    group = elb.group("lagging")
+    balancer, target = elb.balancer("lagging", group), elb.address()
+    server = NamingServer(target, PORT, "old")
+    elb.register(group, target)
+    eventually(lambda: elb.states(group) == {target: "healthy"})
+    elb.deregister(group, target)
+    assert elb.states(group) == {}
+    never(lambda: named(balancer, PORT) != "old", for_s=0.5)
+    eventually(lambda: named(balancer, PORT) != "old")
+    server.end()
 
 
 def test_a_target_drains_only_if_its_group_sets_a_delay(

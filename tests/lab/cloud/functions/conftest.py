@@ -13,6 +13,7 @@ import pytest
 
 from lab.building.emulator import Emulator, ensure
 from lab.cloud import extension
+from lab.cloud.delays import INSTANT
 from lab.cloud.events import rule_api, topic_api
 from lab.cloud.events.bus import EventBus
 from lab.cloud.functions import lambda_api
@@ -50,7 +51,7 @@ def aws(emulator: Emulator, tmp_path_factory: pytest.TempPathFactory) -> Iterato
     functions = Functions(
         state, f"http://127.0.0.1:{port}", emulator, retry_after_s=(0.2, 0.4), idle_s=60.0
     )
-    bus = EventBus(functions, delay_s=0.0, log=state / "log" / "events.log")
+    bus = EventBus(functions, INSTANT, log=state / "log" / "events.log")
     cloud = Cloud(ListedMachines(), QUICK, bus.publish, port=port)
     cloud.install()
     fifo.install(clock=lambda: dedup_now[0])

@@ -175,7 +175,7 @@ def aws(delays: Delays) -> Iterator[Aws]:
     machines, events = ListedMachines(), list[dict[str, Any]]()
     cloud = Cloud(machines, delays, events.append)
     cloud.install()
-    fifo.install()
+    fifo.install(delays=delays)
     cloud.start()
     ec2 = boto3.client(
         "ec2",
