@@ -10,12 +10,11 @@ and each request that finds no worker.
 from __future__ import annotations
 
 import json
-import os
 import shutil
 import signal
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -26,6 +25,7 @@ from .etcd_members import SPARE_BYTES, Etcd, require_space
 from .failures import NodeError, UnfinishedError, UnreachableError
 from .machine import available_memory_mib, is_locked, locked, remove_folder, replace_file, run
 from .restore import SYSTEMD_S, Restore
+from .snapshots import flush
 from .stored_snapshot import StoredSnapshot
 
 RUNNING, PASSED, FAILED, POSTPONED = "running", "passed", "failed", "postponed"
@@ -141,14 +141,9 @@ class Rehearsal:
             )
 
     def _watch(self, begun: Record) -> None:
-        """The serving etcd would wait for one large fsync. So write to the disk in small parts."""
         if reason := self._reason_to_end(begun):
             raise _GivesWayError(reason)
-        # The programs of a restore move and delete their files at any time.
-        with suppress(FileNotFoundError):
-            for file in filter(Path.is_file, self.folder.rglob("*")):
-                with file.open("rb") as content:
-                    os.fsync(content)
+        flush(self.folder)
 
     def _reason_to_end(self, begun: Record) -> str | None:
         restore = self.restore.records.read()

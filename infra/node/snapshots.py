@@ -6,10 +6,12 @@ No snapshot stays on the machine.
 from __future__ import annotations
 
 import json
+import os
 import re
 import shutil
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -26,6 +28,7 @@ TIMER_SAVE_S = 300.0
 """Compressed snapshots come from the timer, which no limit of Run Command ends."""
 VERIFY_S = 60.0
 ZSTD_S = 300.0
+_FLUSH_EVERY_S = 0.05
 LARGEST_BYTES = 5 * 1024**3
 """One PutObject accepts at most this size (Amazon S3 user guide, "Uploading objects")."""
 
@@ -53,8 +56,12 @@ class Snapshots:
         folder.mkdir(mode=0o700)
         try:
             file = folder / "etcd.db"
-            self.etcd.save(file, timeout_s=TIMER_SAVE_S if key.endswith(COMPRESSED) else SAVE_S)
+            timeout_s = TIMER_SAVE_S if key.endswith(COMPRESSED) else SAVE_S
             with ThreadPoolExecutor(1) as pool:
+                saving = pool.submit(self.etcd.save, file, timeout_s=timeout_s)
+                while wait([saving], _FLUSH_EVERY_S).not_done:
+                    flush(folder)
+                saving.result()
                 verification = pool.submit(verified, file)
                 if key.endswith(COMPRESSED):
                     file = _compressed(file)
@@ -103,6 +110,15 @@ class Snapshots:
         finally:
             file.unlink(missing_ok=True)
         return {"versions": description.versions, "authorities": description.authorities}
+
+
+def flush(folder: Path) -> None:
+    """Write growing files to the disk in small parts. etcd would wait for one large fsync."""
+    # The program that writes may move or delete its files at any time.
+    with suppress(FileNotFoundError):
+        for file in filter(Path.is_file, folder.rglob("*")):
+            with file.open("rb") as content:
+                os.fsync(content)
 
 
 def _compressed(file: Path) -> Path:
