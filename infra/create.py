@@ -19,13 +19,15 @@ from infra.node.machine import Options, stored_options
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Progress
 from regrow.cluster.create.checking import read_cluster_file
-from regrow.cluster.create.creating import Created, create, remove, table
+from regrow.cluster.create.creating import Created, create, table
+from regrow.cluster.create.removing import remove
 from regrow.cluster.file.add_ons import PodNetwork, Source, read_add_ons, read_pod_network
 from regrow.cluster.file.builder import BuilderSpec, ImageChoice, read_builder
 from regrow.cluster.file.cluster_spec import ClusterSpec, parse_spec, read_name, read_spec
 from regrow.cluster.file.workloads import PodRole, Workloads, read_workloads
 from regrow.cluster.images.for_cluster import with_new_image
-from regrow.deploy.deploying import Deployment, session_of_environment
+from regrow.deploy.deploying import Deployment
+from regrow.installation import Account
 
 __all__ = [
     "BuilderSpec",
@@ -87,14 +89,14 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
 
 def main(arguments: list[str] | None = None) -> int:
     """Run the command. Return the exit code, which is 1 if a step fails or AWS refuses a call."""
-    options = parse(arguments)
+    options, account = parse(arguments), Account()
     try:
         if options.remove:
             name = read_name(options.description)
-            remove(name, session=session_of_environment(), build=options.build_dir)
+            remove(name, session=account.regional_session(), build=options.build_dir)
             return 0
-        description = read_cluster_file(options.description, session_of_environment)
-        session = session_of_environment()
+        description = read_cluster_file(options.description, account.regional_session)
+        session = account.regional_session()
         if options.new_image:
             description = with_new_image(description)
         created = create(description, session=session, build=options.build_dir)

@@ -26,7 +26,6 @@ from regrow.deploy.deploying import (
     deploy,
     refuse_existing_cluster,
     remove,
-    session_of_environment,
     table,
 )
 from regrow.deploy.monitoring.limits import Limit, LimitScope, limits_with, read_limits
@@ -34,6 +33,7 @@ from regrow.deploy.packaging.chalice_project import Network
 from regrow.deploy.packaging.package import Package
 from regrow.deploy.settings import SETTINGS, read_settings
 from regrow.deploy.verify import Deployed
+from regrow.installation import Account
 
 __all__ = [
     "AccountRules",
@@ -111,10 +111,10 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
 
 def main(arguments: list[str] | None = None) -> int:
     """Run the command. Return the exit code, which is 1 if a step fails or AWS refuses a call."""
-    options = parse(arguments)
+    options, account = parse(arguments), Account()
     source = options.project_dir.resolve()
     try:
-        session = session_of_environment()
+        session = account.regional_session()
         if options.remove:
             refuse_existing_cluster(options.cluster, session)
             remove(options.cluster, session=session, source=source, build=options.build_dir)

@@ -15,7 +15,7 @@ import click
 
 from functions.domain.printable import command_line, printable_lines
 from functions.errors import RetryableError
-from regrow.basics.errors import DeploymentError
+from regrow.basics.errors import NO_REGION, DeploymentError
 
 IN_TROUBLE = 1
 NOT_READ = 3
@@ -79,7 +79,7 @@ def aws_errors() -> Iterator[None]:
     except aws.ProfileNotFound as error:
         raise UserMustActError(f"{error}. `aws configure list-profiles` lists them.") from error
     except aws.NoRegionError as error:
-        raise UserMustActError("No AWS region is set. Name one with --region.") from error
+        raise UserMustActError(NO_REGION) from error
     except (aws.SSOError, aws.TokenRetrievalError) as error:
         raise _log_in_again(error, "aws", "sso", "login") from error
     except (aws.LoginRefreshRequired, aws.LoginTokenLoadError) as error:

@@ -16,6 +16,7 @@ import click
 
 from functions.domain.printable import printable, printable_lines, quoted
 from regrow.aws import names
+from regrow.basics.errors import NO_REGION, DeploymentError
 from regrow.basics.version import VERSION_VARIABLE
 from regrow.errors import NotReadError, OlderFunctionsError, UserMustActError, aws_errors
 
@@ -65,7 +66,7 @@ class Account:
 
     @contextmanager
     def exported(self) -> Iterator[None]:
-        """Let `infra` and the kubeconfig's login program use the same account and region."""
+        """Let chalice and the kubeconfig's login program use the same account and region."""
         wanted: dict[str, str | None] = {}
         if self.profile:
             # These variables would win over the profile.
@@ -85,6 +86,12 @@ class Account:
         import boto3
 
         return boto3.Session(region_name=self.region, profile_name=self.profile)
+
+    def regional_session(self) -> Any:
+        """Raise DeploymentError without a region, because the installer's exit code is 1 then."""
+        if not self.session.region_name:
+            raise DeploymentError(NO_REGION)
+        return self.session
 
 
 def _set_environment(values: Mapping[str, str | None]) -> None:

@@ -12,6 +12,7 @@ from typing import Any
 
 from functions.clients.aws import read_tags
 from functions.domain.resources import CLUSTER_TAG, JOINS_TAG, REBALANCE_PROCESS, ROLE_TAG, Role
+from regrow.aws.groups import groups_with
 from regrow.basics.changes import Action, Change
 
 
@@ -21,20 +22,11 @@ def rebalancing_changes(cluster: str, autoscaling: Any) -> Iterator[Change]:
     The groups are found by their tags for cluster and role, not by their names. Groups whose
     machines join by themselves are the user's own, so their processes stay.
     """
-    of_control_planes = [
-        {"Name": f"tag:{CLUSTER_TAG}", "Values": [cluster]},
-        {"Name": f"tag:{ROLE_TAG}", "Values": [Role.CONTROL_PLANE.value]},
-    ]
-    paginator = autoscaling.get_paginator("describe_auto_scaling_groups")
-    for page in paginator.paginate(Filters=of_control_planes):
-        for group in page["AutoScalingGroups"]:
-            processes = group.get("SuspendedProcesses", [])
-            suspended = {process["ProcessName"] for process in processes}
-            if (
-                REBALANCE_PROCESS not in suspended
-                and read_tags(group).get(JOINS_TAG) != "by-itself"
-            ):
-                yield _suspension(group["AutoScalingGroupName"], autoscaling)
+    tags = {f"tag:{CLUSTER_TAG}": [cluster], f"tag:{ROLE_TAG}": [Role.CONTROL_PLANE.value]}
+    for group in groups_with(tags, autoscaling):
+        suspended = {process["ProcessName"] for process in group.get("SuspendedProcesses", [])}
+        if REBALANCE_PROCESS not in suspended and read_tags(group).get(JOINS_TAG) != "by-itself":
+            yield _suspension(group["AutoScalingGroupName"], autoscaling)
 
 
 def _suspension(group: str, autoscaling: Any) -> Change:

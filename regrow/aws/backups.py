@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from regrow.aws import names
 from regrow.aws.stack import describe, outputs, parameters_of
 
 PROTECT = "ProtectBackups"
@@ -11,11 +12,11 @@ PROTECT = "ProtectBackups"
 
 
 def key_alias(cluster: str) -> str:
-    return f"alias/regrow-{cluster}-backups"
+    return f"alias/{names.resource(cluster, 'backups')}"
 
 
 def authorities_path(cluster: str) -> str:
-    return f"/regrow/{cluster}/authorities/"
+    return names.parameter(cluster, "authorities/")
 
 
 def is_protected(snapshots_stack: dict[str, Any] | None) -> bool:
@@ -33,7 +34,7 @@ def what_protection_adds(cluster: str) -> tuple[str, ...]:
 
 def what_stays(cluster: str, formation: Any) -> list[str]:
     """Say which backups stay after the cluster's removal, and how to remove them."""
-    stack = describe(formation, f"regrow-{cluster}-snapshots")
+    stack = describe(formation, names.stack(cluster, "snapshots"))
     if stack is None:
         return []
     expiry = "Each snapshot expires 30 days after it was taken, also the last one"

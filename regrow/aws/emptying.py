@@ -6,6 +6,8 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
+from regrow.aws.groups import group_named
+
 _ENDED_ON_REQUEST = ("Standby", "Terminating:Retained")
 """In these states, Auto Scaling terminates an instance only on request."""
 _PROTECTED_IN = ("InService", "EnteringStandby", "Standby")
@@ -21,8 +23,7 @@ def release_machines(name: str, autoscaling: Any) -> None:
     so that hook goes too.
     """
     of_group = {"AutoScalingGroupName": name}
-    answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])
-    for group in answer["AutoScalingGroups"]:
+    if group := group_named(name, autoscaling):
         try:
             # A group has a status only while it is being deleted, and then refuses changes.
             if "Status" not in group:

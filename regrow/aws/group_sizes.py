@@ -7,8 +7,12 @@ functions. But the functions are deployed after the stacks.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Iterator
 from typing import Any
+
+from regrow.aws.groups import group_named
+from regrow.basics.changes import Action, Change, old_and_new
+from regrow.basics.progress import Say
 
 COUNT_TAG = "regrow:count"
 """The size in the file when it was last applied.
@@ -24,22 +28,15 @@ def allow_fewer(autoscaling: Any, name: str, *, most: int) -> None:
     Updates leave out sizes that are unchanged in the template
     (IgnoreUnmodifiedGroupSizeProperties).
     """
-    answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])
-    for group in answer["AutoScalingGroups"]:
-        if group["MinSize"] > most:
-            autoscaling.update_auto_scaling_group(AutoScalingGroupName=name, MinSize=most)
+    group = group_named(name, autoscaling)
+    if group and group["MinSize"] > most:
+        autoscaling.update_auto_scaling_group(AutoScalingGroupName=name, MinSize=most)
 
 
-def ensure_size(
-    autoscaling: Any,
-    name: str,
-    *,
-    least: int,
-    wanted: int,
-    say: Callable[[str], None],
-    is_autoscaled: bool = False,
-) -> None:
-    """Give the group its described size, unless this size was applied before.
+def size_changes(
+    autoscaling: Any, name: str, *, least: int, wanted: int, is_autoscaled: bool = False
+) -> Iterator[Change]:
+    """Yield what gives an existing group its described size, unless that was applied before.
 
     `least` becomes the group's minimum. `wanted` is the count in the file, which COUNT_TAG records.
     The desired capacity is never below `least`. Apart from that, it depends on the tag:
@@ -49,8 +46,9 @@ def ensure_size(
       group keeps its capacity, because a higher minimum in the file also needs another count.
     - If there is no tag, the group gets `wanted` or keeps a larger capacity.
     """
-    answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])
-    (group,) = answer["AutoScalingGroups"]
+    group = group_named(name, autoscaling)
+    if group is None:
+        return
     tags = {tag["Key"]: tag["Value"] for tag in group["Tags"]}
     applied = tags.get(COUNT_TAG)
     current = int(group["DesiredCapacity"])
@@ -60,17 +58,19 @@ def ensure_size(
     # A group without this tag is from an older version and may have grown since.
     if applied is None:
         desired = max(current, desired)
-    if (group["MinSize"], current) != (least, desired):
-        say(f"group {name} wants {desired} machines, {least} at least")
-        # An autoscaler may have changed the capacity since it was read.
-        sizes = {"MinSize": least} | ({} if desired == current else {"DesiredCapacity": desired})
-        autoscaling.update_auto_scaling_group(AutoScalingGroupName=name, **sizes)
-    if not is_applied:
-        tag = {
-            "ResourceId": name,
-            "ResourceType": "auto-scaling-group",
-            "Key": COUNT_TAG,
-            "Value": str(wanted),
-            "PropagateAtLaunch": False,
-        }
-        autoscaling.create_or_update_tags(Tags=[tag])
+    # An autoscaler may have changed the capacity since it was read.
+    sizes = {"MinSize": least} | ({} if desired == current else {"DesiredCapacity": desired})
+    old = {key: str(group[key]) for key in sizes}
+    details = old_and_new(old, {key: str(size) for key, size in sizes.items()})
+
+    def make(_: Say) -> None:
+        if details:
+            autoscaling.update_auto_scaling_group(AutoScalingGroupName=name, **sizes)
+        if not is_applied:
+            of_group = {"ResourceId": name, "ResourceType": "auto-scaling-group"}
+            tag = {"Key": COUNT_TAG, "Value": str(wanted), "PropagateAtLaunch": False}
+            autoscaling.create_or_update_tags(Tags=[of_group | tag])
+
+    if details or not is_applied:
+        tagged = old_and_new({f"tag {COUNT_TAG}": applied or ""}, {f"tag {COUNT_TAG}": str(wanted)})
+        yield Change(Action.UPDATE, f"group {name}", make, details + tagged)

@@ -2,31 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Iterator
 from typing import Any
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.resources import SUSPENDED_UNTIL_TAG
 from functions.errors import RegrowError
+from regrow.aws.groups import group_named
+from regrow.basics.changes import Action, Change
 from regrow.basics.errors import DeploymentError
+from regrow.basics.progress import Say
 
 
-def resume_launches(autoscaling: Any, name: str, say: Callable[[str], None]) -> None:
+def launch_changes(autoscaling: Any, name: str) -> Iterator[Change]:
     """End a suspension that Regrow began, because the update may correct its cause.
 
     Otherwise CloudFormation would wait an hour for machines that are never launched, and go back to
     the old template. A suspension by the operator stays.
     """
-    answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])
-    for group in answer["AutoScalingGroups"]:
-        tag_keys = {tag["Key"] for tag in group["Tags"]}
-        if SUSPENDED_UNTIL_TAG not in tag_keys:
-            continue
+
+    def resume(_: Say) -> None:
         try:
             AutoScalingClient(autoscaling).resume_launch(name)
         except RegrowError as refusal:
             raise DeploymentError(str(refusal)) from refusal
-        say(
-            f"group {name} launches machines again: Regrow had suspended that after launches "
-            "that failed"
-        )
+
+    group = group_named(name, autoscaling)
+    if group and any(tag["Key"] == SUSPENDED_UNTIL_TAG for tag in group["Tags"]):
+        details = ["it launches machines again: Regrow had suspended that after failed launches"]
+        yield Change(Action.UPDATE, f"group {name}", resume, details)

@@ -16,13 +16,17 @@ def listed(client: Any, operation: str, path: str, by: dict[str, list[str]]) -> 
     return list(client.get_paginator(operation).paginate(Filters=filters).search(path))
 
 
+def is_denied(error: ClientError) -> bool:
+    code = error.response["Error"]["Code"]
+    return code in ("UnauthorizedOperation", "AccessDenied", "AccessDeniedException")
+
+
 @contextmanager
 def if_allowed(say: Say) -> Iterator[None]:
     """Skip a check if the caller has no right to make it, because a deployment works without it."""
     try:
         yield
     except ClientError as refusal:
-        code = refusal.response["Error"]["Code"]
-        if code != "UnauthorizedOperation":
+        if not is_denied(refusal):
             raise
         say(f"not checked: {refusal}")

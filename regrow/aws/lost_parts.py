@@ -16,8 +16,8 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from functions.clients.parts import means_missing
 from functions.domain.printable import command_line
-from regrow.aws.patience import patiently
 from regrow.aws.stack_values import NAMED_BY, StackValues
+from regrow.aws.waiting import patiently
 from regrow.basics.changes import Action, Change
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say

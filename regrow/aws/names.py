@@ -20,3 +20,25 @@ def stack(cluster: str, part: str = "remediator") -> str:
 def parameter(cluster: str, path: str) -> str:
     """Return the name of an SSM parameter, such as `/regrow/mine/kubeconfig/read`."""
     return f"/{APP_NAME}/{cluster}/{path}"
+
+
+def resource(cluster: str, part: str) -> str:
+    """Return a name such as `regrow-mine-events`, of a queue, rule, document, policy or alarm."""
+    return f"{APP_NAME}-{cluster}-{part}"
+
+
+def group(cluster: str, name_in_file: str = "control-plane") -> str:
+    return resource(cluster, name_in_file)
+
+
+def table(cluster: str) -> str:
+    """The dashboard has the same name."""
+    return f"{APP_NAME}-{cluster}"
+
+
+def snapshot_bucket(cluster: str, account: str) -> str:
+    return resource(cluster, f"{account}-snapshots")
+
+
+def log_group(function_name: str) -> str:
+    return f"/aws/lambda/{function_name}"

@@ -14,20 +14,17 @@ import io
 import json
 import tarfile
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeVar
-
-from botocore.exceptions import ClientError, HTTPClientError
-from botocore.exceptions import ConnectionError as NotConnectedError
+from typing import Any
 
 from functions.domain.printable import printable, printable_lines
+from regrow.aws import run_command
 from regrow.aws.template_files import INFRA
+from regrow.aws.waiting import wait_for
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
-
-T = TypeVar("T")
 
 COMMAND_S = 120
 """How long a command may take to reach the agent, and then to run."""
@@ -35,8 +32,6 @@ JOB_S = 2700.0
 _ATTEMPTS = 3
 _SAY_EVERY_S = 60.0
 _PART_CHARACTERS = 60_000
-_UNFINISHED = ("Pending", "InProgress", "Delayed", "Cancelling")
-_PASSING = ("ThrottlingException", "RequestLimitExceeded")
 
 _START = """set -e
 cd {folder}
@@ -66,35 +61,6 @@ class ScriptError(DeploymentError):
     def __init__(self, message: str, output: str) -> None:
         super().__init__(message)
         self.output = output
-
-
-def wait_for(event: str, read: Callable[[], T | None], say: Say, within_s: float) -> T:
-    """Return the first result of `read` that is not None. An outage of AWS counts as None."""
-    began = said = time.monotonic()
-    pause_s = 0.2
-    while True:
-        try:
-            if (result := read()) is not None:
-                return result
-        except (ClientError, HTTPClientError, NotConnectedError) as error:
-            if isinstance(error, ClientError) and not _passes(error):
-                raise
-            say(f"no answer from AWS, trying again: {printable(str(error))}")
-        now = time.monotonic()
-        if now - began > within_s:
-            raise DeploymentError(
-                f"gave up after {within_s / 60:.0f} minutes of waiting for {event}"
-            )
-        if now - said > _SAY_EVERY_S:
-            said = now
-            say(f"still waiting for {event}")
-        time.sleep(pause_s)
-        pause_s = min(pause_s * 1.5, 5.0)
-
-
-def _passes(error: ClientError) -> bool:
-    status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode", 0)
-    return bool(status >= 500 or error.response["Error"]["Code"] in _PASSING)
 
 
 @dataclass(frozen=True)
@@ -141,20 +107,17 @@ class Shell:
 
     def send(self, script: str) -> str:
         """Start a script, and return the command's id."""
-        answer = self.ssm.send_command(
-            DocumentName="AWS-RunShellScript",
-            InstanceIds=[self.instance_id],
-            TimeoutSeconds=COMMAND_S,
-            Parameters={"commands": [script], "executionTimeout": [str(COMMAND_S)]},
-        )
-        return str(answer["Command"]["CommandId"])
+        values = {"commands": script, "executionTimeout": str(COMMAND_S)}
+        return run_command.send(self.ssm, run_command.SHELL, self.instance_id, values, COMMAND_S)
 
     def run(self, script: str) -> str:
         """Run a short script, and return its output. Raise DeploymentError if it fails."""
         event = f"a command on {self.instance_id}"
         for _ in range(_ATTEMPTS):
             command_id = wait_for(event, partial(self.send, script), self.say, 5 * COMMAND_S)
-            ended = wait_for(event, partial(self._ended, command_id), self.say, 5 * COMMAND_S)
+            ended = run_command.result(
+                self.ssm, command_id, self.instance_id, 5 * COMMAND_S, self.say
+            )
             # An agent that restarts, as after its own update, loses a command.
             if ended["StatusDetails"] in ("Success", "Failed", "Cancelled"):
                 break
@@ -217,13 +180,3 @@ class Shell:
         raise DeploymentError(
             f"{name} has not ended after {JOB_S / 60:.0f} minutes on {self.instance_id}"
         )
-
-    def _ended(self, command_id: str) -> dict[str, Any] | None:
-        try:
-            invocation: dict[str, Any] = self.ssm.get_command_invocation(
-                CommandId=command_id, InstanceId=self.instance_id
-            )
-        # Run Command is eventually consistent.
-        except self.ssm.exceptions.InvocationDoesNotExist:
-            return None
-        return None if invocation["Status"] in _UNFINISHED else invocation

@@ -17,6 +17,7 @@ from regrow.aws.lost_parts import TYPES, part_changes
 from regrow.aws.reports import IN_PROGRESS, ROLLING_BACK, Reports, describe_event, latest_change
 from regrow.aws.stack_values import StackValues
 from regrow.aws.template_files import Template, with_long_names
+from regrow.aws.waiting import wait_for
 from regrow.basics.changes import Change
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
@@ -39,8 +40,7 @@ STUCK = {
 }
 WAIT_S = 4500.0
 """Longer than CloudFormation waits for a group's machines, which is an hour."""
-REPORTED_EVERY_S = 5.0
-"""The longest pause between two reads of a changing stack. Failures are reported at this pace."""
+QUIET_S = 10.0
 DELETED_RECENTLY = re.compile(r"QueueDeletedRecently|must wait \d+ seconds after deleting a queue")
 """The error code of SQS, and its message, which CloudFormation may report without the code."""
 FREE_AGAIN_S = 60
@@ -112,7 +112,7 @@ def ensure_stack(
             # The template already matches, for example after AWS rolled back a failed update.
             return outputs(stack)
     reports = Reports(cloudformation, autoscaling, say)
-    stack = wait_until_stable(cloudformation, name, reports, watch=watch)
+    stack = wait_until_stable(cloudformation, name, say, reports, watch=watch)
     status = stack["StackStatus"]
     if status in ("CREATE_COMPLETE", "UPDATE_COMPLETE"):
         return outputs(stack)
@@ -210,7 +210,7 @@ def remove_stack(
     if release:
         release()
     cloudformation.delete_stack(StackName=name)
-    remaining = wait_until_stable(cloudformation, stack_id, may_vanish=True, release=release)
+    remaining = wait_until_stable(cloudformation, stack_id, say, may_vanish=True, release=release)
     if not remaining:
         return
     status = remaining["StackStatus"]
@@ -262,12 +262,13 @@ def stable_stack(
     if not is_in_progress or status in EMPTY_SHELL:
         return stack
     say(f"stack {name} is busy ({status}): waiting")
-    return wait_until_stable(cloudformation, name, may_vanish=may_vanish, watch=watch) or None
+    return wait_until_stable(cloudformation, name, say, may_vanish=may_vanish, watch=watch) or None
 
 
 def wait_until_stable(
     cloudformation: Any,
     name: str,
+    say: Say,
     reports: Reports | None = None,
     *,
     may_vanish: bool = False,
@@ -277,13 +278,13 @@ def wait_until_stable(
     """Return the stack once no change is in progress, whether the change has succeeded or not.
 
     If `may_vanish` is set and the stack is gone, the result is empty. `reports` shows failures
-    while this function waits, once the pause has grown to REPORTED_EVERY_S.
+    while this function waits, unless the change is over within QUIET_S.
 
     Raises DeploymentError after WAIT_S, or if the stack is gone without `may_vanish`.
     """
-    deadline = time.monotonic() + WAIT_S
-    pause_s = 0.2
-    while True:
+    quiet_until = time.monotonic() + QUIET_S
+
+    def stable() -> Stack | None:
         stack = describe(cloudformation, name)
         if stack is None:
             if may_vanish:
@@ -292,18 +293,17 @@ def wait_until_stable(
         status = stack["StackStatus"]
         if not status.endswith("_IN_PROGRESS"):
             return stack
-        if time.monotonic() >= deadline:
-            raise DeploymentError(
-                f"stack {name} is still {status} after {WAIT_S:.0f} s; see its events"
-            )
-        if reports and pause_s == REPORTED_EVERY_S:
-            reports.say_new(stack)
-        if watch and pause_s == REPORTED_EVERY_S and status == "CREATE_IN_PROGRESS":
-            watch()
+        if time.monotonic() >= quiet_until:
+            if reports:
+                reports.say_new(stack)
+            if watch and status == "CREATE_IN_PROGRESS":
+                watch()
         if release:
             release()
-        time.sleep(pause_s)
-        pause_s = min(pause_s * 1.5, REPORTED_EVERY_S)
+        return None
+
+    short_name = name.split("/")[1] if "/" in name else name
+    return wait_for(f"the stack {short_name}", stable, say, WAIT_S)
 
 
 def matches(

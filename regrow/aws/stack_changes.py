@@ -96,6 +96,6 @@ def changed_template(deployed: Mapping[str, Any], wanted: Mapping[str, Any]) -> 
             lines.append(f"deletes resource {name} ({before[name]['Type']})")
         elif before[name] != after[name]:
             lines.append(f"changes resource {name} ({after[name]['Type']})")
-    sections = ("Parameters", "Conditions", "Outputs")
+    sections = ("Parameters", "Rules", "Mappings", "Conditions", "Outputs")
     changed = [section for section in sections if deployed.get(section) != wanted.get(section)]
     return lines + [f"changes the template's section {section}" for section in changed]

@@ -6,6 +6,8 @@ import re
 import secrets
 from hashlib import sha256
 
+from regrow.aws import names
+
 TAG = "regrow-trial"
 """Its value is the trial's name."""
 NAME = re.compile(r"trial-[0-9a-f]{8}")
@@ -17,17 +19,17 @@ def new_name() -> str:
 
 def removal(trial: str) -> str:
     """The first stack has this name, and so have its function, its role and its schedule."""
-    return f"regrow-{trial}-removal"
+    return names.resource(trial, "removal")
 
 
 def witness(trial: str) -> str:
     """The rule and the queue that collect AWS's events for the timeline."""
-    return f"regrow-{trial}-witness"
+    return names.resource(trial, "witness")
 
 
 def listener(trial: str) -> str:
     """The queue that receives Regrow's alerts."""
-    return f"regrow-{trial}-listener"
+    return names.resource(trial, "listener")
 
 
 def image_fingerprint(trial: str) -> str:

@@ -22,6 +22,7 @@ class Action(StrEnum):
     DELETE = "delete"
     CHECK = "check"
     """For a step that finds its difference only when it runs. It does not count as a change."""
+    KEEP = "keep"
 
 
 @dataclass(frozen=True)
@@ -36,6 +37,14 @@ class Change:
     make: Callable[[Say], object] = field(repr=False)
     details: Sequence[str] = ()
 
+    @classmethod
+    def keeping(cls, subject: str) -> Change:
+        return cls(Action.KEEP, subject, lambda say: say(f"{subject} is up to date"))
+
+    @property
+    def changes_something(self) -> bool:
+        return self.action not in (Action.CHECK, Action.KEEP)
+
     def carry_out(self, say: Say) -> None:
         announcement = f"{self.action.removesuffix('e')}ing {self.subject}"
 
@@ -43,7 +52,8 @@ class Change:
             if text != announcement:
                 say(text)
 
-        say(announcement)
+        if self.action is not Action.KEEP:
+            say(announcement)
         self.make(say_more)
 
 
@@ -57,7 +67,7 @@ class Plan:
 
     @property
     def is_empty(self) -> bool:
-        return all(change.action is Action.CHECK for change in self.changes)
+        return not any(change.changes_something for change in self.changes)
 
     def text(self) -> str:
         lines = []

@@ -2,6 +2,8 @@
 
 from importlib.util import find_spec
 
+NO_REGION = "No AWS region is set. Name one with --region, AWS_DEFAULT_REGION or the profile."
+
 
 class DeploymentError(Exception):
     """The account stays as the last finished step left it. The next deployment continues there."""

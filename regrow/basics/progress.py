@@ -10,6 +10,10 @@ Say = Callable[[str], None]
 """Shows one line of progress to the user."""
 
 
+def say_plainly(text: str) -> None:
+    print(text, file=sys.stderr, flush=True)
+
+
 class Progress:
     """Prints progress, each line with the seconds since the start."""
 
@@ -18,7 +22,7 @@ class Progress:
 
     def say(self, text: str) -> None:
         """Print a line such as `[  12.3 s] creating stack …`."""
-        print(f"[{self.elapsed_s():6.1f} s] {text}", file=sys.stderr, flush=True)
+        say_plainly(f"[{self.elapsed_s():6.1f} s] {text}")
 
     def elapsed_s(self) -> float:
         return time.monotonic() - self._start

@@ -1,6 +1,6 @@
 """Commands that make, change and remove what is installed in an AWS account.
 
-These commands show the plan and ask. `infra.create` and `infra.deploy` do the work.
+These commands show the plan and ask. `regrow.cluster` and `regrow.deploy` do the work.
 """
 
 from __future__ import annotations
@@ -9,14 +9,14 @@ import json
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime, timedelta
+from dataclasses import asdict
+from datetime import timedelta
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
-from functions.domain.printable import printable_lines
 from regrow import PROJECT
 from regrow.advice import follow_up
 from regrow.asking import Confirmation, ask_first
@@ -25,10 +25,7 @@ from regrow.errors import NotReadError, deployment_errors
 from regrow.installation import Account
 
 if TYPE_CHECKING:
-    from regrow.cluster.create.checking import Checked
-    from regrow.cluster.create.differences import StackChange
-    from regrow.cluster.file.cluster_spec import ClusterSpec
-    from regrow.deploy.previous import PreviousDeployment
+    from regrow.cluster.create.previewing import Preview
 
 _file = click.argument("file", type=click.Path(exists=True, dir_okay=False, path_type=Path))
 """Adds the argument FILE, the description of a cluster, to a command."""
@@ -82,92 +79,44 @@ def create(
 ) -> None:
     """Make the cluster that FILE describes, or change it to what FILE says now."""
     from regrow.basics.progress import Progress
-    from regrow.basics.version import own_version
-    from regrow.cluster.create import creating as clusters
-    from regrow.cluster.create.checking import read_cluster_file
+    from regrow.cluster.create import creating
     from regrow.cluster.create.dns import protect_dns
+    from regrow.cluster.create.previewing import as_text
     from regrow.cluster.create.waiting import Waiter
-    from regrow.cluster.images.for_cluster import with_new_image
-    from regrow.deploy.deploying import session_of_environment
-    from regrow.deploy.previous import read_previous
-    from regrow.upgrade.launch_templates import other_version_note
 
     if remove:
         _remove(account, file, build_dir, confirmation)
         return
     patience = timedelta(minutes=minutes_of(timeout))
     with deployment_errors() if confirmation.dry_run else _failing_with_one():
-        spec = read_cluster_file(file, session_of_environment)
-        spec = with_new_image(spec) if new_image else spec
-        session = session_of_environment()
-        previous = read_previous(spec.name, session)
-        previous.refuse_downgrade(own_version(), allowed=allow_downgrade)
-        if warning := other_version_note(spec, session):
-            click.echo(warning, err=True)
-        notes = "\n".join(_notes_on_creating(spec, previous, session.client("ec2")))
-    if confirmation.dry_run:
-        planned = _checked(file, new_image=new_image)
-        _show_differences(*planned, output)
-        plan = [notes, _as_warnings(_warnings(account, *planned)), _cost(*planned)]
-        click.echo("\n" + "\n\n".join(filter(None, plan)), err=True)
-        return
-    if confirmation.asks_at_terminal:
-        planned = _checked(file, new_image=new_image)
-        warnings = _as_warnings(_warnings(account, *planned))
-        plan = [_as_text(_differences(*planned)), notes, warnings, _cost(*planned)]
-        confirmation.about(account).ask("\n\n".join(filter(None, plan)))
-    elif not previous.functions:
-        with _failing_with_one():
-            if warnings := _as_warnings(_warnings(account, *_checked(file, new_image=new_image))):
-                click.echo(warnings, err=True)
-        click.echo(_cost(spec), err=True)
-    progress = Progress()
-    waits = spec.pod_network is not None if wait is None else wait
-    with _failing_with_one():
+        preview = _preview(account, file, new_image=new_image)
+        spec = preview.creation.spec
+        previous = preview.creation.refuse_previous(allow_downgrade=allow_downgrade)
+        if confirmation.dry_run:
+            _show_entries(preview, output)
+            click.echo(f"\n{preview.remarks()}", err=True)
+            return
+        if confirmation.asks_at_terminal:
+            confirmation.about(account).ask(f"{as_text(preview.entries())}\n\n{preview.remarks()}")
+        elif not previous.functions:
+            click.echo(preview.remarks(), err=True)
+        progress = Progress()
+        waits = spec.pod_network is not None if wait is None else wait
         waiter = Waiter(account, spec.name, progress.say) if waits else None
-        watch = waiter.boots.watch if waiter else None
-        created = clusters.create(
+        created = creating.create(
             spec,
-            session=session,
+            session=account.session,
             build=build_dir,
             progress=progress,
-            watch=watch,
+            watch=waiter.boots.watch if waiter else None,
             allow_downgrade=allow_downgrade,
         )
         if waiter:
             waiter.wait(patience)
-            protect_dns(spec.name, session, progress.say)
+            protect_dns(spec.name, account.session, progress.say)
             connect = follow_up("regrow", "connect", spec.name)
             progress.say(f"{spec.name} is ready, and heals itself. For kubectl: {connect}")
-    click.echo(created.to_json() if output == "json" else clusters.table(created, is_ready=waits))
-
-
-def _cost(spec: ClusterSpec, checked: Checked | None = None) -> str:
-    from regrow.cluster.create.cost import monthly_cost
-    from regrow.cluster.create.prices import PriceList
-    from regrow.deploy.deploying import session_of_environment
-
-    return printable_lines(monthly_cost(spec, PriceList(session_of_environment()), checked))
-
-
-def _notes_on_creating(
-    spec: ClusterSpec, previous: PreviousDeployment, ec2: object
-) -> Iterator[str]:
-    """Yield what the file changes beside the stacks."""
-    from regrow.basics.changes import old_and_new
-    from regrow.basics.version import own_version
-    from regrow.cluster.create.given_subnets import affordable_settings
-    from regrow.deploy.alert_targets import AlertTargets
-    from regrow.deploy.configuring import changed_limits
-    from regrow.deploy.deployer import NO_RECEIVER
-
-    yield from old_and_new({"version": previous.version}, {"version": own_version()})
-    warnings: list[str] = []
-    yield from old_and_new(previous.settings, affordable_settings(spec, ec2, warnings.append))
-    yield from warnings
-    yield from changed_limits(previous, spec.limits)
-    if spec.listeners == AlertTargets():
-        yield NO_RECEIVER
+    click.echo(created.to_json() if output == "json" else creating.table(created, is_ready=waits))
 
 
 @click.command()
@@ -176,16 +125,18 @@ def _notes_on_creating(
 @in_an_account
 def check(account: Account, file: Path, output: str) -> None:
     """Check FILE and the account as `create` does, and change nothing."""
-    from regrow.cluster.create.given_subnets import affordable_settings
+    from regrow.cluster.create.previewing import as_warnings
 
-    spec, checked = _checked(file)
-    warnings = _warnings(account, spec, checked)
     with deployment_errors():
-        affordable_settings(spec, account.client("ec2"), warnings.append)
-    result = {"cluster": spec.name, "new": checked.new, "zones": list(checked.zones)}
-    action = "created" if checked.new else "updated"
-    lines = [f"{spec.name} can be {action}.", *(f"Warning: {text}" for text in warnings)]
-    _show(result | {"warnings": warnings}, "\n".join(lines), output)
+        preview = _preview(account, file)
+        warnings, checked, name = (
+            preview.warnings(),
+            preview.creation.checked,
+            preview.creation.spec.name,
+        )
+    result = {"cluster": name, "new": checked.new, "zones": list(checked.zones)}
+    text = f"{name} can be {'created' if checked.new else 'updated'}.\n{as_warnings(warnings)}"
+    _show(result | {"warnings": warnings}, text.rstrip(), output)
 
 
 @click.command()
@@ -197,84 +148,32 @@ def diff(account: Account, file: Path, output: str) -> None:
 
     Exit code: 0 nothing, 1 something.
     """
-    spec, checked = _checked(file)
-    has_differences = _show_differences(spec, checked, output)
-    if warnings := _warnings(account, spec, checked):
-        click.echo(_as_warnings(warnings), err=True)
+    from regrow.cluster.create.previewing import as_warnings
+
+    with deployment_errors():
+        preview = _preview(account, file)
+        has_differences = _show_entries(preview, output)
+        if warnings := preview.warnings():
+            click.echo(as_warnings(warnings), err=True)
     sys.exit(1 if has_differences else 0)
 
 
-def _warnings(account: Account, spec: ClusterSpec, checked: Checked) -> list[str]:
-    from regrow.cluster.create.warnings import account_warnings, expiry_warnings, warnings_about
-
-    with deployment_errors():
-        found = warnings_about(spec, checked) + account_warnings(spec, checked, account)
-    if not checked.new:
-        found += expiry_warnings(spec.name, account.client("dynamodb"), datetime.now(UTC))
-    return found
-
-
-def _as_warnings(warnings: list[str]) -> str:
-    return printable_lines("\n".join(f"Warning: {text}" for text in warnings))
-
-
-def _show_differences(spec: ClusterSpec, checked: Checked, output: str) -> bool:
-    """Show what `create` would change. Return whether it would change anything."""
-    stacks = _differences(spec, checked)
-    data = [stack.to_data() for stack in stacks]
-    _show(data, _as_text(stacks), output)
-    return any(stack.action != "keep" for stack in stacks)
-
-
-def _differences(spec: ClusterSpec, checked: Checked) -> list[StackChange]:
-    """Return what `create` would do with each image and stack."""
-    from regrow.cluster.create.differences import StackChange, differences
-    from regrow.cluster.images.for_cluster import planned_images
-    from regrow.deploy.deploying import session_of_environment
-
-    with deployment_errors():
-        session = session_of_environment()
-        images = [
-            StackChange("image", "keep" if plan.image_id else "create", (str(plan),))
-            for plan in planned_images(spec, session)
-        ]
-        return [*images, *differences(spec, checked, session.client("cloudformation"), session)]
-
-
-def _as_text(stacks: list[StackChange]) -> str:
-    """Return one line for each stack, with its changes indented below it."""
-    lines = []
-    for stack in stacks:
-        lines.append(f"{stack.action:<7} {stack.stack}")
-        lines += [f"          {change}" for change in stack.changes]
-    return "\n".join(lines)
-
-
-def _checked(file: Path, *, new_image: bool = False) -> tuple[ClusterSpec, Checked]:
-    """Run the checks of `create`, which report all problems at once.
-
-    Return the description in the file, and what the checks found in the account. A problem raises
-    ClickException.
-    """
-    from regrow.cluster.create.checking import check as check_account
+def _preview(account: Account, file: Path, *, new_image: bool = False) -> Preview:
     from regrow.cluster.create.checking import read_cluster_file
-    from regrow.cluster.create.creating import with_as_many_control_planes
-    from regrow.cluster.images.for_cluster import with_existing_images, with_new_image
-    from regrow.deploy.deploying import reject_ended_runtime, session_of_environment
+    from regrow.cluster.create.previewing import Preview
+    from regrow.cluster.images.for_cluster import with_new_image
 
-    with deployment_errors():
-        session = session_of_environment()
-        written_spec = read_cluster_file(file, session_of_environment)
-        spec = with_as_many_control_planes(written_spec, session)
-        spec = with_new_image(spec) if new_image else spec
-        python_version = sys.version_info[:2]
-        reject_ended_runtime(session, python_version)
-        say = partial(click.echo, err=True)
-        checked = check_account(spec, session, say)
-        with_images = with_existing_images(spec, session)
-        if with_images == spec:
-            return spec, checked
-        return spec, check_account(with_images, session, say)
+    spec = read_cluster_file(file, account.regional_session)
+    return Preview(with_new_image(spec) if new_image else spec, account.regional_session())
+
+
+def _show_entries(preview: Preview, output: str) -> bool:
+    """Show what `create` would change. Return whether it would change anything."""
+    from regrow.cluster.create.previewing import as_text
+
+    entries = preview.entries()
+    _show(list(map(asdict, entries)), as_text(entries), output)
+    return any(entry.action != "keep" for entry in entries)
 
 
 @contextmanager
@@ -306,23 +205,22 @@ def destroy(account: Account, file: Path, confirmation: Confirmation) -> None:
 def _remove(
     account: Account, file: Path, build_dir: Path | None, confirmation: Confirmation
 ) -> None:
-    from regrow.cluster.create.creating import all_that_stays, remove
+    from regrow.cluster.create.removing import all_that_stays, refuse_removal, remove
     from regrow.cluster.file.cluster_spec import read_name
-    from regrow.cluster.workloads.leftovers import refuse_load_balancers
-    from regrow.deploy.deploying import session_of_environment
 
     with deployment_errors():
         name = read_name(file)
-    what = f"{name} in {account.region_name}, with all its machines"
+        region = account.regional_session().region_name
+    what = f"{name} in {region}, with all its machines"
     try:
         with deployment_errors():
-            refuse_load_balancers(name, account)
+            refuse_removal(name, account)
             stays = all_that_stays(name, account)
     except NotReadError as error:
         stays = [f"its logs, backups and images, which could not be read: {error.message}"]
     confirmation.about(account).ask_for_name(name, what, [f"stays: {line}" for line in stays])
     with _failing_with_one():
-        remove(name, session=session_of_environment(), build=build_dir)
+        remove(name, session=account.regional_session(), build=build_dir)
 
 
 class _WithAbbreviations(click.Command):
@@ -411,7 +309,7 @@ def deploy(
         project_of(cluster, build_dir, source)
         arguments = functions.arguments_of(**options)
         arguments["rules"] = AccountRules.of_options(boundary, role_path, tags)
-        session = functions.session_of_environment()
+        session = account.regional_session()
         arguments |= {"session": session, "source": source, "build": build_dir}
         if remove:
             functions.refuse_existing_cluster(cluster, session)

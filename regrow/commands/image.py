@@ -61,13 +61,12 @@ def image(
     from regrow.basics.progress import Progress
     from regrow.cluster.file.builder import ImageSpec, read_builder
     from regrow.cluster.images.building import carry_out, plan_image
-    from regrow.deploy.deploying import session_of_environment
 
     with deployment_errors():
         given = {name: value for name, value in builder.items() if value is not None}
         rules = AccountRules.of_options(boundary, role_path, tags)
         spec = ImageSpec(kubernetes.removeprefix("v"), architecture, read_builder(given, ""), rules)
-        session = session_of_environment()
+        session = account.regional_session()
         plan = plan_image(spec, session)
         if confirmation.dry_run or not plan.image_id:
             confirmation.about(account).ask_at_terminal(str(plan))

@@ -230,11 +230,11 @@ def _incomplete(
     if target.context:
         return {}
     from functions.domain.resources import CLUSTER_TAG
+    from regrow.aws.groups import groups_with
 
     with aws_errors():
-        groups = target.account.client("autoscaling").get_paginator("describe_auto_scaling_groups")
-        pages = groups.paginate(Filters=[{"Name": "tag-key", "Values": [CLUSTER_TAG]}])
-        names = set(pages.search("AutoScalingGroups[].AutoScalingGroupName"))
+        groups = groups_with({"tag-key": [CLUSTER_TAG]}, target.account.client("autoscaling"))
+    names = {group["AutoScalingGroupName"] for group in groups}
     names &= {machine["group"] for machine in overview["machines"]}
     tagged = printable(", ".join(sorted(names)))
     return {"incomplete": f"Regrow has no functions, but tags on {tagged}"} if tagged else {}

@@ -27,15 +27,14 @@ def upgrade(account: Account, file: Path, output: str, confirmation: Confirmatio
     """
     from regrow.basics.progress import Progress
     from regrow.cluster.create.checking import read_cluster_file
-    from regrow.deploy.deploying import session_of_environment
     from regrow.upgrade.control_planes import ControlPlanes
     from regrow.upgrade.launch_templates import LaunchTemplates
     from regrow.upgrade.upgrading import Upgrade
 
     say = Progress().say
     with deployment_errors():
-        spec = read_cluster_file(file, session_of_environment)
-        session = session_of_environment()
+        spec = read_cluster_file(file, account.regional_session)
+        session = account.regional_session()
         steps = Upgrade(
             require_installation(account, spec.name),
             ControlPlanes(spec, session, say),

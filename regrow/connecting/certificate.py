@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives import serialization as forms
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from regrow.aws import names
 from regrow.aws.run_command import failure_of, run
 from regrow.connecting.control_planes import ControlPlanes
 from regrow.connecting.credential import Credential
@@ -31,7 +32,7 @@ def issue(control_planes: ControlPlanes, ssm: Any) -> Credential:
     for machine in control_planes.machines:
         with aws_errors():
             try:
-                invocation = run(ssm, f"regrow-{cluster}-connect", machine, values)
+                invocation = run(ssm, names.resource(cluster, "connect"), machine, values)
             except ClientError as error:
                 refuse_for_all_machines(error, cluster)
                 failures.append(f"{machine}: {error}")

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from functions.domain.printable import quoted
+from regrow.aws import names
 from regrow.connecting.credential import Credential
 from regrow.connecting.tunnel import Tunnel
 from regrow.errors import NotReadError, UserMustActError, aws_errors
@@ -92,7 +93,7 @@ class Connection:
             ssm = self.account.client("ssm")
             for machine in self._control_planes.machines:
                 try:
-                    return tunnel.open(ssm, f"regrow-{self.cluster}-tunnel", machine, works)
+                    return tunnel.open(ssm, names.resource(self.cluster, "tunnel"), machine, works)
                 except UserMustActError:
                     raise
                 except ClientError as error:

@@ -9,6 +9,7 @@ import click
 
 from functions.domain.printable import quoted
 from functions.domain.resources import ROLE_TAG, Role
+from regrow.aws.groups import groups_with
 from regrow.errors import NotReadError, UserMustActError, aws_errors
 from regrow.installation import Account
 
@@ -26,13 +27,11 @@ class ControlPlanes:
 
 def find_control_planes(account: Account, cluster: str | None) -> ControlPlanes:
     """Without a name, the account must have exactly one cluster."""
-    of_role = [{"Name": f"tag:{ROLE_TAG}", "Values": [Role.CONTROL_PLANE.value]}]
+    of_role = {f"tag:{ROLE_TAG}": [Role.CONTROL_PLANE.value]}
     with aws_errors():
-        paginator = account.client("autoscaling").get_paginator("describe_auto_scaling_groups")
         groups = {
             match[1]: group
-            for page in paginator.paginate(Filters=of_role)
-            for group in page["AutoScalingGroups"]
+            for group in groups_with(of_role, account.client("autoscaling"))
             if (match := _GROUP.fullmatch(group["AutoScalingGroupName"]))
         }
     known = ", ".join(sorted(groups))

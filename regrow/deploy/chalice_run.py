@@ -6,13 +6,12 @@ import json
 import os
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Mapping
 from typing import Any
 
 from botocore.exceptions import ClientError
 
-from regrow.aws.patience import patiently
+from regrow.aws.waiting import patiently, wait_for
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
 from regrow.deploy.configuring import await_active
@@ -237,14 +236,15 @@ def wait_until_deleted(mapping: str, functions: Any) -> None:
 
     `mapping` is its UUID. Raises DeploymentError if it still exists after GONE_WITHIN_S.
     """
-    deadline = time.monotonic() + GONE_WITHIN_S
-    while time.monotonic() < deadline:
+
+    def gone() -> bool | None:
         try:
             functions.get_event_source_mapping(UUID=mapping)
         except functions.exceptions.ResourceNotFoundException:
-            return
-        time.sleep(0.5)
-    raise DeploymentError(f"the queue mapping {mapping} is still being deleted; run this again")
+            return True
+        return None
+
+    wait_for(f"the deletion of the queue mapping {mapping}", gone, within_s=GONE_WITHIN_S)
 
 
 def existing_functions(project: Project, session: Any) -> list[str]:

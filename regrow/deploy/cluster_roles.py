@@ -17,6 +17,8 @@ import yaml
 from botocore.exceptions import ClientError
 
 from infra.node.function_credentials import FUNCTION_GROUPS, TOKEN, way_of
+from regrow.aws import names
+from regrow.aws.groups import control_planes
 from regrow.aws.run_command import failure_of, has_run, run
 from regrow.aws.template_files import INFRA
 
@@ -37,10 +39,10 @@ def apply_roles(cluster: str, session: Any, say: Callable[[str], None]) -> str |
     - The cluster has no SSM document for this, because `create` did not make it.
     """
     by_hand = "kubectl apply -f infra/kubernetes"
-    document = f"regrow-{cluster}-rights"
+    document = names.resource(cluster, "rights")
     try:
         ssm = session.client("ssm")
-        initialised_by = f"/regrow/{cluster}/initialised-by"
+        initialised_by = names.parameter(cluster, "initialised-by")
         creators = ssm.get_parameters(Names=[initialised_by])["Parameters"]
         if not creators:
             say("rights in the cluster: the first control plane will apply them from its image")
@@ -89,7 +91,7 @@ def groups_without_roles(cluster: str, ssm: Any) -> set[str]:
     """
     group_by_parameter = {}
     for identity, group in FUNCTION_GROUPS.items():
-        parameter_name = f"/regrow/{cluster}/kubeconfig/{identity}"
+        parameter_name = names.parameter(cluster, f"kubeconfig/{identity}")
         group_by_parameter[parameter_name] = group
     answer = ssm.get_parameters(Names=list(group_by_parameter), WithDecryption=True)
     groups = set()
@@ -98,21 +100,6 @@ def groups_without_roles(cluster: str, ssm: Any) -> set[str]:
         if way_of(kubeconfig) == TOKEN:
             groups.add(group_by_parameter[parameter["Name"]])
     return groups
-
-
-def control_planes(cluster: str, autoscaling: Any) -> list[str]:
-    """Return the instance ids of the control planes that are InService.
-
-    The list is empty if the group `regrow-CLUSTER-control-plane` does not exist.
-    """
-    name = f"regrow-{cluster}-control-plane"
-    answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])
-    return [
-        instance["InstanceId"]
-        for group in answer["AutoScalingGroups"]
-        for instance in group["Instances"]
-        if instance["LifecycleState"] == "InService"
-    ]
 
 
 def apply(

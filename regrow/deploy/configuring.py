@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -11,9 +10,9 @@ from typing import Any
 
 from regrow import PROJECT
 from regrow.aws import names
-from regrow.aws.patience import patiently
 from regrow.aws.stack import ensure_stack, outputs, standing
 from regrow.aws.stack_changes import stack_changes
+from regrow.aws.waiting import patiently, wait_for
 from regrow.basics.changes import Action, Change, old_and_new
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
@@ -178,17 +177,17 @@ def await_active(functions: Any, function: str) -> Mapping[str, Any]:
 
     Raises DeploymentError if the function or its update has failed, or after WAIT_S.
     """
-    deadline = time.monotonic() + WAIT_S
-    while True:
+
+    def active() -> Mapping[str, Any] | None:
         found: Mapping[str, Any] = functions.get_function_configuration(FunctionName=function)
         state = found.get("State", "Active")
         update = found.get("LastUpdateStatus", "Successful")
-        # Lambda deactivates functions that were not called for weeks.
-        if state in ("Active", "Inactive") and update == "Successful":
-            return found
-        if "Failed" in (state, update) or time.monotonic() >= deadline:
+        if "Failed" in (state, update):
             reason = found.get("LastUpdateStatusReason") or found.get("StateReason")
             raise DeploymentError(
                 f"{function} is {state}, its update {update}: {reason or 'no reason given'}"
             )
-        time.sleep(1.0)
+        # Lambda deactivates functions that were not called for weeks.
+        return found if state in ("Active", "Inactive") and update == "Successful" else None
+
+    return wait_for(f"the function {function}", active, within_s=WAIT_S, longest_pause_s=2.0)

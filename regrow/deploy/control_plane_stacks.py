@@ -11,6 +11,7 @@ from typing import Any
 
 from functions.domain.policy import Protection
 from functions.domain.upkeep import Task
+from regrow.aws import names
 from regrow.aws.template_files import CLUSTER, Template, with_long_names
 from regrow.deploy.packaging import machine_programs
 
@@ -29,11 +30,11 @@ _ACTIONS: dict[str, Any] = {
 
 
 def policy_name(cluster: str) -> str:
-    return f"regrow-{cluster}-control-planes"
+    return names.resource(cluster, "control-planes")
 
 
 def programs_name(cluster: str) -> str:
-    return f"regrow-{cluster}-programs"
+    return names.resource(cluster, "programs")
 
 
 def control_planes_template(cluster: str, *, back_up_authorities: bool) -> str:
@@ -78,7 +79,7 @@ def _upkeep_document(cluster: str, actions: object) -> dict[str, Any]:
         },
         "mainSteps": [{"action": "aws:runShellScript", "name": "upkeep", "inputs": inputs}],
     }
-    return _resource(cluster, f"regrow-{cluster}-upkeep", content)
+    return _resource(cluster, names.resource(cluster, "upkeep"), content)
 
 
 def _resource(cluster: str, name: str, content: dict[str, Any]) -> dict[str, Any]:

@@ -117,7 +117,7 @@ class Deployer:
         self._limits = previous.limits if choices.limits is None else choices.limits
         self._rules = choices.rules.over(previous.stack)
 
-    def plan(self, before_functions: Iterable[Change] = ()) -> Plan:
+    def plan(self, before_functions: Iterable[Change] = (), *, checks_hooks: bool = True) -> Plan:
         """Make all checks, and return the difference. This changes nothing in the account.
 
         `before_functions` are further changes that need the functions' roles.
@@ -135,7 +135,8 @@ class Deployer:
             **self.listeners.parameters(),
             **self._rules.parameters(),
         }
-        reject_long_deadlines(previous.cluster, self._settings, self._session)
+        if checks_hooks:
+            reject_long_deadlines(previous.cluster, self._settings, self._session)
         write_project(self._source, self._project)
         formation = self._session.client("cloudformation")
         name = names.stack(previous.cluster)

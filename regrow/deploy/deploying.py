@@ -12,8 +12,6 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-import boto3
-
 from functions.domain.printable import command_line
 from regrow import PROJECT
 from regrow.aws import names
@@ -33,7 +31,7 @@ from regrow.deploy.packaging.build_folder import project_of, single_deployment
 from regrow.deploy.packaging.chalice_project import Network
 from regrow.deploy.packaging.package import Package
 from regrow.deploy.packaging.runtimes import ended_runtime
-from regrow.deploy.previous import Origin, read_previous
+from regrow.deploy.previous import Origin, PreviousDeployment, read_previous
 from regrow.deploy.settings import (
     AUTHORITIES_KEY,
     CONTROL_PLANES,
@@ -132,18 +130,26 @@ def deploy(
         elif previous.functions:
             _report(plan, progress)
         plan.carry_out(progress.say)
-        functions = deployer.verify()
+        deployment = verified(deployer, previous, progress)
+    refuse_missing_roles(deployer)
+    return deployment
+
+
+def verified(deployer: Deployer, previous: PreviousDeployment, progress: Progress) -> Deployment:
+    """Call this after the deployer's changes, and still with the project's lock."""
+    functions, outputs = deployer.verify(), deployer.outputs
+    sns, has_slack = previous.session.client("sns"), bool(deployer.listeners.slack)
+    untold = unconfirmed_reason(outputs["TopicArn"], sns, slack=has_slack)
+    duration_s = round(progress.elapsed_s(), 1)
+    return Deployment(previous.cluster, outputs, deployer.package, functions, untold, duration_s)
+
+
+def refuse_missing_roles(deployer: Deployer) -> None:
     if deployer.missing_roles:
         raise RolesMissingError(
             "the functions are deployed, but their rights in the cluster may be outdated: "
             f"{deployer.missing_roles}"
         )
-    has_slack = bool(deployer.listeners.slack)
-    untold = unconfirmed_reason(
-        deployer.outputs["TopicArn"], session.client("sns"), slack=has_slack
-    )
-    duration_s = round(progress.elapsed_s(), 1)
-    return Deployment(cluster, deployer.outputs, deployer.package, functions, untold, duration_s)
 
 
 def _report(plan: Plan, progress: Progress) -> None:
@@ -260,16 +266,6 @@ def _aligned(rows: Sequence[Sequence[str]]) -> list[str]:
         line = "  ".join(cells)
         lines.append(line.rstrip())
     return lines
-
-
-def session_of_environment() -> boto3.Session:
-    """Return the AWS session. Raises DeploymentError if no region is set."""
-    session = boto3.Session()
-    if not session.region_name:
-        raise DeploymentError(
-            "no region is set; export AWS_DEFAULT_REGION or choose a profile with one"
-        )
-    return session
 
 
 def arguments_of(

@@ -74,7 +74,7 @@ def _retention(cluster: str, logs: Any) -> Iterator[Change]:
 
     A login without rights to logs can still deploy.
     """
-    prefix = f"/aws/lambda/{names.function(cluster, '')}"
+    prefix = names.log_group(names.function(cluster, ""))
     try:
         pages = logs.get_paginator("describe_log_groups").paginate(logGroupNamePrefix=prefix)
         groups = [group for page in pages for group in page["logGroups"]]

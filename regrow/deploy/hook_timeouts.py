@@ -14,6 +14,7 @@ from typing import Any
 
 from functions.domain.resources import CLUSTER_TAG, OWN_HOOK_PREFIX, Transition
 from functions.settings import Settings
+from regrow.aws.groups import groups_with
 from regrow.basics.errors import DeploymentError
 
 MOST_HEARTBEATS = 100
@@ -100,13 +101,8 @@ def hooks_of(cluster: str, autoscaling: Any) -> tuple[Hook, ...]:
 
     A hook is Regrow's if its name begins with `OWN_HOOK_PREFIX`. Other hooks are left out.
     """
-    tag_filter = f"tag:{CLUSTER_TAG}"
-    of_cluster = [{"Name": tag_filter, "Values": [cluster]}]
-    paginator = autoscaling.get_paginator("describe_auto_scaling_groups")
-    pages = paginator.paginate(Filters=of_cluster)
-    groups: list[str] = []
-    for page in pages:
-        groups += [group["AutoScalingGroupName"] for group in page["AutoScalingGroups"]]
+    tagged = groups_with({f"tag:{CLUSTER_TAG}": [cluster]}, autoscaling)
+    groups = [group["AutoScalingGroupName"] for group in tagged]
     hooks = []
     for group in groups:
         answer = autoscaling.describe_lifecycle_hooks(AutoScalingGroupName=group)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping
+from functools import partial
 from typing import Any
 
 from functions.domain.printable import command_line
 from regrow.aws import names
+from regrow.aws.waiting import GaveUpError, wait_for
 from regrow.basics.progress import Say
 from regrow.deploy.packaging.chalice_project import FUNCTIONS, Network
 
@@ -30,25 +31,21 @@ def await_interfaces_gone(
     "Hyperplane ENIs"). So this waits for none that another function uses. After `within_s` it
     names those that are left, because a user of them may be invisible to this login.
     """
-    deadline = time.monotonic() + within_s
-    has_reported = False
-    while left := _unused_interfaces(cluster, network, session):
-        if time.monotonic() >= deadline:
-            region = ("--region", session.client("ec2").meta.region_name)
-            delete = ("aws", "ec2", "delete-network-interface", *region, "--network-interface-id")
-            commands = "".join(f"\n  {command_line(*delete, interface)}" for interface in left)
-            say(
-                "Lambda still has network interfaces, which keep their subnets and security groups "
-                f"from being deleted. Once their status is `available`, run:{commands}"
-            )
-            return
-        if not has_reported:
-            say(
-                "waiting until Lambda releases the functions' network interfaces, which may "
-                "take twenty minutes"
-            )
-            has_reported = True
-        time.sleep(10.0)
+    left = partial(_unused_interfaces, cluster, network, session)
+    if not left():
+        return
+    event = "Lambda to release the functions' network interfaces"
+    say(f"waiting for {event}, which may take twenty minutes")
+    try:
+        wait_for(event, lambda: not left() or None, say, within_s, longest_pause_s=10.0)
+    except GaveUpError:
+        region = ("--region", session.client("ec2").meta.region_name)
+        delete = ("aws", "ec2", "delete-network-interface", *region, "--network-interface-id")
+        commands = "".join(f"\n  {command_line(*delete, interface)}" for interface in left())
+        say(
+            "Lambda still has network interfaces, which keep their subnets and security groups "
+            f"from being deleted. Once their status is `available`, run:{commands}"
+        )
 
 
 def _unused_interfaces(cluster: str, network: Network, session: Any) -> list[str]:

@@ -113,8 +113,8 @@ def _resources(project: Project, session: Any, stored: tuple[str, ...]) -> Itera
     for name in (*schedules, rule_name(cluster)):
         rules = events.list_rules(NamePrefix=name)["Rules"]
         yield from (_Resource(_EVENTS, events, one["Arn"]) for one in rules if one["Name"] == name)
-    own_logs = {f"/aws/lambda/{project.function_name(one.name)}" for one in FUNCTIONS}
-    prefix = f"/aws/lambda/{project.function_name('')}"
+    own_logs = {names.log_group(project.function_name(one.name)) for one in FUNCTIONS}
+    prefix = names.log_group(project.function_name(""))
     pages = logs.get_paginator("describe_log_groups").paginate(logGroupNamePrefix=prefix)
     for group in pages.search("logGroups"):
         if group["logGroupName"] in own_logs:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from functions.domain.printable import command_line
+from regrow.aws import names
 from regrow.basics.changes import old_and_new
 from regrow.basics.errors import DeploymentError
 from regrow.deploy.chalice_run import LOOPS, deployed_state, recursive_loops
@@ -145,7 +146,7 @@ def _event_rule(events: Any, cluster: str) -> None:
     The rule `regrow-CLUSTER-events` belongs to the remediator's stack, so chalice has no record of
     it. Raises DeploymentError if the rule is missing or disabled.
     """
-    name = f"regrow-{cluster}-events"
+    name = names.resource(cluster, "events")
     try:
         rule = events.describe_rule(Name=name)
     except events.exceptions.ResourceNotFoundException as error:

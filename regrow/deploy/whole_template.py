@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from regrow.aws import names
 from regrow.aws.template_files import REMEDIATOR, with_long_names
 from regrow.deploy.chalice_run import LOGS_KEPT_DAYS, LOOPS, SWEEP_IS_NOT_REPEATED
 from regrow.deploy.daily_calls import HARMLESS
@@ -102,7 +103,7 @@ def _function(function: Function, cluster: str, stage: Mapping[str, Any]) -> Res
             "SubnetIds": configured["subnet_ids"],
             "SecurityGroupIds": configured["security_group_ids"],
         }
-    log = {"LogGroupName": f"/aws/lambda/{name}", "RetentionInDays": LOGS_KEPT_DAYS}
+    log = {"LogGroupName": names.log_group(name), "RetentionInDays": LOGS_KEPT_DAYS}
     log_name = f"{logical_name}Log"
     return {
         logical_name: {

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -13,6 +13,7 @@ import click
 from functions.domain.resources import Instance, InstanceId, InstanceState
 from infra.node.plain_pods import PROGRAMS, STATE
 from regrow.aws import run_command
+from regrow.aws.waiting import GaveUpError, wait_for
 from regrow.basics.changes import Action, Change
 from regrow.basics.progress import Say
 from regrow.deploy.control_plane_stacks import programs_name
@@ -32,7 +33,6 @@ _FOLDERS = (f"/{PROGRAMS}", f"/{STATE}")
 _AGENTS_WITHIN_S = 90
 # An agent sleeps for 25 to 30 minutes (aws/amazon-ssm-agent, getEc2LongSleepDuration).
 _AGENTS_WAKE_WITHIN_MIN = 35
-_ASK_EVERY_S = 3.0
 
 
 def running(instances: Sequence[Instance]) -> list[InstanceId]:
@@ -87,11 +87,11 @@ def await_agents(machines: Sequence[InstanceId], ssm: Any, say: Say, *, asks: bo
     if asks and click.confirm(f"Wait up to {long_wait}?", default=True, err=True):
         wait_s, wait = 60 * _AGENTS_WAKE_WITHIN_MIN, long_wait
     say(f"waiting up to {wait} for the SSM Agent of {missing}")
-    deadline = time.monotonic() + wait_s
-    while len(reached) < len(machines) and time.monotonic() < deadline:
-        time.sleep(_ASK_EVERY_S)
-        reached = online(machines, ssm)
-    return reached
+    with suppress(GaveUpError):
+        wait_for(
+            "the SSM Agents", lambda: online(machines, ssm) >= set(machines) or None, say, wait_s
+        )
+    return online(machines, ssm)
 
 
 def program_removals(instances: Sequence[Instance], ssm: Any) -> Iterator[Change]:
@@ -107,7 +107,7 @@ def program_removals(instances: Sequence[Instance], ssm: Any) -> Iterator[Change
         script = {"commands": machine_programs.removal_script()}
         problems = []
         for machine in reached:
-            answer = _answer(run_command.run(ssm, "AWS-RunShellScript", machine, script))
+            answer = _answer(run_command.run(ssm, run_command.SHELL, machine, script))
             if "error" in answer:
                 problems.append(f"  {machine}: {answer['error']}")
         _refuse("Regrow's files are still on these control planes:", problems)

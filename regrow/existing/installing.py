@@ -6,7 +6,6 @@ can be run again, from any computer. All state is in the account and in the clus
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -20,6 +19,7 @@ from regrow.alert_receivers import receiver_warning
 from regrow.asking import Confirmation, carry_out
 from regrow.aws import names
 from regrow.aws.account_rules import AccountRules
+from regrow.aws.waiting import GaveUpError, wait_for
 from regrow.basics.changes import Plan
 from regrow.basics.progress import Progress
 from regrow.basics.version import own_version
@@ -43,7 +43,6 @@ from regrow.installation import Installation, Target, require_installation
 
 _ANSWERS_WITHIN_S = 60.0
 """AWS needs some time until it knows new rights of the functions."""
-_ASK_EVERY_S = 5.0
 
 
 @dataclass(frozen=True)
@@ -220,8 +219,10 @@ def _await_machines(installation: Installation, cluster: ExistingCluster) -> int
     Only this shows whether they reach the API server. A failed read is repeated for a minute,
     because new rights need some time to take effect.
     """
-    deadline = time.monotonic() + _ANSWERS_WITHIN_S
-    while True:
+    problem = ""
+
+    def machines() -> int | None:
+        nonlocal problem
         try:
             overview = installation.read({"do": "explain"})
             problem = overview["held"]
@@ -229,11 +230,12 @@ def _await_machines(installation: Installation, cluster: ExistingCluster) -> int
             raise
         except NotReadError as error:
             problem = error.message
-        if not problem:
-            return len(overview["machines"])
-        if time.monotonic() >= deadline:
-            raise UserMustActError(_unreachable(problem, cluster))
-        time.sleep(_ASK_EVERY_S)
+        return None if problem else len(overview["machines"])
+
+    try:
+        return wait_for("the functions' first answer", machines, within_s=_ANSWERS_WITHIN_S)
+    except GaveUpError:
+        raise UserMustActError(_unreachable(problem, cluster)) from None
 
 
 def _unreachable(problem: str, cluster: ExistingCluster) -> str:

@@ -11,6 +11,9 @@ from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code, read_tags
 from functions.domain.resources import VERSION_TAG
+from regrow.aws import names
+from regrow.aws.groups import group_named, groups_with
+from regrow.basics.errors import DeploymentError
 
 BOOT = "/opt/regrow/node/boot.py"
 """The path of Regrow's boot program on a machine."""
@@ -102,14 +105,15 @@ class Launches:
 
 
 def launches_of(group: str, autoscaling: Any) -> Launches:
-    answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[group])
-    return _launches(answer["AutoScalingGroups"][0])
+    found = group_named(group, autoscaling)
+    if found is None:
+        raise DeploymentError(f"the group {group} no longer exists")
+    return _launches(found)
 
 
 def all_launches(autoscaling: Any) -> list[Launches]:
     """Read all groups of the region, because groups of any cluster may share a template."""
-    pages = autoscaling.get_paginator("describe_auto_scaling_groups").paginate()
-    return [_launches(group) for page in pages for group in page["AutoScalingGroups"]]
+    return [_launches(group) for group in groups_with({}, autoscaling)]
 
 
 def _launches(group: Mapping[str, Any]) -> Launches:
@@ -163,7 +167,7 @@ def all_versions(template_id: str, ec2: Any) -> list[LaunchTemplate]:
 
 def profile_of(cluster: str) -> str:
     """Return the instance profile of machines that Regrow lets in."""
-    return f"regrow-{cluster}-worker"
+    return names.resource(cluster, "worker")
 
 
 @dataclass(frozen=True)

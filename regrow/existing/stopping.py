@@ -6,7 +6,6 @@ because the functions no longer act in the group.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any
@@ -36,6 +35,8 @@ from functions.reconcile.plan import RemoveMarks
 from functions.reconcile.ports import Kubernetes, LoadBalancing
 from functions.reconcile.steps.node import restore
 from regrow.advice import follow_up
+from regrow.aws import names
+from regrow.aws.waiting import GaveUpError, wait_for
 from regrow.basics.changes import Action, Change
 from regrow.basics.progress import Say
 from regrow.errors import NotReadError, UserMustActError
@@ -48,7 +49,6 @@ from regrow.kubeconfig.kubeconfig import no_credentials
 
 _CLEANED_WITHIN_S = 600.0
 """Kubernetes detaches the volumes of a dead machine after six minutes at the latest."""
-_ASK_EVERY_S = 5.0
 
 
 def refuse_if_machines_need_regrow(group: Group, account: Account) -> None:
@@ -100,7 +100,7 @@ def refuse_if_control_plane_is_held(group: Group, instances: Iterable[Instance])
 def _refuse_if_workers_are_in_standby(group: Group, cluster: ConnectedCluster) -> None:
     if not group.survives_zones:
         return
-    store = StateStore(cluster.account.client("dynamodb"), table=f"regrow-{cluster.name}")
+    store = StateStore(cluster.account.client("dynamodb"), table=names.table(cluster.name))
     record = read_or_unknown(store.zone_record)
     # Without its table, Regrow brings no worker back anyway.
     if not isinstance(record, Unknown) and (kept := list(filter(group.member, record.standby))):
@@ -129,20 +129,24 @@ def await_cleanups(installation: Installation, groups: Collection[str]) -> None:
     Until then, the taint on their Nodes lets Kubernetes move their volumes. Raises UserMustActError
     after ten minutes, if the functions do not answer, or if a renewal has not undone its changes.
     """
-    deadline = time.monotonic() + _CLEANED_WITHIN_S
-    shown = ""
-    while groups and (machines := _being_cleaned_up(installation, groups)):
-        names = ", ".join(machines)
-        if time.monotonic() >= deadline:
-            raise UserMustActError(
-                f"Regrow still cleans up after {names}. To see what it waits for: "
-                f"{follow_up('regrow', 'history', machines[0])}\n"
-                "Run this command again later, or stop the clean-up with --now."
-            )
-        if names != shown:
+    shown: list[str] = []
+
+    def done() -> bool | None:
+        machines = _being_cleaned_up(installation, groups) if groups else []
+        if machines and machines != shown:
+            shown[:] = machines
+            names = ", ".join(machines)
             click.echo(f"Regrow cleans up after {names}. This command waits for it.", err=True)
-            shown = names
-        time.sleep(_ASK_EVERY_S)
+        return None if machines else True
+
+    try:
+        wait_for("the clean-up", done, within_s=_CLEANED_WITHIN_S)
+    except GaveUpError:
+        raise UserMustActError(
+            f"Regrow still cleans up after {', '.join(shown)}. To see what it waits for: "
+            f"{follow_up('regrow', 'history', shown[0])}\n"
+            "Run this command again later, or stop the clean-up with --now."
+        ) from None
 
 
 def _being_cleaned_up(installation: Installation, groups: Collection[str]) -> list[str]:

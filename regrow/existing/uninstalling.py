@@ -28,7 +28,7 @@ from regrow.aws.backups import authorities_path
 from regrow.aws.stack import describe, remove_stack
 from regrow.basics.changes import Action, Change, Plan
 from regrow.basics.progress import Progress
-from regrow.cluster.create.creating import delete_parameters
+from regrow.cluster.create.removing import delete_parameters
 from regrow.deploy.deploying import remove
 from regrow.deploy.previous import Origin, PreviousDeployment, read_previous
 from regrow.deploy.settings import EKS_CLUSTER
@@ -165,7 +165,7 @@ def _plan(
 def _finish(plan: Plan, cluster: str, backups: Sequence[str]) -> None:
     if not plan.is_empty:
         carry_out(plan)
-        logs = f"/aws/lambda/{names.function(cluster, '*')}"
+        logs = names.log_group(names.function(cluster, "*"))
         left = "Apart from that, only" if backups else "In AWS, only"
         logs_stay = f"{left} the functions' logs are left: {logs}. They expire after 180 days."
         click.echo("\n".join([*backups, logs_stay]))
@@ -228,7 +228,7 @@ def _function_deletions(previous: PreviousDeployment) -> Iterator[Change]:
 
 
 def _credential_deletions(cluster: str, account: Account) -> Iterator[Change]:
-    path = f"/regrow/{cluster}/"
+    path = names.parameter(cluster, "")
     ssm, formation = account.client("ssm"), account.client("cloudformation")
     pages = ssm.get_paginator("get_parameters_by_path").paginate(Path=path, Recursive=True)
     found = pages.search("Parameters[].Name")

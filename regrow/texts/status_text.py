@@ -24,6 +24,7 @@ from rich.text import Text
 
 from functions.domain.alert_texts import named
 from regrow.advice import follow_up
+from regrow.aws import names
 from regrow.errors import IN_TROUBLE, NOT_READ
 from regrow.texts import (
     certificates_text,
@@ -149,7 +150,7 @@ def _other_trouble(overview: Answer) -> list[str]:
     trouble += overview.get("missing_capacity", ())
     sweep_age = _sweep_age(overview)
     if sweep_age and sweep_age > _SWEEP_OVERDUE:
-        log = f"/aws/lambda/regrow-{overview['cluster']}-sweep"
+        log = names.log_group(names.function(overview["cluster"], "sweep"))
         trouble.append(f"sweeps are overdue: {follow_up('aws', 'logs', 'tail', log)}")
     return trouble
 

@@ -19,9 +19,9 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-from regrow.aws import names as resource_names
-from regrow.aws import trial_names
+from regrow.aws import names, trial_names
 from regrow.aws.account_rules import AccountRules
+from regrow.aws.groups import groups_with
 from regrow.aws.lookups import listed
 from regrow.checks.news import machines_of
 from regrow.checks.writer import ApiServer
@@ -77,16 +77,14 @@ class TrialCluster:
         return left_s
 
     def group_name(self, short_name: str) -> str:
-        return f"regrow-{self.name}-{short_name}"
+        return names.group(self.name, short_name)
 
     def group(self, short_name: str) -> dict[str, Any]:
         """Raise NotTriedError unless the group has the trial's tag."""
         name, search = self.group_name(short_name), {"tag:regrow:cluster": [self.name]}
-        path = f"AutoScalingGroups[?AutoScalingGroupName == '{name}'][]"
-        for group in listed(
-            self.client("autoscaling"), "describe_auto_scaling_groups", path, search
-        ):
-            return dict(group)
+        for group in groups_with(search, self.client("autoscaling")):
+            if group["AutoScalingGroupName"] == name:
+                return group
         raise NotTriedError(f"the trial has no group {name}")
 
     def members(self, group_name: str | None = None) -> tuple[dict[str, str], int]:
@@ -108,7 +106,7 @@ class TrialCluster:
 
     def query(self, partition: str) -> list[dict[str, Any]]:
         answer = self.client("dynamodb").query(
-            TableName=f"regrow-{self.name}",
+            TableName=names.table(self.name),
             KeyConditionExpression="pk = :pk",
             ExpressionAttributeValues={":pk": {"S": partition}},
             ConsistentRead=True,
@@ -144,7 +142,7 @@ class TrialCluster:
         """Return the refusals of AWS that the functions have logged."""
         logs, found = self.client("logs"), set[str]()
         for function in FUNCTIONS:
-            group = f"/aws/lambda/{resource_names.function(self.name, function)}"
+            group = names.log_group(names.function(self.name, function))
             pages = logs.get_paginator("filter_log_events").paginate(
                 logGroupName=group, startTime=int(since.timestamp() * 1000)
             )

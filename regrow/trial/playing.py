@@ -11,8 +11,9 @@ import click
 from kubernetes import client
 
 from functions.domain.printable import printable_lines
-from regrow.aws import trial_names
+from regrow.aws import names, trial_names
 from regrow.aws.stack import outputs, standing
+from regrow.aws.waiting import wait_for
 from regrow.checks.alerts import Subscriber
 from regrow.checks.findings import Finding, judge_none
 from regrow.checks.news import News
@@ -42,7 +43,7 @@ def play_all(cluster: TrialCluster, scripts: Sequence[Script], report: Report) -
     if outcome.result != PASSED:
         return
     session = cluster.account.session
-    stack = standing(f"regrow-{cluster.name}-remediator", cluster.client("cloudformation"))
+    stack = standing(names.stack(cluster.name, "remediator"), cluster.client("cloudformation"))
     topic, queue = outputs(stack or {})["TopicArn"], trial_names.listener(cluster.name)
     alerts = Subscriber(session, topic, region=session.region_name, queue=queue)
     for script in scripts:
@@ -108,11 +109,7 @@ def _scene(
         witness, timeline = Witness(cluster.kubeconfig), outcome.timeline
         witness.start()
         opened.callback(witness.stop)
-        deadline_s = time.monotonic() + 60
-        while not witness.has_listed():
-            if time.monotonic() > deadline_s:
-                raise NotTriedError("the API server lists nothing through the tunnel")
-            time.sleep(0.2)
+        wait_for("the API server's first lists", lambda: witness.has_listed() or None, say, 120)
         alerts.forget()
         news = News(cluster, cluster.query, witness, timeline)
         witness.tell = news.on_change

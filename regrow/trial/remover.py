@@ -17,9 +17,10 @@ from typing import Any
 import boto3
 from botocore.exceptions import BotoCoreError, ClientError
 
-from regrow.aws import trial_names
+from regrow.aws import names, trial_names
 from regrow.aws.attached_policies import detach_policies
 from regrow.aws.emptying import release_machines
+from regrow.aws.groups import groups_with
 from regrow.aws.lookups import listed
 
 FUNCTIONS = ("intake", "remediate", "sweep", "drill", "read", "mint", "approve", "webhook")
@@ -60,7 +61,7 @@ class Remover:
         self._client = cache(session.client)
         self._of_cluster = {"tag:regrow:cluster": [trial]}
         self._of_trial = {f"tag:{trial_names.TAG}": [trial]}
-        self._functions = [f"regrow-{trial}-{one}" for one in FUNCTIONS]
+        self._functions = [names.function(trial, one) for one in FUNCTIONS]
 
     def one_round(self, *, deletes: bool = True) -> Round:
         """An error holds up nothing else, so that all that costs money goes in any case."""
@@ -108,7 +109,7 @@ class Remover:
             if name in self._functions:
                 delete = partial(functions.delete_function, FunctionName=name)
                 yield Leftover(f"the function {name}", delete)
-        prefix = f"regrow-{self._trial}-"
+        prefix = names.resource(self._trial, "")
         for name in self._all("events", "list_rules", "Rules[].Name", NamePrefix=prefix):
             if name in (f"{prefix}daily", *(f"{one}-event" for one in self._functions)):
                 yield Leftover(f"the rule {name}", partial(self._delete_rule, name))
@@ -124,8 +125,9 @@ class Remover:
         events.delete_rule(Name=name)
 
     def _groups(self) -> Iterator[Leftover]:
-        autoscaling, path = self._client("autoscaling"), "AutoScalingGroups[].AutoScalingGroupName"
-        for name in listed(autoscaling, "describe_auto_scaling_groups", path, self._of_cluster):
+        autoscaling = self._client("autoscaling")
+        for group in groups_with(self._of_cluster, autoscaling):
+            name = group["AutoScalingGroupName"]
             yield Leftover(f"the group {name}", partial(release_machines, name, autoscaling))
 
     def _instances(self) -> Iterator[Leftover]:
@@ -200,7 +202,8 @@ class Remover:
     def _stacks(self) -> Iterator[Leftover]:
         stacks = {one["StackName"]: one for one in self.stacks()}
         turns = {
-            name: _LATER.get(name.removeprefix(f"regrow-{self._trial}-"), 0) for name in stacks
+            name: _LATER.get(name.removeprefix(names.resource(self._trial, "")), 0)
+            for name in stacks
         }
         for name, stack in stacks.items():
             status = stack["StackStatus"]
@@ -241,12 +244,12 @@ class Remover:
         below = {"Key": "Path", "Option": "Recursive", "Values": [f"/regrow/{self._trial}"]}
         path = "Parameters[].Name"
         for name in self._all("ssm", "describe_parameters", path, ParameterFilters=[below]):
-            if name.startswith(f"/regrow/{self._trial}/"):
+            if name.startswith(names.parameter(self._trial, "")):
                 delete = partial(self._client("ssm").delete_parameter, Name=name)
                 yield Leftover(f"the parameter {name}", delete)
 
     def _logs(self) -> Iterator[Leftover]:
-        prefix, path = f"/aws/lambda/regrow-{self._trial}-", "logGroups[].logGroupName"
+        prefix, path = names.log_group(names.function(self._trial, "")), "logGroups[].logGroupName"
         for name in self._all("logs", "describe_log_groups", path, logGroupNamePrefix=prefix):
             if name.removeprefix("/aws/lambda/") in self._functions:
                 delete = partial(self._client("logs").delete_log_group, logGroupName=name)

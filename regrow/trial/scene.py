@@ -114,7 +114,7 @@ class Scene(Observation):
         """Raise NotTriedError unless Run Command runs the script with success."""
         (instance,) = self.cluster.own(machine)
         ssm, values = self.cluster.client("ssm"), {"commands": script}
-        done = run_command.run(ssm, "AWS-RunShellScript", instance, values)
+        done = run_command.run(ssm, run_command.SHELL, instance, values)
         if done["Status"] != "Success":
             raise NotTriedError(run_command.failure_of(machine, done))
         return str(done["StandardOutputContent"])

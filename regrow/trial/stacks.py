@@ -18,7 +18,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 import regrow
-from regrow.aws import trial_names
+from regrow.aws import names, trial_names
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.stack import ensure_stack, parameters_of, remove_stack, tags_of
 from regrow.aws.template_files import INFRA
@@ -31,6 +31,7 @@ TEMPLATE = INFRA / "trial" / "template.yaml"
 MODULES = (
     *("__init__", "trial/__init__", "trial/remover", "basics/__init__", "basics/progress"),
     *("aws/__init__", "aws/attached_policies", "aws/emptying", "aws/lookups", "aws/trial_names"),
+    *("aws/groups", "aws/names"),
 )
 UNTAGGED = ("AWS::EC2::LaunchTemplate", "AWS::EC2::VPCEndpoint")
 """CloudFormation may not pass a stack's tags on to these, and their ARNs have no name."""
@@ -77,7 +78,7 @@ def make_removal(
 def make_experiment(trial: str, rules: AccountRules, session: Any, say: Say) -> str:
     """Return the id of the template of AWS FIS that interrupts the Spot worker."""
     template = TEMPLATE.with_name("spot.yaml").read_text()
-    formation, name = session.client("cloudformation"), f"regrow-{trial}-interruption"
+    formation, name = session.client("cloudformation"), names.stack(trial, "interruption")
     parameters = {"Trial": trial, **rules.parameters()}
     made = ensure_stack(
         formation, name, template, parameters, say, tags=rules.tags, session=session

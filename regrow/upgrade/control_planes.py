@@ -26,12 +26,14 @@ from infra.node.upgrade_control_plane import (
 )
 from infra.node.upgrade_lock import UNFINISHED
 from regrow.aws import names
+from regrow.aws.groups import control_planes
 from regrow.aws.shell import Job, Shell
 from regrow.aws.stack import outputs, standing
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
 from regrow.cluster.file.cluster_spec import ClusterSpec
-from regrow.upgrade.versions import ControlPlane, Version
+from regrow.cluster.images.versions import Version
+from regrow.upgrade.versions import ControlPlane
 
 APPROVAL_BINDING = "kubeadm:node-autoapprove-bootstrap"
 
@@ -55,16 +57,10 @@ class ControlPlanes:
         return [self._read(instance_id) for instance_id in self._ids()]
 
     def _ids(self) -> list[str]:
-        group = f"regrow-{self.spec.name}-control-plane"
-        autoscaling = self.session.client("autoscaling")
-        answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[group])
-        ids = sorted(
-            instance["InstanceId"]
-            for found in answer["AutoScalingGroups"]
-            for instance in found["Instances"]
-            if instance["LifecycleState"] in ("InService", "EnteringStandby", "Standby")
-        )
+        joined = ("InService", "EnteringStandby", "Standby")
+        ids = sorted(control_planes(self.spec.name, self.session.client("autoscaling"), joined))
         if not ids:
+            group = names.group(self.spec.name)
             raise DeploymentError(f"the group {group} has no machine in service")
         return ids
 
@@ -98,7 +94,7 @@ class ControlPlanes:
         return f"s3://{bucket}/{key}"
 
     def _record_snapshot(self, answer: str, began: datetime) -> None:
-        store = StateStore(self.session.client("dynamodb"), table=f"regrow-{self.spec.name}")
+        store = StateStore(self.session.client("dynamodb"), table=names.table(self.spec.name))
         snapshot = read_snapshot(json.loads(answer))
         store.save_snapshot(with_saved_authorities(snapshot, store.stored_snapshot()), at=began)
 

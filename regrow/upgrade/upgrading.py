@@ -14,6 +14,7 @@ from regrow.aws.shell import ScriptError
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
 from regrow.basics.version import is_older, own_version
+from regrow.cluster.images.versions import Version
 from regrow.following import read_patiently
 from regrow.installation import Installation
 from regrow.renewing import follow_renewals, renewal_request
@@ -23,7 +24,6 @@ from regrow.upgrade.control_planes import ControlPlanes
 from regrow.upgrade.launch_templates import LaunchTemplates
 from regrow.upgrade.versions import (
     ControlPlane,
-    Version,
     has_begun,
     refusal,
     remaining,

@@ -2,42 +2,13 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from functions.domain.printable import quoted
 from infra.node.patch_etcd import needs_patch
-from regrow.basics.errors import DeploymentError
+from regrow.cluster.images.versions import Version
 
 _MINOR_WITH_ETCD_37 = 37
-
-
-@dataclass(frozen=True, order=True)
-class Version:
-    """`numbers` lacks the patch version as long as no image has decided it."""
-
-    numbers: tuple[int, ...]
-
-    @classmethod
-    def parse(cls, text: str, of: str) -> Version:
-        if not re.fullmatch(r"v?1(\.[0-9]{1,3}){1,2}", text):
-            raise DeploymentError(f"{of} has {quoted(text)} for a version of Kubernetes")
-        return cls(tuple(map(int, text.removeprefix("v").split("."))))
-
-    @property
-    def minor(self) -> int:
-        return self.numbers[1]
-
-    @property
-    def is_exact(self) -> bool:
-        return len(self.numbers) == 3
-
-    def covers(self, other: Version | None) -> bool:
-        return other is not None and other.numbers[: len(self.numbers)] == self.numbers
-
-    def __str__(self) -> str:
-        return ".".join(map(str, self.numbers))
 
 
 @dataclass(frozen=True)

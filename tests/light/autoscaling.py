@@ -13,7 +13,7 @@ from botocore.exceptions import ClientError
 from lab.drills.recipes import blocks
 from lab.light.api import Api, ApiError
 from lab.light.autoscaler import Autoscaler
-from regrow.cluster.file.autoscaler_tags import ensure_tags, wanted_tags
+from regrow.cluster.file.autoscaler_tags import tag_changes, wanted_tags
 
 RECIPE = "The Cluster Autoscaler"
 QUICK = {
@@ -26,7 +26,8 @@ QUICK = {
 def let_it_resize(cluster, group, labels="", taints=""):
     """Tag a group as `autoscaler = true` does. The policy also needs the tags of `regrow heal`."""
     tags = wanted_tags(cluster.name, {"NodeLabels": labels, "NodeTaints": taints})
-    ensure_tags(cluster.name, group, tags, cluster.client("autoscaling"), print)
+    for change in tag_changes(cluster.name, group, tags, cluster.client("autoscaling")):
+        change.carry_out(print)
 
 
 @contextmanager

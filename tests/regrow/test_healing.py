@@ -150,8 +150,7 @@ def test_no_node_keeps_a_mark_after_the_removal():
 
 
 @pytest.fixture
-def installation(monkeypatch):
-    monkeypatch.setattr(stopping, "_ASK_EVERY_S", 0.0)
+def installation():
     return Installation(Account("us-east-1"), "prod", frozenset({"read"}))
 
 

@@ -137,10 +137,7 @@ def test_an_installation_that_cannot_read_the_cluster_has_failed(
     assert "regrow install --api HOST:PORT" in error.value.message
 
 
-def test_the_installation_waits_until_aws_knows_the_new_rights(
-    functions, installation, monkeypatch
-):
-    monkeypatch.setattr(installing, "_ASK_EVERY_S", 0.0)
+def test_the_installation_waits_until_aws_knows_the_new_rights(functions, installation):
     refused = answer_json({"held": "Kubernetes refuses the credentials", "machines": []})
     functions.answers[:] = [refused, HEALTHY]
     assert await_machines(installation, cluster()) == 1

@@ -12,11 +12,12 @@ import pytest
 from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
 from regrow.aws.shell import ScriptError
 from regrow.basics.errors import DeploymentError
+from regrow.cluster.images.versions import Version
 from regrow.installation import Account, Installation
 from regrow.upgrade.control_planes import ControlPlanes
 from regrow.upgrade.launch_templates import LaunchTemplates
 from regrow.upgrade.upgrading import Upgrade
-from regrow.upgrade.versions import ControlPlane, Version, refusal
+from regrow.upgrade.versions import ControlPlane, refusal
 from tests.integration.functions.answering import Server
 from tests.regrow.installed import serve
 from tests.unit.functions.builders import CLUSTER, ONE, WORKERS, pause

@@ -18,6 +18,8 @@ from botocore.exceptions import ClientError
 
 from functions.domain.printable import excerpt, printable_lines
 from infra.node.add_ons import FOLDER
+from regrow.aws import names
+from regrow.aws.groups import control_planes
 from regrow.aws.image_features import ADD_ONS, has_feature
 from regrow.aws.run_command import failure_of, run
 from regrow.basics.errors import DeploymentError
@@ -25,8 +27,6 @@ from regrow.basics.progress import Say
 from regrow.cluster.add_ons.manifests import Manifest, load
 from regrow.cluster.add_ons.refusals import API_S, patience_s
 from regrow.cluster.file.add_ons import POD_ROLES, Source, field_at
-from regrow.cluster.file.cluster_spec import ClusterSpec
-from regrow.deploy.cluster_roles import control_planes
 
 COMMAND_S = 360
 """The document's own timeout, and the time for the delivery."""
@@ -43,24 +43,6 @@ class NoAnswerError(DeploymentError):
     """No control plane has done the work, which says nothing about the manifest."""
 
 
-def apply_pod_network(
-    description: ClusterSpec, session: Any, say: Say, sleep: Callable[[float], None] = time.sleep
-) -> None:
-    """Call this once a control plane is in service. The other machines wait for its Node."""
-    if description.pod_network:
-        applier = Applier(description.name, session, say, sleep=sleep)
-        applier.apply([description.pod_network.source])
-
-
-def apply_add_ons(
-    description: ClusterSpec, session: Any, say: Say, sleep: Callable[[float], None] = time.sleep
-) -> None:
-    """Call this once workers can join, because an add-on may need the webhook of an earlier one."""
-    applier = Applier(description.name, session, say, sleep=sleep)
-    applier.forget_after(len(description.add_ons))
-    applier.apply(description.add_ons)
-
-
 def planned_changes(
     cluster: str, manifests: Sequence[Manifest], session: Any, *, new: bool
 ) -> tuple[str, ...]:
@@ -69,7 +51,7 @@ def planned_changes(
     lines = [f"applies {one.source}" for one in manifests if not _has(record, one)]
     if lines and not new and _are_all_too_old(cluster, session):
         raise DeploymentError(TOO_OLD)
-    last = manifests[-1].source.position
+    last = manifests[-1].source.position if manifests else 0
     return (*lines, *(_stays(position) for position in record if last < int(position) < POD_ROLES))
 
 
@@ -177,7 +159,7 @@ class Applier:
         raise problem
 
     def _run(self, instance: str, parameters: Mapping[str, str], within_s: int) -> Answer:
-        document = f"regrow-{self._cluster}-add-ons"
+        document = names.resource(self._cluster, "add-ons")
         try:
             invocation = run(self._ssm, document, instance, parameters, within_s)
         except ClientError as error:
@@ -205,7 +187,7 @@ class Applier:
             return
         _, partition, _, _, account, _ = self._caller_arn.split(":", 5)
         arn = f"arn:{partition}:ec2:{self._session.region_name}:{account}:instance/{instance}"
-        bucket = f"regrow-{self._cluster}-{account}-snapshots"
+        bucket = names.snapshot_bucket(self._cluster, account)
         sha256 = manifest.sha256
         place = {"Bucket": bucket, "Key": f"{FOLDER}/{sha256}", "ExpectedBucketOwner": account}
         s3 = self._session.client("s3")
@@ -229,7 +211,7 @@ class Applier:
 
 
 def _parameter(cluster: str) -> str:
-    return f"/regrow/{cluster}/manifests"
+    return names.parameter(cluster, "manifests")
 
 
 def _read_record(cluster: str, ssm: Any) -> dict[str, str]:

@@ -16,13 +16,12 @@ from functions.domain.resources import CLUSTER_TAG, RUNNING_STATES, Instance, In
 from functions.errors import RegrowError
 from infra.node.machine import TOKEN
 from regrow.advice import follow_up
+from regrow.aws import names
+from regrow.aws.groups import Group, groups_with
 from regrow.aws.run_command import run
 from regrow.basics.progress import Say
 from regrow.errors import NotReadError, aws_errors
 from regrow.installation import Account
-
-Group = Mapping[str, Any]
-"""An entry of DescribeAutoScalingGroups."""
 
 LOG_LINES = 40
 _MOST_WATCHED = 10
@@ -77,11 +76,8 @@ class Boots:
         """The group of each machine in a launch hook, and that group's desired capacity."""
 
     def groups(self) -> list[Group]:
-        of_cluster = [{"Name": f"tag:{CLUSTER_TAG}", "Values": [self._cluster]}]
         with aws_errors():
-            paginator = self._autoscaling.get_paginator("describe_auto_scaling_groups")
-            pages = paginator.paginate(Filters=of_cluster)
-            return [group for page in pages for group in page["AutoScalingGroups"]]
+            return groups_with({f"tag:{CLUSTER_TAG}": [self._cluster]}, self._autoscaling)
 
     def watch(self) -> None:
         """Check the boots during a wait of another step. CloudFormation would wait for an hour."""
@@ -164,7 +160,7 @@ class Boots:
         return f"The log of {machine} cannot be read. {'. '.join(reasons)}."
 
     def _journal(self, machine: InstanceId) -> str:
-        invocation = run(self._ssm, f"regrow-{self._cluster}-boot-log", machine, {})
+        invocation = run(self._ssm, names.resource(self._cluster, "boot-log"), machine, {})
         return str(invocation["StandardOutputContent"])
 
 

@@ -7,22 +7,23 @@ only in a group's scaling activities.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from functions.domain.printable import excerpt, quoted
 from functions.domain.resources import VERSION_TAG
-from regrow.aws import template_files
+from regrow.aws import names, template_files
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.backups import is_protected
+from regrow.aws.groups import group_named
 from regrow.aws.image_features import ADD_ONS, TAG, has_feature, tag_of
 from regrow.aws.living_machines import refuse_living_machines
+from regrow.aws.lookups import if_allowed
 from regrow.aws.stack import outputs, parameters_of, standing
 from regrow.aws.template_files import defaults
 from regrow.aws.zones import choose_zones, zones_of
-from regrow.basics.changes import old_and_new
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
 from regrow.cluster.add_ons.applying import planned_changes
@@ -34,7 +35,6 @@ from regrow.cluster.add_ons.manifests import (
 )
 from regrow.cluster.add_ons.network_pods import refuse_untolerated_taints
 from regrow.cluster.create.given_subnets import check_subnets
-from regrow.cluster.file.autoscaler_tags import replaced_tags
 from regrow.cluster.file.cluster_spec import ClusterSpec, read_spec
 from regrow.cluster.file.group_zones import full_names
 from regrow.cluster.images.checks import (
@@ -44,6 +44,7 @@ from regrow.cluster.images.checks import (
     read_image,
     refuse_old_control_planes,
 )
+from regrow.cluster.images.versions import other_minor_notes, other_version_note
 from regrow.cluster.workloads import roles
 from regrow.cluster.workloads.checks import checked_issuer, with_options
 
@@ -68,8 +69,8 @@ class Checked:
     - `minor`: the control planes' version of Kubernetes, such as (1, 36), if `pod_roles` need it
     - `subnet_zones`: the zone of each subnet in order, whether it is given or made
     - `group_zones`: the full names of the zones of each group of workers that names some
-    - `tag_changes`: the plan's lines about each group's tags for the Cluster Autoscaler
     - `has_volumes`: whether the file sets up EBS volumes for pods
+    - `warnings`: problems that do not stop the run, mostly because the cluster has them already
     """
 
     new: bool
@@ -84,8 +85,8 @@ class Checked:
     minor: tuple[int, ...] = ()
     subnet_zones: tuple[str, ...] = ()
     group_zones: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-    tag_changes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     has_volumes: bool = False
+    warnings: tuple[str, ...] = ()
 
 
 class Problems:
@@ -126,7 +127,7 @@ def read_cluster_file(file: Path, session: Callable[[], Any]) -> ClusterSpec:
 
 
 def _deployed(cluster: str, formation: Any) -> Parameters:
-    return parameters_of(standing(f"regrow-{cluster}-cluster", formation) or {})
+    return parameters_of(standing(names.stack(cluster, "cluster"), formation) or {})
 
 
 def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
@@ -146,6 +147,11 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
     if new:
         with problems.collected():
             refuse_living_machines(description.name, ec2)
+    warnings: list[str] = []
+    with problems.collected():
+        warnings += filter(None, [other_version_note(description, session)])
+    with problems.collected():
+        warnings += other_minor_notes(description, session)
     url, pod_roles = "", description.workloads.roles
     with problems.collected():
         url = checked_issuer(description, parameters_of(cluster_stack or {}), session, say)
@@ -193,7 +199,10 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
                 refuse_other_addresses(description.pod_network, manifests[-1])
                 refuse_untolerated_taints(manifests[-1], description.workers)
     problems.refuse()
-    changes = planned_changes(description.name, manifests, session, new=new) if manifests else ()
+    changes: tuple[str, ...] = ()
+    # A file without manifests has needed no right to read their record.
+    with nullcontext() if manifests else if_allowed(say):
+        changes = planned_changes(description.name, manifests, session, new=new)
     snapshots_stack = _stack_of(description, "snapshots", formation)
     protects_backups = description.back_up_authorities or is_protected(snapshots_stack)
     minor = minor_of_image(cluster["ImageId"], ec2, description.kubernetes) if pod_roles else ()
@@ -201,18 +210,9 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
         *(new, cluster, workers, vpc, zones, protects_backups, rules, changes, url, minor),
         subnet_zones=subnet_zones,
         group_zones=group_zones,
-        tag_changes=_tag_changes(description, session.client("autoscaling")),
         has_volumes=has_ebs_volumes(manifests, pod_roles),
+        warnings=tuple(warnings),
     )
-
-
-def _tag_changes(description: ClusterSpec, autoscaling: Any) -> dict[str, tuple[str, ...]]:
-    changes = {}
-    for group in description.workers:
-        name, wanted = description.name, description.autoscaler_tags(group)
-        present = replaced_tags(name, f"regrow-{name}-{group}", wanted, autoscaling)
-        changes[group] = tuple(f"tag {line}" for line in old_and_new(present, wanted))
-    return changes
 
 
 def _control_planes(description: ClusterSpec, ec2: Any, say: Say, *, new: bool) -> Parameters:
@@ -298,11 +298,8 @@ def _refuse_fewer_control_planes(cluster: str, count: int, session: Any) -> None
 
     Any count passes if their group does not exist yet.
     """
-    name = f"regrow-{cluster}-control-plane"
-    autoscaling = session.client("autoscaling")
-    answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[name])
-    groups = answer["AutoScalingGroups"]
-    desired = sum(int(group["DesiredCapacity"]) for group in groups)
+    group = group_named(names.group(cluster), session.client("autoscaling"))
+    desired = group["DesiredCapacity"] if group else 0
     if desired > count:
         raise DeploymentError(
             f"control_planes.count is {count}, and there are {desired}. An update never removes "
@@ -332,7 +329,7 @@ def _refuse_smaller_network(current: Parameters, given: Parameters) -> None:
 
 def _stack_of(description: ClusterSpec, part: str, formation: Any) -> dict[str, Any] | None:
     """Return the cluster's stack `regrow-CLUSTER-PART`, or None if `standing` finds none."""
-    return standing(f"regrow-{description.name}-{part}", formation)
+    return standing(names.stack(description.name, part), formation)
 
 
 def _zones_of_network(description: ClusterSpec, formation: Any, ec2: Any) -> tuple[str, ...]:

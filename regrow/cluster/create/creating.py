@@ -1,47 +1,49 @@
-"""Creates, updates or removes a whole cluster, from the network to Regrow's functions."""
+"""Creates a whole cluster, from the network to Regrow's functions, or updates it."""
 
 from __future__ import annotations
 
 import json
-import re
 import sys
 import time
-from dataclasses import asdict, dataclass, replace
-from functools import partial
+from collections.abc import Generator, Iterable, Iterator
+from contextlib import ExitStack
+from dataclasses import asdict, dataclass, field, replace
+from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
 
+from botocore.exceptions import ClientError
+
 from regrow import PROJECT
-from regrow.aws import template_files
-from regrow.aws.backups import authorities_path, what_stays
-from regrow.aws.emptying import release_machines
-from regrow.aws.group_sizes import allow_fewer, ensure_size
-from regrow.aws.launches import resume_launches
-from regrow.aws.names import stack as stack_name
+from regrow.aws import names, template_files
+from regrow.aws.lookups import is_denied
 from regrow.aws.stack import (
     Watch,
-    ensure_stack,
+    outputs,
     parameters_of,
-    remove_stack,
     stable_stack,
     standing,
 )
-from regrow.aws.template_files import defaults
-from regrow.basics.errors import refuse_windows
+from regrow.aws.stack_changes import stack_changes
+from regrow.basics.changes import NOTHING_TO_CHANGE, Action, Change
+from regrow.basics.errors import DeploymentError, refuse_windows
 from regrow.basics.progress import Progress, Say
 from regrow.basics.version import version_of
-from regrow.cluster.add_ons.applying import apply_add_ons, apply_pod_network
+from regrow.cluster.create import differences
 from regrow.cluster.create.checking import Checked, check
-from regrow.cluster.create.given_subnets import affordable_settings, vpc_of
-from regrow.cluster.create.planned_stacks import PlannedStack, network_stack, stacks_in
-from regrow.cluster.file.autoscaler_tags import ensure_tags
+from regrow.cluster.create.given_subnets import affordable_settings
+from regrow.cluster.create.removing import worker_stacks
 from regrow.cluster.file.cluster_spec import ClusterSpec
-from regrow.cluster.images.for_cluster import images_of, with_images
-from regrow.cluster.workloads import leftovers
-from regrow.cluster.workloads.identity import apply_pod_roles, remove_pod_roles
+from regrow.cluster.images.for_cluster import (
+    planned_images,
+    with_existing_images,
+    with_images,
+)
 from regrow.deploy import deploying as functions
+from regrow.deploy.deployer import COST, Choices, Deployer
 from regrow.deploy.deploying import Deployment
-from regrow.deploy.previous import read_previous
+from regrow.deploy.packaging.build_folder import project_of, single_deployment
+from regrow.deploy.previous import PreviousDeployment, read_previous
 
 
 @dataclass(frozen=True)
@@ -89,51 +91,137 @@ def create(
     Raises DeploymentError if a check or a step fails. After RolesMissingError, only the add-ons are
     left out, but the functions' rights in the cluster may be outdated.
     """
-    progress = progress or Progress()
     refuse_windows()
-    functions.reject_ended_runtime(session, sys.version_info[:2])
-    previous = read_previous(description.name, session)
-    previous.refuse_downgrade(version_of(source), allowed=allow_downgrade)
-    description = with_as_many_control_planes(description, session)
-    if "ImageId" not in description.cluster:
-        # A mistake in the file must not wait for the build of an image.
-        _check_when_stable(description, session, progress.say, watch)
-        description = with_images(description, session, progress.say)
-    stack_outputs = make_stacks(description, session, progress.say, watch)
-
-    def pause(seconds: float) -> None:
-        if watch:
-            watch()
-        time.sleep(seconds)
-
-    apply_pod_network(description, session, progress.say, pause)
-    try:
-        deployment = functions.deploy(
-            description.name,
-            session=session,
-            source=source,
-            build=build,
-            listeners=description.listeners,
-            limits=description.limits,
-            settings=affordable_settings(description, session.client("ec2"), progress.say),
-            rules=description.rules,
-            progress=progress,
-            allow_downgrade=allow_downgrade,
-        )
-    # The operator may add the missing rights by hand and never run this command again. So set the
-    # groups' sizes now.
-    except functions.RolesMissingError:
-        allow_scaling(description, session, progress.say)
-        raise
-    allow_scaling(description, session, progress.say)
-    apply_pod_roles(description, session, progress.say, pause)
-    apply_add_ons(description, session, progress.say, pause)
+    creation = Creation(description, session, progress or Progress(), source, build, watch)
+    creation.refuse_previous(allow_downgrade=allow_downgrade)
+    formation, say = session.client("cloudformation"), creation.progress.say
+    cluster_stack = names.stack(description.name, "cluster")
+    stable_stack(formation, cluster_stack, say, may_vanish=True, watch=watch)
+    for warning in creation.checked.warnings:
+        say(f"Warning: {warning}")
+    if not _carry_out(creation.changes(), say):
+        say(NOTHING_TO_CHANGE)
+    for note in creation.notes:
+        say(note)
+    made = _outputs(description, formation, say)
+    assert creation.deployment  # noqa: S101 - only a plan has none
     return Created(
-        endpoint=stack_outputs["ApiEndpoint"],
-        groups=tuple(stack_outputs["Groups"].split(",")),
-        snapshot_bucket=stack_outputs["SnapshotBucket"],
-        deployment=deployment,
+        endpoint=made["ApiEndpoint"],
+        groups=tuple(made["Groups"].split(",")),
+        snapshot_bucket=made["SnapshotBucket"],
+        deployment=creation.deployment,
     )
+
+
+@dataclass
+class Creation:
+    """The one planner of `create` and `diff`. With `is_plan`, the caller makes no change.
+
+    Until the first change, both see the same account. So a plan has a change exactly if a run has.
+    """
+
+    spec: ClusterSpec
+    session: Any
+    progress: Progress
+    source: Path = PROJECT
+    build: Path | None = None
+    watch: Watch | None = None
+    is_plan: bool = False
+    notes: list[str] = field(default_factory=list)
+    deployment: Deployment | None = None
+
+    def refuse_previous(self, *, allow_downgrade: bool) -> PreviousDeployment:
+        """Return what is installed, if this version of `create` may change it."""
+        previous = read_previous(self.spec.name, self.session)
+        previous.refuse_downgrade(version_of(self.source), allowed=allow_downgrade)
+        functions.refuse_existing_cluster(self.spec.name, self.session)
+        return previous
+
+    @cached_property
+    def checked(self) -> Checked:
+        """A mistake in the file must not wait for the build of an image."""
+        functions.reject_ended_runtime(self.session, sys.version_info[:2])
+        self.spec = with_as_many_control_planes(self.spec, self.session)
+        checked = check(self.spec, self.session, self.progress.say)
+        filled = with_existing_images(self.spec, self.session)
+        return checked if filled == self.spec else check(filled, self.session, self.progress.say)
+
+    def changes(self) -> Iterator[Change]:
+        yield from self._of_images()
+        spec, checked, session = self.spec, self.checked, self.session
+        manifests = partial(differences.of_manifests, spec, checked, session, self._sleep)
+        yield from differences.of_stacks(spec, checked, session, self.watch)
+        yield from manifests(of_pod_network=True)
+        deployer = yield from self._of_functions()
+        # The operator may add missing rights by hand and never run this command again. So the
+        # groups get their sizes first.
+        yield from differences.of_groups(spec, session)
+        if deployer:
+            functions.refuse_missing_roles(deployer)
+        yield from differences.of_pod_roles(spec, checked, session, self._sleep)
+        yield from manifests(of_pod_network=False)
+
+    def _of_images(self) -> Iterator[Change]:
+        _ = self.checked
+        plans = planned_images(self.spec, self.session)
+        is_missing = not all(plan.image_id for plan in plans)
+
+        def make(say: Say) -> None:
+            self.spec = with_images(self.spec, self.session, say)
+            if is_missing:
+                del self.checked
+
+        if plans:
+            action = Action.CREATE if is_missing else Action.CHECK
+            yield Change(action, "image", make, list(map(str, plans)))
+
+    def _of_functions(self) -> Generator[Change, None, Deployer | None]:
+        spec, session, say = self.spec, self.session, self.progress.say
+        choices = Choices(
+            listeners=spec.listeners,
+            slack_webhook=spec.listeners.slack_webhook,
+            settings=affordable_settings(spec, session.client("ec2"), self.notes.append),
+            limits=spec.limits,
+            rules=spec.rules,
+        )
+        with ExitStack() as lock:
+            try:
+                project = project_of(spec.name, self.build, self.source)
+                lock.enter_context(single_deployment(project))
+                previous = read_previous(spec.name, session)
+                deployer = Deployer(
+                    previous, choices, project, self.source, say, shares_stage=self.build is None
+                )
+                # The groups of a plan still have their old lifecycle hooks.
+                plan = deployer.plan(checks_hooks=not self.is_plan)
+            except (ClientError, DeploymentError) as error:
+                if not self.is_plan or (isinstance(error, ClientError) and not is_denied(error)):
+                    raise
+                yield from self._without_functions(error)
+                return None
+            yield from plan.changes
+            for subject in (f"stack {names.stack(spec.name)}", "functions"):
+                if not any(one.subject.startswith(subject) for one in plan.changes):
+                    yield Change.keeping(subject)
+            self.notes += (note for note in plan.notes if note != COST)
+            if not self.is_plan:
+                self.deployment = functions.verified(deployer, previous, self.progress)
+        return deployer
+
+    def _without_functions(self, error: Exception) -> Iterator[Change]:
+        """`diff` has never needed the rights to read functions, nor a way to PyPI."""
+        name, formation = names.stack(self.spec.name), self.session.client("cloudformation")
+        given = self.spec.listeners.parameters() | self.spec.rules.parameters()
+        template, tags = template_files.REMEDIATOR.read_text(), self.checked.rules.tags
+        changes = stack_changes(name, standing(name, formation), template, given, formation, tags)
+        yield from list(changes) or [Change.keeping(f"stack {name}")]
+        details = [f"their version, settings and limits were not compared: {error}"]
+        yield replace(Change.keeping("functions"), details=details)
+
+    def _sleep(self, seconds: float) -> None:
+        if self.watch:
+            self.watch()
+        time.sleep(seconds)
 
 
 def with_as_many_control_planes(description: ClusterSpec, session: Any) -> ClusterSpec:
@@ -142,7 +230,7 @@ def with_as_many_control_planes(description: ClusterSpec, session: Any) -> Clust
     Otherwise, a new default would change the size of an existing cluster.
     """
     formation = session.client("cloudformation")
-    stack = standing(stack_name(description.name, "cluster"), formation)
+    stack = standing(names.stack(description.name, "cluster"), formation)
     count = parameters_of(stack or {}).get("ControlPlaneCount")
     if count is None:
         return description
@@ -150,183 +238,43 @@ def with_as_many_control_planes(description: ClusterSpec, session: Any) -> Clust
     return replace(description, cluster=cluster_parameters)
 
 
-def make_stacks(
-    description: ClusterSpec, session: Any, say: Say, watch: Watch | None = None
-) -> dict[str, str]:
-    """Create or update all stacks except those of Regrow's functions.
-
-    The order is network, snapshots, cluster, workers. The network's stack is left out if the
-    description names existing subnets. A stack of workers that the file no longer describes is
-    reported, and stays.
-
-    Return the merged outputs of all stacks except the network's. The additional key `Groups` has
-    the names of the groups, separated by commas.
-    """
-    name = description.name
+def make_stacks(description: ClusterSpec, session: Any, say: Say) -> dict[str, str]:
+    """Create or update only the stacks of the network and the machines. Return their outputs."""
     formation = session.client("cloudformation")
-    autoscaling = session.client("autoscaling")
+    stable_stack(formation, names.stack(description.name, "cluster"), say, may_vanish=True)
+    _carry_out(differences.of_stacks(description, check(description, session, say), session), say)
+    return _outputs(description, formation, say)
 
-    def ensure(stack: PlannedStack) -> dict[str, str]:
-        """Create or update one stack, and return its outputs."""
-        return ensure_stack(
-            formation,
-            stack_name(name, stack.part),
-            stack.template.read_text(),
-            stack.parameters,
-            say,
-            tags=checked.rules.tags,
-            session=session,
-            autoscaling=autoscaling,
-            watch=watch if stack.part == "cluster" else None,
-        )
 
-    checked = _check_when_stable(description, session, say, watch)
-    # Delete an earlier cluster's parameters. Otherwise the new cluster would wait for the old one.
-    if checked.new:
-        delete_parameters(name, session.client("ssm"), say)
-    subnets = description.subnets
-    vpc = checked.vpc
-    if not subnets:
-        network = ensure(network_stack(description, checked))
-        subnets = tuple(network["SubnetIds"].split(","))
-        vpc = vpc_of(subnets, session.client("ec2"))
-    stack_outputs: dict[str, str] = {}
-    groups = []
-    for stack in stacks_in(subnets, vpc, description, checked):
-        if "Maximum" in stack.parameters:
-            maximum = int(stack.parameters["Maximum"])
-            allow_fewer(autoscaling, stack.group, most=maximum)
-        if stack.group:
-            resume_launches(autoscaling, stack.group, say)
-            groups.append(stack.group)
-        stack_outputs |= ensure(stack)
-    described = {stack_name(name, f"workers-{group}") for group in description.workers}
-    existing = set(worker_stacks(name, formation))
-    for undescribed in sorted(existing - described):
+def allow_scaling(description: ClusterSpec, session: Any, say: Say) -> None:
+    _carry_out(differences.of_groups(description, session), say)
+
+
+def _carry_out(changes: Iterable[Change], say: Say) -> bool:
+    """Return whether anything has changed."""
+    has_changed = False
+    for change in changes:
+        has_changed |= change.changes_something
+        for detail in change.details if change.action is Action.UPDATE else ():
+            say(f"{change.subject}: {detail}")
+        change.carry_out(say)
+    return has_changed
+
+
+def _outputs(description: ClusterSpec, formation: Any, say: Say) -> dict[str, str]:
+    """The additional key `Groups` has the names of the groups, separated by commas."""
+    name = description.name
+    workers = [names.stack(name, f"workers-{group}") for group in description.workers]
+    for undescribed in sorted(set(worker_stacks(name, formation)) - set(workers)):
         say(
             f"the file no longer describes the stack {undescribed}, which stays. To remove it, "
             "scale its group to 0 and delete the stack"
         )
-    return {**stack_outputs, "Groups": ",".join(groups)}
-
-
-def _check_when_stable(
-    description: ClusterSpec, session: Any, say: Say, watch: Watch | None
-) -> Checked:
-    name = stack_name(description.name, "cluster")
-    stable_stack(session.client("cloudformation"), name, say, may_vanish=True, watch=watch)
-    return check(description, session, say)
-
-
-def allow_scaling(description: ClusterSpec, session: Any, say: Say) -> None:
-    """Set the described size of every group, because the functions can let machines join now.
-
-    A size that the file does not give comes from the template's default. A group that was scaled
-    later keeps its size until the count in the file changes: see `ensure_size`. Only then
-    does a group get its tags for the Cluster Autoscaler.
-    """
-    name = description.name
-    autoscaling = session.client("autoscaling")
-    cluster = defaults(template_files.CLUSTER) | description.cluster
-    count = int(cluster["ControlPlaneCount"])
-    control_plane_group = f"regrow-{name}-control-plane"
-    ensure_size(autoscaling, control_plane_group, least=1, wanted=count, say=say)
-    for group, given in description.workers.items():
-        workers = defaults(template_files.WORKERS) | given
-        least = int(workers["Minimum"])
-        wanted = int(workers["DesiredCount"])
-        worker_group = f"regrow-{name}-{group}"
-        is_autoscaled = group in description.autoscaled
-        ensure_size(
-            autoscaling,
-            worker_group,
-            least=least,
-            wanted=wanted,
-            say=say,
-            is_autoscaled=is_autoscaled,
-        )
-        ensure_tags(name, worker_group, description.autoscaler_tags(group), autoscaling, say)
-
-
-def worker_stacks(cluster: str, formation: Any) -> list[str]:
-    """Return the names of the stacks of this cluster's workers, sorted.
-
-    The stacks of other clusters may begin with the same text. So the whole name must match, and the
-    stack's parameter `ClusterName` too.
-    """
-    pages = formation.get_paginator("describe_stacks").paginate()
-    of_cluster = {"ParameterKey": "ClusterName", "ParameterValue": cluster}
-    names = []
-    for page in pages:
-        for stack in page["Stacks"]:
-            parameters = stack.get("Parameters", ())
-            if of_cluster in parameters:
-                names.append(stack["StackName"])
-    name_pattern = re.compile(f"regrow-{cluster}-workers-[a-z0-9]+")
-    return sorted(filter(name_pattern.fullmatch, names))
-
-
-def remove(
-    cluster: str, *, session: Any, build: Path | None = None, progress: Progress | None = None
-) -> None:
-    """Delete everything that `create` made, except what `all_that_stays` names.
-
-    It is not an error if something is already gone. The roles of pods and the functions go first,
-    because they would repair what is being deleted.
-    The published parameters go after the machines, because a machine
-    could publish them again.
-    """
-    progress = progress or Progress()
-    say = progress.say
-    formation = session.client("cloudformation")
-    autoscaling = session.client("autoscaling")
-    leftovers.refuse_load_balancers(cluster, session)
-    staying = all_that_stays(cluster, session)
-    remove_pod_roles(cluster, session, say)
-    functions.remove(cluster, session=session, build=build, progress=progress)
-    groups = {
-        stack: stack.removeprefix(stack_name(cluster, "workers-"))
-        for stack in worker_stacks(cluster, formation)
-    }
-    for stack, group in {**groups, stack_name(cluster, "cluster"): "control-plane"}.items():
-        release = partial(release_machines, f"regrow-{cluster}-{group}", autoscaling)
-        remove_stack(formation, stack, say, iam=session.client("iam"), release=release)
-    delete_parameters(cluster, session.client("ssm"), say)
-    leftovers.delete_security_groups(cluster, session.client("ec2"), say)
-    remove_stack(formation, stack_name(cluster, "network"), say)
-    for kept in staying:
-        say(f"kept: {kept}")
-
-
-def all_that_stays(cluster: str, session: Any) -> list[str]:
-    return [
-        f"the functions' logs, /aws/lambda/regrow-{cluster}-…",
-        *what_stays(cluster, session.client("cloudformation")),
-        *leftovers.staying_volumes(cluster, session),
-        *images_of(cluster, session),
-    ]
-
-
-def delete_parameters(cluster: str, ssm: Any, say: Say) -> None:
-    """Delete the parameters that machines and functions wrote below /regrow/CLUSTER/.
-
-    A new cluster of that name would otherwise wait for the old one. The saved authorities stay,
-    because the snapshots need them.
-    """
-    prefix = f"/regrow/{cluster}/"
-    paginator = ssm.get_paginator("get_parameters_by_path")
-    pages = paginator.paginate(Path=prefix, Recursive=True)
-    parameters = []
-    for page in pages:
-        parameters.extend(page["Parameters"])
-    names = [parameter["Name"] for parameter in parameters]
-    names = [name for name in names if not name.startswith(authorities_path(cluster))]
-    # One call deletes at most 10 parameters.
-    for begin in range(0, len(names), 10):
-        batch = names[begin : begin + 10]
-        ssm.delete_parameters(Names=batch)
-    if names:
-        say(f"deleted {len(names)} parameters below {prefix}")
+    groups = [names.group(name), *(names.group(name, group) for group in description.workers)]
+    made = {"Groups": ",".join(groups)}
+    for stack in (names.stack(name, "snapshots"), names.stack(name, "cluster"), *workers):
+        made |= outputs(standing(stack, formation) or {})
+    return made
 
 
 def table(created: Created, *, is_ready: bool = False) -> str:

@@ -1,23 +1,41 @@
-"""Show what `create` would change in an account, without changing it."""
+"""The changes that make a cluster's stacks, groups, roles and manifests match its file.
+
+Each function reads the account only when it gets to a part. So a caller that makes each change at
+once gets the later ones with the ids of what is new, and a plan gets placeholders.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import asdict, dataclass
+from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any
 
 from functions.clients.parts import PartsClient
 from functions.domain.facts import read_or_unknown
 from regrow.aws import names, template_files
 from regrow.aws.backups import PROTECT, is_protected, what_protection_adds
-from regrow.aws.stack import deployed_template, lost_parts, outputs, parameters_of, standing
+from regrow.aws.group_sizes import allow_fewer, size_changes
+from regrow.aws.launches import launch_changes
+from regrow.aws.stack import (
+    STABLE,
+    Watch,
+    deployed_template,
+    ensure_stack,
+    lost_parts,
+    outputs,
+    parameters_of,
+    standing,
+)
 from regrow.aws.stack_changes import (
     changed_parameters,
     changed_tags,
     changed_template,
     stack_changes,
 )
-from regrow.basics.changes import Action, old_and_new
+from regrow.aws.template_files import defaults
+from regrow.basics.changes import Action, Change, old_and_new
+from regrow.basics.progress import Say
+from regrow.cluster.add_ons.applying import Applier
 from regrow.cluster.create.checking import Checked
 from regrow.cluster.create.planned_stacks import (
     OF_NEW_NETWORK,
@@ -25,74 +43,129 @@ from regrow.cluster.create.planned_stacks import (
     network_stack,
     stacks_in,
 )
+from regrow.cluster.create.removing import delete_parameters
+from regrow.cluster.file.autoscaler_tags import tag_changes
 from regrow.cluster.file.cluster_spec import ClusterSpec
 from regrow.cluster.images.checks import TO_BE_BUILT
 from regrow.cluster.workloads import issuer, roles, user_data
+from regrow.cluster.workloads.identity import apply_pod_roles
 
+Sleep = Callable[[float], None]
 _RISK_OF_OPTIONS = (
     "Warning: with a wrong option, no control plane can be replaced or restored. Renew now, "
     "while you watch"
 )
 
 
-@dataclass(frozen=True)
-class StackChange:
-    """The change of one stack.
+def of_stacks(
+    spec: ClusterSpec, checked: Checked, session: Any, watch: Watch | None = None
+) -> Iterator[Change]:
+    """The order is network, snapshots, issuer, control planes, workers."""
+    formation, autoscaling = session.client("cloudformation"), session.client("autoscaling")
 
-    `stack` is its name. `action` is create, update or keep. `changes` has one line for each
-    parameter or resource that an update changes, such as `Maximum: 5 -> 10`.
-    """
-
-    stack: str
-    action: str
-    changes: tuple[str, ...] = ()
-
-    def to_data(self) -> dict[str, Any]:
-        """Return the fields as a dictionary that can be written as JSON."""
-        return asdict(self)
-
-
-def differences(
-    description: ClusterSpec, checked: Checked, cloudformation: Any, session: Any = None
-) -> Iterator[StackChange]:
-    """Compare each stack of the cluster with what the description asks for.
-
-    `checked` is the result of `check` for this description. Only the parameters and resources of
-    stacks are compared. The functions' code and settings, and the stack with the alarms, are not.
-    If the file has manifests, one more entry stands for them. With a `session`, this also looks for
-    parts that were deleted outside CloudFormation.
-    """
-    for planned in _stacks(description, checked, cloudformation):
-        name = names.stack(description.name, planned.part)
-        stack = standing(name, cloudformation)
-        protects = planned.parameters.get(PROTECT) == "yes" and not is_protected(stack)
-        notes = what_protection_adds(description.name) if protects else ()
-        if group := planned.parameters.get("GroupName"):
-            notes += (*_of_zones(group, stack, planned, checked), *checked.tag_changes[group])
-        if stack is None:
-            yield StackChange(name, "create", notes + tuple(_as_read(planned, checked)))
-            continue
-        changes = _changes(name, stack, planned, cloudformation) + notes
-        changes += tuple(changed_tags(stack, checked.rules.tags))
-        template = planned.template.read_text() if session else None
-        lost = lost_parts(cloudformation, stack, template, session)
-        if session and planned.part == issuer.PART:
-            changes += _of_issuer_files(planned.parameters["BucketName"], session)
-        has_changes = changes or any(one.action is not Action.CHECK for one in lost)
-        changes += tuple(f"{one.action} {one.subject}: {'; '.join(one.details)}" for one in lost)
-        yield StackChange(name, "update" if has_changes else "keep", changes)
-    if checked.issuer:
-        yield _of_pod_roles(description, checked, cloudformation)
-    if description.manifests:
-        action = "update" if checked.manifest_changes else "keep"
-        yield StackChange(
-            "manifests", "create" if checked.new else action, checked.manifest_changes
+    def make(planned: PlannedStack, say: Say) -> None:
+        is_cluster = planned.part == "cluster"
+        # A new cluster would otherwise wait for an earlier one of that name.
+        if is_cluster and checked.new:
+            delete_parameters(spec.name, session.client("ssm"), say)
+        if "Maximum" in planned.parameters:
+            allow_fewer(autoscaling, planned.group, most=int(planned.parameters["Maximum"]))
+        ensure_stack(
+            formation,
+            names.stack(spec.name, planned.part),
+            planned.template.read_text(),
+            planned.parameters,
+            say,
+            tags=checked.rules.tags,
+            session=session,
+            autoscaling=autoscaling,
+            watch=watch if is_cluster else None,
         )
 
+    for planned in _stacks(spec, checked, session):
+        name = names.stack(spec.name, planned.part)
+        subject, stack = f"stack {name}", standing(name, formation)
+        protects = planned.parameters.get(PROTECT) == "yes" and not is_protected(stack)
+        notes = what_protection_adds(spec.name) if protects else ()
+        if group := planned.parameters.get("GroupName"):
+            notes += tuple(_of_zones(group, stack, planned, checked))
+        if stack is None:
+            details = (*notes, *_as_read(planned, checked))
+            yield Change(Action.CREATE, subject, partial(make, planned), details)
+            continue
+        yield from lost_parts(formation, stack, planned.template.read_text(), session)
+        if planned.group:
+            yield from launch_changes(autoscaling, planned.group)
+        details = (*_changes(name, stack, planned, formation), *notes)
+        details += tuple(changed_tags(stack, checked.rules.tags))
+        if stack["StackStatus"] not in STABLE:
+            details += (f"the stack is {stack['StackStatus']}",)
+        update = Change(Action.UPDATE, subject, partial(make, planned), details)
+        yield update if details else Change.keeping(subject)
 
-def _of_issuer_files(bucket: str, session: Any) -> tuple[str, ...]:
-    has_files = read_or_unknown(lambda: PartsClient(session.client).has_issuer_files(bucket))
-    return (f"publish the missing public files in {bucket}",) if has_files is False else ()
+
+def of_groups(spec: ClusterSpec, session: Any) -> Iterator[Change]:
+    """These need the functions, which let machines join. The autoscaler's tags follow the size."""
+    autoscaling = session.client("autoscaling")
+    count = int((defaults(template_files.CLUSTER) | spec.cluster)["ControlPlaneCount"])
+    yield from size_changes(autoscaling, names.group(spec.name), least=1, wanted=count)
+    for group, given in spec.workers.items():
+        name, workers = names.group(spec.name, group), defaults(template_files.WORKERS) | given
+        yield from size_changes(
+            autoscaling,
+            name,
+            least=int(workers["Minimum"]),
+            wanted=int(workers["DesiredCount"]),
+            is_autoscaled=group in spec.autoscaled,
+        )
+        yield from tag_changes(spec.name, name, spec.autoscaler_tags(group), autoscaling)
+
+
+def of_manifests(
+    spec: ClusterSpec, checked: Checked, session: Any, sleep: Sleep, *, of_pod_network: bool
+) -> Iterator[Change]:
+    """Only a control plane knows whether a restore has taken a manifest back, so it is asked."""
+    network = [spec.pod_network.source] if spec.pod_network else []
+    sources = network if of_pod_network else spec.add_ons
+    lines = [
+        line
+        for line in checked.manifest_changes
+        if any(line.endswith(str(source)) for source in network) is of_pod_network
+    ]
+
+    def make(say: Say) -> None:
+        applier = Applier(spec.name, session, say, sleep=sleep)
+        if not of_pod_network:
+            applier.forget_after(len(sources))
+        applier.apply(sources)
+
+    if sources or lines:
+        action = Action.CREATE if checked.new else Action.UPDATE if lines else Action.CHECK
+        yield Change(action, "manifests", make, lines)
+
+
+def of_pod_roles(
+    spec: ClusterSpec, checked: Checked, session: Any, sleep: Sleep
+) -> Iterator[Change]:
+    """This step also publishes the issuer's files, and applies the admission policy."""
+    if not checked.issuer:
+        return
+    formation, wanted = session.client("cloudformation"), spec.workloads.roles
+    name = names.stack(spec.name, roles.PART)
+    subject, make = f"stack {name}", partial(apply_pod_roles, spec, session, sleep=sleep)
+    stack = standing(name, formation)
+    if stack is None:
+        details = [f"role of {one.service_account}" for one in wanted]
+        yield Change(Action.CREATE, subject, make, details)
+        return
+    template = roles.template(spec.name, checked.issuer, wanted, checked.rules)
+    changes = stack_changes(name, stack, template, {}, formation, checked.rules.tags)
+    details = [line for change in changes for line in change.details]
+    if bucket := issuer.bucket_of(checked.issuer):
+        has_files = read_or_unknown(lambda: PartsClient(session.client).has_issuer_files(bucket))
+        if has_files is False:
+            details.append(f"publish the missing public files in {bucket}")
+    yield Change(Action.UPDATE if details else Action.CHECK, subject, make, details)
 
 
 def _as_read(planned: PlannedStack, checked: Checked) -> Iterator[str]:
@@ -116,19 +189,6 @@ def _of_zones(
                 "Warning: Auto Scaling replaces the group's workers in other zones, and their EBS "
                 "volumes cannot follow"
             )
-
-
-def _of_pod_roles(description: ClusterSpec, checked: Checked, formation: Any) -> StackChange:
-    name, wanted = names.stack(description.name, roles.PART), description.workloads.roles
-    stack = standing(name, formation)
-    if stack is None:
-        return StackChange(
-            name, "create", tuple(f"role of {one.service_account}" for one in wanted)
-        )
-    template = roles.template(description.name, checked.issuer, wanted, checked.rules)
-    for change in stack_changes(name, stack, template, {}, formation, checked.rules.tags):
-        return StackChange(name, "update", tuple(change.details))
-    return StackChange(name, "keep")
 
 
 def _changes(
@@ -156,27 +216,15 @@ def _changes(
     )
 
 
-def _stacks(
-    description: ClusterSpec, checked: Checked, cloudformation: Any
-) -> Iterator[PlannedStack]:
-    """Yield the stacks to compare, in the order in which `create` makes them.
-
-    If the network does not exist yet, a placeholder stands for the ids of its subnets. The
-    remediator's stack comes last, with only the parameters that the file gives.
-
-    `stacks_in` gives the stacks in between: the snapshots, the cluster and each group of workers.
-    """
-    subnets = description.subnets
+def _stacks(spec: ClusterSpec, checked: Checked, session: Any) -> Iterator[PlannedStack]:
+    subnets, vpc = spec.subnets, checked.vpc
     if not subnets:
-        yield network_stack(description, checked)
-        network_stack_name = names.stack(description.name, "network")
-        network = standing(network_stack_name, cloudformation)
-        network_outputs = outputs(network or {})
-        subnets = tuple(network_outputs.get("SubnetIds", OF_NEW_NETWORK).split(","))
-    deployed = parameters_of(
-        standing(names.stack(description.name, "cluster"), cloudformation) or {}
-    )
-    vpc = checked.vpc or {"VpcId": deployed.get("VpcId", OF_NEW_NETWORK)}
-    yield from stacks_in(subnets, vpc, description, checked)
-    listeners = description.listeners.parameters() | description.rules.parameters()
-    yield PlannedStack("remediator", template_files.REMEDIATOR, listeners)
+        yield (planned := network_stack(spec, checked))
+        network = standing(names.stack(spec.name, "network"), session.client("cloudformation"))
+        subnets, vpc_id = (OF_NEW_NETWORK,), OF_NEW_NETWORK
+        if made := outputs(network or {}).get("SubnetIds"):
+            subnets = tuple(made.split(","))
+            (first,) = session.client("ec2").describe_subnets(SubnetIds=[subnets[0]])["Subnets"]
+            vpc_id = first["VpcId"]
+        vpc = {"VpcId": vpc_id, "VpcCidr": planned.parameters["Cidr"]}
+    yield from stacks_in(subnets, vpc, spec, checked)

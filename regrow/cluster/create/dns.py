@@ -17,10 +17,11 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from functions.domain.printable import printable
 from infra.node.upgrade_control_plane import OWN_API
-from regrow.aws.shell import Shell, wait_for
+from regrow.aws.groups import control_planes
+from regrow.aws.shell import Shell
+from regrow.aws.waiting import wait_for
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
-from regrow.deploy.cluster_roles import control_planes
 
 BUDGET = "regrow-coredns"
 _BUDGET = {

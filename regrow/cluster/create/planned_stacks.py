@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from regrow.aws import template_files
+from regrow.aws import names, template_files
 from regrow.aws.backups import PROTECT
 from regrow.aws.template_files import defaults
 from regrow.cluster.create.checking import Checked
@@ -86,5 +86,5 @@ def _planned(
         "EcrRepositories": ",".join(description.workloads.repositories),
     }
     parameters |= {name: value for name, value in shared.items() if name in parameters}
-    name = f"regrow-{description.name}-{group}" if group else ""
+    name = names.group(description.name, group) if group else ""
     return PlannedStack(part, template, {**parameters, **given}, name)

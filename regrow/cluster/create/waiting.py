@@ -13,9 +13,10 @@ from functions.domain.durations import duration_text
 from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from regrow import PROJECT
 from regrow.aws import names
+from regrow.aws.groups import Group
 from regrow.aws.reports import failed_launch
 from regrow.basics.progress import Say
-from regrow.cluster.create.boots import Boots, Group, booting
+from regrow.cluster.create.boots import Boots, booting
 from regrow.errors import NotReadError, UserMustActError, aws_errors
 from regrow.installation import Account, Installation
 
@@ -57,7 +58,7 @@ class Readiness:
             nodes=nodes,
             wanted_nodes=sum(desired.values()),
             voters=sum(member["answers"] and not member["learner"] for member in members),
-            wanted_voters=desired.get(f"regrow-{cluster}-control-plane", 1),
+            wanted_voters=desired.get(names.group(cluster), 1),
             # If the table cannot be read, this field is a mapping with the reason.
             has_snapshot=isinstance(control_plane.get("snapshot_at"), str),
         )
@@ -186,7 +187,9 @@ class Waiter:
         sqs = self._clients["sqs"]
         request = ReconcileRequest(ALL_CONTROL_PLANES, "regrow create waits for the first snapshot")
         sqs.send_message(
-            QueueUrl=sqs.get_queue_url(QueueName=f"regrow-{self._cluster}-pass.fifo")["QueueUrl"],
+            QueueUrl=sqs.get_queue_url(QueueName=names.resource(self._cluster, "pass.fifo"))[
+                "QueueUrl"
+            ],
             MessageBody=request.to_json(),
             MessageGroupId=request.message_group,
             MessageDeduplicationId=str(uuid4()),

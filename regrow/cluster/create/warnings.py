@@ -11,7 +11,7 @@ from botocore.exceptions import ClientError
 from functions.clients.state_store import StateStore
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.zones import zone_warning
-from regrow.aws import template_files
+from regrow.aws import names, template_files
 from regrow.aws.lookups import if_allowed
 from regrow.aws.template_files import defaults
 from regrow.aws.way_out import endpoint_warnings
@@ -94,7 +94,7 @@ def ebs_key_warnings(ec2: Any, kms: Any) -> list[str]:
 
 def expiry_warnings(cluster: str, dynamodb: Any, now: datetime) -> list[str]:
     """Read the dates that the functions of an existing cluster have stored."""
-    upkeep = read_or_unknown(StateStore(dynamodb, table=f"regrow-{cluster}").upkeep)
+    upkeep = read_or_unknown(StateStore(dynamodb, table=names.table(cluster)).upkeep)
     if isinstance(upkeep, Unknown):
         return [f"The dates of the certificates were not read: {upkeep.reason}"]
     if upkeep and (first := upkeep.ending_soon(now)):

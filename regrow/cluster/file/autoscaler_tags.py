@@ -6,10 +6,12 @@ Source: cluster-autoscaler/cloudprovider/aws/README.md in kubernetes/autoscaler.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from functions.domain.printable import excerpt
+from regrow.aws.groups import group_named
+from regrow.basics.changes import Action, Change, old_and_new
 from regrow.basics.progress import Say
 
 OWNER_TAG = "regrow:autoscaler"
@@ -39,31 +41,28 @@ def too_long_keys(path: str, parameters: Mapping[str, str]) -> list[str]:
     ]
 
 
-def replaced_tags(
-    cluster: str, group: str, wanted: Mapping[str, str], autoscaling: Any
-) -> dict[str, str]:
-    """Return the group's present tags that `wanted` replaces. A new group has none."""
-    answer = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[group])
-    tags = {tag["Key"]: tag["Value"] for one in answer["AutoScalingGroups"] for tag in one["Tags"]}
+def tag_changes(
+    cluster: str, name: str, wanted: Mapping[str, str], autoscaling: Any
+) -> Iterator[Change]:
+    """`wanted` is empty for a group without `autoscaler = true`."""
+    group = group_named(name, autoscaling)
+    tags = {tag["Key"]: tag["Value"] for tag in group["Tags"]} if group else {}
     if not wanted and OWNER_TAG not in tags:
-        return {}
-    return {
+        return
+    present = {
         key: value
         for key, value in tags.items()
         if key in wanted_tags(cluster, {}) or key.startswith((_LABEL, _TAINT))
     }
 
+    def make(_: Say) -> None:
+        of_group = {"ResourceId": name, "ResourceType": "auto-scaling-group"}
+        if new := [key for key, value in wanted.items() if present.get(key) != value]:
+            added = [{"Key": key, "Value": wanted[key], "PropagateAtLaunch": False} for key in new]
+            autoscaling.create_or_update_tags(Tags=[of_group | tag for tag in added])
+        if old := sorted(present.keys() - wanted.keys()):
+            autoscaling.delete_tags(Tags=[of_group | {"Key": key} for key in old])
 
-def ensure_tags(
-    cluster: str, group: str, wanted: Mapping[str, str], autoscaling: Any, say: Say
-) -> None:
-    """`wanted` is empty for a group without `autoscaler = true`."""
-    present = replaced_tags(cluster, group, wanted, autoscaling)
-    of_group = {"ResourceId": group, "ResourceType": "auto-scaling-group"}
-    if new := [key for key, value in wanted.items() if present.get(key) != value]:
-        say(f"group {group} gets {len(new)} tags for the Cluster Autoscaler")
-        tags = [{"Key": key, "Value": wanted[key], "PropagateAtLaunch": False} for key in new]
-        autoscaling.create_or_update_tags(Tags=[of_group | tag for tag in tags])
-    if old := sorted(present.keys() - wanted.keys()):
-        say(f"group {group} loses {len(old)} tags for the Cluster Autoscaler")
-        autoscaling.delete_tags(Tags=[of_group | {"Key": key} for key in old])
+    if present != wanted:
+        details = [f"tag {line}" for line in old_and_new(present, wanted)]
+        yield Change(Action.UPDATE, f"group {name}", make, details)

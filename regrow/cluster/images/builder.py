@@ -13,9 +13,10 @@ from botocore.exceptions import ClientError
 from functions.domain.printable import printable
 from regrow.aws.instance_types import refuse_free_plan, refuse_unfit_types
 from regrow.aws.lookups import if_allowed
-from regrow.aws.shell import Job, ScriptError, Shell, wait_for
+from regrow.aws.shell import Job, ScriptError, Shell
 from regrow.aws.stack import Stack, ensure_stack, outputs, parameters_of, remove_stack, stable_stack
 from regrow.aws.template_files import INFRA
+from regrow.aws.waiting import wait_for
 from regrow.aws.zones import choose_zones
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say

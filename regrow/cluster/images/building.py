@@ -13,8 +13,9 @@ from botocore.exceptions import BotoCoreError, ClientError
 from functions.domain.printable import printable
 from functions.domain.resources import VERSION_TAG
 from regrow.aws import image_features, trial_names
-from regrow.aws.shell import Job, wait_for
+from regrow.aws.shell import Job
 from regrow.aws.stack import remove_stack, tag_list
+from regrow.aws.waiting import wait_for
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
 from regrow.cluster.file.builder import SYSTEMS, ImageSpec, stock_parameter

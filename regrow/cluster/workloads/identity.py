@@ -8,8 +8,10 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from regrow.aws import names
-from regrow.aws.shell import Shell, wait_for
+from regrow.aws.groups import control_planes
+from regrow.aws.shell import Shell
 from regrow.aws.stack import describe, ensure_stack, parameters_of, remove_stack, standing
+from regrow.aws.waiting import wait_for
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
 from regrow.cluster.add_ons.applying import Applier
@@ -19,7 +21,6 @@ from regrow.cluster.file.workloads import OFF
 from regrow.cluster.images.checks import minor_of_image
 from regrow.cluster.workloads import admission, issuer, roles
 from regrow.cluster.workloads.user_data import deployed_options
-from regrow.deploy.cluster_roles import control_planes
 
 _KEY_WITHIN_S = 600.0
 _POLICY_COUNTS_AFTER_S = 3.0

@@ -44,7 +44,7 @@ def choose_url(cluster: str, wanted: Workloads, deployed: str, session: Any, say
     refuse_blocked_buckets(session, say)
     formation = session.client("cloudformation")
     earlier = parameters_of(describe(formation, names.stack(cluster, PART)) or {})
-    bucket = earlier.get("BucketName", f"regrow-{cluster}-issuer-{secrets.token_hex(8)}")
+    bucket = earlier.get("BucketName", names.resource(cluster, f"issuer-{secrets.token_hex(8)}"))
     region = formation.meta.region_name
     return f"https://{bucket}.s3.{region}.{domain_of(region)}"
 

@@ -9,6 +9,7 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
+from regrow.aws import names
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.template_files import INFRA, LARGEST_BYTES, with_long_names
 from regrow.basics.errors import DeploymentError
@@ -37,7 +38,7 @@ def template(cluster: str, url: str, roles: Sequence[PodRole], rules: AccountRul
         "Denials": {
             "Type": "AWS::IAM::ManagedPolicy",
             "Properties": {
-                "ManagedPolicyName": f"regrow-{cluster}-pod-denials",
+                "ManagedPolicyName": names.resource(cluster, "pod-denials"),
                 "PolicyDocument": denials,
             },
         },
@@ -80,7 +81,7 @@ def _role(cluster: str, provider: str, role: PodRole) -> dict[str, Any]:
         "Condition": {"StringEquals": {f"{provider}:{key}": one for key, one in claims.items()}},
     }
     return {
-        "RoleName": f"{f'regrow-{cluster}-pod-{name}'[:51]}-{_digest(cluster, role)}",
+        "RoleName": f"{names.resource(cluster, f'pod-{name}')[:51]}-{_digest(cluster, role)}",
         "AssumeRolePolicyDocument": {"Version": "2012-10-17", "Statement": [trust]},
         "ManagedPolicyArns": [{"Ref": "Denials"}, *role.arns],
         "Policies": [

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 
+from regrow.aws import names
 from regrow.deploy.monitoring.limits import Limit
 
 OF_MACHINES = "Regrow/Machines"
@@ -60,7 +61,7 @@ def metric_of(limit: Limit, cluster: str) -> Metric:
     """
     if limit.name in _AWS_METRICS:
         namespace, name, dimension, ending = _AWS_METRICS[limit.name]
-        resource_name = f"regrow-{cluster}-{ending}"
+        resource_name = names.resource(cluster, ending)
         return Metric(namespace, name, {dimension: resource_name})
     function = _NOT_BY_THE_SWEEP.get(limit.name, "sweep")
     service = f"regrow-{function}"

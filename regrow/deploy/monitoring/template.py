@@ -10,6 +10,7 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
+from regrow.aws import names
 from regrow.deploy.monitoring.dashboard import dashboard
 from regrow.deploy.monitoring.limits import MACHINES_REPORT_EACH_MIN, Limit
 from regrow.deploy.monitoring.metrics import OF_FUNCTIONS, metric_of, worst_of_machines
@@ -39,7 +40,7 @@ def template(
     resources["Dashboard"] = {
         "Type": "AWS::CloudWatch::Dashboard",
         "Properties": {
-            "DashboardName": f"regrow-{cluster}",
+            "DashboardName": names.table(cluster),
             "DashboardBody": json.dumps(body, separators=(",", ":")),
         },
     }
@@ -56,7 +57,7 @@ def alarm_name(limit: Limit, cluster: str) -> str:
     """Return a name such as `regrow-mine-nodes-not-ready` for the limit `NodesNotReady`."""
     hyphenated = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "-", limit.name)
     name = hyphenated.lower()
-    return f"regrow-{cluster}-{name}"
+    return names.resource(cluster, name)
 
 
 def _alarm(limit: Limit, cluster: str, topic_arn: str) -> dict[str, Any]:

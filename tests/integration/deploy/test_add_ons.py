@@ -15,9 +15,9 @@ from regrow.basics.errors import DeploymentError
 from regrow.cli import main
 from regrow.cluster.create.checking import check
 from regrow.cluster.create.creating import make_stacks
-from regrow.cluster.create.differences import differences
 from regrow.cluster.create.warnings import ebs_key_warnings
 from regrow.cluster.file.cluster_spec import ClusterSpec
+from tests.integration.deploy.comparing import compared
 from tests.integration.deploy.conftest import Site, World
 from tests.integration.deploy.test_create import described, stacks
 from tests.unit.deploy.test_network_pods import OF_FLANNEL, workload
@@ -132,9 +132,8 @@ def test_a_cluster_gets_its_pod_subnet_only_at_its_creation(world: World) -> Non
     spec = with_network(site, "pods")
     make_stacks(spec, site.session, print)
     assert boot_options(site, "pods")[-2:] == ["--pod-subnet", "10.244.0.0/16"]
-    checked = check(spec, site.session, print)
-    *_, manifests = differences(spec, checked, site.client("cloudformation"))
-    assert (manifests.action, manifests.changes) == ("update", (f"applies {spec.manifests[0]}",))
+    *_, manifests = compared(spec, site.session)
+    assert (manifests.action, manifests.changes) == ("update", [f"applies {spec.manifests[0]}"])
     for changed in (with_network(site, "pods", "10.245.0.0/16"), described(site, "pods")):
         with pytest.raises(DeploymentError, match=r"10\.244\.0\.0/16 in the existing cluster"):
             check(changed, site.session, print)

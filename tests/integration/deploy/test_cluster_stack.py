@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from lab.cloud.account import add_nat_gateway
-from regrow.cluster.create.creating import allow_scaling, make_stacks, remove
+from regrow.cluster.create.creating import allow_scaling, make_stacks
+from regrow.cluster.create.removing import remove
 from regrow.cluster.file.cluster_spec import parse_spec
 from tests.integration.deploy.conftest import World
 from tests.lab.cloud.machines.rig import eventually

@@ -20,12 +20,14 @@ from regrow.basics.changes import NOTHING_TO_CHANGE
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Progress
 from regrow.cluster.create.checking import check
-from regrow.cluster.create.creating import Created, create, make_stacks, remove, table
-from regrow.cluster.create.differences import differences
+from regrow.cluster.create.creating import Created, create, make_stacks, table
 from regrow.cluster.create.given_subnets import vpc_of
 from regrow.cluster.create.planned_stacks import network_stack
+from regrow.cluster.create.previewing import Preview, as_text
+from regrow.cluster.create.removing import remove
 from regrow.cluster.file.cluster_spec import ClusterSpec, parse_spec
 from regrow.cluster.images.checks import image_of
+from tests.integration.deploy.comparing import compared
 from tests.integration.deploy.conftest import Site, World
 from tests.lab.cloud.machines.rig import eventually
 
@@ -184,9 +186,9 @@ def test_create_is_repeatable_and_an_upgrade_keeps_open_cases(
     fitting = {
         line.split()[1].removeprefix("regrow-whole-")
         for line in told.lines
-        if line.endswith(" is up to date")
+        if line.startswith("stack ") and line.endswith(" is up to date")
     }
-    assert fitting == set(stacks(site, "whole")) - {"remediator", "monitoring", "upkeep"}
+    assert fitting == set(stacks(site, "whole")) - {"monitoring", "upkeep"}
     assert fitting > {"network", "snapshots", "cluster", "workers-worker"}
     assert NOTHING_TO_CHANGE in told.lines
     assert functions(site, "whole") == found
@@ -437,7 +439,7 @@ def test_an_update_resumes_launches_that_regrow_suspended_but_not_those_of_the_o
     ]
     suspended = {one["AutoScalingGroupName"] for one in groups if one["SuspendedProcesses"]}
     assert suspended == {theirs}
-    assert [line.split()[1] for line in said if line.startswith("group ")] == [ours]
+    assert [line.split()[1] for line in said if line.startswith("group ")] == [f"{ours}:"]
     assert not any(
         tag["Key"].startswith("regrow:launch-suspended") for one in groups for tag in one["Tags"]
     )
@@ -550,18 +552,29 @@ def test_an_existing_cluster_keeps_its_network_and_control_planes(world: World) 
 def test_planned_changes_are_listed_and_nothing_is_changed(world: World) -> None:
     site = world.site
 
-    def compared(description: ClusterSpec) -> dict[str, tuple[str, tuple[str, ...]]]:
-        checked = check(description, site.session, lambda _: None)
-        found = differences(description, checked, site.client("cloudformation"))
+    def entries(description: ClusterSpec) -> dict[str, tuple[str, list[str]]]:
+        found = (one for one in compared(description, site.session) if " " not in one.stack)
         return {one.stack.removeprefix("regrow-known-"): (one.action, one.changes) for one in found}
 
     first = described(site, "known")
-    parts = ["network", "snapshots", "cluster", "workers-worker", "workers-batch", "remediator"]
-    assert compared(first) == dict.fromkeys(parts, ("create", ()))
+    parts = ["network", "snapshots", "cluster", "workers-worker", "workers-batch"]
+    assert entries(first) == {part: ("create", []) for part in parts}
     assert stacks(site, "known") == {}
     make_stacks(first, site.session, lambda _: None)
-    assert compared(first) == dict.fromkeys(parts[:-1], ("keep", ())) | {
-        "remediator": ("create", ())
-    }
+    assert entries(first) == {part: ("keep", []) for part in parts}
     larger = described(site, "known", workers={"worker": {"disk_gib": 50}, "batch": SPOT})
-    assert compared(larger)["workers-worker"] == ("update", ("VolumeSizeGiB: 30 -> 50",))
+    assert entries(larger)["workers-worker"] == ("update", ["VolumeSizeGiB: 30 -> 50"])
+
+
+def test_a_login_that_may_not_read_functions_still_gets_a_diff_of_the_stacks(world):
+    site = world.site
+    spec = described(site, "reader", workers={"worker": {}})
+    made(site, spec)
+
+    def refuse(**_):
+        raise ClientError({"Error": {"Code": "AccessDeniedException"}}, "GetFunctionConfiguration")
+
+    site.session.events.register("before-call.lambda", refuse)
+    entries = Preview(spec, site.session).entries()
+    assert {one.action for one in entries} == {"keep"}
+    assert "settings and limits were not compared" in as_text(entries)

@@ -11,7 +11,7 @@ import pytest
 from lab.paths import CHECKOUT
 from regrow.basics.errors import DeploymentError
 from regrow.basics.version import DOWNGRADE_VARIABLE, VERSION_VARIABLE, version_of
-from regrow.cluster.create.creating import worker_stacks
+from regrow.cluster.create.removing import worker_stacks
 from regrow.deploy.deploying import deploy
 from regrow.deploy.previous import read_previous
 from tests.integration.deploy.test_create import described, made

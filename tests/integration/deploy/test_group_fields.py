@@ -11,8 +11,8 @@ from lab.cloud.account import add_nat_gateway
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.create.checking import check
 from regrow.cluster.create.creating import allow_scaling, make_stacks
-from regrow.cluster.create.differences import differences
 from regrow.cluster.file.cluster_spec import ClusterSpec, parse_spec
+from tests.integration.deploy.comparing import compared
 from tests.integration.deploy.conftest import Site, World
 from tests.integration.deploy.test_create import capacity, described
 
@@ -29,8 +29,12 @@ def applied(site: Site, spec: ClusterSpec) -> dict[str, Any]:
 
 
 def plan(site: Site, spec: ClusterSpec) -> list[str]:
-    stacks = differences(spec, check(spec, site.session, print), site.client("cloudformation"))
-    return [line for stack in stacks if "-workers-" in stack.stack for line in stack.changes]
+    stacks = compared(spec, site.session)
+    return [line for stack in stacks if _is_of_workers(stack.stack) for line in stack.changes]
+
+
+def _is_of_workers(name: str) -> bool:
+    return "-workers-" in name or (name.startswith("group ") and "control-plane" not in name)
 
 
 def zones(group: Any) -> str:

@@ -18,9 +18,10 @@ from regrow.aws.template_files import REMEDIATOR
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.create.checking import check
 from regrow.cluster.create.creating import make_stacks
-from regrow.cluster.create.differences import differences
 from regrow.cluster.file.cluster_spec import parse_spec
 from regrow.cluster.workloads import issuer
+from regrow.cluster.workloads.identity import make_roles
+from tests.integration.deploy.comparing import compared
 from tests.integration.deploy.conftest import Site, World
 from tests.lab.cloud.access.test_pod_roles import PUBLIC
 
@@ -121,13 +122,14 @@ def test_diff_names_lost_buckets_and_create_makes_them_again(world: World) -> No
     spec = parse_spec(file | {"back_up_authorities": True})
     make_stacks(spec, site.session, print)
     url = check(spec, site.session, print).issuer
-    issuer.publish("lost", url, PUBLIC, site.session)
+    make_roles(spec, PUBLIC, site.session, print)
     public = issuer.bucket_of(url)
 
     def diff() -> str:
-        checked, formation = check(spec, site.session, print), site.client("cloudformation")
-        found = differences(spec, checked, formation, site.session)
-        return "\n".join(f"{one.action} {line}" for one in found for line in one.changes)
+        found = [one for one in compared(spec, site.session) if not one.stack.startswith("group ")]
+        return "\n".join(
+            f"{one.action} {one.stack}: {line}" for one in found for line in one.changes
+        )
 
     def settings() -> list[Any]:
         return [
@@ -143,12 +145,14 @@ def test_diff_names_lost_buckets_and_create_makes_them_again(world: World) -> No
     assert diff() == ""
     for key in ISSUER_FILES:
         s3.delete_object(Bucket=public, Key=key)
-        assert diff() == f"update publish the missing public files in {public}"
+        assert (
+            diff() == f"update regrow-lost-pod-roles: publish the missing public files in {public}"
+        )
     for bucket in (BUCKET, public):
         # moto would give the tags to the next bucket of this name.
         s3.delete_bucket_tagging(Bucket=bucket)
         s3.delete_bucket(Bucket=bucket)
-        assert f"update create bucket {bucket}" in diff()
+        assert f"create bucket {bucket}" in diff()
 
     with pytest.raises(DeploymentError, match=f"bucket {BUCKET} .*PutBucketPolicy"):
         make_stacks(spec, denying("PutBucketPolicy"), print)
@@ -160,7 +164,7 @@ def test_diff_names_lost_buckets_and_create_makes_them_again(world: World) -> No
     said: list[str] = []
     key = kms.describe_key(KeyId="alias/regrow-lost-backups")["KeyMetadata"]["KeyId"]
     kms.disable_key(KeyId=key)
-    assert diff().startswith(f"keep check KMS key {key}: it is Disabled")
+    assert diff().startswith(f"keep KMS key {key}: it is Disabled")
     kms.schedule_key_deletion(KeyId=key)
     make_stacks(spec, site.session, said.append)
     assert f"aws kms cancel-key-deletion --key-id {key}" in " ".join(said)

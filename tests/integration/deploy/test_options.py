@@ -13,7 +13,7 @@ from tests.integration.deploy.test_add_ons import tag_as_new
 
 RELEASED = checkout_of("80c4c5e1")
 MAKE = """import boto3
-from regrow.cluster.file.cluster_spec import parse_spec
+from infra.cluster.cluster_spec import parse_spec
 from infra.create import make_stacks
 make_stacks(parse_spec({}), boto3.Session(), print)"""
 

@@ -6,13 +6,21 @@ The tests follow one installation through its life, so they run in the order of 
 from __future__ import annotations
 
 import json
+import re
+import tomllib
 from collections.abc import Iterator
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import Path
 
 import boto3
 import pytest
 
+from functions.clients.autoscaling import AutoScalingClient
+from functions.domain.resources import VERSION_TAG
+from regrow.aws import image_features
+from regrow.aws.stack import tag_list
+from regrow.aws.template_files import INFRA
 from regrow.basics.version import RELEASE
 from tests.integration.deploy.computer import Computer, computer, copy_of_regrow
 from tests.integration.deploy.history import commit_at
@@ -195,3 +203,180 @@ def test_an_older_command_heals_without_building_and_downgrades_only_with_the_fl
         plan = colleague.runs_as_planned(f"{INSTALL} --allow-downgrade")
     assert "sha256 of the code: " in plan
     assert user.code().isdisjoint(code)
+
+
+# Each change of the cluster's file builds on those before it. None stands for the second image.
+CHANGED_FIELDS = {
+    "restore": "survivor",
+    "back_up_authorities": True,
+    "survive_zones": True,
+    "image": None,
+    "health_check_interval_s": 20,
+    "pod_cidr": "10.244.0.0/16",
+    "ecr": ["arn:aws:ecr:us-east-1:123456789012:repository/shop"],
+    "tell.email": "ops@example.org",
+    "tell.slack": "https://hooks.slack.com/services/T0/B0/secret",
+    "tell.webhook": "https://example.org/regrow",
+    "account.permissions_boundary": "arn:aws:iam::123456789012:policy/boundary",
+    "account.tags": {"team": "web"},
+    "network.zones": 3,
+    "control_planes.count": 3,
+    "control_planes.instance_type": "m5.large",
+    "control_planes.disk_gib": 40,
+    "control_planes.launch_hook_timeout_s": 2400,
+    "control_planes.terminate_hook_timeout_s": 700,
+    "control_planes.renew_window": "Sun 02:00-06:00 UTC",
+    "control_planes.max_age": "180d",
+    "control_planes.api_server": {"event-ttl": "2h"},
+    "workers.worker.count": 1,
+    "workers.worker.minimum": 1,
+    "workers.worker.maximum": 5,
+    "workers.worker.instance_types": ["m5.large", "m5a.large"],
+    "workers.worker.disk_gib": 40,
+    "workers.worker.launch_hook_timeout_s": 900,
+    "workers.worker.terminate_hook_timeout_s": 700,
+    "workers.worker.zones": ["a", "b"],
+    "workers.worker.autoscaler": True,
+    "workers.worker.renew_window": "Sat 02:00-06:00 UTC",
+    "workers.worker.max_age": "30d",
+    "workers.worker.renew_percent": 10,
+    "workers.worker.kubelet": {"maxPods": 60},
+    "workers.worker.files": {"limits": "1"},
+    "workers.worker.before_join": "tune.sh",
+    "workers.batch.count": 0,
+    "workers.batch.instance_types": ["m5.large"],
+    "workers.batch.on_demand_percent": 0,
+    "workers.batch.labels": {"pool": "batch"},
+    "workers.batch.taints": ["pool=batch:NoSchedule"],
+    "settings.REGROW_MODE": "observe",
+    "limits.machine": {"DiskUsedPercent": {"above": 93}},
+    "network.way_out": "endpoints",
+}
+REFUSED_FIELDS = {
+    "api_address": "10.60.0.20",
+    "kubernetes": "1.37",
+    "network.cidr": "10.61.0.0/16",
+    "account.role_path": "/platform/",
+    "pod_network": {"name": "other", "text": "{apiVersion: v1, kind: A, metadata: {name: a}}"},
+    "pod_issuer_url": "https://oidc.example.org/mine",
+    "pod_roles": [{"service_account": "shop/api", "policies": []}],
+}
+# Only a real control plane lets `create` finish these. The drills `recipes` and `pod-roles` do that.
+PLANNED_FIELDS = {
+    "name": "other",
+    "add_ons": [{"text": "{apiVersion: v1, kind: A, metadata: {name: a}}"}],
+    "pod_identity": "prepare",
+}
+IDLE_FIELDS = {"builder": {"system": "amazon-linux-2023"}}
+"""A file with `image` has no use for these."""
+
+
+def as_toml(value):
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{key} = {as_toml(one)}" for key, one in value.items()) + "}"
+    return f"[{', '.join(map(as_toml, value))}]" if isinstance(value, list) else json.dumps(value)
+
+
+@dataclass
+class Owner:
+    """The owner of a cluster of `regrow create`."""
+
+    user: User
+    fields: dict[str, object]
+    second_image: str
+
+    def run(self, command, exit_code, **fields):
+        file = self.user.folder / "mine.toml"
+        lines = (f"{name} = {as_toml(value)}" for name, value in (self.fields | fields).items())
+        file.write_text("\n".join(lines))
+        self.user.world.changed()
+        result = self.user.computer.run(f"{command} {file}", exit_code)
+        return result, self.user.world.changed()
+
+    def applies(self, **fields):
+        """Return the text of `diff`, if it is true before and after `create`."""
+        self.fields |= fields
+        before, changed = self.run("diff", 1)
+        assert changed == set()
+        _, changed = self.run("create", 0)
+        stacks = set(re.findall(r"(?m)^(create|update) +(regrow-\S+)$", before.stdout))
+        assert {f"{action} stack {name}" for action, name in stacks} <= changed != set()
+        self.run("diff", 0)
+        return before.stdout
+
+
+@pytest.fixture(scope="module")
+def owner(user):
+    ec2, tags = boto3.client("ec2"), tag_list({VERSION_TAG: "v1.36.3", **image_features.TAGS})
+    first, second = (ec2.register_image(Name=name)["ImageId"] for name in ("first", "second"))
+    ec2.create_tags(Resources=[first, second], Tags=tags)
+    everything = {"Effect": "Allow", "Action": "*", "Resource": "*"}
+    policy = json.dumps({"Version": "2012-10-17", "Statement": [everything]})
+    boto3.client("iam").create_policy(PolicyName="boundary", PolicyDocument=policy)
+    (user.folder / "tune.sh").write_text("true\n")
+    fields = {"name": "mine", "image": first, "network.zones": 2, "control_planes.count": 1}
+    made = Owner(user, fields | {"workers.worker.count": 0}, second)
+    assert f"REGROW_VERSION: not set -> {RELEASE}+" in made.applies()
+    return made
+
+
+def test_each_field_of_the_example_is_tried():
+    text = re.sub(r"(?m)^# (?=[a-z_]+ = )", "", (INFRA / "cluster/example.toml").read_text())
+    tried = {*CHANGED_FIELDS, *REFUSED_FIELDS, *PLANNED_FIELDS, *IDLE_FIELDS}
+
+    def untried(table, prefix=""):
+        for name, value in table.items():
+            if isinstance(value, dict) and prefix + name not in tried:
+                yield from untried(value, f"{prefix}{name}.")
+            elif prefix + name not in tried and prefix != "settings.":
+                yield prefix + name
+
+    assert list(untried(tomllib.loads(text))) == []
+
+
+@pytest.mark.parametrize("field", REFUSED_FIELDS)
+def test_diff_refuses_the_field_that_create_refuses(owner, field):
+    results = [owner.run(one, 1, **{field: REFUSED_FIELDS[field]}) for one in ("diff", "create")]
+    assert [changed for _, changed in results] == [set(), set()]
+    assert len({result.stderr.partition("Error: ")[2] for result, _ in results} - {""}) == 1
+
+
+@pytest.mark.parametrize("field", PLANNED_FIELDS)
+def test_diff_shows_a_field_that_needs_a_control_plane(owner, field):
+    result, changed = owner.run("diff", 1, **{field: PLANNED_FIELDS[field]})
+    assert changed == set()
+    assert re.search("(?m)^(create|update) ", result.stdout)
+
+
+@pytest.mark.parametrize("field", CHANGED_FIELDS)
+def test_diff_exits_with_one_until_create_has_applied_a_field(owner, field):
+    value = CHANGED_FIELDS[field]
+    text = owner.applies(**{field: owner.second_image if value is None else value})
+    shown = {
+        "restore": "REGROW_RESTORE: not set -> survivor",
+        "settings.REGROW_MODE": "REGROW_MODE: not set -> observe",
+        "limits.machine": "-> above 93 for",
+    }
+    assert shown.get(field, "") in text
+    assert "secret" not in text
+
+
+def test_create_changes_nothing_after_diff_has_exited_with_zero(owner):
+    owner.run("diff", 0, **IDLE_FIELDS)
+    assert owner.run("create", 0, **IDLE_FIELDS)[1] == set()
+
+
+def test_diff_shows_what_create_takes_back_outside_the_stacks(owner):
+    owner.user.computer.run("settings set REGROW_TELL all -c mine --yes")
+    assert "REGROW_TELL: all -> not set" in owner.applies()
+    autoscaling, group = boto3.client("autoscaling"), "regrow-mine-worker"
+    autoscaling.update_auto_scaling_group(AutoScalingGroupName=group, MinSize=0)
+    assert "MinSize: 0 -> 1" in owner.applies()
+    AutoScalingClient(autoscaling).suspend_launch(group, "", until=datetime(2040, 1, 1, tzinfo=UTC))
+    assert "it launches machines again" in owner.applies()
+
+
+def test_a_file_with_the_name_of_an_installed_cluster_changes_nothing(owner):
+    for command in ("destroy --yes", "create"):
+        result, changed = owner.run(command, 1, name="released")
+        assert ("regrow uninstall" in result.stderr, changed) == (True, set())

@@ -9,9 +9,8 @@ import pytest
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.renewal_tags import EXAMPLES, MAX_AGE_TAG, PERCENT_TAG, WINDOW_TAG
 from regrow.basics.errors import DeploymentError
-from regrow.cluster.create.checking import check
-from regrow.cluster.create.differences import differences
 from regrow.cluster.file.cluster_spec import parse_spec
+from tests.integration.deploy.comparing import compared
 from tests.integration.deploy.conftest import World
 from tests.integration.deploy.test_create import described, made
 
@@ -69,7 +68,7 @@ def test_the_plan_of_a_new_cluster_shows_how_windows_and_tags_were_read(world: W
     site = world.site
     web = {"renew_window": "sat 10pm-4am utc"}
     spec = described(site, "read", workers={"web": web}, account={"tags": {"a": {"b": "c"}}})
-    stacks = differences(spec, check(spec, site, print), site.client("cloudformation"))
+    stacks = compared(spec, site.session)
     assert [line for stack in stacks for line in stack.changes] == [
         "tag a.b: c",
         "RenewWindow: Sat 22:00-04:00 UTC",

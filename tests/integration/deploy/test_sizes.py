@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from regrow.aws.group_sizes import allow_fewer, ensure_size
+from regrow.aws.group_sizes import allow_fewer, size_changes
 from tests.integration.deploy.conftest import Site
 
 NAME = "regrow-mine-worker"
@@ -49,10 +49,15 @@ def test_a_missing_group_needs_no_change_of_its_limits(site: Site) -> None:
 
 def test_a_group_that_was_scaled_by_hand_changes_only_with_another_description(site: Site) -> None:
     autoscaling, said = a_group(site, least=0, most=20), list[str]()
-    ensure_size(autoscaling, NAME, least=1, wanted=4, say=said.append)
+
+    def apply(wanted: int) -> None:
+        for change in size_changes(autoscaling, NAME, least=1, wanted=wanted):
+            change.carry_out(said.append)
+
+    apply(wanted=4)
     assert (sizes(autoscaling), len(said)) == ((1, 4, 20), 1)
     autoscaling.set_desired_capacity(AutoScalingGroupName=NAME, DesiredCapacity=7)
-    ensure_size(autoscaling, NAME, least=1, wanted=4, say=said.append)
+    apply(wanted=4)
     assert (sizes(autoscaling), len(said)) == ((1, 7, 20), 1)
-    ensure_size(autoscaling, NAME, least=1, wanted=5, say=said.append)
+    apply(wanted=5)
     assert (sizes(autoscaling), len(said)) == ((1, 5, 20), 2)

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from functions.domain.resources import VERSION_TAG
 from regrow.basics.errors import DeploymentError
-from regrow.cluster.create.checking import check
-from regrow.cluster.create.creating import make_stacks
-from regrow.cluster.create.differences import differences
+from regrow.cluster.create.creating import allow_scaling, make_stacks
+from regrow.cluster.file.builder import ImageChoice
 from regrow.cluster.file.cluster_spec import ClusterSpec, parse_spec
-from regrow.upgrade.launch_templates import LaunchTemplates, other_version_note
+from regrow.cluster.images.versions import other_version_note
+from regrow.upgrade.launch_templates import LaunchTemplates
+from tests.integration.deploy.comparing import compared
 from tests.integration.deploy.conftest import World
 
 
@@ -34,7 +36,8 @@ def test_a_file_with_the_next_version_is_for_regrow_upgrade(world: World) -> Non
     assert other_version_note(file(kubernetes="1.37"), session) is None
     with pytest.raises(DeploymentError, match="has made no cluster next"):
         templates(image=new).plan()
-    make_stacks(file(image=old, control_planes={"count": 1}), session, lambda _: None)
+    for step in (make_stacks, allow_scaling):
+        step(file(image=old, control_planes={"count": 1}), session, print)
 
     assert "need a registry" in (other_version_note(file(image=patched), session) or "")
     assert other_version_note(file(kubernetes="1.36.3"), session) is None
@@ -47,8 +50,7 @@ def test_a_file_with_the_next_version_is_for_regrow_upgrade(world: World) -> Non
         templates(image=new, workers={"worker": {"image": patched}}).plan()
 
     unbuilt = file(kubernetes="1.37", control_planes={"count": 1})
-    checked = check(unbuilt, session, lambda _: None)
-    stacks = differences(unbuilt, checked, world.site.client("cloudformation"))
+    stacks = compared(replace(unbuilt, image_choice=ImageChoice.UPGRADE), session)
     assert {line.partition(":")[0] for stack in stacks for line in stack.changes} == {"ImageId"}
 
     upgrading = templates(image=new)

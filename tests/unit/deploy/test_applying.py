@@ -57,11 +57,6 @@ class Account:
     def client(self, _: str) -> Account:
         return self
 
-    get_waiter = client
-
-    def wait(self, **_: Any) -> None:
-        """The command has already ended."""
-
     def get_caller_identity(self) -> dict[str, str]:
         return {"Arn": "arn:aws:sts::123456789012:assumed-role/admin/me"}
 

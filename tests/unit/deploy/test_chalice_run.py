@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 from botocore.exceptions import ClientError
 
-from regrow.aws.patience import patiently
 from regrow.aws.stack import ensure_stack
+from regrow.aws.waiting import patiently
 from regrow.deploy import chalice_run
 from regrow.deploy.chalice_run import recursive_loops
 from regrow.deploy.packaging.chalice_project import Project

@@ -78,12 +78,6 @@ class Account:
         self.asked.append(machine)
         return {"Command": {"CommandId": "1"}}
 
-    def get_waiter(self, _: str) -> Account:
-        return self
-
-    def wait(self, **_: Any) -> None:
-        """Return at once, because the command has already ended."""
-
     def get_command_invocation(self, CommandId: str, InstanceId: str) -> dict[str, Any]:  # noqa: N803
         return self.becomes[InstanceId]
 

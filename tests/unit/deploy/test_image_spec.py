@@ -11,7 +11,7 @@ from botocore.exceptions import ClientError, EndpointConnectionError
 
 from infra.node.failures import NodeError
 from infra.node.prepare_image import own_sources, parse
-from regrow.aws.shell import wait_for
+from regrow.aws.waiting import wait_for
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.file.builder import ImageSpec, read_builder
 from regrow.cluster.images.scripts import preparing, pulling

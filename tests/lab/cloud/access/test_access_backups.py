@@ -15,10 +15,10 @@ from moto.iam.aws_managed_policies import aws_managed_policies_data
 
 from functions.domain.lasting_snapshots import LASTING_PREFIX, lasting_key
 from regrow.aws.backups import authorities_path, key_alias, what_stays
-from regrow.cluster.create.checking import check
-from regrow.cluster.create.creating import delete_parameters, make_stacks
-from regrow.cluster.create.differences import differences
+from regrow.cluster.create.creating import make_stacks
+from regrow.cluster.create.removing import delete_parameters
 from regrow.cluster.file.cluster_spec import ClusterSpec, parse_spec
+from tests.integration.deploy.comparing import compared
 from tests.lab.cloud.access.account import ACCOUNT, CLUSTER, IMAGE, Account, instance_arn, outcome
 
 CONTROL_PLANE, WORKER = f"regrow-{CLUSTER}-control-plane", f"regrow-{CLUSTER}-worker"
@@ -59,8 +59,7 @@ def described(account: Account, **fields: Any) -> ClusterSpec:
 
 
 def planned(account: Account, spec: ClusterSpec) -> str:
-    checked = check(spec, account, lambda _: None)
-    stacks = differences(spec, checked, account.client("cloudformation"))
+    stacks = compared(spec, account)
     return "\n".join(next(each for each in stacks if each.stack.endswith("-snapshots")).changes)
 
 

@@ -11,11 +11,12 @@ from regrow.aws import image_features
 from regrow.aws.stack import outputs, standing
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.create.checking import check
-from regrow.cluster.create.creating import allow_scaling, make_stacks, remove
-from regrow.cluster.create.differences import differences
+from regrow.cluster.create.creating import allow_scaling, make_stacks
+from regrow.cluster.create.removing import remove
 from regrow.cluster.file.cluster_spec import parse_spec
 from regrow.cluster.workloads import issuer
 from regrow.cluster.workloads.identity import make_roles
+from tests.integration.deploy.comparing import compared
 from tests.lab.cloud.access.account import CLUSTER, IMAGE, outcome
 
 KEY, OTHER_KEY = jwk.RSAKey.generate_key(2048), jwk.RSAKey.generate_key(2048)
@@ -164,7 +165,7 @@ def test_the_role_of_the_autoscaler_resizes_only_the_chosen_workers_of_its_clust
 
 
 def plan(account, spec):
-    found = differences(spec, check(spec, account, print), account.client("cloudformation"))
+    found = compared(spec, account)
     return {one.stack: one.changes for one in found if one.action == "update"}
 
 

@@ -1,0 +1,81 @@
+"""What `check`, `diff` and the plan of `create` show. Nothing in the account changes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from functions.domain.printable import printable_lines
+from regrow.basics.changes import Action, Change
+from regrow.basics.progress import Progress
+from regrow.cluster.create.cost import monthly_cost
+from regrow.cluster.create.creating import Creation
+from regrow.cluster.create.given_subnets import affordable_settings
+from regrow.cluster.create.prices import PriceList
+from regrow.cluster.create.warnings import account_warnings, expiry_warnings, warnings_about
+from regrow.cluster.file.cluster_spec import ClusterSpec
+
+
+@dataclass
+class Entry:
+    """One entry of `regrow diff`, with its released JSON fields. `stack` may name another thing."""
+
+    stack: str
+    action: str = "keep"
+    changes: list[str] = field(default_factory=list)
+
+
+def entries_of(changes: Iterable[Change]) -> list[Entry]:
+    entries: dict[str, Entry] = {}
+    for change in changes:
+        name = change.subject.removeprefix("stack ")
+        entry = entries.setdefault(name, Entry(name))
+        entry.changes += change.details
+        if change.changes_something and entry.action == Action.KEEP:
+            entry.action = change.action.value
+    return list(entries.values())
+
+
+def as_text(entries: Iterable[Entry]) -> str:
+    lines = []
+    for entry in entries:
+        lines.append(f"{entry.action:<7} {entry.stack}")
+        lines += [f"          {change}" for change in entry.changes]
+    return printable_lines("\n".join(lines))
+
+
+def as_warnings(warnings: Iterable[str]) -> str:
+    return printable_lines("\n".join(f"Warning: {text}" for text in warnings))
+
+
+class Preview:
+    """Each method raises DeploymentError if a check of `create` fails."""
+
+    def __init__(self, spec: ClusterSpec, session: Any) -> None:
+        self.creation = Creation(spec, session, Progress(), is_plan=True)
+
+    def entries(self) -> list[Entry]:
+        """The functions are built in a folder of their own, so that `create` may run meanwhile."""
+        with TemporaryDirectory(prefix="regrow-") as build:
+            self.creation.build = Path(build)
+            return entries_of(self.creation.changes())
+
+    def warnings(self) -> list[str]:
+        checked, spec, session = self.creation.checked, self.creation.spec, self.creation.session
+        found = [*checked.warnings, *warnings_about(spec, checked)]
+        found += account_warnings(spec, checked, session)
+        affordable_settings(spec, session.client("ec2"), found.append)
+        if not checked.new:
+            found += expiry_warnings(spec.name, session.client("dynamodb"), datetime.now(UTC))
+        return found
+
+    def remarks(self) -> str:
+        """Return the notes of the entries that were read, the warnings, and the monthly cost."""
+        checked, spec, warnings = self.creation.checked, self.creation.spec, self.warnings()
+        notes = "\n".join(note for note in self.creation.notes if note not in warnings)
+        cost = monthly_cost(spec, PriceList(self.creation.session), checked)
+        return printable_lines("\n\n".join(filter(None, (notes, as_warnings(warnings), cost))))
