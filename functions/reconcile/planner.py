@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 from functions.domain.assess import Verdict, VerdictKind
 from functions.domain.facts import Absent, Facts, Phase, Unknown
 from functions.domain.health import find_problem
@@ -44,6 +46,9 @@ from functions.reconcile.plans.joining import (
 from functions.reconcile.plans.leaving import plan_departure
 from functions.reconcile.plans.unhealthy import plan_recovery, plan_repair
 from functions.reconcile.plans.unreachable import plan_move
+
+# EC2 is eventually consistent, so an answer may be older than the one before.
+_READS_LAG = timedelta(seconds=30)
 
 
 def make_plan(verdict: Verdict, facts: Facts, policy: Policy) -> Plan:
@@ -165,6 +170,12 @@ def _plan_standby(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
     return tuple(steps)
 
 
+def _may_be_stale(node: Node, facts: Facts) -> bool:
+    """Return whether AWS may still show the machine as it was before its drain began."""
+    since = node.draining_since(facts.observed_at)
+    return since is not None and facts.observed_at - since < _READS_LAG
+
+
 def _plan_recovered(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
     """Put a machine back into service that was dead or leaving, and now stays.
 
@@ -189,6 +200,8 @@ def _plan_recovered(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
     )
     if steps and is_pending:
         return (Requeue(SOON, "it is starting, and load balancers accept only running instances"),)
+    if steps and isinstance(node, Node) and _may_be_stale(node, facts):
+        return (Requeue(SOON, "AWS has just said that it leaves, so this answer may be older"),)
     if not facts.case:
         return (*steps, *_await_serving_certificate(facts))
     if isinstance(node, Absent) and facts.case.phase is Phase.CLEANING:

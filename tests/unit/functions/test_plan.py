@@ -418,6 +418,10 @@ PLANS: dict[str, tuple[Facts, list[type[Step]]]] = {
         facts(node=draining()),
         [RegisterTargets, RemoveMarks],
     ),
+    "runs by an answer that may be older than its drain": (
+        facts(node=draining(timedelta(seconds=2))),
+        [Requeue],
+    ),
     "runs, drained by us, its group no longer lists it": (facts(node=draining(), fleet=LEFT), []),
     "runs again, restored already, or with another Node": (
         facts(stored=CLEANING),
