@@ -59,17 +59,17 @@ def _offering(instance_types: Sequence[str], ec2: Any) -> list[str]:
         {"Name": "state", "Values": ["available"]},
     ]
     zones = ec2.describe_availability_zones(Filters=usual)["AvailabilityZones"]
-    types_by_zone = _types_by_zone(instance_types, ec2)
+    by_zone = types_by_zone(instance_types, ec2)
     names = {zone["ZoneName"] for zone in zones}
     suitable = []
     for name in names:
-        offered = types_by_zone[name]
+        offered = by_zone[name]
         if offered.issuperset(instance_types):
             suitable.append(name)
     return sorted(suitable)
 
 
-def _types_by_zone(instance_types: Sequence[str], ec2: Any) -> defaultdict[str, set[str]]:
+def types_by_zone(instance_types: Sequence[str], ec2: Any) -> defaultdict[str, set[str]]:
     """Return which of these instance types each zone offers, by the zone's name.
 
     Looking up a zone that offers none of them gives an empty set.
@@ -77,9 +77,9 @@ def _types_by_zone(instance_types: Sequence[str], ec2: Any) -> defaultdict[str, 
     of_types = [{"Name": "instance-type", "Values": list(instance_types)}]
     paginator = ec2.get_paginator("describe_instance_type_offerings")
     pages = paginator.paginate(LocationType="availability-zone", Filters=of_types)
-    types_by_zone = defaultdict(set)
+    by_zone = defaultdict(set)
     for page in pages:
         for offering in page["InstanceTypeOfferings"]:
             location = offering["Location"]
-            types_by_zone[location].add(offering["InstanceType"])
-    return types_by_zone
+            by_zone[location].add(offering["InstanceType"])
+    return by_zone

@@ -28,6 +28,7 @@ from regrow.deploy.settings import (
     CONTROL_PLANES,
     MODE,
     REHEARSE,
+    read_settings,
     rights_parameters,
 )
 
@@ -49,6 +50,8 @@ def settings_changes(
     # A new stage cannot make a deadline wrong, and nothing may keep the user from observing.
     if not settings.keys() <= {MODE, CONTROL_PLANES, AUTHORITIES_KEY, REHEARSE}:
         reject_long_deadlines(previous.cluster, changed, previous.session)
+    else:
+        read_settings(f"{name}={value}" for name, value in settings.items() if value is not None)
     if MODE in settings:
         yield from rights_changes(previous, "Mode", changed)
     yield from _variable_changes(previous, settings)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -47,6 +48,7 @@ from regrow.deploy.packaging.chalice_project import (
     FUNCTIONS,
     ISSUER_VARIABLE,
     LIMITS_VARIABLE,
+    MEMORY_VARIABLE,
     Network,
     Project,
     configuration,
@@ -66,6 +68,7 @@ COST = (
     "machines."
 )
 """docs/calls.md has the method."""
+_MEMORY_REFUSED = re.compile(r"(?i)memorySize.*?less\s+than\s+or\s+equal\s+to\s+([0-9]+)")
 NO_RECEIVER = "You have named no receiver, so nobody will get alerts."
 
 
@@ -115,6 +118,7 @@ class Deployer:
         self._shares_stage = shares_stage
         self._settings = previous.settings if choices.settings is None else choices.settings
         self._limits = previous.limits if choices.limits is None else choices.limits
+        self._most_memory_mib = previous.most_memory_mib
         self._rules = choices.rules.over(previous.stack)
 
     def plan(self, before_functions: Iterable[Change] = (), *, checks_hooks: bool = True) -> Plan:
@@ -209,6 +213,8 @@ class Deployer:
         variables = {**self._settings, VERSION_VARIABLE: self.version}
         if changed := limits_variable(self._limits):
             variables[LIMITS_VARIABLE] = changed
+        if self._most_memory_mib:
+            variables[MEMORY_VARIABLE] = self._most_memory_mib
         if self._issuer_bucket:
             variables[ISSUER_VARIABLE] = self._issuer_bucket
         return variables
@@ -266,13 +272,16 @@ class Deployer:
         previous = self._previous
         needed = [*ENVIRONMENT.values(), *(function.role_output for function in FUNCTIONS)]
         expected = dict.fromkeys(needed, "an output of the stack") | previous.outputs
+        for_chalice = self._code_differences() if previous.functions else {}
+        if for_chalice:
+            self._most_memory_mib = ""
         differing = differences(previous, self._wanted(expected))
         everyone = ", ".join(function.name for function in FUNCTIONS)
         if not previous.functions:
             chosen = Configuration(self._variables, network=self._network).as_texts()
             details = old_and_new({}, chosen)
             yield Change(Action.CREATE, f"functions {everyone}", self._deploy_code, details)
-        elif for_chalice := self._code_differences():
+        elif for_chalice:
             lines = {name: [*for_chalice[name], *differing.get(name, ())] for name in for_chalice}
             yield Change(Action.UPDATE, f"functions {everyone}", self._deploy_code, merged(lines))
         elif differing:
@@ -304,7 +313,18 @@ class Deployer:
         self._configure()
         # chalice finds the package in the project.
         _ = self.package
-        chalice_run.deploy(self._project, self._session, say)
+        try:
+            chalice_run.deploy(self._project, self._session, say)
+        except DeploymentError as refusal:
+            limit = _MEMORY_REFUSED.search(str(refusal))
+            if limit is None or self._most_memory_mib:
+                raise
+            say(
+                f"Warning: this account allows a function only {limit[1]} MB. So Regrow is slower, "
+                "and may run out of memory in a large cluster. Ask AWS Support for more"
+            )
+            self._most_memory_mib = limit[1]
+            self._deploy_code(say)
 
     def _notes(self) -> Iterator[str]:
         previous = self._previous

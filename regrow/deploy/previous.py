@@ -28,6 +28,7 @@ from regrow.deploy.packaging.chalice_project import (
     FUNCTIONS,
     ISSUER_VARIABLE,
     LIMITS_VARIABLE,
+    MEMORY_VARIABLE,
     Network,
 )
 from regrow.deploy.settings import API_SERVER, MODE, SETTINGS, protection_of
@@ -103,6 +104,10 @@ class PreviousDeployment:
         return self._variables.get(VERSION_VARIABLE, "")
 
     @property
+    def most_memory_mib(self) -> str:
+        return self._variables.get(MEMORY_VARIABLE, "")
+
+    @property
     def listeners(self) -> AlertTargets:
         """The receivers of alerts. An incoming webhook of Slack is never among them."""
         parameters = self.parameters
@@ -127,6 +132,7 @@ class PreviousDeployment:
     @property
     def unknown_settings(self) -> list[str]:
         known = {CLUSTER_VARIABLE, ISSUER_VARIABLE, LIMITS_VARIABLE, VERSION_VARIABLE}
+        known.add(MEMORY_VARIABLE)
         return sorted(self._variables.keys() - {*known, *ENVIRONMENT, *SETTINGS})
 
     @cached_property

@@ -15,10 +15,10 @@ from regrow.errors import UserMustActError
 from regrow.existing.cluster import ConnectedCluster
 from regrow.existing.control_plane_programs import AGENT_FIX, WAKE_AGENT, online, running
 from regrow.existing.control_plane_roles import MachineRole, roles_of
-from regrow.existing.install_checks import Check
 from regrow.existing.launch_templates import templates_of
 from regrow.existing.stopping import machine_of
 from regrow.existing.unsaved_files import UnsavedFiles, read_unsaved_files
+from regrow.preflight import Check
 
 _KOPS_LABEL = "kops.k8s.io/"
 _NOT_FOUND = 404

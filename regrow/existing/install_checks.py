@@ -4,62 +4,37 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator
 from ipaddress import ip_address
 from typing import Any
 from urllib.parse import urlsplit
 
-import click
 from kubernetes import client
 
 from functions.control_planes.api_outage import api_address_warnings
-from functions.domain.printable import printable_lines
-from functions.domain.resources import OWN_HOOK_PREFIX
+from functions.domain.resources import CLUSTER_TAG, OWN_HOOK_PREFIX
 from regrow.advice import follow_up
+from regrow.aws.groups import groups_with
 from regrow.aws.lookups import if_allowed
+from regrow.aws.quotas import concurrency_checks
 from regrow.aws.way_out import endpoint_warnings, refuse_closed_subnets
 from regrow.basics.errors import DeploymentError
 from regrow.deploy.deploying import reject_ended_runtime
 from regrow.deploy.packaging.chalice_project import Network
-from regrow.errors import NotReadError, UserMustActError, aws_errors
+from regrow.errors import NotReadError, aws_errors
 from regrow.existing.aws_rights import denied_actions
 from regrow.existing.cluster import ExistingCluster
 from regrow.existing.eks import CONFIG_MAP_ONLY, EksCluster
 from regrow.existing.kubelet_port import PORT, missing_rules
 from regrow.installation import Account
+from regrow.preflight import Check
 
 _OLDEST_KUBERNETES = (1, 30)
 """Admission policies, which limit the functions, are stable since this version."""
 _SIGNS_OF_CODE = ("aws:cloudformation:stack-name", "terraform", "opentofu", "pulumi")
-_EXECUTIONS = 20
 OUTSIDE_VPC = "none"
 """The value of `--subnet-ids` for functions outside of a VPC."""
 _OTHER_HEALERS = ("aws-node-termination-handler", "karpenter", "descheduler")
-
-
-@dataclass(frozen=True)
-class Check:
-    """A result that a command shows before it changes anything. A `fail` ends the command.
-
-    `result` is ok, note or fail. `text` says what was found. `fix` says what the user can do, and
-    may have several lines.
-    """
-
-    result: str
-    text: str
-    fix: str = ""
-
-
-def require_checks(subject: str, results: Iterable[Check]) -> None:
-    """Show the result of each check, and raise an error if one failed."""
-    click.echo(f"Checking {subject}\n", err=True)
-    results = list(results)
-    for check in results:
-        fix = "".join(f"\n        {line}" for line in check.fix.splitlines())
-        click.echo(printable_lines(f"  {check.result:<4}  {check.text}{fix}"), err=True)
-    if any(check.result == "fail" for check in results):
-        raise UserMustActError("Nothing was changed. Run the command again after the fix.")
 
 
 def checks(cluster: ExistingCluster, api: Any, account: Account) -> Iterator[Check]:
@@ -70,12 +45,13 @@ def checks(cluster: ExistingCluster, api: Any, account: Account) -> Iterator[Che
     yield _version(cluster.kubernetes)
     yield from _groups(cluster)
     autoscaling = account.client("autoscaling")
+    yield from _empty_groups(cluster, autoscaling)
     yield from _other_hooks(cluster, autoscaling)
     yield _rights(api)
     sts = account.client("sts")
     iam = account.client("iam")
     yield _aws_rights(sts, iam)
-    yield from _concurrency(account.client("lambda"))
+    yield from concurrency_checks(account.client("lambda"))
     python_version = sys.version_info[:2]
     yield from _python(account.session, python_version)
     yield from _access(cluster.api.eks)
@@ -118,6 +94,24 @@ def _groups(cluster: ExistingCluster) -> Iterator[Check]:
     yield from (Check("note", reason) for reason in cluster.left_out)
 
 
+def _empty_groups(cluster: ExistingCluster, autoscaling: Any) -> Iterator[Check]:
+    """Regrow finds a group by its Nodes. An empty one in the same subnets may belong here too."""
+    own = {group.name for group in (*cluster.groups, *cluster.control_plane_groups)}
+    found = {one["AutoScalingGroupName"]: one for one in groups_with({}, autoscaling)}
+    subnets = {
+        name: set(one.get("VPCZoneIdentifier", "").split(",")) for name, one in found.items()
+    }
+    used = {subnet for name in own & found.keys() for subnet in subnets[name]} - {""}
+    for name, group in sorted(found.items()):
+        is_known = name in own or any(tag["Key"] == CLUSTER_TAG for tag in group["Tags"])
+        if not is_known and not group["Instances"] and subnets[name] & used:
+            yield Check(
+                "note",
+                f"{name} has no machine, so Regrow leaves it out.",
+                "If it belongs to this cluster, run this command again while it has a Node.",
+            )
+
+
 def _rights(api: Any) -> Check:
     """Ask the API server whether the user may do what the installation does.
 
@@ -155,32 +149,6 @@ def _aws_rights(sts: Any, iam: Any) -> Check:
         text = f"your AWS login seems to lack {', '.join(denied)}"
         return Check("note", text, "Use another --profile, or let others install: --write DIR")
     return Check("ok", "you may create CloudFormation stacks, IAM roles and Lambda functions")
-
-
-def _concurrency(functions: Any) -> Iterator[Check]:
-    """Note a low quota of concurrent executions. New accounts may have only 10."""
-    try:
-        with aws_errors():
-            limit = functions.get_account_settings()["AccountLimit"]
-    except NotReadError:
-        yield Check("note", "Lambda's quota of concurrent executions could not be checked")
-        return
-    free = limit["UnreservedConcurrentExecutions"]
-    if free < _EXECUTIONS:
-        quota = (
-            "--service-code",
-            "lambda",
-            "--quota-code",
-            "L-B99A9384",
-            "--desired-value",
-            "1000",
-        )
-        yield Check(
-            "note",
-            f"Lambda runs only {free} functions at once here. Regrow may need {_EXECUTIONS}, and "
-            "heals more slowly with fewer.",
-            follow_up("aws", "service-quotas", "request-service-quota-increase", *quota),
-        )
 
 
 def _python(session: Any, version: tuple[int, int]) -> Iterator[Check]:

@@ -33,13 +33,14 @@ from regrow.existing.api_server import refuse_users_own_way
 from regrow.existing.cluster import ConnectedCluster, ExistingCluster
 from regrow.existing.connecting import connect_cluster
 from regrow.existing.group_tags import missing_tags, tag_changes
-from regrow.existing.install_checks import OUTSIDE_VPC, checks, require_checks
+from regrow.existing.install_checks import OUTSIDE_VPC, checks
 from regrow.existing.network import network_of
 from regrow.existing.stages import access_changes, rights_to_give, rights_to_take, settings_of
 from regrow.existing.stopping import healed_groups
 from regrow.existing.tokens import accounts_of, new_tokens
 from regrow.existing.written import write_files
 from regrow.installation import Installation, Target, require_installation
+from regrow.preflight import require_checks
 
 _ANSWERS_WITHIN_S = 60.0
 """AWS needs some time until it knows new rights of the functions."""

@@ -62,9 +62,9 @@ from regrow.existing.group_tags import (
     tag_removals,
     tags_of,
 )
-from regrow.existing.install_checks import require_checks
 from regrow.existing.installing import sweep_now
 from regrow.installation import Account, Target, find_installation
+from regrow.preflight import require_checks
 
 ALL = "control-planes"
 """`regrow heal` and `regrow observe` accept this in place of a group's name."""

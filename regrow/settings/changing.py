@@ -12,7 +12,7 @@ import click
 from functions.catalogue import GROUP_TAGS, Entry
 from functions.domain.condition_rules import RULE_TAG, rule_errors
 from functions.domain.lifecycle_hooks import HOLD_LAUNCHES_TAG
-from functions.domain.pause_settings import invalid_pauses
+from functions.domain.pause_settings import invalid_pauses, pauses_from_tags
 from functions.domain.printable import quoted
 from functions.domain.renewal_tags import WINDOW_TAG, read_renewal_tags, usual_spelling
 from functions.domain.repair_policy import RepairPolicy, repair_policy_of
@@ -181,8 +181,11 @@ def _tag_errors(key: str, value: str, group: Group) -> list[str]:
     if key.startswith(RULE_TAG) and {"TYPE", "REASON"}.intersection(key.split(":")):
         return [f"write the condition into the name, such as {RULE_TAG}KernelDeadlock"]
     tagged = replace(group, tags={key: value})
-    pauses = invalid_pauses([tagged], (), {}, datetime.now(UTC))
+    now = datetime.now(UTC)
+    pauses = invalid_pauses([tagged], (), {}, now)
+    ended = [one.until for one in pauses_from_tags([tagged], (), now) if one.until <= now]
     return [
+        *(f"{key}: this pause has ended at {until:%F %T} UTC" for until in ended),
         *repair_policy_of(tagged, RepairPolicy()).errors,
         *rule_errors(tagged.tags),
         *read_renewal_tags(tagged.tags).errors,

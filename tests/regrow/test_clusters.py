@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
+from regrow.basics.errors import NO_REGION
 from regrow.cli import main
 from tests.integration.functions.answering import Server, answer_json, answering
 from tests.regrow.test_other_clusters import functions_left, install_functions
@@ -195,3 +196,11 @@ def test_create_checks_the_file_before_anything_else(
     result = CliRunner().invoke(main, ["create", str(file)])
     assert result.exit_code == 1
     assert "image" in result.output + capfd.readouterr().err
+
+
+@pytest.mark.usefixtures("aws")
+def test_all_commands_name_a_missing_region_alike_and_keep_their_exit_codes(tmp_path):
+    (tmp_path / "config").write_text("")
+    for command, exit_code in ((("status",), 3), *((one, 1) for one in COMMANDS)):
+        result = CliRunner().invoke(main, command)
+        assert (result.exit_code, NO_REGION in result.output) == (exit_code, True), command

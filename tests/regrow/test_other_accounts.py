@@ -9,9 +9,9 @@ from typing import Any
 import boto3
 import pytest
 
+from regrow.aws.quotas import concurrency_checks
 from regrow.basics.errors import DeploymentError
 from regrow.deploy.chalice_run import despite_pending
-from regrow.existing.install_checks import _concurrency as concurrency_checks
 from tests.integration.functions.answering import Answer, answer_json, answering
 
 

@@ -90,10 +90,23 @@ def _yaml_documents(content: bytes) -> Iterator[tuple[int, Any]]:
                 if value is not None:
                     yield _line(event), value
     except yaml.MarkedYAMLError as error:
-        line = f" in line {error.problem_mark.line + 1}" if error.problem_mark else ""
-        raise DeploymentError(f"is not valid YAML{line}: {excerpt(str(error.problem))}") from error
+        number = error.problem_mark.line + 1 if error.problem_mark else 0
+        problem = excerpt(str(error.problem))
+        if number and re.match(rb"[ -]*\t", b"".join(content.splitlines()[number - 1 : number])):
+            problem = "it is indented with a tab, and YAML allows only spaces"
+        line = f" in line {number}" if number else ""
+        raise DeploymentError(f"is not valid YAML{line}: {problem}") from error
     except yaml.YAMLError as error:
-        raise DeploymentError("is not text in UTF-8 or UTF-16") from error
+        raise DeploymentError(_unreadable(content)) from error
+
+
+def _unreadable(content: bytes) -> str:
+    is_utf_8 = content.decode(errors="replace").encode() == content and b"\0" not in content
+    control = re.search(rb"[\x01-\x08\x0b\x0c\x0e-\x1f\x7f]", content)
+    if not is_utf_8 or control is None:
+        return "is not text in UTF-8 or UTF-16"
+    what = "a terminal's colour code" if control[0] == b"\x1b" else "a control character"
+    return f"has {what} in line {len(content[: control.end()].splitlines())}"
 
 
 def _value(event: Any, events: Iterator[Any], anchors: dict[str, Any], depth: int) -> Any:

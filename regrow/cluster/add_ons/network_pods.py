@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.add_ons.manifest_syntax import at, entries, text
 from regrow.cluster.add_ons.manifests import Manifest
 from regrow.cluster.file.builder import CONTAINER_IMAGE
+from regrow.cluster.file.cluster_spec import ClusterSpec
 
 _WORKLOADS = ("DaemonSet", "Deployment", "StatefulSet")
 
@@ -21,6 +22,29 @@ def container_images(manifest: Manifest) -> tuple[str, ...]:
         for container in entries(pod, "initContainers") + entries(pod, "containers")
     }
     return tuple(sorted(filter(CONTAINER_IMAGE.fullmatch, names)))
+
+
+def unreachable_images(spec: ClusterSpec, manifests: Sequence[Manifest]) -> Iterator[str]:
+    """Warn of the container images that machines without a way to the internet cannot get."""
+    if spec.network.get("WayOut") != "endpoints":
+        return
+    is_built = bool(spec.kubernetes)
+    for manifest in manifests:
+        in_image = spec.builder.container_images if is_built else ()
+        if in_image is None:
+            in_image = container_images(manifest) if manifest.source.position == 0 else ()
+        missing = [
+            name
+            for name in container_images(manifest)
+            if name not in in_image and not (spec.workloads.repositories and ".dkr.ecr." in name)
+        ]
+        if missing:
+            yield (
+                f'With way_out = "endpoints", machines reach no public registry. So the pods of '
+                f"{manifest.source} start only if the machines' image has {', '.join(missing)}: "
+                "see container_images in docs/images.md. An add-on such as metrics-server that "
+                "does not run keeps namespaces from being deleted."
+            )
 
 
 def refuse_untolerated_taints(manifest: Manifest, workers: Mapping[str, Mapping[str, str]]) -> None:

@@ -33,8 +33,14 @@ from regrow.cluster.add_ons.manifests import (
     refuse_other_addresses,
     refuse_unfit_pools,
 )
-from regrow.cluster.add_ons.network_pods import refuse_untolerated_taints
+from regrow.cluster.add_ons.network_pods import refuse_untolerated_taints, unreachable_images
 from regrow.cluster.create.given_subnets import check_subnets
+from regrow.cluster.create.room import (
+    refuse_full_subnets,
+    refuse_small_quotas,
+    refuse_zones_without_type,
+)
+from regrow.cluster.file.add_ons import FLANNEL
 from regrow.cluster.file.cluster_spec import ClusterSpec, read_spec
 from regrow.cluster.file.group_zones import full_names
 from regrow.cluster.images.checks import (
@@ -47,6 +53,7 @@ from regrow.cluster.images.checks import (
 from regrow.cluster.images.versions import other_minor_notes, other_version_note
 from regrow.cluster.workloads import roles
 from regrow.cluster.workloads.checks import checked_issuer, with_options
+from regrow.cluster.workloads.user_data import deployed_options
 
 Parameters = Mapping[str, str]
 """The parameters of one stack, by their names in its template, such as `ImageId`."""
@@ -94,19 +101,23 @@ class Problems:
 
     def __init__(self) -> None:
         self._found: list[str] = []
+        self.warnings: list[str] = []
 
     @contextmanager
-    def collected(self) -> Iterator[None]:
+    def collected(self, *, as_warning: bool = False) -> Iterator[None]:
         """Catch a DeploymentError of the block, and keep its message for `refuse`.
 
         The rest of the block is skipped, and the code after it runs. A repeated message is kept
-        once. All other errors pass through.
+        once. All other errors pass through. A cluster that has the problem already must still get
+        its updates, so it is then kept `as_warning`.
         """
         try:
             yield
         except DeploymentError as problem:
             message = str(problem)
-            if message not in self._found:
+            if as_warning:
+                self.warnings.append(f"{message}.")
+            elif message not in self._found:
                 self._found.append(message)
 
     def refuse(self) -> None:
@@ -147,11 +158,10 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
     if new:
         with problems.collected():
             refuse_living_machines(description.name, ec2)
-    warnings: list[str] = []
     with problems.collected():
-        warnings += filter(None, [other_version_note(description, session)])
+        problems.warnings += filter(None, [other_version_note(description, session)])
     with problems.collected():
-        warnings += other_minor_notes(description, session)
+        problems.warnings += other_minor_notes(description, session)
     url, pod_roles = "", description.workloads.roles
     with problems.collected():
         url = checked_issuer(description, parameters_of(cluster_stack or {}), session, say)
@@ -179,6 +189,20 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
     for group, typed in description.group_zones.items() if subnet_zones else ():
         with problems.collected():
             group_zones[group] = full_names(group, typed, subnet_zones, ec2.meta.region_name)
+    with problems.collected(as_warning=not new), if_allowed(say):
+        refuse_zones_without_type(description, subnet_zones, group_zones, ec2)
+    if description.subnets and subnet_zones:
+        with problems.collected(as_warning=not new):
+            refuse_full_subnets(description, ec2, is_new=new)
+    if new:
+        new_zones = 0 if _stack_of(description, "network", formation) else len(zones)
+        with problems.collected(), if_allowed(say):
+            refuse_small_quotas(description, new_zones, session, say)
+    for table, options in description.options.items():
+        part = table.replace("workers.", "workers-").replace("control_planes", "cluster")
+        had = deployed_options(parameters_of(_stack_of(description, part, formation) or {})).kubelet
+        with problems.collected(as_warning=had.get("maxPods") == options.kubelet.get("maxPods")):
+            _refuse_more_pods_than_addresses(table, options.kubelet, description)
     rules = description.rules
     with problems.collected():
         rules = rules.over(cluster_stack)
@@ -199,6 +223,7 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
                 refuse_other_addresses(description.pod_network, manifests[-1])
                 refuse_untolerated_taints(manifests[-1], description.workers)
     problems.refuse()
+    problems.warnings += unreachable_images(description, manifests)
     changes: tuple[str, ...] = ()
     # A file without manifests has needed no right to read their record.
     with nullcontext() if manifests else if_allowed(say):
@@ -211,8 +236,20 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
         subnet_zones=subnet_zones,
         group_zones=group_zones,
         has_volumes=has_ebs_volumes(manifests, pod_roles),
-        warnings=tuple(warnings),
+        warnings=tuple(problems.warnings),
     )
+
+
+def _refuse_more_pods_than_addresses(
+    table: str, kubelet: Mapping[str, Any], description: ClusterSpec
+) -> None:
+    """kubeadm gives each Node a /24, and flannel gives pods no other addresses."""
+    is_flannel = description.pod_network and description.pod_network.name == FLANNEL
+    if is_flannel and kubelet.get("maxPods", 0) > 256:
+        raise DeploymentError(
+            f"{table}.kubelet.maxPods is {kubelet['maxPods']}, but flannel has 253 addresses for "
+            "the pods of a Node, so further pods would never start"
+        )
 
 
 def _control_planes(description: ClusterSpec, ec2: Any, say: Say, *, new: bool) -> Parameters:

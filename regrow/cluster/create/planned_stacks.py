@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from regrow.aws import names, template_files
+from regrow.aws import names, template_files, trial_names
 from regrow.aws.backups import PROTECT
 from regrow.aws.template_files import defaults
 from regrow.cluster.create.checking import Checked
@@ -82,6 +82,9 @@ def _planned(
     parameters = {**defaults(template), "ClusterName": description.name}
     shared = {
         "SurviveZones": description.cluster.get("SurviveZones", "false"),
+        # Launch templates and endpoints get no tags from their stack. Only a trial needs them, and
+        # for another cluster they would make a new version that outdates all machines.
+        "Trial": "yes" if description.rules.tags.get(trial_names.TAG) == description.name else "no",
         "PodIdentity": description.workloads.identity,
         "EcrRepositories": ",".join(description.workloads.repositories),
     }

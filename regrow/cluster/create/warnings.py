@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from datetime import datetime
 from math import ceil
 from typing import Any
@@ -13,15 +14,22 @@ from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.zones import zone_warning
 from regrow.aws import names, template_files
 from regrow.aws.lookups import if_allowed
+from regrow.aws.quotas import concurrency_checks
 from regrow.aws.template_files import defaults
 from regrow.aws.way_out import endpoint_warnings
 from regrow.cluster.create.checking import Checked
 from regrow.cluster.create.given_subnets import called_services
 from regrow.cluster.file.add_ons import FLANNEL
 from regrow.cluster.file.addresses import nodes_in
-from regrow.cluster.file.cluster_spec import ClusterSpec
+from regrow.cluster.file.cluster_spec import RESTORE_FIELDS, ClusterSpec
 from regrow.cluster.file.group_zones import Spread, lost_zone_warning, volume_warnings
+from regrow.cluster.file.misplaced import RESTORES
 from regrow.cluster.workloads import admission
+
+_THRESHOLDS = (
+    *("memory.available", "nodefs.available", "nodefs.inodesFree"),
+    *("imagefs.available", "imagefs.inodesFree"),
+)
 
 
 def warnings_about(spec: ClusterSpec, checked: Checked) -> list[str]:
@@ -51,6 +59,8 @@ def warnings_about(spec: ClusterSpec, checked: Checked) -> list[str]:
         _too_few_addresses(spec, count),
         _no_registry(spec),
         _no_admission(spec, checked),
+        *_lost_thresholds(spec),
+        _restore_as_text(spec),
     )
     return [text for text in found if text]
 
@@ -65,6 +75,8 @@ def account_warnings(spec: ClusterSpec, checked: Checked, session: Any) -> list[
             found += endpoint_warnings(spec.subnets, vpc, ec2, called_services(spec))
     if checked.new:
         found += ebs_key_warnings(ec2, session.client("kms"))
+        checks = concurrency_checks(session.client("lambda"))
+        found += [f"{one.text} To ask for more: {one.fix}" for one in checks if one.fix]
     return found
 
 
@@ -100,6 +112,29 @@ def expiry_warnings(cluster: str, dynamodb: Any, now: datetime) -> list[str]:
     if upkeep and (first := upkeep.ending_soon(now)):
         return [f"A certificate ends on {first.not_after:%F}. For details: regrow certificates"]
     return []
+
+
+def _lost_thresholds(spec: ClusterSpec) -> Iterator[str]:
+    """Source: Kubernetes, "Node-pressure Eviction", hard eviction thresholds."""
+    for table, options in spec.options.items():
+        given = options.kubelet.get("evictionHard", _THRESHOLDS)
+        lost = [signal for signal in _THRESHOLDS if signal not in given]
+        if lost and "mergeDefaultEvictionSettings" not in options.kubelet:
+            yield (
+                f"{table}.kubelet.evictionHard switches off the thresholds that it leaves out: "
+                f"{', '.join(lost)}. To keep them, add mergeDefaultEvictionSettings = true."
+            )
+
+
+def _restore_as_text(spec: ClusterSpec) -> str | None:
+    """Such a tag or label may be meant, so this is no error."""
+    pairs = {f"{key}={value}" for key, value in spec.rules.tags.items()}
+    pairs.update(*(one.get("NodeLabels", "").split(",") for one in spec.workers.values()))
+    if RESTORE_FIELDS["restore"] in spec.settings or not pairs & {
+        f"restore={one}" for one in RESTORES
+    }:
+        return None
+    return "restore is a tag or a label here. As a field, it belongs above the first table."
 
 
 def _no_admission(spec: ClusterSpec, checked: Checked) -> str | None:

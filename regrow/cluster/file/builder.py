@@ -100,6 +100,22 @@ class ImageSpec:
             raise DeploymentError(
                 f"Kubernetes {self.kubernetes} is too old: Regrow needs 1.{OLDEST[1]} or newer"
             )
+        for name in ("kubernetes_source", "containerd_source"):
+            source = getattr(self.builder, name)
+            if source and (wanted := _wanted_source(source, self.builder.system)):
+                raise DeploymentError(f"{name} is {quoted(source)}; it must be {wanted}")
+
+
+def _wanted_source(source: str, system: str) -> str | None:
+    """An image's id does not say which package manager it has."""
+    words = re.sub(r"^\[[^]]*]", "", source).split()
+    if words[:1] in (["deb"], ["deb-src"]):
+        return "the line of sources.list without `deb`"
+    if system.startswith("ubuntu") and len(words) < 2:
+        return "a URL and a suite for apt, as in `https://example.org/deb/ /`"
+    if system.startswith("amazon") and " " in source.strip():
+        return "only the baseurl for dnf"
+    return None
 
 
 def read_builder(table: Mapping[str, object], path: str = "builder.") -> BuilderSpec:

@@ -30,6 +30,7 @@ from regrow.cluster.file.addresses import wrong_addresses
 from regrow.cluster.file.autoscaler_tags import too_long_keys, wanted_tags
 from regrow.cluster.file.builder import BuilderSpec, ImageChoice, read_builder
 from regrow.cluster.file.group_zones import read_zones
+from regrow.cluster.file.misplaced import RESTORES, misplaced_fields
 from regrow.cluster.file.options import OF_CONTROL_PLANES, OF_WORKERS, read_options
 from regrow.cluster.file.workloads import FIELDS as WORKLOAD_FIELDS
 from regrow.cluster.file.workloads import Workloads, read_workloads
@@ -104,7 +105,6 @@ SECTIONS = (
 RESTORE_FIELDS = {"restore": "REGROW_RESTORE", "back_up_authorities": "REGROW_AUTHORITIES_KEY"}
 """Fields at the top level that become these settings."""
 KUBERNETES_VERSION = re.compile(r"1(\.(0|[1-9][0-9]{0,2})){1,2}")
-RESTORES = ("ask", "survivor", "snapshot")
 
 Parsed = TypeVar("Parsed")
 Table = Mapping[str, Any]
@@ -218,7 +218,7 @@ def parse_spec(
     in `checking`. Receivers of alerts may be read from environment variables. The paths of
     manifests begin at `folder`.
     """
-    read = _Reader(folder)
+    read = _Reader(folder, list(misplaced_fields(content)))
     top = _without(content, *SECTIONS, *RESTORE_FIELDS, "kubernetes")
     cluster = read.section("", top, CLUSTER, CLUSTER_FIELDS)
     if "name" not in content:

@@ -31,6 +31,25 @@ _NEEDED = (
     *("containerRuntimeEndpoint", "cgroupDriver"),
 )
 _DURATION = re.compile(r"0|([0-9]+(\.[0-9]+)?(ns|us|ms|s|m|h))+")
+_QUANTITY = r"\+?([0-9]+\.?[0-9]*|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?"
+_FORMS = (
+    (
+        r"(kube|system)Reserved\.|containerLogMaxSize|reservedMemory.*\.limits\.",
+        _QUANTITY,
+        'a quantity such as "1Gi", "1G" or "500m"',
+    ),
+    (
+        r"eviction(Hard|Soft|MinimumReclaim)\.",
+        rf"{_QUANTITY}|[0-9.]+%",
+        'a quantity such as "500Mi", or a share such as "10%"',
+    ),
+    (r"evictionSoftGracePeriod\.", _DURATION.pattern, 'a duration such as "1m30s"'),
+)
+"""The beginning of a field's path, the form of its value, and that form in words."""
+_MAY_BE_NEGATIVE = (
+    *("oomScoreAdj", "podPidsLimit", "nodeStatusMaxImages", "evictionMaxPodGracePeriod"),
+    "priority",
+)
 _VALUES: dict[str, tuple[str, Callable[[Any], object]]] = {
     "bool": ("true or false, without quotation marks", lambda value: isinstance(value, bool)),
     "int32": ("a whole number of 32 bits", lambda value: type(value) is int and abs(value) < 2**31),
@@ -60,7 +79,9 @@ def wrong_fields(place: str, given: object) -> Iterator[str]:
 def _wrong(place: str, given: Any, kind: Any) -> Iterator[str]:
     if isinstance(kind, str):
         wanted, fits = _VALUES[kind]
-        if not fits(given):
+        if fits(given):
+            wanted = _wanted_form(place.partition(".kubelet.")[2], given)
+        if wanted:
             yield f"{place} is {quoted(given)}; it must be {wanted}"
     elif not isinstance(given, type(kind)):
         wanted = "list" if isinstance(kind, list) else "table"
@@ -79,3 +100,13 @@ def _wrong(place: str, given: Any, kind: Any) -> Iterator[str]:
                 similar = get_close_matches(name[:100], kind, n=1)
                 advice = f"; did you mean {similar[0]}?" if similar else ""
                 yield f"{field} is not a field of KubeletConfiguration{advice}"
+
+
+def _wanted_form(field: str, given: Any) -> str:
+    """Return what a value of the right type must be, if the kubelet would not start with it."""
+    if type(given) is int and given < 0 and not field.endswith(_MAY_BE_NEGATIVE):
+        return "0 or more"
+    for fields, form, wanted in _FORMS:
+        if re.match(fields, field) and not re.fullmatch(form, given):
+            return wanted
+    return ""

@@ -137,7 +137,10 @@ def _create_image(plan: PlannedImage, instance_id: str, version: str, ec2: Any) 
 
 def _discard(image: Image, ec2: Any, say: Say) -> None:
     say(f"removing the image {image['ImageId']}, whose state is {image['State']}")
-    ec2.deregister_image(ImageId=image["ImageId"], DeleteAssociatedSnapshots=True)
+    answer = ec2.deregister_image(ImageId=image["ImageId"], DeleteAssociatedSnapshots=True)
+    for one in answer.get("DeleteSnapshotResults", ()):
+        if one["ReturnCode"] != "success":
+            say(f"its snapshot {one['SnapshotId']} stays, and costs money: {one['ReturnCode']}")
 
 
 def _remove_builders(plan: PlannedImage, formation: Any, say: Say) -> None:

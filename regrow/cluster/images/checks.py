@@ -57,7 +57,7 @@ def image_of(
     image = read_image(image_id, ec2)
     _refuse_unfit_version(image_id, image, controls=controls)
     parameters = defaults(template) | dict(given)
-    wanted_types = _instance_types(parameters)
+    wanted_types = instance_types_of(parameters)
     with if_allowed(say):
         refuse_unfit_types(image, wanted_types, ec2)
         refuse_free_plan(image, wanted_types, ec2)
@@ -94,7 +94,7 @@ def refuse_old_control_planes(finding: str, version: str) -> None:
         raise DeploymentError(f"{finding}; control planes need {oldest} or newer")
 
 
-def _instance_types(parameters: Mapping[str, str]) -> list[str]:
+def instance_types_of(parameters: Mapping[str, str]) -> list[str]:
     """Return the instance types that a group's parameters name, sorted and without repeats."""
     types = set()
     for name, value in parameters.items():

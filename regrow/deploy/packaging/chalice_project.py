@@ -56,6 +56,8 @@ FUNCTIONS = (
 )
 CLUSTER_VARIABLE = "REGROW_CLUSTER"
 LIMITS_VARIABLE = "REGROW_LIMITS_CHANGED"
+MEMORY_VARIABLE = "REGROW_MOST_MEMORY_MIB"
+"""The limit that Lambda has named in a refusal. New code tries without it again."""
 ISSUER_VARIABLE = "REGROW_ISSUER_BUCKET"
 ENVIRONMENT = {
     "REGROW_PASS_QUEUE_URL": "PassQueueUrl",
@@ -196,7 +198,7 @@ def configuration(
                 "autogen_policy": False,
                 "environment_variables": variables,
                 "lambda_functions": {
-                    function.name: _function_configuration(function, outputs, network)
+                    function.name: _function_configuration(function, outputs, network, variables)
                     for function in FUNCTIONS
                 },
             }
@@ -211,14 +213,14 @@ def environment(stage: str, outputs: Mapping[str, str]) -> dict[str, str]:
 
 
 def _function_configuration(
-    function: Function, outputs: Mapping[str, str], network: Network
+    function: Function, outputs: Mapping[str, str], network: Network, variables: Mapping[str, str]
 ) -> dict[str, Any]:
     """Return one function's entry in config.json. Its role comes from the stack, not chalice."""
     configured: dict[str, Any] = {
         "manage_iam_role": False,
         "iam_role_arn": outputs[function.role_output],
         "lambda_timeout": function.timeout_s,
-        "lambda_memory_size": function.memory_mib,
+        "lambda_memory_size": min(function.memory_mib, int(variables.get(MEMORY_VARIABLE, 10_240))),
     }
     if function.in_vpc and network.subnet_ids:
         configured["subnet_ids"] = list(network.subnet_ids)

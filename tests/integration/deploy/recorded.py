@@ -64,7 +64,8 @@ class RecordingCloud(Cloud):
             signed = calls.signature(environ)
             assert signed
             call = calls.read(environ, signed, ACCOUNT)
-            if not _READS.match(call.operation) and not _DATA_OF_FUNCTIONS.match(call.action):
+            is_read = _READS.match(call.operation) or call.params.get("DryRun")
+            if not is_read and not _DATA_OF_FUNCTIONS.match(call.action):
                 if self._refuses(call):
                     start_response("400 Bad Request", [("Content-Length", "0")])
                     return []
@@ -236,8 +237,7 @@ def _tagged(request: str) -> str:
         name, members = group["AutoScalingGroupName"], group["Instances"]
         if f'"{name}"' in request or any(one["InstanceId"] in request for one in members):
             return str(name)
-    assert machine
-    return machine[0]
+    return machine[0] if machine else request
 
 
 def _thing_in_cluster(method: str, path: str, body: Any) -> str:

@@ -10,7 +10,7 @@ import re
 import tomllib
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import boto3
@@ -70,6 +70,22 @@ def test_install_names_its_cost_and_that_nobody_gets_alerts(user: User) -> None:
     assert "nobody will get alerts" in plan
     assert "Warning: alerts have no receiver" in user.computer.run(INSTALL, 0).stderr
     assert "delete" not in plan, "the functions can only read"
+
+
+def test_install_names_an_empty_group_beside_those_of_the_cluster(user: User) -> None:
+    autoscaling = boto3.client("autoscaling")
+    (web,) = autoscaling.describe_auto_scaling_groups()["AutoScalingGroups"]
+    assert "has no machine" not in user.computer.run(f"{INSTALL} --dry-run").stderr
+    autoscaling.create_auto_scaling_group(
+        AutoScalingGroupName="gpu",
+        MinSize=0,
+        MaxSize=1,
+        VPCZoneIdentifier=web["VPCZoneIdentifier"],
+        LaunchTemplate={"LaunchTemplateId": web["LaunchTemplate"]["LaunchTemplateId"]},
+    )
+    checks = user.computer.run(f"{INSTALL} --dry-run").stderr
+    autoscaling.delete_auto_scaling_group(AutoScalingGroupName="gpu")
+    assert "gpu has no machine, so Regrow leaves it out." in checks
 
 
 def test_deploy_names_each_setting_that_it_resets_and_keeps_the_code(user: User) -> None:
@@ -261,7 +277,7 @@ REFUSED_FIELDS = {
     "pod_issuer_url": "https://oidc.example.org/mine",
     "pod_roles": [{"service_account": "shop/api", "policies": []}],
 }
-# Only a real control plane lets `create` finish these. The drills `recipes` and `pod-roles` do that.
+# `create` needs a real control plane for these, as in the drills `recipes` and `pod-roles`.
 PLANNED_FIELDS = {
     "name": "other",
     "add_ons": [{"text": "{apiVersion: v1, kind: A, metadata: {name: a}}"}],
@@ -374,6 +390,15 @@ def test_diff_shows_what_create_takes_back_outside_the_stacks(owner):
     assert "MinSize: 0 -> 1" in owner.applies()
     AutoScalingClient(autoscaling).suspend_launch(group, "", until=datetime(2040, 1, 1, tzinfo=UTC))
     assert "it launches machines again" in owner.applies()
+
+
+def test_settings_refuses_an_unknown_mode_and_a_pause_that_has_ended(owner):
+    run, later = owner.user.computer.run, datetime.now(UTC) + timedelta(hours=1)
+    assert "it must be" in run("settings set REGROW_MODE off -c mine --dry-run", 1).stderr
+    run("settings set REGROW_MODE heal -c mine --dry-run")
+    pause = "settings set regrow:pause-until {:%FT%TZ} --group regrow-mine-worker -c mine --dry-run"
+    assert "this pause has ended" in run(pause.format(later - timedelta(hours=2)), 1).stderr
+    run(pause.format(later))
 
 
 def test_a_file_with_the_name_of_an_installed_cluster_changes_nothing(owner):

@@ -103,7 +103,7 @@ def test_a_removal_waits_for_no_interface_that_other_functions_share(
 def test_after_the_deadline_the_removal_goes_on_and_names_what_is_left() -> None:
     said: list[str] = []
     await_interfaces_gone("prod", OURS, Account(), said.append, within_s=0)
-    (text,) = said
+    text = said[-1]
     assert text.endswith(
         "\n  aws ec2 delete-network-interface --region eu-west-1 --network-interface-id eni-1"
     )
