@@ -7,6 +7,7 @@ Description: >-
   /regrow/<ClusterName>/ with them: new control planes would wait to join a cluster that still is.
 
 Parameters:
+  Trial: {Type: String, Default: "no", AllowedValues: ["no", "yes"]}
   ClusterName:
     Type: String
     AllowedPattern: "^[a-z][a-z0-9-]{0,27}$"
@@ -127,6 +128,7 @@ Parameters:
     Description: It cannot change later.
 
 Conditions:
+  IsTrial: !Equals [!Ref Trial, "yes"]
   HasBoundary: !Not [!Equals [!Ref PermissionsBoundary, ""]]
   HasRolePath: !Not [!Equals [!Ref RolePath, /]]
   HasRenewWindow: !Not [!Equals [!Ref RenewWindow, ""]]
@@ -929,6 +931,7 @@ Resources:
     Type: AWS::EC2::LaunchTemplate
     Properties:
       LaunchTemplateName: !Sub regrow-${ClusterName}-control-plane
+      TagSpecifications: !If [IsTrial, [{ResourceType: launch-template, Tags: [{Key: regrow-trial, Value: !Ref ClusterName}]}], !Ref AWS::NoValue]
       LaunchTemplateData:
         ImageId: !Ref ImageId
         InstanceType: !Ref ControlPlaneInstanceType

@@ -5,6 +5,7 @@ Description: >-
   fails takes no other with it, least of all the functions that are to repair what it cost.
 
 Parameters:
+  Trial: {Type: String, Default: "no", AllowedValues: ["no", "yes"]}
   ClusterName:
     Type: String
     AllowedPattern: "^[a-z][a-z0-9-]{0,27}$"
@@ -48,6 +49,7 @@ Parameters:
     ConstraintDescription: the ARNs of repositories that machines may pull
 
 Conditions:
+  IsTrial: !Equals [!Ref Trial, "yes"]
   HasZoneNames: !Not [!Equals [!Join ["", !Ref ZoneNames], ""]]
   HasThirdZone: !Equals [!Ref Zones, 3]
   HasNat: !Equals [!Ref WayOut, nat]
@@ -160,6 +162,7 @@ Resources:
       VpcEndpointType: Gateway
       VpcId: !Ref Vpc
       ServiceName: !Sub com.amazonaws.${AWS::Region}.dynamodb
+      Tags: !If [IsTrial, [{Key: regrow-trial, Value: !Ref ClusterName}], !Ref AWS::NoValue]
       RouteTableIds: [!Ref FirstRouteTable, !Ref SecondRouteTable, !If [HasThirdZone, !Ref ThirdRouteTable, !Ref "AWS::NoValue"]]
 
   ToBuckets:
@@ -168,6 +171,7 @@ Resources:
       VpcEndpointType: Gateway
       VpcId: !Ref Vpc
       ServiceName: !Sub com.amazonaws.${AWS::Region}.s3
+      Tags: !If [IsTrial, [{Key: regrow-trial, Value: !Ref ClusterName}], !Ref AWS::NoValue]
       RouteTableIds: [!Ref FirstRouteTable, !Ref SecondRouteTable, !If [HasThirdZone, !Ref ThirdRouteTable, !Ref "AWS::NoValue"]]
 
   # The way out through NAT gateways.

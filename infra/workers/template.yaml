@@ -4,6 +4,7 @@ Description: >-
   hold containerd, kubelet, kubeadm, the SSM Agent and Regrow's infra/node at /opt/regrow.
 
 Parameters:
+  Trial: {Type: String, Default: "no", AllowedValues: ["no", "yes"]}
   ClusterName:
     Type: String
     AllowedPattern: "^[a-z][a-z0-9-]{0,27}$"
@@ -140,6 +141,7 @@ Parameters:
 
 # moto does not support `!Condition`, so the conditions below use the long form.
 Conditions:
+  IsTrial: !Equals [!Ref Trial, "yes"]
   HasSecondType: !Not [!Equals [!Ref SecondInstanceType, ""]]
   HasThirdType: !Not [!Equals [!Ref ThirdInstanceType, ""]]
   HasFourthType: !Not [!Equals [!Ref FourthInstanceType, ""]]
@@ -176,6 +178,7 @@ Resources:
     Type: AWS::EC2::LaunchTemplate
     Properties:
       LaunchTemplateName: !Sub regrow-${ClusterName}-${GroupName}
+      TagSpecifications: !If [IsTrial, [{ResourceType: launch-template, Tags: [{Key: regrow-trial, Value: !Ref ClusterName}]}], !Ref AWS::NoValue]
       LaunchTemplateData:
         ImageId: !Ref ImageId
         InstanceType: !Ref InstanceType

@@ -39,8 +39,12 @@ class Subscriber:
     It receives all alerts from its creation until `end`.
     """
 
-    def __init__(self, session: Any, topic_arn: str, *, region: str, queue: str = "") -> None:
-        """Create the queue, allow the topic to send to it, and subscribe it to the topic."""
+    def __init__(
+        self, session: Any, topic_arn: str, *, region: str, queue: str = "", wait_s: int = 0
+    ) -> None:
+        """In AWS, only a poll with `wait_s` asks all servers of the new queue."""
+        self._wait_s = wait_s
+        self._received: set[str] = set()
         self._sqs = session.client("sqs", region_name=region)
         self._sns = session.client("sns", region_name=region)
         self._alerts: list[Alert] = []
@@ -89,12 +93,16 @@ class Subscriber:
         """
         notification = json.loads(message["Body"])
         is_alarm = '"AlarmName"' in notification["Message"]
-        if not is_alarm:
+        # SNS and SQS may deliver a message twice.
+        if not is_alarm and notification["MessageId"] not in self._received:
+            self._received.add(notification["MessageId"])
             self._alerts.append(_alert(notification))
 
     def _receive(self) -> list[dict[str, Any]]:
         """Return up to ten messages from the queue, without deleting them."""
-        answer = self._sqs.receive_message(QueueUrl=self._url, MaxNumberOfMessages=10)
+        answer = self._sqs.receive_message(
+            QueueUrl=self._url, MaxNumberOfMessages=10, WaitTimeSeconds=self._wait_s
+        )
         messages: list[dict[str, Any]] = answer.get("Messages", [])
         return messages
 

@@ -186,7 +186,9 @@ class News:
                 return
             self._timeline.begin(at)
         self.published_at.setdefault((machine, what), at)
-        if what == "pending" and not of_victim and machine not in self._old_nodes:
+        # Events have no order, so any event of a launch may be the first.
+        is_known = of_victim or machine in self._old_nodes or machine in self.launched
+        if what in ("pending", LAUNCH_ACTION, LAUNCHED) and not is_known:
             self.launched.append(machine)
         milestone = self._event_milestone(machine, what)
         self._timeline.add(at, "AWS", f"{machine}: {what}", milestone=milestone)

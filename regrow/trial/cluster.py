@@ -11,6 +11,7 @@ import ssl
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -34,6 +35,7 @@ from regrow.trial.remover import FUNCTIONS
 
 _DENIAL = re.compile(r'[^"]*(?:AccessDenied|UnauthorizedOperation|not authorized to)[^"]*')
 _CHECK_TUNNEL_EVERY_S = 3.0
+_LISTED_WITHIN_S = 300.0
 
 
 class NotTriedError(Exception):
@@ -51,6 +53,8 @@ class TrialCluster:
     tunnel_problem: str = ""
     _clients: dict[str, Any] = field(default_factory=dict)
     _machines: set[str] = field(default_factory=set)
+    _received: set[str] = field(default_factory=set)
+    _held: list[tuple[float, dict[str, Any]]] = field(default_factory=list)
 
     @property
     def name(self) -> str:
@@ -96,11 +100,12 @@ class TrialCluster:
         """Return EC2's state of each instance with the trial's tag."""
         search, path = {"tag:regrow:cluster": [self.name]}, "Reservations[].Instances[]"
         found = listed(self.client("ec2"), "describe_instances", path, search)
+        self._machines.update(one["InstanceId"] for one in found)
         return {one["InstanceId"]: one["State"]["Name"] for one in found}
 
     def own(self, *machines: str) -> list[str]:
         """Every fault takes its instances from here, so that it hits none of somebody else."""
-        if foreign := set(machines) - self.states().keys():
+        if foreign := set(machines) - self.states().keys() - self._machines:
             raise NotTriedError(f"{', '.join(sorted(foreign))} lacks the tag of {self.name}")
         return list(machines)
 
@@ -114,20 +119,28 @@ class TrialCluster:
         return list(answer["Items"])
 
     def new(self) -> list[dict[str, Any]]:
-        """Return AWS's new events about the trial's machines. The queue also gets all others."""
-        sqs, events = self.client("sqs"), []
-        while messages := sqs.receive_message(QueueUrl=self._queue, MaxNumberOfMessages=10).get(
-            "Messages"
-        ):
-            events += [json.loads(one["Body"]) for one in messages]
+        """Return AWS's new events about the trial's machines, each once.
+
+        The queue also gets all others. EC2 may list a machine only after its first events, so an
+        event about an unknown machine is kept for a while.
+        """
+        sqs, now_s = self.client("sqs"), time.monotonic()
+        # A short poll asks only some of the queue's servers.
+        poll = {"QueueUrl": self._queue, "MaxNumberOfMessages": 10, "WaitTimeSeconds": 1}
+        while messages := sqs.receive_message(**poll).get("Messages"):
+            for event in (json.loads(one["Body"]) for one in messages):
+                if event["id"] not in self._received:
+                    self._received.add(event["id"])
+                    self._held.append((now_s + _LISTED_WITHIN_S, event))
             entries = [
                 {"Id": str(number), "ReceiptHandle": one["ReceiptHandle"]}
                 for number, one in enumerate(messages)
             ]
             sqs.delete_message_batch(QueueUrl=self._queue, Entries=entries)
-        if any(not self._machines.issuperset(machines_of(one)) for one in events):
-            self._machines |= self.states().keys()
-        own = [one for one in events if self._machines.intersection(machines_of(one))]
+        if any(not self._machines.issuperset(machines_of(one)) for _, one in self._held):
+            self.states()
+        own = [one for _, one in self._held if self._machines.intersection(machines_of(one))]
+        self._held = [(until, one) for until, one in self._held if until > now_s and one not in own]
         return [
             {"at": one["time"], "published": one} for one in sorted(own, key=lambda e: e["time"])
         ]

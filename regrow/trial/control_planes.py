@@ -42,7 +42,7 @@ def stop_two(scene: Scene) -> None:
         scene.begin(stopped[0], f"stopping {stopped[1]} and")
         cluster.client("ec2").stop_instances(InstanceIds=cluster.own(*stopped))
         if not scene.happens(
-            lambda: {cluster.states()[one] for one in stopped} == {"stopped"}, 600
+            lambda: {cluster.states().get(one) for one in stopped} == {"stopped"}, 600
         ):
             raise NotTriedError("EC2 has not stopped both instances")
         # After two minutes, Regrow starts them by itself.

@@ -11,7 +11,6 @@ from regrow.checks.observer import judge_budget, watch
 from regrow.checks.outage_findings import judge_same_pods
 from regrow.trial.cluster import NotTriedError
 from regrow.trial.scene import Scene
-from regrow.trial.stacks import tag_the_rest
 
 
 def shift_a_zone(scene: Scene) -> None:
@@ -61,7 +60,6 @@ def renew_workers(scene: Scene) -> None:
     cluster.file.write_text(text.replace(table, f'{table}labels = "renewed=yes"\n'), "utf-8")
     scene.begin(scene.busiest_worker(), "changing the launch template of the workers, such as")
     scene.require([scene.run("create", str(cluster.file), "--yes", within_s=1200)])
-    tag_the_rest(cluster.name, cluster.account.session)
     watcher = watch(scene, "")
     scene.require([scene.run("renew", group, "--yes")])
 

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
-from typing import Any
 
 from regrow.advice import follow_up
-from regrow.aws.lookups import listed
+from regrow.aws.quotas import Needs
 from regrow.aws.trial_names import removal
-from regrow.errors import NotReadError, aws_errors
-from regrow.existing.install_checks import Check
-from regrow.installation import Account
+from regrow.preflight import Check
 from regrow.trial.scene import Script
 
-MOST_USD = 5.0
-CREATION_MIN, REMOVAL_MIN, RESERVE_MIN = 25, 20, 65
+MOST_USD = 6.0
+NEEDS = Needs(vcpus=18, elastic_ips=3, vpcs=1)
+# AWS's own figures for the resources of these stacks add up to between 47 and 64 minutes.
+CREATION_MIN, REMOVAL_MIN, RESERVE_MIN = 60, 20, 40
 _LISTED_HOURLY_USD = 0.47
 """What `hourly_usd` gives for us-east-1. It stands in if the price list cannot be read."""
 _EXTRA_MACHINES = 1.25
@@ -26,7 +24,6 @@ _CREDITS_USD = 8 * 2 * 0.8 * 0.05
 _ONCE_USD = 0.65
 """Two minutes of AWS FIS, 5 GB of traffic, and the builder."""
 _STOPS_WITHIN_MIN = 10
-_STANDARD = tuple("acdhimrtz")
 
 
 @dataclass(frozen=True)
@@ -53,49 +50,6 @@ def cost_check(cost: Cost) -> Check:
         text = f"the trial could cost {cost.most_usd:.2f} USD here, more than {MOST_USD:.0f}"
         return Check("fail", text, "Choose a cheaper --region, or fewer scenes with --only.")
     return Check("ok", f"it costs at most {MOST_USD:.0f} USD")
-
-
-def quota_checks(account: Account) -> Iterator[Check]:
-    """Each quota must have room beside all that the account runs already."""
-    ec2 = account.client("ec2")
-    needs: list[tuple[str, str, str, int, Callable[[], int]]] = [
-        ("vCPUs of On-Demand instances", "ec2", "L-1216C47A", 18, partial(_used_vcpus, ec2)),
-        ("Elastic IPs", "ec2", "L-0263D0A3", 3, lambda: len(ec2.describe_addresses()["Addresses"])),
-        ("VPCs", "vpc", "L-F678F1CE", 1, lambda: len(listed(ec2, "describe_vpcs", "Vpcs[]", {}))),
-    ]
-    for what, service, code, needed, count in needs:
-        try:
-            with aws_errors():
-                quotas = account.client("service-quotas")
-                limit = quotas.get_service_quota(ServiceCode=service, QuotaCode=code)["Quota"]
-                used = count()
-        except NotReadError as error:
-            yield Check("note", f"the quota of {what} was not checked", error.message)
-            continue
-        text = (
-            f"{what}: the trial needs {needed}, and the quota leaves {int(limit['Value']) - used}"
-        )
-        options = ("--service-code", service, "--quota-code", code)
-        request = (
-            "request-service-quota-increase",
-            *options,
-            "--desired-value",
-            f"{used + needed}",
-        )
-        if used + needed <= limit["Value"]:
-            yield Check("ok", text)
-        else:
-            yield Check("fail", text, follow_up("aws", "service-quotas", *request))
-
-
-def _used_vcpus(ec2: Any) -> int:
-    search = {"instance-state-name": ["pending", "running"]}
-    return sum(
-        one["CpuOptions"]["CoreCount"] * one["CpuOptions"]["ThreadsPerCore"]
-        for one in listed(ec2, "describe_instances", "Reservations[].Instances[]", search)
-        if one["InstanceType"].startswith(_STANDARD) and "InstanceLifecycle" not in one
-        if "CpuOptions" in one
-    )
 
 
 def plan_text(

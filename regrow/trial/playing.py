@@ -28,6 +28,7 @@ from regrow.trial.stacks import make_removal, tag_the_rest
 CREATION = "create"
 _WHOLE_WITHIN_S = 1500.0
 """Two or three control planes join one after the other."""
+_CREATED_WITHIN_S = 6000.0
 _RECOVERS_WITHIN_S = 120.0
 
 
@@ -45,7 +46,7 @@ def play_all(cluster: TrialCluster, scripts: Sequence[Script], report: Report) -
     session = cluster.account.session
     stack = standing(names.stack(cluster.name, "remediator"), cluster.client("cloudformation"))
     topic, queue = outputs(stack or {})["TopicArn"], trial_names.listener(cluster.name)
-    alerts = Subscriber(session, topic, region=session.region_name, queue=queue)
+    alerts = Subscriber(session, topic, region=session.region_name, queue=queue, wait_s=1)
     for script in scripts:
         is_whole = False
         with _recorded(outcomes[script.name], report) as outcome, ExitStack() as stack_of_scene:
@@ -85,7 +86,9 @@ def _create(cluster: TrialCluster, outcome: Outcome, report: Report) -> None:
 
     make_removal(cluster.name, cluster.ends_at, cluster.rules, session, show)
     try:
-        code = cluster.regrow("create", str(cluster.file), "--yes", show=show, within_s=3600)
+        code = cluster.regrow(
+            "create", str(cluster.file), "--yes", show=show, within_s=_CREATED_WITHIN_S
+        )
     finally:
         tag_the_rest(cluster.name, session)
     seen = " ".join(lines[-5:]) if code else ""

@@ -18,6 +18,7 @@ QUESTIONS = {
     "refresh-cancel": "Does a cancelled instance refresh end no further worker?",
     "held-start": "Does a stopped instance start while its terminate hook holds it?",
     "backup-tags": "Do the tags of backups let the chosen machine read them in time?",
+    "deregistration": "Does a Network Load Balancer stop new connections within ten seconds?",
     "removal": "Does the trial's function remove everything with its own role?",
 }
 

@@ -10,7 +10,7 @@ import os
 import time
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from functools import cache, partial
 from typing import Any
 
@@ -30,6 +30,13 @@ _ALIVE = ["pending", "running", "stopping", "stopped", "shutting-down"]
 _MADE = ("CREATE_COMPLETE", "UPDATE_COMPLETE", "DELETE_FAILED")
 _PAUSE_S = 15
 _RESERVE_MS = 120_000
+_GIVES_UP_AFTER = timedelta(hours=6)
+"""A function that fails for ever would cost more than what it cannot delete."""
+_DELETED_EARLY = (
+    *("AWS::EC2::EIP", "AWS::EC2::Instance", "AWS::EC2::NatGateway"),
+    *("AWS::ElasticLoadBalancingV2::Listener", "AWS::ElasticLoadBalancingV2::LoadBalancer"),
+)
+"""What is gone has no tags, so IAM may refuse its deletion by the stack."""
 
 
 @dataclass(frozen=True)
@@ -67,7 +74,7 @@ class Remover:
         """An error holds up nothing else, so that all that costs money goes in any case."""
         result = Round()
         searches = (self._regrow, self._groups, self._instances, self._balancers, self._network)
-        for search in (*searches, self._volumes, self._images, self._stacks):
+        for search in (*searches, self._volumes, self._images, self._snapshots, self._stacks):
             self._clear(search, result, deletes=deletes)
         # Machines and functions would write these again.
         are_writers_gone = not result.left
@@ -189,6 +196,16 @@ class Remover:
                 )
                 yield Leftover(f"the image {one['ImageId']}", delete)
 
+    def _snapshots(self) -> Iterator[Leftover]:
+        """DeregisterImage succeeds even if it cannot delete the image's snapshot."""
+        ec2 = self._client("ec2")
+        of_trial = [{"Name": f"tag:{trial_names.TAG}", "Values": [self._trial]}]
+        images = str(ec2.describe_images(Owners=["self"], Filters=of_trial)["Images"])
+        for one in ec2.describe_snapshots(OwnerIds=["self"], Filters=of_trial)["Snapshots"]:
+            if one["SnapshotId"] not in images:
+                delete = partial(ec2.delete_snapshot, SnapshotId=one["SnapshotId"])
+                yield Leftover(f"the snapshot {one['SnapshotId']}", delete)
+
     def stacks(self) -> list[dict[str, Any]]:
         """Return the trial's stacks, except the first one."""
         return [
@@ -225,13 +242,20 @@ class Remover:
 
     def _delete_stack(self, stack: str) -> None:
         formation = self._client("cloudformation")
-        for one in formation.describe_stack_resources(StackName=stack)["StackResources"]:
+        resources = formation.describe_stack_resources(StackName=stack)["StackResources"]
+        for one in resources:
             is_bucket = one["ResourceType"] == "AWS::S3::Bucket"
             # A bucket that could not be created may be somebody else's.
             if is_bucket and one["ResourceStatus"] in _MADE:
                 self._empty_bucket(one["PhysicalResourceId"])
         detach_policies(stack, formation, self._client("iam"))
-        formation.delete_stack(StackName=stack)
+        failed = [
+            one["LogicalResourceId"]
+            for one in resources
+            if one["ResourceStatus"] == "DELETE_FAILED" and one["ResourceType"] in _DELETED_EARLY
+        ]
+        are_gone = failed and not any((*self._instances(), *self._balancers(), *self._network()))
+        formation.delete_stack(StackName=stack, **({"RetainResources": failed} if are_gone else {}))
 
     def _empty_bucket(self, bucket: str) -> None:
         path = "[Versions, DeleteMarkers][][]"
@@ -266,14 +290,18 @@ def handler(event: Mapping[str, Any], context: Any) -> dict[str, Any]:
     remover = Remover(trial, session)
     if "do" in event:
         return asdict(remover.one_round(deletes=event["do"] == "remove"))
-    if datetime.now(UTC) < datetime.fromisoformat(os.environ["ENDS_AT"]):
+    overdue = datetime.now(UTC) - datetime.fromisoformat(os.environ["ENDS_AT"])
+    if overdue < timedelta():
         return {"waits_until": os.environ["ENDS_AT"]}
-    while not (result := remover.one_round()).is_done:
+    while not (result := remover.one_round()).is_done and overdue < _GIVES_UP_AFTER:
         print(result)
         if context.get_remaining_time_in_millis() < _RESERVE_MS:
             return asdict(result)
         time.sleep(_PAUSE_S)
     for rule in (trial_names.witness(trial), trial_names.removal(trial)):
         session.client("events").disable_rule(Name=rule)
-    print(f"{trial} is removed. Its last stack costs nothing: regrow trial --remove")
+    if result.is_done:
+        print(f"{trial} is removed. Its last stack costs nothing: regrow trial --remove")
+    else:
+        print(f"Giving up: {result}. To remove the rest with your rights: regrow trial --remove")
     return asdict(result)

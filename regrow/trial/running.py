@@ -20,6 +20,7 @@ from regrow.advice import follow_up
 from regrow.asking import Confirmation
 from regrow.aws import trial_names
 from regrow.aws.account_rules import AccountRules
+from regrow.aws.quotas import concurrency_checks, quota_checks
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Progress
 from regrow.basics.version import own_version
@@ -32,8 +33,8 @@ from regrow.cluster.workloads.issuer import refuse_blocked_buckets
 from regrow.connecting.tunnel import find_plugin
 from regrow.deploy.deploying import is_aws, reject_ended_runtime
 from regrow.errors import IN_TROUBLE, INTERRUPTED, NOT_READ, NotReadError
-from regrow.existing.install_checks import require_checks
 from regrow.installation import Account
+from regrow.preflight import require_checks
 from regrow.trial import plan
 from regrow.trial.cluster import NotTriedError, TrialCluster
 from regrow.trial.cluster_file import render_driver, write_file
@@ -68,7 +69,8 @@ def run_trial(
         spec, prices = read_spec(file), PriceList(session)
         hourly, scenes_min = hourly_usd(spec, prices), sum(one.minutes for one in scripts)
         cost = plan.Cost.of(hourly, scenes_min)
-        require_checks("the account", [*plan.quota_checks(account), plan.cost_check(cost)])
+        quotas = [*quota_checks(plan.NEEDS, account), *concurrency_checks(account.client("lambda"))]
+        require_checks("the account", [*quotas, plan.cost_check(cost)])
         check(spec, session, say)
         report = _first_report(name, account, system, html or Path(f"regrow-{name}.html"))
         for outcome in report.scenes[1:]:

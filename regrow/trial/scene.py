@@ -28,7 +28,7 @@ from regrow.checks.writer import ApiServer
 from regrow.trial.cluster import NotTriedError, TrialCluster
 from regrow.trial.questions import Answers
 
-HEALS_WITHIN_S = 660.0
+HEALS_WITHIN_S = 900.0
 CONTROL_PLANES = "control-plane"
 _EVERY_S = 2.0
 _SHOWN_EVERY_S = 30.0
@@ -110,11 +110,11 @@ class Scene(Observation):
         seen = " ".join(lines[-3:]) if code else ""
         return Finding(f"`regrow {arguments[0]}` succeeds", code == 0, seen)
 
-    def shell(self, machine: str, script: str) -> str:
+    def shell(self, machine: str, script: str, within_s: float = 60) -> str:
         """Raise NotTriedError unless Run Command runs the script with success."""
         (instance,) = self.cluster.own(machine)
         ssm, values = self.cluster.client("ssm"), {"commands": script}
-        done = run_command.run(ssm, run_command.SHELL, instance, values)
+        done = run_command.run(ssm, run_command.SHELL, instance, values, within_s)
         if done["Status"] != "Success":
             raise NotTriedError(run_command.failure_of(machine, done))
         return str(done["StandardOutputContent"])

@@ -33,9 +33,8 @@ MODULES = (
     *("aws/__init__", "aws/attached_policies", "aws/emptying", "aws/lookups", "aws/trial_names"),
     *("aws/groups", "aws/names"),
 )
-UNTAGGED = ("AWS::EC2::LaunchTemplate", "AWS::EC2::VPCEndpoint")
-"""CloudFormation may not pass a stack's tags on to these, and their ARNs have no name."""
 LISTENER = "AWS::ElasticLoadBalancingV2::Listener"
+"""CloudFormation may not pass a stack's tags on to it, and its ARN has no name."""
 _PAUSE_S = 5.0
 _FAILS_FOR_S = 120.0
 _WITHIN_S = 2700.0
@@ -93,8 +92,6 @@ def tag_the_rest(trial: str, session: Any) -> None:
         for one in formation.describe_stack_resources(StackName=stack["StackId"])["StackResources"]:
             if one["ResourceStatus"] not in ("CREATE_COMPLETE", "UPDATE_COMPLETE"):
                 continue
-            if one["ResourceType"] in UNTAGGED:
-                session.client("ec2").create_tags(Resources=[one["PhysicalResourceId"]], Tags=tags)
             if one["ResourceType"] == LISTENER:
                 session.client("elbv2").add_tags(
                     ResourceArns=[one["PhysicalResourceId"]], Tags=tags
@@ -132,19 +129,27 @@ def remove_trial(trial: str, session: Any, say: Say) -> Removal:
     return Removal(by_command, list(dict.fromkeys(errors + rest.errors)), rest.left or rest.errors)
 
 
-def _repeat(one_round: Callable[[], Round], say: Say) -> Round:
-    """Give up if there are errors and nothing goes for a while, or if time is over."""
-    began = changed = time.monotonic()
+def _repeat(
+    one_round: Callable[[], Round],
+    say: Say,
+    clock: Callable[[], float] = time.monotonic,
+    sleep: Callable[[float], None] = time.sleep,
+) -> Round:
+    """Give up if each round has errors and nothing goes for a while, or if time is over."""
+    began = failing_since = clock()
     left: list[str] = []
     while not (result := one_round()).is_done:
-        now = time.monotonic()
-        if result.left != left:
-            left, changed = result.left, now
+        now = clock()
+        if not result.errors:
+            failing_since = now
+        # A call that has failed as a whole says nothing about what is left.
+        if result.left and result.left != left:
+            left, failing_since = result.left, now
             more = f" and {len(left) - 1} more" if len(left) > 1 else ""
-            say(f"removing {next(iter(left), 'nothing')}{more}")
-        if (result.errors and now - changed > _FAILS_FOR_S) or now - began > _WITHIN_S:
+            say(f"removing {left[0]}{more}")
+        if now - failing_since > _FAILS_FOR_S or now - began > _WITHIN_S:
             break
-        time.sleep(_PAUSE_S)
+        sleep(_PAUSE_S)
     return result
 
 

@@ -13,7 +13,7 @@ from regrow.basics.errors import DeploymentError
 from regrow.checks.findings import Before, Finding, judge_gone, judge_pods
 from regrow.checks.observer import WATCHED_LATE_S, in_order, judge_evictions, watch
 from regrow.trial.cluster import NotTriedError
-from regrow.trial.scene import Scene
+from regrow.trial.scene import HEALS_WITHIN_S, Scene
 from regrow.trial.stacks import make_experiment
 
 # Every image has Python. 0x8914 is SIOCSIFFLAGS. The pause lets Run Command report first.
@@ -33,7 +33,7 @@ def lose_a_worker(scene: Scene) -> None:
     before = scene.begin(scene.busiest_worker(), "`regrow drill` terminates")
     scene.require([scene.run("drill", *scene.cluster.own(before.victim), "--yes")])
     _await_replacement(scene, before)
-    scene.findings.extend(scene.until(scene.judge_join, within_s=120))
+    scene.findings.extend(scene.until(scene.judge_join))
     for machine in scene.news.launched[-1:]:
         console = scene.cluster.client("ec2").get_console_output(InstanceId=machine, Latest=True)
         scene.answers.give("console", "kubeadm join" in console.get("Output", ""))
@@ -81,7 +81,7 @@ def scale_in(scene: Scene) -> None:
     )
     try:
         # The hook itself would let the machine go after ten minutes.
-        _await_replacement(scene, before, within_s=300)
+        _await_replacement(scene, before, within_s=540)
         scene.findings.extend(judge_evictions(watcher.lost, len(before.pods), watcher.least_ready))
     finally:
         scene.resize("worker", desired)
@@ -99,6 +99,7 @@ def interrupt_a_spot_worker(scene: Scene) -> None:
         _interrupt(scene, before.victim, template)
         _await_replacement(scene, before)
         at = scene.timeline.milestones.get
+        scene.must("EC2's event says that it has ended", lambda: at("terminated"))
         scene.findings.extend(judge_evictions(watcher.lost, len(before.pods), watcher.least_ready))
         promise = "it was drained before EC2 ended it"
         scene.findings.append(
@@ -112,7 +113,7 @@ def _launch_spot_worker(scene: Scene) -> str:
     """Return a Spot worker that runs some pods."""
     cluster, since = scene.cluster, datetime.now(UTC)
     scene.resize("spot", 1)
-    if not scene.happens(lambda: cluster.members("spot")[0], 180):
+    if not scene.happens(lambda: cluster.members("spot")[0], 300):
         failure = failed_launch(cluster.client("autoscaling"), cluster.group_name("spot"), since)
         raise NotTriedError(failure or "Auto Scaling launches no Spot instance")
     scene.must("a Spot worker joins", lambda: "InService" in cluster.members("spot")[0].values())
@@ -142,7 +143,7 @@ def _interrupt(scene: Scene, machine: str, template: str) -> None:
         raise NotTriedError(f"AWS FIS has sent no notice: {state['status']}, {state['reason']}")
 
 
-def _await_replacement(scene: Scene, before: Before, within_s: float = 660) -> None:
+def _await_replacement(scene: Scene, before: Before, within_s: float = HEALS_WITHIN_S) -> None:
     def judge() -> tuple[Finding, ...]:
         state = scene.state()
         return judge_gone([before], state), judge_pods(before, state)

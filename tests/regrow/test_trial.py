@@ -95,22 +95,22 @@ def test_an_error_cannot_put_markup_into_the_page(tmp_path):
     assert data_of(page)["scenes"][0]["explained"] == said
 
 
-def test_a_trial_that_could_cost_more_than_five_dollars_is_refused():
+def test_a_trial_that_could_cost_more_than_six_dollars_is_refused():
     usual, dear = (plan.Cost.of(hourly, ALL_MINUTES) for hourly in (None, 0.9))
-    assert "at most 5 USD" in plan.cost_check(usual).text
-    assert "more than 5" in plan.cost_check(dear).text
+    assert "at most 6 USD" in plan.cost_check(usual).text
+    assert "more than 6" in plan.cost_check(dear).text
 
 
 def test_the_plan_has_the_cost_the_deadline_and_how_to_check_the_removal():
     text = plan.plan_text("trial-00c0ffee", SCRIPTS, {}, plan.Cost.of(None, ALL_MINUTES), "r.html")
-    for part in ("USD", "deadline  150 minutes", "not yet run in a real account", "trial --remove"):
+    for part in ("USD", "deadline  210 minutes", "not yet run in a real account", "trial --remove"):
         assert part in text
 
 
 def test_an_unknown_scene_is_refused_with_the_known_ones():
     done = CliRunner().invoke(main, ["trial", "--only", "wroker"])
     assert done.exit_code == 2
-    assert "'wroker' is not one of worker, stopped" in done.stderr
+    assert "'wroker' is not one of worker, control-plane" in done.stderr
 
 
 def test_the_clusters_file_keeps_the_rules_of_the_account(tmp_path):

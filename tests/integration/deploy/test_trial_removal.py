@@ -1,7 +1,8 @@
 """The removal of a trial, with its function's role, beside a cluster with a similar name."""
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from fnmatch import fnmatchcase
+from types import SimpleNamespace
 
 import boto3
 import jmespath
@@ -11,14 +12,15 @@ from botocore.exceptions import ClientError
 from lab.drills import inventory
 from regrow.aws import trial_names
 from regrow.aws.account_rules import AccountRules
+from regrow.aws.quotas import quota_checks
 from regrow.aws.stack import ensure_stack
 from regrow.aws.template_files import INFRA, resources
-from regrow.existing.install_checks import Check
 from regrow.installation import Account
+from regrow.preflight import Check
 from regrow.trial import stacks
 from regrow.trial.cluster import NotTriedError, TrialCluster
-from regrow.trial.plan import quota_checks
-from regrow.trial.remover import Remover
+from regrow.trial.plan import NEEDS
+from regrow.trial.remover import Remover, handler
 from regrow.trial.stacks import TEMPLATE, existing_trials, tag_the_rest
 from tests.integration.deploy.test_create import described, made
 from tests.lab.cloud.machines.rig import eventually
@@ -83,6 +85,14 @@ def test_a_trial_touches_nothing_of_a_cluster_with_a_similar_name(world, tmp_pat
     tag_the_rest(TRIAL, site.session)
     assert list(existing_trials(site.session)) == [TRIAL]
 
+    templates = site.client("ec2").describe_launch_templates()["LaunchTemplates"]
+    for one in templates:
+        tags = {tag["Key"]: tag["Value"] for tag in one.get("Tags", ())}
+        is_own = one["LaunchTemplateName"].startswith(f"regrow-{TRIAL}-") and SIMILAR not in str(
+            one
+        )
+        assert (tags.get(trial_names.TAG) == TRIAL) is is_own
+
     formation = site.client("cloudformation")
     types = {
         one["ResourceType"]
@@ -138,6 +148,53 @@ def test_the_command_removes_what_the_function_cannot(world, monkeypatch):
     assert inventory.of(site.session) == before
 
 
+def test_a_snapshot_that_has_outlived_its_image_is_removed(world):
+    ec2 = world.site.client("ec2")
+    volume = ec2.create_volume(AvailabilityZone="us-east-1a", Size=1)["VolumeId"]
+    own, other = (ec2.create_snapshot(VolumeId=volume)["SnapshotId"] for _ in range(2))
+    ec2.create_tags(Resources=[own], Tags=[{"Key": trial_names.TAG, "Value": TRIAL}])
+    assert Remover(TRIAL, world.site.session).one_round().left == [f"the snapshot {own}"]
+    left = ec2.describe_snapshots(Filters=[{"Name": "volume-id", "Values": [volume]}])["Snapshots"]
+    assert [one["SnapshotId"] for one in left] == [other]
+
+
+def test_a_stack_retains_only_what_the_removal_has_deleted_itself(world):
+    session, requests = world.site.session, []
+    resources = [
+        {"LogicalResourceId": name, "ResourceType": f"AWS::EC2::{name}", "ResourceStatus": status}
+        for name, status in (("EIP", "DELETE_FAILED"), ("VPC", "DELETE_FAILED"))
+    ]
+    answer = type("Answer", (), {"status_code": 200}), {"StackResources": resources}
+    session.events.register("before-call.cloudformation", lambda **_: answer)
+    session.events.register(
+        "provide-client-params.cloudformation.DeleteStack",
+        lambda params, **_: requests.append(params.get("RetainResources")),
+    )
+    remover, ec2 = Remover(TRIAL, session), session.client("ec2")
+    address = ec2.allocate_address()["AllocationId"]
+    ec2.create_tags(Resources=[address], Tags=[{"Key": "regrow:cluster", "Value": TRIAL}])
+    remover._delete_stack("network")
+    ec2.release_address(AllocationId=address)
+    remover._delete_stack("network")
+    assert requests == [None, ["EIP"]]
+
+
+@pytest.mark.parametrize(("hours", "state"), [(1, "ENABLED"), (7, "DISABLED")])
+def test_a_function_that_keeps_failing_stops_some_hours_after_the_deadline(
+    world, monkeypatch, hours, state
+):
+    site = world.site
+    role_of_function(site)
+    image = site.image()
+    site.client("ec2").create_tags(
+        Resources=[image], Tags=[{"Key": trial_names.TAG, "Value": TRIAL}]
+    )
+    monkeypatch.setenv("TRIAL", TRIAL)
+    monkeypatch.setenv("ENDS_AT", (datetime.now(UTC) - timedelta(hours=hours)).isoformat())
+    assert handler({}, SimpleNamespace(get_remaining_time_in_millis=lambda: 0))["left"]
+    assert site.client("events").describe_rule(Name=trial_names.removal(TRIAL))["State"] == state
+
+
 @pytest.mark.parametrize("name", ["prod", SIMILAR, "trial-"])
 def test_only_a_trial_can_be_removed(name):
     with pytest.raises(ValueError, match="not the name of a trial"):
@@ -147,11 +204,11 @@ def test_only_a_trial_can_be_removed(name):
 
 def test_a_trial_needs_room_for_its_vpc(world):
     def result():
-        return list(quota_checks(Account(None, None)))[-1]
+        return list(quota_checks(NEEDS, Account(None, None)))[-1]
 
     ec2 = world.site.client("ec2")
     while len(ec2.describe_vpcs()["Vpcs"]) < 4:
         ec2.create_vpc(CidrBlock="10.9.0.0/16")
-    assert result() == Check("ok", "VPCs: the trial needs 1, and the quota leaves 1")
+    assert result() == Check("ok", "VPCs: the cluster needs 1, and the quota leaves 1")
     ec2.create_vpc(CidrBlock="10.9.0.0/16")
     assert "--quota-code L-F678F1CE --desired-value 6" in result().fix
