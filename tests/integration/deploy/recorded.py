@@ -208,7 +208,7 @@ def _thing_in_aws(call: Call) -> str:
         case "events", _ if "-sweep-event" in text:
             return "write function sweep"
         case "logs", _:
-            return f"write log group {_short(given['logGroupName'])}"
+            return f"write log group {_short(given.get('logGroupName') or given['resourceArn'])}"
         case "ssm", "PutParameter" if "/kubeconfig/" in given["Name"]:
             return f"write token {given['Name'].rpartition('/')[2]}"
         case "ssm", "SendCommand":
