@@ -43,7 +43,7 @@ from functions.clients.parameters import read_credentials
 from functions.clients.queues import QueuesClient
 from functions.clients.sns import AlertsClient
 from functions.clients.ssm_commands import SsmCommandsClient
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.clients.zonal_shifts import ZonalShiftsClient
 from functions.domain.requests import BATCH_SIZE, BATCHES_AT_ONCE, CORDON_FIELD, ReconcileRequest
 from functions.errors import ConfigurationError, RetryableError

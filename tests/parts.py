@@ -51,6 +51,7 @@ RUN_ON_ONE_VERSION = (
     "zones",
     "workloads",
     "trials",
+    "slow_aws",
 )
 RUN_ON_EACH_VERSION = (
     "integration_kubernetes",

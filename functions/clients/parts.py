@@ -9,7 +9,7 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.clients.aws import error_code, translate_errors
-from functions.clients.table import to_item
+from functions.clients.table.dynamodb import to_item
 
 ISSUER_FILES = (".well-known/openid-configuration", "keys.json")
 _MISSING = frozenset(

@@ -513,7 +513,7 @@ class Backups(Protocol):
 class Table(Protocol):
     """Regrow's own records, which hold what AWS and Kubernetes do not know.
 
-    functions/clients/state_store.py lists the items and their keys.
+    functions/clients/table/state_store.py lists the items and their keys.
     """
 
     def reading_ahead(self, instances: Sequence[InstanceId]) -> Table:

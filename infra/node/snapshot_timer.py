@@ -2,7 +2,7 @@
 
 The machines share the work through Regrow's table: the first that claims a due snapshot takes it.
 So no machine is special, and one that dies, fails or has an older image only leaves the work to the
-others. functions/clients/snapshot_store.py describes the items.
+others. functions/clients/table/snapshot_store.py describes the items.
 """
 
 from __future__ import annotations

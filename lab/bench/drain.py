@@ -25,9 +25,9 @@ from functions.domain.requests import ReconcileRequest
 from functions.reconcile.instance_pass import run_pass
 from lab.bench import Figures, Say
 from lab.cluster import Cluster, wait_for
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, WORKERS, group, instance, member
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import outside_of
+from tests.model.builders import NOW, ONE, SETTINGS, WORKERS, group, instance, member
+from tests.model.fakes import outside_of
+from tests.model.world import World
 
 PODS = 110
 """The kubelet's default limit of pods."""

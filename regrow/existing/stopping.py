@@ -16,7 +16,7 @@ from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
 from functions.clients.kubernetes import KubernetesClient
 from functions.clients.load_balancing import LoadBalancingClient
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.policy import Mode
 from functions.domain.resources import (

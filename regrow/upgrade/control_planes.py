@@ -12,7 +12,7 @@ from typing import Any
 from botocore.exceptions import ClientError
 
 from functions.clients.command_answers import read_snapshot
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.domain.printable import printable
 from functions.domain.snapshots import snapshot_key, with_saved_authorities
 from functions.errors import RegrowError

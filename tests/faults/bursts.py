@@ -22,8 +22,8 @@ from lab.cloud.throttling import limit_of
 from tests.faults.driving import run_for
 from tests.faults.simulations import ENDS, MINUTE, a_large_cluster, acts, recovery
 from tests.faults.timed_driving import TimedDrive, seconds
-from tests.unit.functions.builders import SETTINGS
-from tests.unit.functions.worlds import interrupt, listed_as, settle
+from tests.model.builders import SETTINGS
+from tests.model.worlds import interrupt, listed_as, settle
 
 PODS_EACH = 10
 # Assumptions: from the taint until EBS has detached a volume, and from a launch until the kubelet

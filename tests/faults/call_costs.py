@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from tests.unit.functions.fake_world import Call, World
+from tests.model.world import Call, World
 
 _ROUND_TRIP_S = {
     "ec2": 0.2,

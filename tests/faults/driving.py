@@ -29,11 +29,12 @@ from functions.renewal.renewal_pass import run_renewal_pass
 from functions.settings import Settings
 from functions.sweep.sweep import run_sweep
 from functions.zones.zone_pass import run_zone_pass
-from tests.unit.functions.builders import NOW, SETTINGS
-from tests.unit.functions.fake_world import Call, Crash, World
-from tests.unit.functions.fakes import FakeMessages, outside_of
-from tests.unit.functions.in_turn import InTurn
-from tests.unit.functions.worlds import settle
+from tests.model.builders import NOW, SETTINGS
+from tests.model.fakes import outside_of
+from tests.model.fakes.queues import FakeMessages
+from tests.model.in_turn import InTurn
+from tests.model.world import Call, Crash, World
+from tests.model.worlds import settle
 
 # After this time, SQS delivers the message of a killed function again.
 VISIBILITY = timedelta(seconds=40)

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from functions.domain.requests import ReconcileRequest
 from functions.errors import RetryableError
 from functions.reconcile.steps.etcd import LEASE
-from tests.unit.functions.fake_world import Call, World
+from tests.model.world import Call, World
 
 # A restarting API server answers again after this time.
 RESTARTS_IN = timedelta(seconds=20)

@@ -6,8 +6,8 @@ from datetime import timedelta
 from functions.admin.commands import handle
 from functions.domain.outdated import Launch, Launches
 from tests.faults.renewals import IMAGE, NEW, OLD
-from tests.unit.functions.fakes import desk_of
-from tests.unit.functions.worlds import CONTROL_PLANES
+from tests.model.fakes import desk_of
+from tests.model.worlds import CONTROL_PLANES
 
 
 def command(cluster, **request):

@@ -23,10 +23,10 @@ from regrow.existing.group_tags import tags_to_heal
 from tests.faults.driving import Drive
 from tests.faults.restores import MINUTE, Cluster
 from tests.faults.test_restore_faults import READS as RESTORE_READS
-from tests.unit.functions.builders import ENVIRONMENT, machine, node
-from tests.unit.functions.etcds import etcd_member, unstarted
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.worlds import (
+from tests.model.builders import ENVIRONMENT, machine, node
+from tests.model.etcds import etcd_member, unstarted
+from tests.model.world import World
+from tests.model.worlds import (
     API_TARGET_GROUP,
     CONTROL_PLANES,
     a_cluster,

@@ -18,10 +18,11 @@ from functions.domain.resources import Group, InstanceId, Pod, TemplateVersion, 
 from functions.renewal.requests import request_renewal
 from functions.settings import Settings
 from tests.faults.driving import Drive
-from tests.unit.functions.builders import SETTINGS, WORKERS, instance, machine
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import HOOK_TIMEOUT, outside_of
-from tests.unit.functions.worlds import CONTROL_PLANES, a_cluster, launch, listed_as, settle
+from tests.model.builders import SETTINGS, WORKERS, instance, machine
+from tests.model.fakes import outside_of
+from tests.model.fakes.autoscaling import HOOK_TIMEOUT
+from tests.model.world import World
+from tests.model.worlds import CONTROL_PLANES, a_cluster, launch, listed_as, settle
 
 IMAGE = instance().image
 OLD, NEW = (TemplateVersion("lt-0123456789abcdef0", "drill", version) for version in "12")

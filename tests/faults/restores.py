@@ -18,11 +18,11 @@ from infra.node.etcd_data import BUMP
 from tests.faults.driving import Drive
 from tests.faults.operating import command
 from tests.faults.simulations import ACTS, readiness
-from tests.unit.functions.builders import ENVIRONMENT, WORKERS, machine
-from tests.unit.functions.fake_disks import FIRST_CLUSTER, Data
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import API_TARGET_GROUP, CONTROL_PLANES, a_cluster, kill
+from tests.model.builders import ENVIRONMENT, WORKERS, machine
+from tests.model.disks import FIRST_CLUSTER, Data
+from tests.model.fakes import outside_of
+from tests.model.world import World
+from tests.model.worlds import API_TARGET_GROUP, CONTROL_PLANES, a_cluster, kill
 
 FIRST, SECOND, THIRD, FOURTH, FIFTH = (machine(0xC1 + number) for number in range(5))
 MINUTE = timedelta(minutes=1)

@@ -16,9 +16,9 @@ from typing import Any
 from functions.domain.health import LEASE_TIMEOUT
 from functions.domain.resources import Condition, InstanceId, InstanceState, Role
 from tests.faults.driving import Drive
-from tests.unit.functions.builders import SETTINGS, WORKERS, machine
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.worlds import a_cluster, add_group, add_worker, kill, settle
+from tests.model.builders import SETTINGS, WORKERS, machine
+from tests.model.world import World
+from tests.model.worlds import a_cluster, add_group, add_worker, kill, settle
 
 ZONES = ("us-east-1a", "us-east-1b", "us-east-1c")
 OTHERS = "drill-worker-others"

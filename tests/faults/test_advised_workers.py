@@ -22,10 +22,10 @@ from functions.reconcile.decision import Decision, decide
 from functions.reconcile.instance_pass import carry_out
 from functions.settings import Settings
 from tests.faults.driving import one_pass, run_for
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, THREE, TWO, WORKERS, machine
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import a_cluster, interrupt, recommend, schedule
+from tests.model.builders import NOW, ONE, SETTINGS, THREE, TWO, WORKERS, machine
+from tests.model.fakes import outside_of
+from tests.model.world import Call, World
+from tests.model.worlds import a_cluster, interrupt, recommend, schedule
 
 FOUR = machine(4)
 DRAINING = replace(SETTINGS, policy=replace(SETTINGS.policy, rebalance=Rebalance.DRAIN))

@@ -26,10 +26,10 @@ from functions.reconcile.notify import (
 from functions.settings import AlertLevel
 from functions.sweep.sweep import run_sweep
 from tests.faults.driving import Drive, at, run_for, run_to_end
-from tests.unit.functions.builders import ONE, SETTINGS, TWO, WORKERS, control_plane_node, machine
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import a_cluster, interrupt, kill, let_go, listed_as, schedule
+from tests.model.builders import ONE, SETTINGS, TWO, WORKERS, control_plane_node, machine
+from tests.model.fakes import outside_of
+from tests.model.world import Call, World
+from tests.model.worlds import a_cluster, interrupt, kill, let_go, listed_as, schedule
 
 DAY = timedelta(days=1)
 HUNDRED = [machine(number) for number in range(100)]

@@ -20,9 +20,9 @@ from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import EXCLUDED_LABEL, REGROW_ANNOTATIONS, InstanceId, InstanceState
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
 from tests.faults.driving import at, one_pass, run_for, run_to_end
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, TARGET_GROUP, TWO, WORKERS, machine
-from tests.unit.functions.fake_world import Call, Crash, World
-from tests.unit.functions.worlds import a_cluster, interrupt, let_go, recommend, schedule, settle
+from tests.model.builders import NOW, ONE, SETTINGS, TARGET_GROUP, TWO, WORKERS, machine
+from tests.model.world import Call, Crash, World
+from tests.model.worlds import a_cluster, interrupt, let_go, recommend, schedule, settle
 
 REPLACEMENT = machine(0x104)
 UID = f"uid-of-{ONE}"

@@ -15,8 +15,8 @@ from functions.join.certificate_decision import MOST_KEYS
 from functions.join.certificate_request import CertificateRequest
 from lab.drills.csrs import a_key, certificate, client_csr, dns, key_info, serving_csr
 from lab.drills.csrs import fingerprint as certificate_hash
-from tests.unit.functions.builders import ONE, THREE, TWO, member
-from tests.unit.functions.fake_world import Crash
+from tests.model.builders import ONE, THREE, TWO, member
+from tests.model.world import Crash
 from tests.unit.functions.join.approve.cluster import (
     Call,
     Cluster,

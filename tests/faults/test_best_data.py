@@ -8,7 +8,7 @@ import pytest
 from functions.domain.restore import Obstacle, RemedyKind, Stage
 from tests.faults.operating import command
 from tests.faults.restores import FIRST, MINUTE, OF_INIT, SECOND, THIRD, Cluster, settings_with
-from tests.unit.functions.worlds import CONTROL_PLANES
+from tests.model.worlds import CONTROL_PLANES
 
 INIT = settings_with("snapshot", **OF_INIT)
 HOURLY = settings_with("snapshot")

@@ -18,10 +18,10 @@ from functions.settings import Settings
 from tests.faults.driving import at, run_for
 from tests.faults.test_control_planes import assert_whole, replacements
 from tests.faults.test_unhealthy_control_plane import FIRST, MINUTE, SECOND, THIRD, a_plane
-from tests.unit.functions.builders import NOW, SETTINGS
-from tests.unit.functions.fake_world import Call, Crash, World
-from tests.unit.functions.fakes import desk_of
-from tests.unit.functions.worlds import CONTROL_PLANES
+from tests.model.builders import NOW, SETTINGS
+from tests.model.fakes import desk_of
+from tests.model.world import Call, Crash, World
+from tests.model.worlds import CONTROL_PLANES
 
 WAIT = 15 * MINUTE
 REPLACES = replace(SETTINGS, policy=replace(SETTINGS.policy, replaces_broken_after=WAIT))

@@ -11,9 +11,9 @@ from functions.errors import RetryableError
 from lab.cloud.throttling import NON_MUTATING
 from tests.faults.bursts import spot_is_interrupted, zone_is_terminated
 from tests.faults.timed_driving import TimedDrive
-from tests.unit.functions.builders import NOW, ONE, SETTINGS
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import a_cluster, kill
+from tests.model.builders import NOW, ONE, SETTINGS
+from tests.model.fakes import outside_of
+from tests.model.worlds import a_cluster, kill
 
 # The limits for 500 machines, shared among them: half of what EC2 allows in 30 s and in the two
 # minutes of a Spot notice.

@@ -16,9 +16,9 @@ from functions.reconcile.plan import SuspendLaunches
 from functions.reconcile.steps.joining import suspend_launch
 from functions.sweep.sweep import run_sweep
 from regrow.existing.group_tags import tags_of, tags_to_heal
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, SETTINGS, WORKERS, machine, pause
-from tests.unit.functions.fakes import desk_of, outside_of
-from tests.unit.functions.worlds import a_cluster, add_group, launch, name_after_address
+from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, WORKERS, machine, pause
+from tests.model.fakes import desk_of, outside_of
+from tests.model.worlds import a_cluster, add_group, launch, name_after_address
 
 MINUTE = timedelta(minutes=1)
 BY_GROUP = replace(SETTINGS, policy=replace(SETTINGS.policy, mode=Mode.BY_GROUP))

@@ -34,10 +34,10 @@ from tests.faults.test_control_planes import (
     stop_when,
 )
 from tests.faults.test_unhealthy_worker import READS, TELLS
-from tests.unit.functions.builders import SETTINGS, machine
-from tests.unit.functions.etcds import address
-from tests.unit.functions.fake_world import Call, Crash, World
-from tests.unit.functions.worlds import CONTROL_PLANES, a_cluster, kill, listed_as
+from tests.model.builders import SETTINGS, machine
+from tests.model.etcds import address
+from tests.model.world import Call, Crash, World
+from tests.model.worlds import CONTROL_PLANES, a_cluster, kill, listed_as
 
 MINUTE = timedelta(minutes=1)
 NEW = {machine(0xD0 + number) for number in range(0x20)}

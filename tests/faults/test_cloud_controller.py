@@ -12,9 +12,9 @@ from functions.domain.resources import InstanceState, instance_of_provider_id
 from functions.errors import ConfigurationError
 from regrow.existing.stopping import restore_all_nodes
 from tests.faults.driving import Drive, one_pass, run_for
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, SETTINGS, TWO, pause
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import a_cluster, kill, let_go, name_after_address
+from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, TWO, pause
+from tests.model.fakes import outside_of
+from tests.model.worlds import a_cluster, kill, let_go, name_after_address
 
 MINUTE = timedelta(minutes=1)
 

@@ -18,12 +18,12 @@ from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceId, InstanceState, Pod, Transition
 from functions.errors import ConfigurationError, RegrowError, RetryableError
 from tests.faults.driving import at, one_pass, run_for, run_to_end, with_another_pass_at
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, SETTINGS, machine, pause, said
-from tests.unit.functions.etcds import address, etcd_member, unstarted
-from tests.unit.functions.fake_upkeep import QUOTA
-from tests.unit.functions.fake_world import Call, Crash, World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import (
+from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, machine, pause, said
+from tests.model.etcds import address, etcd_member, unstarted
+from tests.model.fakes import outside_of
+from tests.model.upkeep import QUOTA
+from tests.model.world import Call, Crash, World
+from tests.model.worlds import (
     API_TARGET_GROUP,
     CONTROL_PLANES,
     a_cluster,

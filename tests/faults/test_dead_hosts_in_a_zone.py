@@ -11,8 +11,8 @@ from functions.errors import RetryableError
 from tests.faults.operating import change_group, come_back_after
 from tests.faults.restores import MINUTE
 from tests.faults.zones import A, B, ZonalCluster
-from tests.unit.functions.builders import CLUSTER, pause
-from tests.unit.functions.worlds import CONTROL_PLANES
+from tests.model.builders import CLUSTER, pause
+from tests.model.worlds import CONTROL_PLANES
 
 BALANCER = "arn-of-the-api"
 

@@ -15,18 +15,9 @@ from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceId, InstanceState
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
 from tests.faults.driving import at, one_pass, run_for, run_to_end, with_another_pass_at
-from tests.unit.functions.builders import (
-    CLUSTER,
-    ONE,
-    TARGET_GROUP,
-    TWO,
-    WORKERS,
-    machine,
-    node,
-    pause,
-)
-from tests.unit.functions.fake_world import Call, Crash, World
-from tests.unit.functions.worlds import a_cluster, kill, settle
+from tests.model.builders import CLUSTER, ONE, TARGET_GROUP, TWO, WORKERS, machine, node, pause
+from tests.model.world import Call, Crash, World
+from tests.model.worlds import a_cluster, kill, settle
 
 FIRST_LOOK = ReconcileRequest(ONE, "EC2 says terminated")
 REPLACEMENT = machine(0x103)

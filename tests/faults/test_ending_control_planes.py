@@ -17,8 +17,8 @@ from tests.faults.operating import (
 )
 from tests.faults.protected import HEAL, Protected, Script
 from tests.faults.restores import ASK, FIRST, MINUTE, SECOND, THIRD, Cluster
-from tests.unit.functions.builders import machine
-from tests.unit.functions.worlds import API_TARGET_GROUP, CONTROL_PLANES, launch, listed_as
+from tests.model.builders import machine
+from tests.model.worlds import API_TARGET_GROUP, CONTROL_PLANES, launch, listed_as
 
 SUCCESSOR = machine(0xD0)
 

@@ -13,7 +13,7 @@ from tests.faults.operating import change_group, command
 from tests.faults.renewals import minutes, outdated_cluster
 from tests.faults.test_renewal import with_held_worker
 from tests.faults.zones import A, B, C
-from tests.unit.functions.builders import WORKERS, machine
+from tests.model.builders import WORKERS, machine
 
 ONE, TWO, THREE = map(machine, (1, 2, 3))
 DRIVER = Taint("ebs.csi.aws.com/agent-not-ready", "NoExecute")

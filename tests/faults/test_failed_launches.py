@@ -13,8 +13,8 @@ from tests.faults.operating import change_group
 from tests.faults.renewals import IMAGE, OLD
 from tests.faults.restores import ASK, MINUTE, THIRD, Cluster
 from tests.faults.zones import A, B, C, ZonalCluster, shift_of_another
-from tests.unit.functions.builders import CLUSTER, WORKERS, machine, pause
-from tests.unit.functions.worlds import CONTROL_PLANES, leave_group
+from tests.model.builders import CLUSTER, WORKERS, machine, pause
+from tests.model.worlds import CONTROL_PLANES, leave_group
 
 NEWER = replace(OLD, version="99")
 NEW_MACHINES = frozenset(machine(number) for number in range(0x40, 0x200))

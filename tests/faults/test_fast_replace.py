@@ -16,8 +16,8 @@ from functions.errors import ConfigurationError, RetryableError
 from regrow.existing.group_tags import tags_to_heal
 from tests.faults.driving import at
 from tests.faults.test_silent_host import MINUTE, SECOND, cut_off, started
-from tests.unit.functions.builders import ONE, TWO, WORKERS, pause
-from tests.unit.functions.fake_world import Crash
+from tests.model.builders import ONE, TWO, WORKERS, pause
+from tests.model.world import Crash
 
 REPAIR = tags_to_heal(repair=True)
 BEFORE_UPGRADE = {key: value for key, value in REPAIR.items() if key != FAST_REPLACE_TAG}

@@ -7,7 +7,7 @@ from datetime import timedelta
 
 import pytest
 
-from functions.clients.table_items import repair_record_attributes, repair_record_of, without_none
+from functions.clients.table.items import repair_record_attributes, repair_record_of, without_none
 from functions.domain.repair_policy import (
     REPAIR_FLAPPING_TAG,
     REPAIR_SILENT_TAG,
@@ -18,8 +18,8 @@ from functions.domain.resources import Condition
 from regrow.existing.group_tags import tags_to_heal
 from tests.faults.driving import Drive
 from tests.faults.restores import OF_INIT, settings_with
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, WORKERS, machine, pause
-from tests.unit.functions.worlds import CONTROL_PLANE, CONTROL_PLANES, a_cluster
+from tests.model.builders import NOW, ONE, SETTINGS, WORKERS, machine, pause
+from tests.model.worlds import CONTROL_PLANE, CONTROL_PLANES, a_cluster
 
 SECOND, MINUTE = timedelta(seconds=1), timedelta(minutes=1)
 ALLOWED = {REPAIR_FLAPPING_TAG: "yes"}

@@ -18,9 +18,9 @@ from tests.faults.test_control_planes import (
     member_of,
     stop_when,
 )
-from tests.unit.functions.builders import CLUSTER, join, launched, machine, node, pause
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.worlds import CONTROL_PLANES, a_cluster, add_group, kill, launch
+from tests.model.builders import CLUSTER, join, launched, machine, node, pause
+from tests.model.world import World
+from tests.model.worlds import CONTROL_PLANES, a_cluster, add_group, kill, launch
 
 NEW = machine(0x50)
 

@@ -21,7 +21,7 @@ from tests.faults.restores import (
     Cluster,
     settings_with,
 )
-from tests.unit.functions.worlds import listed_as
+from tests.model.worlds import listed_as
 
 INIT = settings_with("snapshot", **OF_INIT)
 ALL = (FIRST, SECOND, THIRD)

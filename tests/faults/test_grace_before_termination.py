@@ -14,8 +14,8 @@ from functions.domain.resources import Transition
 from tests.faults.test_reported_conditions import Faulty
 from tests.faults.test_returning_pods import renew
 from tests.faults.test_waits_of_drains import alert_about_pods, seconds, with_pod
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, WORKERS
-from tests.unit.functions.worlds import interrupt, let_go
+from tests.model.builders import NOW, ONE, SETTINGS, WORKERS
+from tests.model.worlds import interrupt, let_go
 
 MINUTE = timedelta(minutes=1)
 IN_TIME = OnDeadline.DELETE_IN_TIME

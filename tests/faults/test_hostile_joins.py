@@ -17,8 +17,8 @@ import pytest
 from functions.domain.resources import Role
 from functions.errors import ConfigurationError, ConflictError, RetryableError
 from functions.join.certificate_request import CertificateRequest
-from tests.unit.functions.builders import NOW, ONE, member
-from tests.unit.functions.fake_world import Crash
+from tests.model.builders import NOW, ONE, member
+from tests.model.world import Crash
 from tests.unit.functions.join.approve import test_client_requests as client
 from tests.unit.functions.join.approve import test_serving_requests as serving
 from tests.unit.functions.join.approve.cluster import (

@@ -13,10 +13,10 @@ from functions.domain.assess import VerdictKind, assess
 from functions.domain.facts import Absent
 from functions.reconcile.observe import read_facts
 from tests.faults.driving import run_for
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, facts, instance, machine, node
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import (
+from tests.model.builders import CLUSTER, NOW, ONE, facts, instance, machine, node
+from tests.model.fakes import outside_of
+from tests.model.world import World
+from tests.model.worlds import (
     a_cluster,
     add_worker,
     kill,

@@ -10,10 +10,10 @@ import pytest
 from functions.domain.resources import JOINS_TAG, InstanceId, Node
 from functions.sweep.sweep import run_sweep
 from tests.faults.driving import run_for
-from tests.unit.functions.builders import ONE, SETTINGS, WORKERS
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import CONTROL_PLANES, a_cluster, kill, leave_group
+from tests.model.builders import ONE, SETTINGS, WORKERS
+from tests.model.fakes import outside_of
+from tests.model.world import World
+from tests.model.worlds import CONTROL_PLANES, a_cluster, kill, leave_group
 
 BY_ITSELF = {JOINS_TAG: "by-itself"}
 

@@ -14,7 +14,7 @@ from functions.domain.resources import InstanceState, Transition
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
 from functions.sweep.sweep import run_sweep
 from tests.faults.driving import VISIBILITY, at, one_pass, run_for, run_to_end, with_another_pass_at
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     CLUSTER,
     NOW,
     SETTINGS,
@@ -25,9 +25,10 @@ from tests.unit.functions.builders import (
     node,
     pause,
 )
-from tests.unit.functions.fake_world import Call, Crash, World
-from tests.unit.functions.fakes import HOOK_TIMEOUT, outside_of
-from tests.unit.functions.worlds import a_cluster, launch, listed_as
+from tests.model.fakes import outside_of
+from tests.model.fakes.autoscaling import HOOK_TIMEOUT
+from tests.model.world import Call, Crash, World
+from tests.model.worlds import a_cluster, launch, listed_as
 
 NEW = machine(0x42)
 LOOK = ReconcileRequest(NEW, f"{WORKERS} launches it")

@@ -14,18 +14,9 @@ from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceState, Taint, Transition
 from functions.errors import ConfigurationError, RetryableError
 from tests.faults.driving import one_pass, run_for
-from tests.unit.functions.builders import (
-    CLUSTER,
-    NOW,
-    ONE,
-    OUT_OF_SERVICE,
-    SETTINGS,
-    TWO,
-    node,
-    pause,
-)
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.worlds import a_cluster, interrupt, kill, let_go, listed_as, schedule
+from tests.model.builders import CLUSTER, NOW, ONE, OUT_OF_SERVICE, SETTINGS, TWO, node, pause
+from tests.model.world import Call, World
+from tests.model.worlds import a_cluster, interrupt, kill, let_go, listed_as, schedule
 
 OVERDUE_DELETES = replace(
     SETTINGS,

@@ -13,8 +13,8 @@ from functions.reconcile.steps.etcd import take_snapshot
 from regrow.aws.template_files import SNAPSHOTS, with_long_names
 from tests.faults.operating import come_back_after
 from tests.faults.restores import ASK, FIRST, MINUTE, SECOND, THIRD, Cluster
-from tests.unit.functions.fake_world import Crash
-from tests.unit.functions.fakes import outside_of
+from tests.model.fakes import outside_of
+from tests.model.world import Crash
 
 BUCKET = with_long_names(SNAPSHOTS.read_text())["Resources"]["SnapshotBucket"]["Properties"]
 HOUR, MONTH = timedelta(hours=1), timedelta(days=31)

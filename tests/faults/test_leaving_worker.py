@@ -13,9 +13,9 @@ from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceState, Transition
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
 from tests.faults.driving import at, one_pass, run_for, run_to_end, with_another_pass_at
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, TARGET_GROUP, TWO, WORKERS, join, pause
-from tests.unit.functions.fake_world import Call, Crash, World
-from tests.unit.functions.worlds import a_cluster, interrupt, let_go, schedule
+from tests.model.builders import CLUSTER, NOW, ONE, TARGET_GROUP, TWO, WORKERS, join, pause
+from tests.model.world import Call, Crash, World
+from tests.model.worlds import a_cluster, interrupt, let_go, schedule
 
 FIRST_LOOK = ReconcileRequest(ONE, "its group terminates it")
 OF_ONE_LEAVING = [

@@ -14,9 +14,9 @@ from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import GROUP_TAG, InstanceId, InstanceState, Transition
 from functions.errors import ConfigurationError, RetryableError
 from tests.faults.driving import Drive, run_for
-from tests.unit.functions.builders import CLUSTER, ONE, SETTINGS, TWO, WORKERS, machine
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.worlds import (
+from tests.model.builders import CLUSTER, ONE, SETTINGS, TWO, WORKERS, machine
+from tests.model.world import Call, World
+from tests.model.worlds import (
     CONTROL_PLANES,
     a_cluster,
     add_group,

@@ -7,7 +7,7 @@ from tests.faults.restores import MINUTE
 from tests.faults.test_return_from_standby import zone_returns
 from tests.faults.test_zones import replaced_elsewhere
 from tests.faults.zones import A, ZonalCluster, end_shifts_of_others, shift_of_another
-from tests.unit.functions.builders import WORKERS
+from tests.model.builders import WORKERS
 
 
 def lose_table(world):

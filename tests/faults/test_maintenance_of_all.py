@@ -7,8 +7,8 @@ import pytest
 
 from functions.domain.notice import ScheduledEvent
 from tests.faults.driving import run_for
-from tests.unit.functions.builders import machine
-from tests.unit.functions.worlds import a_cluster, schedule
+from tests.model.builders import machine
+from tests.model.worlds import a_cluster, schedule
 
 
 @pytest.mark.parametrize("workers", [2, 3, 10])

@@ -13,9 +13,9 @@ from functions.errors import RetryableError
 from functions.reconcile.notify import MAX_SINGLE_ALERTS
 from functions.settings import AlertLevel, Settings
 from tests.faults.driving import Drive, one_pass, run_for, run_to_end
-from tests.unit.functions.builders import LIMITED, ONE, SETTINGS, THREE, TWO, WORKERS, machine
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.worlds import a_cluster, kill, leave_group, settle
+from tests.model.builders import LIMITED, ONE, SETTINGS, THREE, TWO, WORKERS, machine
+from tests.model.world import Call, World
+from tests.model.worlds import a_cluster, kill, leave_group, settle
 
 DEAD = [machine(number) for number in range(1, 25)]
 

@@ -16,8 +16,8 @@ from hypothesis import strategies as st
 from functions.domain.join_records import JoinState
 from functions.domain.resources import Group, Role
 from functions.errors import ConfigurationError, RetryableError
-from tests.unit.functions.builders import ONE, TWO, group, member, node
-from tests.unit.functions.fake_world import Crash
+from tests.model.builders import ONE, TWO, group, member, node
+from tests.model.world import Crash
 from tests.unit.functions.join.mint.launches import admission, denied, launched
 from tests.unit.functions.join.mint.mint_world import Call, MintWorld
 

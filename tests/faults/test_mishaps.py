@@ -21,8 +21,8 @@ from tests.faults import (
 from tests.faults.driving import Story, run_for, run_to_end
 from tests.faults.mishaps import MISHAPS, WEATHER
 from tests.faults.test_unhealthy_worker import READS, TELLS
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.worlds import a_cluster
+from tests.model.world import World
+from tests.model.worlds import a_cluster
 
 
 def to_its_end(check: Callable[[World], None], world: World) -> None:

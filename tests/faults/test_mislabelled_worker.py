@@ -14,9 +14,9 @@ import pytest
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import CONTROL_PLANE_LABEL, InstanceId
 from tests.faults.driving import run_for
-from tests.unit.functions.builders import ONE, TWO, machine
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.worlds import CONTROL_PLANES, a_cluster, kill, leave_group
+from tests.model.builders import ONE, TWO, machine
+from tests.model.world import World
+from tests.model.worlds import CONTROL_PLANES, a_cluster, kill, leave_group
 
 FIRST, SECOND, THIRD = (machine(number) for number in (0xC1, 0xC2, 0xC3))
 

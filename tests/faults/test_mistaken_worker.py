@@ -14,9 +14,9 @@ import pytest
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceState, Node
 from tests.faults.driving import run_for
-from tests.unit.functions.builders import NOW, ONE, TWO, WORKERS, machine, node, record
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.worlds import a_cluster, kill, leave_group
+from tests.model.builders import NOW, ONE, TWO, WORKERS, machine, node, record
+from tests.model.world import World
+from tests.model.worlds import a_cluster, kill, leave_group
 
 NAME = "ip-10-77-1-1.ec2.internal"
 LOOK = ReconcileRequest(ONE, "EC2 says terminated")

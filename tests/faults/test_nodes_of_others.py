@@ -9,8 +9,8 @@ from functions.domain.resources import CONTROL_PLANE_LABEL, Taint
 from functions.domain.zones import ShiftKind
 from tests.faults.driving import run_for
 from tests.faults.zones import A, B, ZonalCluster, shift_of_another
-from tests.unit.functions.builders import ONE, WORKERS, instance, machine, node
-from tests.unit.functions.worlds import a_cluster, schedule
+from tests.model.builders import ONE, WORKERS, instance, machine, node
+from tests.model.worlds import a_cluster, schedule
 
 THEIRS = machine(0x777)
 

@@ -12,9 +12,9 @@ import pytest
 
 from functions.domain.resources import PAUSE_ANNOTATION, PAUSE_TAG
 from tests.faults.driving import run_for
-from tests.unit.functions.builders import NOW, ONE, TWO, WORKERS
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.worlds import CONTROL_PLANES, a_cluster, kill, let_go, schedule
+from tests.model.builders import NOW, ONE, TWO, WORKERS
+from tests.model.world import World
+from tests.model.worlds import CONTROL_PLANES, a_cluster, kill, let_go, schedule
 
 HALF_AN_HOUR = (NOW + timedelta(minutes=30)).isoformat()
 PODS = {("evict pod", "uid-of-web-1-0"), ("evict pod", "uid-of-web-1-1")}

@@ -14,9 +14,9 @@ import pytest
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceState, Taint
 from tests.faults.driving import run_for, run_to_end
-from tests.unit.functions.builders import ONE, TARGET_GROUP
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.worlds import a_cluster, interrupt, kill, leave_group, let_go
+from tests.model.builders import ONE, TARGET_GROUP
+from tests.model.world import Call, World
+from tests.model.worlds import a_cluster, interrupt, kill, leave_group, let_go
 
 # A case may take this many passes, from its first pass to the last pass for the replacement.
 MOST_PASSES = 30

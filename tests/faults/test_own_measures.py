@@ -22,9 +22,10 @@ from tests.faults.restores import (
     Cluster,
     settings_with,
 )
-from tests.unit.functions.builders import CLUSTER, WORKERS, machine, pause
-from tests.unit.functions.fakes import HOOK_TIMEOUT, outside_of
-from tests.unit.functions.worlds import CONTROL_PLANES, launch, listed_as
+from tests.model.builders import CLUSTER, WORKERS, machine, pause
+from tests.model.fakes import outside_of
+from tests.model.fakes.autoscaling import HOOK_TIMEOUT
+from tests.model.worlds import CONTROL_PLANES, launch, listed_as
 
 NEW = machine(0x42)
 

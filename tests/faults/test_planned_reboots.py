@@ -9,8 +9,8 @@ import pytest
 
 from functions.domain.resources import UNSCHEDULABLE_TAINT, Condition, Taint
 from tests.faults.driving import run_for
-from tests.unit.functions.builders import NOW, ONE, WORKERS, machine
-from tests.unit.functions.worlds import a_cluster, launch
+from tests.model.builders import NOW, ONE, WORKERS, machine
+from tests.model.worlds import a_cluster, launch
 
 MINUTE = timedelta(minutes=1)
 

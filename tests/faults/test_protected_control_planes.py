@@ -14,10 +14,10 @@ from functions.errors import RetryableError
 from tests.faults.driving import at
 from tests.faults.protected import BOOTS_IN, HEAL, READS, SAVE, Protected, Script, installed
 from tests.faults.restores import FIRST, MINUTE, SECOND, THIRD
-from tests.unit.functions.builders import instance, machine
-from tests.unit.functions.etcds import etcd_member, unstarted
-from tests.unit.functions.fake_world import Crash
-from tests.unit.functions.worlds import CONTROL_PLANES, interrupt, let_go, listed_as
+from tests.model.builders import instance, machine
+from tests.model.etcds import etcd_member, unstarted
+from tests.model.world import Crash
+from tests.model.worlds import CONTROL_PLANES, interrupt, let_go, listed_as
 
 NEW, NEXT = machine(0xD0), machine(0xD1)
 ALL = (FIRST, SECOND, THIRD)

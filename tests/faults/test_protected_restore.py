@@ -14,8 +14,8 @@ from functions.settings import Settings
 from tests.faults.driving import at
 from tests.faults.protected import HEAL, READS, SAVE, Protected, Script, installed
 from tests.faults.restores import FIFTH, FIRST, FOURTH, MINUTE, SECOND, THIRD
-from tests.unit.functions.fake_world import Crash
-from tests.unit.functions.worlds import CONTROL_PLANES, leave_group, listed_as
+from tests.model.world import Crash
+from tests.model.worlds import CONTROL_PLANES, leave_group, listed_as
 
 
 def restore(cluster: Protected) -> None:

@@ -16,17 +16,9 @@ from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.resources import InstanceState, Pod, Transition
 from functions.errors import RetryableError
 from tests.faults.driving import run_for
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, TWO, WORKERS, machine, node, record
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.worlds import (
-    a_cluster,
-    kill,
-    leave_group,
-    let_go,
-    listed_as,
-    recommend,
-    schedule,
-)
+from tests.model.builders import NOW, ONE, SETTINGS, TWO, WORKERS, machine, node, record
+from tests.model.world import Call, World
+from tests.model.worlds import a_cluster, kill, leave_group, let_go, listed_as, recommend, schedule
 
 HOUR = timedelta(hours=1)
 SETTLES_IN = timedelta(minutes=12)

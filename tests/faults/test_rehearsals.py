@@ -17,8 +17,8 @@ from tests.faults.driving import at
 from tests.faults.operating import command
 from tests.faults.renewals import IMAGE, OLD
 from tests.faults.restores import FIRST, MINUTE, OF_INIT, SNAPSHOT, Cluster, settings_with
-from tests.unit.functions.fake_world import Crash
-from tests.unit.functions.worlds import CONTROL_PLANES
+from tests.model.world import Crash
+from tests.model.worlds import CONTROL_PLANES
 
 HOUR = timedelta(hours=1)
 INIT = settings_with("snapshot", **OF_INIT)

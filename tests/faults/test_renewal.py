@@ -23,10 +23,10 @@ from functions.errors import ConfigurationError, RetryableError
 from tests.faults.driving import one_pass
 from tests.faults.operating import alerts_in_status, change_group, come_back_after, command
 from tests.faults.renewals import IMAGE, NEW, OLD, Renewing, aged_cluster, minutes, outdated_cluster
-from tests.unit.functions.builders import CLUSTER, SETTINGS, WORKERS, machine
-from tests.unit.functions.fake_world import Call, InstanceRefresh
-from tests.unit.functions.fakes import desk_of
-from tests.unit.functions.worlds import add_group, add_worker, kill
+from tests.model.builders import CLUSTER, SETTINGS, WORKERS, machine
+from tests.model.fakes import desk_of
+from tests.model.world import Call, InstanceRefresh
+from tests.model.worlds import add_group, add_worker, kill
 
 ONE, TWO, THREE = map(machine, (1, 2, 3))
 

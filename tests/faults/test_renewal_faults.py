@@ -17,9 +17,9 @@ from functions.domain.resources import InstanceId
 from functions.errors import RetryableError
 from tests.faults.driving import at
 from tests.faults.renewals import NEW, Renewing, aged_cluster, minutes, outdated_cluster
-from tests.unit.functions.builders import SETTINGS, machine
-from tests.unit.functions.fake_world import Call, Crash
-from tests.unit.functions.worlds import CONTROL_PLANES, kill
+from tests.model.builders import SETTINGS, machine
+from tests.model.world import Call, Crash
+from tests.model.worlds import CONTROL_PLANES, kill
 
 YOUNG = machine(3)
 QUICK = replace(

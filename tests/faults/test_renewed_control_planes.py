@@ -10,9 +10,9 @@ import pytest
 from functions.domain.renewal import Stage
 from functions.domain.resources import Role
 from tests.faults.renewals import NEW, Renewing, minutes, outdated_cluster
-from tests.unit.functions.builders import WORKERS, machine
-from tests.unit.functions.fake_upkeep import QUOTA
-from tests.unit.functions.worlds import CONTROL_PLANES
+from tests.model.builders import WORKERS, machine
+from tests.model.upkeep import QUOTA
+from tests.model.worlds import CONTROL_PLANES
 
 FIRST, SECOND, THIRD = map(machine, (0xC1, 0xC2, 0xC3))
 

@@ -12,9 +12,9 @@ from functions.domain.repair_policy import CONDITIONS_TAG, REPAIR_SILENT_TAG
 from functions.domain.resources import Condition, Pod
 from functions.errors import RetryableError
 from tests.faults.driving import Drive, at
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, TARGET_GROUP, WORKERS, machine
-from tests.unit.functions.fake_world import Crash
-from tests.unit.functions.worlds import CONTROL_PLANE, CONTROL_PLANES, a_cluster, let_go
+from tests.model.builders import NOW, ONE, SETTINGS, TARGET_GROUP, WORKERS, machine
+from tests.model.world import Crash
+from tests.model.worlds import CONTROL_PLANE, CONTROL_PLANES, a_cluster, let_go
 
 GPU = "AcceleratedHardwareReady"
 AT_ONCE = {f"regrow:condition:{GPU}": "after=0 reboot=300 replace"}

@@ -25,10 +25,10 @@ from tests.faults.restores import (
     THIRD,
     Cluster,
 )
-from tests.unit.functions.builders import ONE, TARGET_GROUP, WORKERS, machine
-from tests.unit.functions.fake_disks import FIRST_CLUSTER, Data
-from tests.unit.functions.fake_world import Call, Crash
-from tests.unit.functions.worlds import add_worker, listed_as, schedule
+from tests.model.builders import ONE, TARGET_GROUP, WORKERS, machine
+from tests.model.disks import FIRST_CLUSTER, Data
+from tests.model.world import Call, Crash
+from tests.model.worlds import add_worker, listed_as, schedule
 
 SLOWLY = timedelta(seconds=12)
 

@@ -11,10 +11,10 @@ from functions.domain.resources import InstanceId, InstanceState
 from functions.errors import ConfigurationError
 from tests.faults.driving import run_for
 from tests.faults.test_control_planes import FIRST, SECOND, THIRD, assert_whole, replacements
-from tests.unit.functions.builders import SETTINGS
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.fakes import desk_of
-from tests.unit.functions.worlds import a_cluster, kill
+from tests.model.builders import SETTINGS
+from tests.model.fakes import desk_of
+from tests.model.world import Call, World
+from tests.model.worlds import a_cluster, kill
 
 AUTOMATIC = replace(
     SETTINGS,

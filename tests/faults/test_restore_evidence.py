@@ -24,8 +24,8 @@ from tests.faults.restores import (
 )
 from tests.faults.test_protected_restore import obstacle, restore
 from tests.faults.test_restore import SLOWLY, newest_snapshot
-from tests.unit.functions.etcds import etcd_member
-from tests.unit.functions.worlds import listed_as
+from tests.model.etcds import etcd_member
+from tests.model.worlds import listed_as
 
 with_any_image = pytest.mark.parametrize("reports_data", [True, False], ids=["new", "older"])
 from_any_source = pytest.mark.parametrize("source", ["the disk", "the table"])

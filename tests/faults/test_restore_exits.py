@@ -10,7 +10,7 @@ from functions.domain.resources import MODE_TAG, InstanceState
 from functions.domain.restore import Obstacle, Stage
 from tests.faults.restores import ASK, FIRST, MINUTE, SECOND, SURVIVOR, THIRD, Cluster
 from tests.faults.test_restore import SLOWLY, two_survivors
-from tests.unit.functions.worlds import CONTROL_PLANES
+from tests.model.worlds import CONTROL_PLANES
 
 
 def in_stage(stage: Stage) -> Cluster:

@@ -1,6 +1,6 @@
 """At most one etcd cluster accepts writes, whatever happens at any call of a restore.
 
-The world records a violation as soon as two clusters could; see fake_disks.py. Each story begins
+The world records a violation as soon as two clusters could; see disks.py. Each story begins
 with the operator's request, and its calls are numbered from there until the restore is closed.
 """
 
@@ -22,9 +22,9 @@ from functions.errors import RegrowError, RetryableError
 from infra.node.restore_record import RESTORING
 from tests.faults.driving import one_pass
 from tests.faults.restores import ASK, FIFTH, FIRST, FOURTH, MINUTE, SECOND, THIRD, Cluster
-from tests.unit.functions.fake_disks import FIRST_CLUSTER
-from tests.unit.functions.fake_world import Call, Crash
-from tests.unit.functions.worlds import CONTROL_PLANES, listed_as
+from tests.model.disks import FIRST_CLUSTER
+from tests.model.world import Call, Crash
+from tests.model.worlds import CONTROL_PLANES, listed_as
 
 # A fault at one of these calls leaves the world as a fault at the next call does.
 READS = frozenset({

@@ -24,10 +24,10 @@ from tests.faults.restores import (
     Cluster,
     settings_with,
 )
-from tests.unit.functions.builders import CLUSTER, SETTINGS
-from tests.unit.functions.fake_disks import VERSIONS
-from tests.unit.functions.fake_world import Call
-from tests.unit.functions.worlds import CONTROL_PLANES, kill, leave_group, listed_as
+from tests.model.builders import CLUSTER, SETTINGS
+from tests.model.disks import VERSIONS
+from tests.model.world import Call
+from tests.model.worlds import CONTROL_PLANES, kill, leave_group, listed_as
 
 
 def slow(*values: str) -> list[object]:

@@ -14,10 +14,11 @@ from functions.errors import RetryableError
 from functions.reconcile.ports import JoinResult
 from tests.faults.protected import HEAL, Protected
 from tests.faults.restores import FIRST, MINUTE, SECOND, SNAPSHOT, SURVIVOR, THIRD, Cluster
-from tests.unit.functions.builders import NOW, WORKERS, join, machine
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.fakes import FakeJoining, outside_of
-from tests.unit.functions.worlds import CONTROL_PLANES, a_cluster, launch
+from tests.model.builders import NOW, WORKERS, join, machine
+from tests.model.fakes import outside_of
+from tests.model.fakes.joining import FakeJoining
+from tests.model.world import Call, World
+from tests.model.worlds import CONTROL_PLANES, a_cluster, launch
 
 NEW = machine(0xE1)
 

@@ -12,7 +12,7 @@ from tests.faults.operating import alerts_in_status, change_group, come_back_aft
 from tests.faults.restores import MINUTE
 from tests.faults.test_zones import replaced_elsewhere
 from tests.faults.zones import A, B, ZonalCluster
-from tests.unit.functions.builders import WORKERS
+from tests.model.builders import WORKERS
 
 
 def group(cluster):

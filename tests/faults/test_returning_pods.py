@@ -10,8 +10,8 @@ import pytest
 from functions.domain.resources import OUTDATED_TAINT, UNSCHEDULABLE_TAINT, Pod, Taint, Toleration
 from tests.faults.test_reported_conditions import Faulty
 from tests.faults.test_waits_of_drains import alert_about_pods, seconds, with_pod
-from tests.unit.functions.builders import NOW, ONE
-from tests.unit.functions.worlds import interrupt, let_go, schedule
+from tests.model.builders import NOW, ONE
+from tests.model.worlds import interrupt, let_go, schedule
 
 EVERY_TAINT = Toleration("")
 

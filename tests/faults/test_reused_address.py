@@ -14,10 +14,10 @@ from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import JOINS_TAG, Condition, InstanceId, InstanceState, Role
 from functions.errors import RetryableError
 from tests.faults.driving import Drive, run_for
-from tests.unit.functions import worlds
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, TWO, WORKERS, instance, machine, node
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.worlds import (
+from tests.model import worlds
+from tests.model.builders import NOW, ONE, SETTINGS, TWO, WORKERS, instance, machine, node
+from tests.model.world import Call, World
+from tests.model.worlds import (
     a_cluster,
     add_worker,
     kill,

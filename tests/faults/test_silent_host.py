@@ -16,10 +16,10 @@ from functions.domain.silent_hosts import MOVE_PODS_TAG
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.decision import decide
 from tests.faults.driving import Drive, at, one_pass
-from tests.unit.functions.builders import CLUSTER, ONE, SETTINGS, TWO, WORKERS, machine, pause
-from tests.unit.functions.fake_world import Crash
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import CONTROL_PLANE, a_cluster, add_group, add_worker
+from tests.model.builders import CLUSTER, ONE, SETTINGS, TWO, WORKERS, machine, pause
+from tests.model.fakes import outside_of
+from tests.model.world import Crash
+from tests.model.worlds import CONTROL_PLANE, a_cluster, add_group, add_worker
 
 SECOND = timedelta(seconds=1)
 MINUTE = 60 * SECOND

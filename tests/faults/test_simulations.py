@@ -16,9 +16,9 @@ from tests.faults.simulations import (
     never_joins,
     zone_falls_silent,
 )
-from tests.unit.functions.builders import ONE, TWO, machine
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.worlds import a_cluster
+from tests.model.builders import ONE, TWO, machine
+from tests.model.world import World
+from tests.model.worlds import a_cluster
 
 
 @pytest.fixture(scope="module")

@@ -9,8 +9,8 @@ from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
 from functions.domain.resources import MODE_TAG
 from tests.faults.operating import alerts_in_status, change_group, come_back_after, command
 from tests.faults.restores import ASK, MINUTE, Cluster
-from tests.unit.functions.builders import CLUSTER
-from tests.unit.functions.worlds import CONTROL_PLANES
+from tests.model.builders import CLUSTER
+from tests.model.worlds import CONTROL_PLANES
 
 
 @pytest.mark.parametrize("subject", [CLUSTER, CONTROL_PLANES])

@@ -20,9 +20,9 @@ from functions.domain.resources import (
     InstanceState,
 )
 from tests.faults.driving import run_for
-from tests.unit.functions.builders import ONE, WORKERS
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.worlds import a_cluster, kill, leave_group, let_go, listed_as, recommend
+from tests.model.builders import ONE, WORKERS
+from tests.model.world import World
+from tests.model.worlds import a_cluster, kill, leave_group, let_go, listed_as, recommend
 
 FEW = timedelta(minutes=3)
 

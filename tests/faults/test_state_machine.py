@@ -10,8 +10,8 @@ from tests.faults.state_machine.cluster import Cluster
 from tests.faults.state_machine.rules import BrokenRule
 from tests.faults.state_machine.search import play
 from tests.faults.state_machine.switch_rules import Health
-from tests.unit.functions.builders import ONE, WORKERS
-from tests.unit.functions.fakes import outside_of
+from tests.model.builders import ONE, WORKERS
+from tests.model.fakes import outside_of
 
 SEEDS_EACH = 10
 

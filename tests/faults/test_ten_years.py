@@ -12,7 +12,7 @@ from regrow.cluster.file.cluster_spec import read_spec
 from regrow.texts import certificates_text
 from tests.faults.operating import come_back_after, command
 from tests.faults.restores import Cluster
-from tests.unit.functions.builders import ENVIRONMENT
+from tests.model.builders import ENVIRONMENT
 
 STEP = timedelta(days=20)
 """Regrow runs only for some minutes after each step, so it has fewer chances than in reality."""

@@ -19,8 +19,8 @@ from tests.faults.operating import change_group, come_back_after, command, outda
 from tests.faults.restores import ASK, FIFTH, FOURTH, MINUTE, SECOND, SURVIVOR, THIRD, Cluster
 from tests.faults.test_broken_control_plane import REPLACES, WAIT, change_member
 from tests.faults.test_restore import SLOWLY
-from tests.unit.functions.builders import CLUSTER, pause
-from tests.unit.functions.worlds import CONTROL_PLANES, a_cluster, listed_as
+from tests.model.builders import CLUSTER, pause
+from tests.model.worlds import CONTROL_PLANES, a_cluster, listed_as
 
 
 def by_command(change):

@@ -18,10 +18,10 @@ from functions.errors import ConfigurationError, RegrowError, RetryableError
 from tests.faults.driving import at, run_for, run_to_end, with_another_pass_at
 from tests.faults.test_control_planes import assert_whole, replacements
 from tests.faults.test_unhealthy_worker import READS, TELLS
-from tests.unit.functions.builders import NOW, ONE, TWO, machine
-from tests.unit.functions.etcds import etcd_member
-from tests.unit.functions.fake_world import Call, Crash, World
-from tests.unit.functions.worlds import CONTROL_PLANES, a_cluster, kill, launch, let_go
+from tests.model.builders import NOW, ONE, TWO, machine
+from tests.model.etcds import etcd_member
+from tests.model.world import Call, Crash, World
+from tests.model.worlds import CONTROL_PLANES, a_cluster, kill, launch, let_go
 
 FIRST, SECOND, THIRD = (machine(number) for number in (0xC1, 0xC2, 0xC3))
 MINUTE = timedelta(minutes=1)

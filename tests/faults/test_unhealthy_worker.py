@@ -28,20 +28,10 @@ from functions.domain.resources import REGROW_ANNOTATIONS, Condition, InstanceId
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
 from functions.sweep.sweep import run_sweep
 from tests.faults.driving import Drive, at, one_pass, run_for, run_to_end
-from tests.unit.functions.builders import (
-    CLUSTER,
-    NOW,
-    ONE,
-    SETTINGS,
-    THREE,
-    TWO,
-    WORKERS,
-    machine,
-    pause,
-)
-from tests.unit.functions.fake_world import Call, Crash, World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import a_cluster, add_group, add_worker, settle
+from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, THREE, TWO, WORKERS, machine, pause
+from tests.model.fakes import outside_of
+from tests.model.world import Call, Crash, World
+from tests.model.worlds import a_cluster, add_group, add_worker, settle
 
 OF_ONE_FAILURE = ("sweep-stopped", "register-failed", "restart-denied")
 REPLACED = [f"replacing {ONE}", f"drain-timed-out {ONE}"]

@@ -21,7 +21,7 @@ from tests.faults.restores import (
     Cluster,
     settings_with,
 )
-from tests.unit.functions.fake_world import Crash
+from tests.model.world import Crash
 
 DAY = timedelta(days=1)
 RENEW = "renew-certificates"

@@ -20,10 +20,10 @@ from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, InstanceId, Instan
 from functions.errors import RefusedError, RetryableError
 from functions.sweep.sweep import run_sweep
 from tests.faults.driving import run_for, run_to_end
-from tests.unit.functions.builders import CLUSTER, SETTINGS, instance, machine, node
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.fakes import desk_of, outside_of
-from tests.unit.functions.worlds import API_TARGET_GROUP, CONTROL_PLANES, a_cluster, interrupt
+from tests.model.builders import CLUSTER, SETTINGS, instance, machine, node
+from tests.model.fakes import desk_of, outside_of
+from tests.model.world import Call, World
+from tests.model.worlds import API_TARGET_GROUP, CONTROL_PLANES, a_cluster, interrupt
 
 REQUEST = json.loads((Path(__file__).parents[2] / "events" / "admit.json").read_text())
 OWN = InstanceId(REQUEST["machine"])

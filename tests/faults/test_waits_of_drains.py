@@ -20,8 +20,8 @@ from functions.domain.resources import (
 )
 from functions.errors import ConfigurationError
 from tests.faults.driving import Drive
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, TARGET_GROUP, WORKERS
-from tests.unit.functions.worlds import CONTROL_PLANE, a_cluster, interrupt, let_go, schedule
+from tests.model.builders import NOW, ONE, SETTINGS, TARGET_GROUP, WORKERS
+from tests.model.worlds import CONTROL_PLANE, a_cluster, interrupt, let_go, schedule
 
 KEPT = {"opt_out_annotation": "regrow.dev/do-not-evict=true"}
 

@@ -18,9 +18,9 @@ from tests.faults.renewals import IMAGE, OLD
 from tests.faults.restores import MINUTE
 from tests.faults.simulations import ZONES, acts
 from tests.faults.zones import A, B, C, ZonalCluster, end_shifts_of_others, shift_of_another
-from tests.unit.functions.builders import CLUSTER, WORKERS, pause
-from tests.unit.functions.fake_world import Crash
-from tests.unit.functions.worlds import CONTROL_PLANES, leave_group
+from tests.model.builders import CLUSTER, WORKERS, pause
+from tests.model.world import Crash
+from tests.model.worlds import CONTROL_PLANES, leave_group
 
 SECOND = timedelta(seconds=1)
 EVEN = {A: 2, B: 2, C: 2}

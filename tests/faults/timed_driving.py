@@ -33,9 +33,9 @@ from lab.cloud.delays import AWS
 from lab.cloud.throttling import Throttle
 from tests.faults.call_costs import cost_of
 from tests.faults.driving import deliver_batch
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.in_turn import InTurn
+from tests.model.fakes import outside_of
+from tests.model.in_turn import InTurn
+from tests.model.world import Call, World
 
 # boto3 repeats a throttled request once, after a random wait of up to a second.
 _RETRY_AFTER_S = 0.5

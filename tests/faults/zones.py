@@ -13,9 +13,9 @@ from functions.settings import Settings
 from tests.faults.driving import Drive
 from tests.faults.restores import MINUTE, Cluster
 from tests.faults.simulations import ZONES, readiness
-from tests.unit.functions.builders import SETTINGS, WORKERS, machine
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.worlds import CONTROL_PLANES, a_cluster, add_worker, settle
+from tests.model.builders import SETTINGS, WORKERS, machine
+from tests.model.world import World
+from tests.model.worlds import CONTROL_PLANES, a_cluster, add_worker, settle
 
 A, B, C = ZONES
 

@@ -13,9 +13,9 @@ from functions.errors import RegrowError
 from functions.settings import Settings
 from regrow.cli import main
 from tests.integration.functions.answering import Answer, Request, Server, answer_json
-from tests.unit.functions.builders import NOW, SETTINGS
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import desk_of
+from tests.model.builders import NOW, SETTINGS
+from tests.model.fakes import desk_of
+from tests.model.world import World
 
 FUNCTIONS = "/2015-03-31/functions"
 

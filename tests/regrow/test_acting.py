@@ -11,10 +11,10 @@ from functions.admin.commands import handle
 from functions.domain.policy import Mode
 from functions.errors import RefusedError
 from tests.integration.functions.answering import answer_json
+from tests.model.builders import NOW, ONE, SETTINGS, WORKERS, pause
+from tests.model.fakes import desk_of
+from tests.model.worlds import a_cluster
 from tests.regrow.installed import answered, run
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, WORKERS, pause
-from tests.unit.functions.fakes import desk_of
-from tests.unit.functions.worlds import a_cluster
 
 GROUP = "web (spot) $(x)"
 

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from tests.integration.functions.answering import Answer, answer_json, answering
+from tests.model.worlds import a_cluster
 from tests.regrow.installed import FUNCTIONS, run, serve
-from tests.unit.functions.worlds import a_cluster
 
 TOPIC = "arn:aws:sns:us-east-1:123456789012:regrow-prod-alarms"
 PENDING = ("PendingConfirmation", "email", "ops@example.org")

@@ -12,10 +12,10 @@ from functions.admin.commands import handle_reading
 from functions.errors import RegrowError
 from regrow.cli import main
 from tests.integration.functions.answering import answer_json
+from tests.model.builders import NOW, ONE, SETTINGS, WORKERS
+from tests.model.fakes import desk_of
+from tests.model.worlds import a_cluster
 from tests.regrow.installed import invoked, run
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, WORKERS
-from tests.unit.functions.fakes import desk_of
-from tests.unit.functions.worlds import a_cluster
 
 ONLY_READ = {
     "status",

@@ -13,10 +13,10 @@ from functions.settings import Settings
 from tests.faults.protected import HEAL, Protected
 from tests.faults.restores import THIRD
 from tests.integration.functions.answering import Server
+from tests.model.builders import SETTINGS, WORKERS, group
+from tests.model.world import World
+from tests.model.worlds import CONTROL_PLANES, a_cluster, kill, name_after_address
 from tests.regrow.installed import run, serve
-from tests.unit.functions.builders import SETTINGS, WORKERS, group
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.worlds import CONTROL_PLANES, a_cluster, kill, name_after_address
 
 
 def installed(protection: Protection) -> Settings:

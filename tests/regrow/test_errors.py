@@ -22,9 +22,9 @@ from urllib3.exceptions import ConnectTimeoutError
 
 from regrow.cli import Commands
 from tests.integration.functions.answering import Answer, Server, answer_json, answering
+from tests.model.builders import ONE
+from tests.model.worlds import a_cluster, kill
 from tests.regrow.installed import answered, run
-from tests.unit.functions.builders import ONE
-from tests.unit.functions.worlds import a_cluster, kill
 
 START_URL = "https://example.awsapps.com/start"
 ASSUMED = b"""<AssumeRoleResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleResult>

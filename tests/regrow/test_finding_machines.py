@@ -14,7 +14,7 @@ from functions.clients.ec2 import Ec2Client
 from functions.domain.resources import CONTROL_PLANE_LABEL
 from regrow.errors import UserMustActError
 from regrow.existing.inspection import find_machines
-from tests.unit.functions.builders import machine, node
+from tests.model.builders import machine, node
 
 REGION = "us-east-1"
 IMAGE = "ami-0123456789abcdef0"

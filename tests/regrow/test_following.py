@@ -17,8 +17,8 @@ import pytest
 
 from regrow import following
 from tests.integration.functions.answering import Answer, Server, answer_json
+from tests.model.builders import ONE, WORKERS
 from tests.regrow.installed import invoked, run
-from tests.unit.functions.builders import ONE, WORKERS
 
 WOULD = answer_json({"would": "replace", "machine": ONE, "group": WORKERS})
 DID = answer_json({"did": "replace", "machine": ONE, "group": WORKERS})

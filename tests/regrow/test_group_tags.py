@@ -23,7 +23,7 @@ from regrow.existing.group_tags import (
     untag_load_balancers,
 )
 from regrow.installation import Account
-from tests.unit.functions.builders import group
+from tests.model.builders import group
 
 
 def test_a_new_group_gets_all_tags():

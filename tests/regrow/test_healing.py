@@ -21,12 +21,9 @@ from regrow.existing.stopping import (
 from regrow.installation import Account, Installation
 from tests.faults.driving import run_for
 from tests.integration.functions.answering import Answer, answer_json
-from tests.regrow.test_empty_groups import tag_group
-from tests.regrow.test_other_clusters import install_functions
-from tests.regrow.test_without_installation import account
-from tests.unit.functions.builders import ONE, TARGET_GROUP, TWO, WORKERS, fenced
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import (
+from tests.model.builders import ONE, TARGET_GROUP, TWO, WORKERS, fenced
+from tests.model.fakes import outside_of
+from tests.model.worlds import (
     CONTROL_PLANES,
     a_cluster,
     interrupt,
@@ -35,6 +32,9 @@ from tests.unit.functions.worlds import (
     name_after_address,
     take_over,
 )
+from tests.regrow.test_empty_groups import tag_group
+from tests.regrow.test_other_clusters import install_functions
+from tests.regrow.test_without_installation import account
 
 __all__ = ["account"]
 

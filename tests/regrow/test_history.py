@@ -25,10 +25,9 @@ from regrow.texts.history_text import history
 from regrow.texts.page import render
 from tests.faults.driving import run_for
 from tests.integration.functions.answering import Answer, answer_json
-from tests.regrow.installed import run
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, THREE, TWO, WORKERS, machine
-from tests.unit.functions.fakes import desk_of
-from tests.unit.functions.worlds import (
+from tests.model.builders import NOW, ONE, SETTINGS, THREE, TWO, WORKERS, machine
+from tests.model.fakes import desk_of
+from tests.model.worlds import (
     a_cluster,
     interrupt,
     kill,
@@ -38,6 +37,7 @@ from tests.unit.functions.worlds import (
     listed_as,
     schedule,
 )
+from tests.regrow.installed import run
 
 NEW, CONTROL_PLANE = machine(0x50), machine(0xC2)
 REMOVAL = ["Removing the machine from the cluster", "Waiting until its group is complete"]

@@ -29,7 +29,7 @@ from regrow.existing.install_checks import (
 from regrow.existing.installing import _await_machines as await_machines
 from regrow.installation import Account, Installation
 from tests.integration.functions.answering import Answer, answer_json, answering
-from tests.unit.functions.builders import ONE, THREE, TWO, control_plane_node, group
+from tests.model.builders import ONE, THREE, TWO, control_plane_node, group
 
 PRIVATE_API, PUBLIC_API = "https://10.0.0.10:6443", "https://api.example.com:6443"
 HEALTHY = answer_json({"held": None, "machines": [{"machine": ONE}]})

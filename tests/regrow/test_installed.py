@@ -20,11 +20,11 @@ from functions.reconcile.plan import Step
 from regrow.texts import machine_text, words
 from tests.faults.driving import run_for
 from tests.integration.functions.answering import Answer, Server, answer_json, answering
+from tests.model.builders import NOW, ONE, SETTINGS, TWO, WORKERS, case, machine, pause
+from tests.model.fakes import desk_of
+from tests.model.world import Call, World
+from tests.model.worlds import a_cluster, kill, launch, leave_group, let_go
 from tests.regrow.installed import FUNCTIONS, answered, failure, invoked, run, serve
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, TWO, WORKERS, case, machine, pause
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.fakes import desk_of
-from tests.unit.functions.worlds import a_cluster, kill, launch, leave_group, let_go
 
 OBSERVING = replace(SETTINGS, policy=replace(SETTINGS.policy, mode=Mode.OBSERVE))
 OWN_RECORDS = (

@@ -14,7 +14,7 @@ from moto import mock_aws
 from regrow.deploy.packaging.chalice_project import Network
 from regrow.existing.cluster import ApiServer, ExistingCluster
 from regrow.existing.install_checks import _kubelet_port as check_port
-from tests.unit.functions.builders import instance
+from tests.model.builders import instance
 
 EVERYWHERE = {"IpProtocol": "-1", "IpRanges": [{"CidrIp": "0.0.0.0/0"}]}
 

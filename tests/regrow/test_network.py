@@ -9,7 +9,7 @@ from moto import mock_aws
 from regrow.deploy.packaging.chalice_project import Network
 from regrow.existing.eks import EksCluster
 from regrow.existing.network import network_of
-from tests.unit.functions.builders import group, member
+from tests.model.builders import group, member
 
 
 class Vpc:

@@ -19,11 +19,11 @@ from functions.domain.resources import MODE_TAG, TemplateVersion
 from functions.errors import PermanentError, RefusedError
 from regrow import renewing
 from tests.integration.functions.answering import Server
+from tests.model.builders import NOW, ONE, SETTINGS, TWO, WORKERS
+from tests.model.fakes import desk_of
+from tests.model.world import World
+from tests.model.worlds import CONTROL_PLANES, a_cluster
 from tests.regrow.installed import failure, invoked, run, serve
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, TWO, WORKERS
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import desk_of
-from tests.unit.functions.worlds import CONTROL_PLANES, a_cluster
 
 V1, V2 = (TemplateVersion("lt-1", "machines", number) for number in "12")
 OLD_VERSION = "it has launch template version 1, and its group launches version 2"

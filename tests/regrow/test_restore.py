@@ -32,10 +32,10 @@ from tests.faults.restores import (
     settings_with,
 )
 from tests.integration.functions.answering import Server, answer_json
+from tests.model.builders import SETTINGS
+from tests.model.fakes import desk_of
+from tests.model.world import Call
 from tests.regrow.installed import failure, invoked, run, serve
-from tests.unit.functions.builders import SETTINGS
-from tests.unit.functions.fake_world import Call
-from tests.unit.functions.fakes import desk_of
 
 TOO_OLD = failure("PermanentError", "'do' is 'restore'; it must be one of drill, report")
 

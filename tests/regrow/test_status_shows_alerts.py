@@ -17,10 +17,11 @@ from regrow.texts import machine_text, status_text
 from regrow.texts.output import show
 from tests.faults.driving import Drive
 from tests.faults.test_flapping import flap, not_ready
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, TWO, WORKERS, machine, pause
-from tests.unit.functions.etcds import etcd_member
-from tests.unit.functions.fakes import ALERT_NAMES, desk_of, outside_of
-from tests.unit.functions.worlds import a_cluster, kill, launch, let_go, listed_as, schedule
+from tests.model.builders import NOW, ONE, SETTINGS, TWO, WORKERS, machine, pause
+from tests.model.etcds import etcd_member
+from tests.model.fakes import desk_of, outside_of
+from tests.model.fakes.alerts import ALERT_NAMES
+from tests.model.worlds import a_cluster, kill, launch, let_go, listed_as, schedule
 
 MINUTE = timedelta(minutes=1)
 FIRST, SECOND, THIRD = (machine(number) for number in (0xC1, 0xC2, 0xC3))

@@ -17,18 +17,9 @@ from regrow.texts import machine_text, status_text
 from regrow.texts.output import indented, show, table
 from regrow.texts.words import REPORTS, STEP_WORDS
 from tests.faults.driving import run_for
-from tests.unit.functions.builders import (
-    CLUSTER,
-    NOW,
-    ONE,
-    SETTINGS,
-    WORKERS,
-    instance,
-    machine,
-    node,
-)
-from tests.unit.functions.fakes import desk_of
-from tests.unit.functions.worlds import CONTROL_PLANE, a_cluster, add_group, kill, let_go
+from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, WORKERS, instance, machine, node
+from tests.model.fakes import desk_of
+from tests.model.worlds import CONTROL_PLANE, a_cluster, add_group, kill, let_go
 
 MINUTE = timedelta(minutes=1)
 OBSERVING = replace(SETTINGS, policy=replace(SETTINGS.policy, mode=Mode.OBSERVE))

@@ -23,8 +23,8 @@ from regrow.existing.written import write_files
 from regrow.installation import Account
 from tests.lab.cloud.advice.shell import follow
 from tests.lab.cloud.machines.rig import aws, delays, eventually
+from tests.model.builders import group
 from tests.regrow.launching import an_image, own_script, start_group
-from tests.unit.functions.builders import group
 
 __all__ = ["aws", "delays"]
 pytestmark = pytest.mark.before_release

@@ -14,9 +14,9 @@ from regrow.existing.cluster import ApiServer, ExistingCluster
 from regrow.existing.stopping import refuse_if_machines_need_regrow
 from regrow.existing.uninstalling import refuse_if_role_is_in_use
 from regrow.installation import Account
+from tests.model.builders import ONE, THREE, TWO, group, instance, member
 from tests.regrow import launching
 from tests.regrow.launching import own_script
-from tests.unit.functions.builders import ONE, THREE, TWO, group, instance, member
 
 PROFILE = "arn:aws:iam::123456789012:instance-profile/regrow-prod-worker"
 ACCOUNT = Account("us-east-1")

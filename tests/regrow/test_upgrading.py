@@ -19,9 +19,9 @@ from regrow.upgrade.launch_templates import LaunchTemplates
 from regrow.upgrade.upgrading import Upgrade
 from regrow.upgrade.versions import ControlPlane, refusal
 from tests.integration.functions.answering import Server
+from tests.model.builders import CLUSTER, ONE, WORKERS, pause
+from tests.model.worlds import a_cluster, kill
 from tests.regrow.installed import serve
-from tests.unit.functions.builders import CLUSTER, ONE, WORKERS, pause
-from tests.unit.functions.worlds import a_cluster, kill
 
 
 def version(text: str) -> Version:

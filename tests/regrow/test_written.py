@@ -12,7 +12,7 @@ from regrow.deploy.packaging.chalice_project import Network
 from regrow.existing.cluster import ApiServer, ExistingCluster
 from regrow.existing.written import write_files
 from regrow.installation import Account
-from tests.unit.functions.builders import group
+from tests.model.builders import group
 
 MADE_BY_THE_READER = {"packaged.json"}
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.zones import zone_warning
 from regrow.aws import names, template_files

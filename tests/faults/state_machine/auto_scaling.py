@@ -14,10 +14,10 @@ from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import Group, InstanceId, InstanceState, Transition
 from tests.faults.protected import Script
 from tests.faults.restores import MINUTE
-from tests.unit.functions.builders import machine
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import HOOK_TIMEOUT
-from tests.unit.functions.worlds import (
+from tests.model.builders import machine
+from tests.model.fakes.autoscaling import HOOK_TIMEOUT
+from tests.model.world import World
+from tests.model.worlds import (
     CONTROL_PLANES,
     control_planes_to_launch,
     launch,

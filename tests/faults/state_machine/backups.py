@@ -8,7 +8,7 @@ from tests.faults.restores import MINUTE
 from tests.faults.state_machine import etcd_faults, people
 from tests.faults.state_machine.cluster import Cluster, NoChoiceError
 from tests.faults.state_machine.rules import require
-from tests.unit.functions.worlds import CONTROL_PLANES
+from tests.model.worlds import CONTROL_PLANES
 
 
 def rehearse(cluster: Cluster) -> None:

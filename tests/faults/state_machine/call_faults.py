@@ -9,7 +9,7 @@ from functions.errors import ConfigurationError, ConflictError, RegrowError, Ret
 from tests.faults.simulations import ACTS
 from tests.faults.state_machine.cluster import Cluster, Fault
 from tests.faults.state_machine.rules import require
-from tests.unit.functions.fake_world import Call, Crash
+from tests.model.world import Call, Crash
 
 _ERRORS: tuple[type[RegrowError], ...] = (RetryableError, ConfigurationError, ConflictError)
 

@@ -36,9 +36,9 @@ from tests.faults.state_machine.skipping import SkippingDrive
 from tests.faults.state_machine.worker_rules import WorkerRules
 from tests.faults.state_machine.workloads import ROOM, Workloads
 from tests.faults.zones import Outage
-from tests.unit.functions.builders import NOW, WORKERS, machine
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.worlds import (
+from tests.model.builders import NOW, WORKERS, machine
+from tests.model.world import Call, World
+from tests.model.worlds import (
     CONTROL_PLANES,
     a_cluster,
     add_group,

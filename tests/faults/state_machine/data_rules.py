@@ -14,8 +14,8 @@ from functions.domain.policy import RestoreMode
 from functions.domain.resources import InstanceId, InstanceState, Transition
 from tests.faults.restores import MINUTE
 from tests.faults.state_machine.rules import require
-from tests.unit.functions.builders import NOW
-from tests.unit.functions.fake_disks import Data
+from tests.model.builders import NOW
+from tests.model.disks import Data
 
 if TYPE_CHECKING:
     from tests.faults.state_machine.cluster import Cluster

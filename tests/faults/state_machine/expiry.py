@@ -1,17 +1,17 @@
-"""DynamoDB deletes the items that have expired. The fake table alone would keep these for ever."""
+"""DynamoDB deletes the items that have expired."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from functions.clients.state_store import (
+from functions.clients.table.items import ADMISSION_KEPT
+from functions.clients.table.state_store import (
     FAILED_LAUNCHES_KEPT,
     PENDING_ALERTS_KEPT,
     REPAIR_RECORDS_KEPT,
 )
-from functions.clients.table_items import ADMISSION_KEPT
-from tests.unit.functions.fake_world import World
+from tests.model.world import World
 
 _SLOT_WAITERS_KEPT = timedelta(hours=1)
 

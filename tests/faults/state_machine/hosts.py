@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 
 from functions.domain.resources import InstanceId, InstanceState, Taint
 from tests.faults.restores import MINUTE
-from tests.unit.functions.fake_world import World
+from tests.model.world import World
 
 DRIVER_TAINT = Taint("ebs.csi.aws.com/agent-not-ready", "NoExecute")
 _CHECKS_FAIL_AFTER = 2 * MINUTE

@@ -11,8 +11,8 @@ from functions.domain.resources import InstanceId, InstanceState, Role
 from tests.faults.restores import MINUTE
 from tests.faults.state_machine.cluster import Cluster
 from tests.faults.state_machine.rules import STRANGERS
-from tests.unit.functions.builders import instance
-from tests.unit.functions.worlds import interrupt, listed_as, recommend, schedule
+from tests.model.builders import instance
+from tests.model.worlds import interrupt, listed_as, recommend, schedule
 
 
 def _serving(cluster: Cluster) -> list[InstanceId]:

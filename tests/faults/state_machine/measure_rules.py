@@ -16,7 +16,7 @@ from tests.faults.restores import MINUTE
 from tests.faults.state_machine.hosts import DRIVER_TAINT
 from tests.faults.state_machine.rules import require
 from tests.faults.state_machine.workloads import is_alive
-from tests.unit.functions.worlds import CONTROL_PLANES
+from tests.model.worlds import CONTROL_PLANES
 
 if TYPE_CHECKING:
     from tests.faults.state_machine.cluster import Cluster

@@ -15,10 +15,10 @@ from tests.faults.renewals import IMAGE, OLD
 from tests.faults.restores import MINUTE
 from tests.faults.state_machine.call_faults import ssm_falls_silent
 from tests.faults.state_machine.cluster import Cluster, NoChoiceError
-from tests.unit.functions.builders import CLUSTER
-from tests.unit.functions.fake_world import Crash
-from tests.unit.functions.fakes import desk_of
-from tests.unit.functions.worlds import CONTROL_PLANES
+from tests.model.builders import CLUSTER
+from tests.model.fakes import desk_of
+from tests.model.world import Crash
+from tests.model.worlds import CONTROL_PLANES
 
 WINDOW_TAG = "regrow:renew-window"
 _PROCESSES = ("Launch", "Terminate", "HealthCheck", "ReplaceUnhealthy", "InstanceRefresh")

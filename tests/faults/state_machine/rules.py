@@ -15,8 +15,8 @@ from functions.domain.facts import Phase
 from functions.domain.renewal import Stage
 from functions.domain.resources import InstanceId, Role
 from tests.faults.simulations import ENDS
-from tests.unit.functions.builders import machine
-from tests.unit.functions.worlds import CONTROL_PLANES
+from tests.model.builders import machine
+from tests.model.worlds import CONTROL_PLANES
 
 if TYPE_CHECKING:
     from tests.faults.state_machine.cluster import Cluster

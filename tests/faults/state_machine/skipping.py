@@ -14,7 +14,7 @@ from functions.domain.join_records import Admission
 from tests.faults.driving import Drive
 from tests.faults.restores import MINUTE
 from tests.faults.state_machine.auto_scaling import Hold
-from tests.unit.functions.builders import NOW
+from tests.model.builders import NOW
 
 _GROWTH = 4
 _LATELY = timedelta(seconds=30)

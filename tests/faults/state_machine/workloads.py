@@ -13,8 +13,8 @@ from itertools import count
 
 from functions.domain.leases import DEFAULT_TOLERATION
 from functions.domain.resources import InstanceId, InstanceState, Node, Pod, Taint
-from tests.unit.functions.builders import NOW
-from tests.unit.functions.fake_world import World
+from tests.model.builders import NOW
+from tests.model.world import World
 
 ROOM = 4
 """How many pods fit on a worker."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tests.integration.functions.answering import Answer, answer_json
-from tests.unit.functions.builders import ONE
+from tests.model.builders import ONE
 
 
 def node_json(name: str = ONE, **spec: Any) -> dict[str, Any]:

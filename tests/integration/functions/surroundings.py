@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 from functions.domain.resources import CLUSTER_TAG, ROLE_TAG
-from tests.integration.functions.conftest import Clients
-from tests.unit.functions.builders import CLUSTER, WORKERS
+from tests.model.builders import CLUSTER, WORKERS
+
+Clients = Callable[[str], Any]
 
 # moto has this image in every account.
 IMAGE = "ami-12c6146b"

@@ -18,8 +18,7 @@ from functions.clients.sns import AlertsClient
 from functions.domain.alerts import AlertAttributes, AlertKind
 from functions.errors import ConfigurationError
 from tests.integration.functions.answering import Answer, answering
-from tests.integration.functions.conftest import Clients
-from tests.integration.functions.surroundings import queue_urls, received
+from tests.integration.functions.surroundings import Clients, queue_urls, received
 
 NOW = datetime(2026, 11, 28, tzinfo=UTC)
 PARAMETER = "/regrow/drill/kubeconfig/remediate"

@@ -13,18 +13,17 @@ import pytest
 from chalice.test import Client
 
 from functions.clients.ec2 import Ec2Client
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.domain.facts import Phase
 from functions.domain.notice import Cause
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceId
 from functions.errors import ConfigurationError, PermanentError, RefusedError
 from tests.integration.functions.answering import Server, answer_json, answering, closed_port
-from tests.integration.functions.conftest import Clients
 from tests.integration.functions.kubernetes_objects import node_json, not_found
-from tests.integration.functions.surroundings import a_group, a_table, queue_urls, received
-from tests.unit.functions.builders import ENVIRONMENT, NOW, machine, pause
-from tests.unit.functions.samples import INBOX, bodies, sample
+from tests.integration.functions.surroundings import Clients, a_group, a_table, queue_urls, received
+from tests.model.builders import ENVIRONMENT, NOW, machine, pause
+from tests.model.samples import INBOX, bodies, sample
 
 ROOT = Path(__file__).parents[3]
 KUBECONFIGS = [

@@ -9,12 +9,11 @@ from typing import Any
 import pytest
 
 from functions.clients.parameters import read_first_control_plane
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.domain.join_records import Approval
 from functions.errors import ConfigurationError, ConflictError
-from tests.integration.functions.conftest import Clients
-from tests.integration.functions.surroundings import a_table
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, TWO
+from tests.integration.functions.surroundings import Clients
+from tests.model.builders import CLUSTER, NOW, ONE, TWO
 
 LET_IN = Approval(ONE, NOW, client_uid="1", client_key_sha256="aa", client_approved_at=NOW)
 WHOLE = replace(
@@ -30,16 +29,11 @@ WHOLE = replace(
 )
 
 
-@pytest.fixture
-def table(clients: Clients) -> StateStore:
-    return StateStore(clients("dynamodb"), table=a_table(clients))
-
-
 @pytest.mark.parametrize("approval", [Approval(ONE, NOW), LET_IN, WHOLE])
-def test_an_approval_is_read_as_it_was_written(table: StateStore, approval: Approval) -> None:
-    table.write_approval(approval, instead_of=None, keep_until=NOW + timedelta(days=400))
-    assert table.approvals_of(ONE) == (approval,)
-    assert table.approvals_of(TWO) == ()
+def test_an_approval_is_read_as_it_was_written(real_table: StateStore, approval: Approval) -> None:
+    real_table.write_approval(approval, instead_of=None, keep_until=NOW + timedelta(days=400))
+    assert real_table.approvals_of(ONE) == (approval,)
+    assert real_table.approvals_of(TWO) == ()
 
 
 @pytest.mark.parametrize(
@@ -56,26 +50,26 @@ def test_an_approval_is_read_as_it_was_written(table: StateStore, approval: Appr
 )
 @pytest.mark.parametrize("before", [Approval(ONE, NOW), LET_IN, WHOLE])
 def test_an_approval_replaces_only_the_version_that_was_read(
-    table: StateStore, before: Approval, change: dict[str, Any]
+    real_table: StateStore, before: Approval, change: dict[str, Any]
 ) -> None:
     """A field that another call has added counts as a change, because it must not get lost."""
     meanwhile = replace(before, **change)
-    table.write_approval(before, instead_of=None, keep_until=NOW + timedelta(days=400))
-    table.write_approval(meanwhile, instead_of=before, keep_until=NOW + timedelta(days=400))
+    real_table.write_approval(before, instead_of=None, keep_until=NOW + timedelta(days=400))
+    real_table.write_approval(meanwhile, instead_of=before, keep_until=NOW + timedelta(days=400))
     for read in (before, None):
         with pytest.raises(ConflictError):
-            table.write_approval(
+            real_table.write_approval(
                 replace(before, client_approved_at=NOW + timedelta(minutes=1)),
                 instead_of=read,
                 keep_until=NOW + timedelta(days=400),
             )
-    assert table.approvals_of(ONE) == (meanwhile,)
+    assert real_table.approvals_of(ONE) == (meanwhile,)
 
 
-def test_fields_of_an_approval_can_be_removed_again(table: StateStore) -> None:
-    table.write_approval(WHOLE, instead_of=None, keep_until=NOW + timedelta(days=400))
-    table.write_approval(LET_IN, instead_of=WHOLE, keep_until=NOW + timedelta(days=400))
-    assert table.approvals_of(ONE) == (LET_IN,)
+def test_fields_of_an_approval_can_be_removed_again(real_table: StateStore) -> None:
+    real_table.write_approval(WHOLE, instead_of=None, keep_until=NOW + timedelta(days=400))
+    real_table.write_approval(LET_IN, instead_of=WHOLE, keep_until=NOW + timedelta(days=400))
+    assert real_table.approvals_of(ONE) == (LET_IN,)
 
 
 KEY = "ab" * 32
@@ -83,25 +77,25 @@ YEAR = timedelta(days=400)
 
 
 def test_a_key_belongs_only_to_the_first_launch_that_stored_it(
-    table: StateStore,
+    real_table: StateStore,
 ) -> None:
     again = replace(LET_IN, launched_at=NOW + timedelta(days=1))
-    assert table.launch_by_key(KEY) is None
+    assert real_table.launch_by_key(KEY) is None
     for _ in range(2):
-        table.write_key(KEY, LET_IN.launch, keep_until=NOW + YEAR)
+        real_table.write_key(KEY, LET_IN.launch, keep_until=NOW + YEAR)
     for other in (Approval(TWO, NOW).launch, again.launch):
         with pytest.raises(
             ConflictError, match="the key abababababab belongs to another launch, not to i-"
         ):
-            table.write_key(KEY, other, keep_until=NOW + YEAR)
-    assert table.launch_by_key(KEY) == LET_IN.launch
-    assert table.launch_by_key("cd" * 32) is None
+            real_table.write_key(KEY, other, keep_until=NOW + YEAR)
+    assert real_table.launch_by_key(KEY) == LET_IN.launch
+    assert real_table.launch_by_key("cd" * 32) is None
 
 
-def test_a_key_expires_together_with_its_approval(table: StateStore, clients: Clients) -> None:
-    table.write_key(KEY, LET_IN.launch, keep_until=NOW + YEAR)
-    table.write_key(KEY, LET_IN.launch, keep_until=NOW + 2 * YEAR)
-    table.write_approval(LET_IN, instead_of=None, keep_until=NOW + 2 * YEAR)
+def test_a_key_expires_together_with_its_approval(real_table: StateStore, clients: Clients) -> None:
+    real_table.write_key(KEY, LET_IN.launch, keep_until=NOW + YEAR)
+    real_table.write_key(KEY, LET_IN.launch, keep_until=NOW + 2 * YEAR)
+    real_table.write_approval(LET_IN, instead_of=None, keep_until=NOW + 2 * YEAR)
     items = clients("dynamodb").scan(TableName="regrow-drill")["Items"]
     assert {item["pk"]["S"]: item["expires_at"]["N"] for item in items} == dict.fromkeys(
         ("key", "approval"), str(int((NOW + 2 * YEAR).timestamp()))

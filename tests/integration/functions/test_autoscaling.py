@@ -13,9 +13,8 @@ from functions.domain.resources import (
     Role,
     Transition,
 )
-from tests.integration.functions.conftest import Clients
-from tests.integration.functions.surroundings import a_group
-from tests.unit.functions.builders import CLUSTER, NOW, WORKERS
+from tests.integration.functions.surroundings import Clients, a_group
+from tests.model.builders import CLUSTER, NOW, WORKERS
 
 
 def test_a_group_is_shown_with_its_size_members_role_and_target_groups(clients: Clients) -> None:

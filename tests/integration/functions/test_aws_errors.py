@@ -16,12 +16,12 @@ from functions.clients.load_balancing import LoadBalancingClient
 from functions.clients.parameters import read_credentials
 from functions.clients.queues import QueuesClient
 from functions.clients.sns import AlertsClient
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceId, Transition
 from functions.errors import ConfigurationError, RegrowError, RetryableError
 from tests.integration.functions.answering import Answer, answering, closed_port
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, WORKERS
+from tests.model.builders import CLUSTER, NOW, ONE, WORKERS
 
 ONCE = aws.CONFIG.merge(Config(read_timeout=2, retries={"total_max_attempts": 1}))
 

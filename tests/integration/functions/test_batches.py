@@ -16,10 +16,9 @@ from functions.domain.requests import CORDON_FIELD, ReconcileRequest
 from functions.domain.resources import InstanceId, Transition
 from functions.errors import PermanentError, RetryableError
 from tests.integration.functions.answering import Server
-from tests.integration.functions.conftest import Clients
-from tests.integration.functions.surroundings import a_group, queue_urls, received
+from tests.integration.functions.surroundings import Clients, a_group, queue_urls, received
 from tests.integration.functions.test_app import Account, account, api_server, batch
-from tests.unit.functions.builders import ONE, THREE, TWO, WORKERS
+from tests.model.builders import ONE, THREE, TWO, WORKERS
 
 __all__ = ["account", "api_server"]
 

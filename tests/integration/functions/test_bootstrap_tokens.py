@@ -19,7 +19,7 @@ from functions.join.bundle import ApiServer
 from functions.join.mint import handle
 from tests.integration.functions.answering import Answer, Request, Server, answer_json, answering
 from tests.integration.functions.kubernetes_objects import node_json, not_found, status
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, join, machine
+from tests.model.builders import NOW, ONE, SETTINGS, join, machine
 from tests.unit.functions.join.mint.mint_world import MintWorld
 
 SECRETS = "/api/v1/namespaces/kube-system/secrets"

@@ -18,8 +18,8 @@ from functions.errors import ConfigurationError, ConflictError, RetryableError
 from functions.join.bootstrap_token import generate_token
 from functions.join.bundle import JoinBundle
 from tests.integration.functions.answering import Answer, answering
-from tests.integration.functions.conftest import Clients
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, TWO
+from tests.integration.functions.surroundings import Clients
+from tests.model.builders import CLUSTER, NOW, ONE, TWO
 from tests.unit.functions.join.mint.launches import API_SERVER
 
 TOPIC = "arn:aws:sns:us-east-1:123456789012:regrow-drill"

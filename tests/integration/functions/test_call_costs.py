@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from functions.clients.ec2 import Ec2Client
 from tests.faults.call_costs import cost_of
-from tests.integration.functions.conftest import Clients
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, machine
-from tests.unit.functions.fakes import FakeEc2
-from tests.unit.functions.worlds import a_cluster
+from tests.integration.functions.surroundings import Clients
+from tests.model.builders import CLUSTER, NOW, ONE, machine
+from tests.model.fakes.ec2 import FakeEc2
+from tests.model.worlds import a_cluster
 
 READS = {
     "one instance": lambda ec2: ec2.instance(ONE),

@@ -18,7 +18,7 @@ from functions.join.certificate_request import CertificateRequest
 from lab.drills.csrs import client_csr
 from tests.integration.functions.answering import Answer, Request, Server, answer_json, answering
 from tests.integration.functions.kubernetes_objects import node_json, not_found, status
-from tests.unit.functions.builders import NOW, ONE
+from tests.model.builders import NOW, ONE
 
 PATH = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 CSR = client_csr(ONE)

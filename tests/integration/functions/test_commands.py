@@ -21,8 +21,8 @@ from regrow.aws.template_files import resources
 from regrow.deploy.packaging.machine_programs import MISSING
 from tests.integration.functions.answering import Answer, Server, answer_json, answering
 from tests.integration.functions.test_aws_errors import client, json_error
-from tests.unit.functions.builders import ONE, TWO
-from tests.unit.functions.etcds import etcd_member
+from tests.model.builders import ONE, TWO
+from tests.model.etcds import etcd_member
 
 COMMAND = "0f6e1c52-9d0b-4f1e-8a3c-5b7d2e9f4a61"
 SENT = answer_json({"Command": {"CommandId": COMMAND}})

@@ -18,10 +18,9 @@ from functions.clients.dead_letters import DeadLettersClient
 from functions.clients.queues import QueuesClient
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceId
-from tests.integration.functions.conftest import Clients
-from tests.integration.functions.surroundings import received
-from tests.unit.functions.builders import ENVIRONMENT, ONE, SETTINGS, TWO
-from tests.unit.functions.samples import sample
+from tests.integration.functions.surroundings import Clients, received
+from tests.model.builders import ENVIRONMENT, ONE, SETTINGS, TWO
+from tests.model.samples import sample
 
 NOW = datetime.now(UTC)
 EVENT = json.dumps(sample("ec2-terminated"))

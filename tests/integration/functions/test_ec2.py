@@ -10,9 +10,8 @@ from botocore.stub import Stubber
 from functions.clients.ec2 import Ec2Client
 from functions.domain.facts import Absent
 from functions.domain.resources import Instance, InstanceId, InstanceState, Role
-from tests.integration.functions.conftest import Clients
-from tests.integration.functions.surroundings import IMAGE, a_group, a_subnet
-from tests.unit.functions.builders import CLUSTER, NOW, WORKERS, machine
+from tests.integration.functions.surroundings import IMAGE, Clients, a_group, a_subnet
+from tests.model.builders import CLUSTER, NOW, WORKERS, machine
 
 
 def test_a_running_instance_is_shown_with_its_address_group_cluster_and_role(

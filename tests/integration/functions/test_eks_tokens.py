@@ -6,8 +6,8 @@ from dataclasses import replace
 
 from functions.clients.kubernetes_api import KubernetesApi
 from tests.integration.functions.answering import answer_json, answering
+from tests.model.builders import ENVIRONMENT
 from tests.released.account import load_app
-from tests.unit.functions.builders import ENVIRONMENT
 
 
 def test_a_function_keeps_its_token_until_the_api_server_refuses_it(monkeypatch):

@@ -17,7 +17,7 @@ from functions.errors import RetryableError
 from functions.reconcile.ports import BlockedPod
 from tests.integration.functions.answering import Answer, Request, Server, answer_json, answering
 from tests.integration.functions.kubernetes_objects import not_found, status
-from tests.unit.functions.builders import pod
+from tests.model.builders import pod
 
 PODS = tuple(pod(f"web-{number}") for number in range(5))
 EVERY_PATH = {f"/api/v1/namespaces/default/pods/web-{number}/eviction" for number in range(5)}

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.domain.facts import FailedLaunch
-from tests.integration.functions.conftest import Clients
-from tests.integration.functions.surroundings import a_table
-from tests.unit.functions.builders import NOW, ONE
+from tests.integration.functions.surroundings import Clients, a_table
+from tests.model.builders import NOW, ONE
 
 
 @pytest.mark.parametrize("group", ["web#2", "#", "2", "web 2/a:b@c|d"])

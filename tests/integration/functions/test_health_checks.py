@@ -16,7 +16,7 @@ from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
 from functions.clients.kubernetes import KubernetesClient
 from functions.clients.kubernetes_api import Credentials
-from functions.clients.state_store import REPAIR_RECORDS_KEPT, StateStore
+from functions.clients.table.state_store import REPAIR_RECORDS_KEPT, StateStore
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.facts import Absent
 from functions.domain.health import problem_conditions
@@ -30,11 +30,10 @@ from functions.domain.repair_policy import (
 from functions.domain.resources import Condition, InstanceId, Node
 from functions.errors import RegrowError, RetryableError
 from tests.integration.functions.answering import Answer, Server, answer_json, answering
-from tests.integration.functions.conftest import Clients
 from tests.integration.functions.kubernetes_objects import node_json, not_found, status
-from tests.integration.functions.surroundings import a_group, a_table
+from tests.integration.functions.surroundings import Clients, a_group
 from tests.integration.functions.test_aws_errors import client, ec2_error, query_error
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, THREE, TWO, WORKERS, machine
+from tests.model.builders import CLUSTER, NOW, ONE, THREE, TWO, WORKERS, machine
 
 RENEWED = "2026-11-21T12:00:00.123456Z"
 BEGAN = "2026-11-21T12:00:00Z"
@@ -380,11 +379,6 @@ def test_a_groups_tags_suspensions_and_protection_are_shown(clients: Clients) ->
         two: False,
     }
     assert group.tags["regrow:ladder-silent"] == "reboot=60 replace"
-
-
-@pytest.fixture
-def table(clients: Clients) -> StateStore:
-    return StateStore(clients("dynamodb"), table=a_table(clients))
 
 
 DOUBTS = [

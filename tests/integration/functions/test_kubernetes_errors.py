@@ -24,7 +24,7 @@ from functions.domain.resources import Node
 from functions.errors import ConfigurationError, ConflictError, RetryableError
 from tests.integration.functions.answering import Answer, answer_json, answering, closed_port
 from tests.integration.functions.kubernetes_objects import node_json, not_found, status
-from tests.unit.functions.builders import NOW, ONE, node, pod
+from tests.model.builders import NOW, ONE, node, pod
 
 
 def edge(url: str) -> KubernetesClient:

@@ -32,7 +32,7 @@ from functions.domain.resources import (
 )
 from tests.integration.functions.answering import Request, Server, answer_json, answering
 from tests.integration.functions.kubernetes_objects import node_json
-from tests.unit.functions.builders import NOW, ONE, OUT_OF_SERVICE, TWO, fenced, node, pod
+from tests.model.builders import NOW, ONE, OUT_OF_SERVICE, TWO, fenced, node, pod
 
 NODE_PATH = f"/api/v1/nodes/{ONE}"
 OURS = {"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute", "value": "nodeshutdown"}

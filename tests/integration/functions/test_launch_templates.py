@@ -13,9 +13,8 @@ from functions.clients.launch_templates import LaunchTemplatesClient, launch_opt
 from functions.domain.facts import Unknown
 from functions.domain.outdated import Launches
 from functions.errors import RetryableError
-from tests.integration.functions.conftest import Clients
-from tests.integration.functions.surroundings import a_group
-from tests.unit.functions.builders import CLUSTER, WORKERS, group
+from tests.integration.functions.surroundings import Clients, a_group
+from tests.model.builders import CLUSTER, WORKERS, group
 
 
 def launches(ec2: Any, described: dict[str, Any]) -> Launches:

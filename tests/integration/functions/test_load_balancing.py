@@ -13,8 +13,7 @@ from botocore.exceptions import ClientError
 from functions.clients.load_balancing import LoadBalancingClient
 from functions.domain.resources import InstanceId, Target
 from functions.errors import ConfigurationError
-from tests.integration.functions.conftest import Clients
-from tests.integration.functions.surroundings import a_group
+from tests.integration.functions.surroundings import Clients, a_group
 
 CLASSIC = "old-web"
 NOT_REGISTERED = "Instance is not currently registered with the LoadBalancer."

@@ -11,11 +11,10 @@ from functions.clients.queues import QueuesClient
 from functions.domain.requests import QueuedRequest, ReconcileRequest
 from functions.domain.resources import InstanceId
 from functions.events.intake import enqueue_passes
-from tests.integration.functions.conftest import Clients
-from tests.integration.functions.surroundings import queue_urls, received
-from tests.unit.functions.builders import NOW, ONE, TWO
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import FakeJournal
+from tests.integration.functions.surroundings import Clients, queue_urls, received
+from tests.model.builders import NOW, ONE, TWO
+from tests.model.fakes.journal import FakeJournal
+from tests.model.world import World
 
 
 @pytest.fixture

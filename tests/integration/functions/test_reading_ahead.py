@@ -1,12 +1,12 @@
 """One call reads the items of a whole batch, with the same result as single reads."""
 
-from functions.clients.state_store import StateStore
-from functions.clients.table import Table
+from functions.clients.table.dynamodb import Table
+from functions.clients.table.state_store import StateStore
 from functions.domain.repair_policy import RepairRecord
 from tests.integration.functions.answering import answer_json, answering
 from tests.integration.functions.surroundings import a_table
 from tests.integration.functions.test_aws_errors import client
-from tests.unit.functions.builders import NOW, ONE, TWO, WORKERS, record
+from tests.model.builders import NOW, ONE, TWO, WORKERS, record
 
 
 def test_the_machines_of_a_batch_have_the_same_state_without_single_reads(clients):

@@ -9,25 +9,18 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.renewal import Attempt, Evicted, Renewal, RenewalRequest, Stage
 from functions.domain.resources import Taint
 from tests.integration.functions.answering import answer_json, answering
-from tests.integration.functions.conftest import Clients
 from tests.integration.functions.kubernetes_objects import node_json
-from tests.integration.functions.surroundings import a_table
 from tests.integration.functions.test_static_pods import edge, pods
-from tests.unit.functions.builders import NOW, ONE, THREE, TWO, WORKERS, node
+from tests.model.builders import NOW, ONE, THREE, TWO, WORKERS, node
 
 LATER = NOW + timedelta(minutes=1)
 PLAIN = Renewal(WORKERS, Stage.WAITING, "a pause", NOW, LATER)
 ATTEMPT = Attempt(NOW, 3, ONE, "earlier", "own", True, (ONE,), (TWO,), (THREE,), NOW, LATER, 1)
-
-
-@pytest.fixture
-def table(clients: Clients) -> StateStore:
-    return StateStore(clients("dynamodb"), table=a_table(clients))
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,7 @@ import pytest
 
 from functions.clients.backups import BackupsClient
 from functions.clients.ec2 import Ec2Client
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.control_planes.stored_snapshots import snapshots_until
 from functions.domain.etcd import RunningSnapshot, Snapshot
 from functions.domain.membership import Member, Membership
@@ -33,8 +33,7 @@ from functions.domain.snapshots import PassedOver
 from functions.domain.upkeep import YEAR, Certificate, DatabaseSize, Outcome, Report, Task, Upkeep
 from functions.errors import ConfigurationError, ConflictError, PermanentError, RetryableError
 from tests.integration.functions.answering import answering
-from tests.integration.functions.conftest import Clients
-from tests.integration.functions.surroundings import a_group, a_table
+from tests.integration.functions.surroundings import a_group
 from tests.integration.functions.test_aws_errors import client, json_error
 from tests.integration.functions.test_commands import (
     ARN,
@@ -44,8 +43,8 @@ from tests.integration.functions.test_commands import (
     ended,
     machine_answering,
 )
-from tests.unit.functions.builders import NOW, ONE, TWO, machine
-from tests.unit.functions.restores import SNAPSHOT, VERSIONS, A, B, a_restore
+from tests.model.builders import NOW, ONE, TWO, machine
+from tests.model.restores import SNAPSHOT, VERSIONS, A, B, a_restore
 
 DATABASE = {"intact": True, "revision": 7, "written_at": NOW.isoformat(), "problem": None}
 PROGRESS = {"number": 3, "phase": "restored", "error": None, "failures": 0, "database": DATABASE}
@@ -53,11 +52,6 @@ VERSIONS_JSON = {"kubernetes": "1.34.3", "etcd": "3.6.8"}
 STATE = {"has_data": True, "joined": True, "etcd_runs": False, "versions": VERSIONS_JSON}
 AUTHORITIES = {"sa": "d" * 64, "ca": "a" * 64, "front-proxy-ca": "c" * 64, "etcd-ca": "b" * 64}
 FINGERPRINTS = tuple(letter * 64 for letter in "abcd")
-
-
-@pytest.fixture
-def table(clients: Clients) -> StateStore:
-    return StateStore(clients("dynamodb"), table=a_table(clients))
 
 
 def test_a_restore_is_stored_whole_and_only_on_top_of_the_version_before(table):
@@ -130,13 +124,13 @@ def test_the_membership_and_a_request_to_stop_are_stored(table):
     assert table.restore_request() is None
 
 
-def test_the_reports_of_the_upkeep_are_stored(table):
-    assert table.upkeep() is None
+def test_the_reports_of_the_upkeep_are_stored(real_table):
+    assert real_table.upkeep() is None
     certificate, ended = Certificate("ca.crt", NOW, NOW + YEAR), {Task.COMPACT: Outcome(NOW, "no")}
     report = Report(certificate, certificate, None, DatabaseSize(3, 2, 8 << 30), ended)
     upkeep = Upkeep(NOW, NOW + YEAR, NOW, {A: report}, "a pause", "no answer", NOW)
-    table.save_upkeep(upkeep)
-    assert table.upkeep() == upkeep
+    real_table.save_upkeep(upkeep)
+    assert real_table.upkeep() == upkeep
 
 
 def test_a_snapshot_is_stored_with_what_a_restore_needs(table):

@@ -9,17 +9,8 @@ import pytest
 from moto.events.models import EventPattern
 
 from lab.cloud.events.patterns import matches
+from tests.model.samples import DROPPED, INBOX, LET_IN, LOOKED_AT, NO_EVENTS, ONE, changed, sample
 from tests.templates import event_pattern
-from tests.unit.functions.samples import (
-    DROPPED,
-    INBOX,
-    LET_IN,
-    LOOKED_AT,
-    NO_EVENTS,
-    ONE,
-    changed,
-    sample,
-)
 
 RULE = EventPattern.load(json.dumps(event_pattern()))
 

@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from functions.clients.queues import QueuesClient
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.clients.tcp_probe import probe
 from functions.domain.leases import Lease, LeaseReading
 from functions.domain.requests import ALL_LEASES, ReconcileRequest
@@ -16,7 +16,7 @@ from tests.integration.functions.answering import answer_json, answering, closed
 from tests.integration.functions.kubernetes_objects import not_found
 from tests.integration.functions.surroundings import a_table, queue_urls, received
 from tests.integration.functions.test_health_checks import RENEWED, RENEWED_AT, kubernetes, leases
-from tests.unit.functions.builders import NOW, ONE, TWO
+from tests.model.builders import NOW, ONE, TWO
 
 HERE = "127.0.0.1"
 

@@ -6,18 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.domain.facts import Phase
 from functions.domain.resources import Role
 from functions.errors import RefusedError
-from tests.integration.functions.conftest import Clients
-from tests.integration.functions.surroundings import a_table
-from tests.unit.functions.builders import NOW, ONE, THREE, TWO, case
-
-
-@pytest.fixture
-def table(clients: Clients) -> StateStore:
-    return StateStore(clients("dynamodb"), table=a_table(clients))
+from tests.model.builders import NOW, ONE, THREE, TWO, case
 
 
 def test_cases_without_a_limit_neither_wait_for_a_slot_nor_use_one_up(table: StateStore) -> None:

@@ -6,12 +6,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.file.cluster_spec import parse_spec
 from regrow.upgrade.control_planes import ControlPlanes
 from tests.integration.functions.surroundings import a_table
-from tests.unit.functions.builders import CLUSTER, ONE
+from tests.model.builders import CLUSTER, ONE
 
 SAVES = """printf '{"key": "%s", "bytes": 1, "hash": "1", "revision": 7}' "$4" """
 

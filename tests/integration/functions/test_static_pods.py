@@ -13,7 +13,7 @@ from functions.domain.etcd import StaticPod
 from functions.errors import RetryableError
 from tests.integration.functions.answering import Answer, Server, answer_json, answering
 from tests.integration.functions.kubernetes_objects import status
-from tests.unit.functions.builders import ONE, THREE, TWO
+from tests.model.builders import ONE, THREE, TWO
 
 MIRROR = {"kubernetes.io/config.mirror": "5f0c"}
 URL = {"kubeadm.kubernetes.io/etcd.advertise-client-urls": "https://10.77.1.1:2379"}

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.domain import alert_texts
 from functions.domain.alerts import AlertAttributes, AlertKind, PendingAlert
 from functions.domain.etcd import RunningSnapshot, Snapshot, StoredSnapshot
@@ -20,9 +20,8 @@ from functions.domain.facts import Absent, Case, FailedLaunch, Phase
 from functions.domain.join_records import Admission, Invitation, JoinState
 from functions.domain.resources import InstanceId
 from functions.errors import ConflictError, RefusedError
-from tests.integration.functions.conftest import Clients
-from tests.integration.functions.surroundings import a_table
-from tests.unit.functions.builders import (
+from tests.integration.functions.surroundings import Clients
+from tests.model.builders import (
     CLUSTER,
     NOW,
     ONE,
@@ -36,11 +35,6 @@ from tests.unit.functions.builders import (
     pause,
     record,
 )
-
-
-@pytest.fixture
-def table(clients: Clients) -> StateStore:
-    return StateStore(clients("dynamodb"), table=a_table(clients))
 
 
 def open_case(table: StateStore, of: InstanceId, *, max_in_flight: int = 2) -> None:
@@ -118,50 +112,50 @@ class Meanwhile:
 
 @pytest.mark.parametrize("late", ["free_cleanup_slot", "close_case"])
 def test_a_late_pass_never_frees_the_slot_of_another_machine(
-    clients: Clients, table: StateStore, late: str
+    clients: Clients, real_table: StateStore, late: str
 ) -> None:
-    open_case(table, ONE, max_in_flight=1)
+    open_case(real_table, ONE, max_in_flight=1)
 
     def other_pass_is_faster() -> None:
-        table.free_cleanup_slot(ONE)
-        open_case(table, TWO, max_in_flight=1)
+        real_table.free_cleanup_slot(ONE)
+        open_case(real_table, TWO, max_in_flight=1)
 
     slow = StateStore(Meanwhile(clients("dynamodb"), other_pass_is_faster), table="regrow-drill")
     with pytest.raises(ConflictError, match=f"another pass has changed the case of {ONE}"):
         getattr(slow, late)(ONE)
-    assert table.load_instance_state(ONE, now=NOW).in_flight == {TWO}
+    assert real_table.load_instance_state(ONE, now=NOW).in_flight == {TWO}
     with pytest.raises(RefusedError):
-        open_case(table, THREE, max_in_flight=1)
+        open_case(real_table, THREE, max_in_flight=1)
 
 
 @pytest.mark.parametrize("before", ["get_item", "get_paginator", "transact_write_items"])
 def test_two_passes_that_open_the_same_case_at_once_open_one(
-    clients: Clients, table: StateStore, before: str
+    clients: Clients, real_table: StateStore, before: str
 ) -> None:
     faster = StateStore(clients("dynamodb"), table="regrow-drill")
     slow = StateStore(
         Meanwhile(clients("dynamodb"), lambda: open_case(faster, ONE), before), table="regrow-drill"
     )
     open_case(slow, ONE)
-    assert table.cases() == (case(),)
-    open_case(table, TWO)
-    assert table.load_instance_state(ONE, now=NOW).in_flight == {ONE, TWO}
+    assert real_table.cases() == (case(),)
+    open_case(real_table, TWO)
+    assert real_table.load_instance_state(ONE, now=NOW).in_flight == {ONE, TWO}
     with pytest.raises(RefusedError):
-        open_case(table, THREE)
-    table.free_cleanup_slot(ONE)
-    assert table.load_instance_state(ONE, now=NOW).in_flight == {TWO}
+        open_case(real_table, THREE)
+    real_table.free_cleanup_slot(ONE)
+    assert real_table.load_instance_state(ONE, now=NOW).in_flight == {TWO}
 
 
 @pytest.mark.parametrize("then", ["free_cleanup_slot", "close_case"])
 def test_a_case_continues_if_its_slot_is_lost(
-    clients: Clients, table: StateStore, then: str
+    clients: Clients, real_table: StateStore, then: str
 ) -> None:
-    open_case(table, ONE)
+    open_case(real_table, ONE)
     clients("dynamodb").delete_item(
         TableName="regrow-drill", Key={"pk": {"S": "flight"}, "sk": {"S": "0"}}
     )
-    getattr(table, then)(ONE)
-    assert table.load_instance_state(ONE, now=NOW).in_flight == frozenset()
+    getattr(real_table, then)(ONE)
+    assert real_table.load_instance_state(ONE, now=NOW).in_flight == frozenset()
 
 
 def take_down(table: StateStore, one: InstanceId, minutes: float = 0) -> None:
@@ -288,10 +282,10 @@ def test_history_is_returned_for_one_machine_with_the_oldest_entry_first(table: 
     assert table.history(ONE)[0] == {"at": "2026-11-21T12:00:00+00:00", "after_s": 0, "steps": []}
 
 
-def test_temporary_items_have_a_time_to_live(clients: Clients, table: StateStore) -> None:
-    table.write_history(ONE, NOW, {})
-    table.acquire_once("x", now=NOW, within=timedelta(hours=1))
-    table.pause(pause())
+def test_temporary_items_have_a_time_to_live(clients: Clients, real_table: StateStore) -> None:
+    real_table.write_history(ONE, NOW, {})
+    real_table.acquire_once("x", now=NOW, within=timedelta(hours=1))
+    real_table.pause(pause())
     items = clients("dynamodb").scan(TableName="regrow-drill")["Items"]
     assert {
         item["pk"]["S"]: int(item["expires_at"]["N"]) - int(NOW.timestamp()) for item in items
@@ -306,21 +300,23 @@ LATER_LAUNCH = join(launched_at=NOW, token_id="zzz999")
 
 
 def test_the_join_record_of_each_launch_is_read_as_it_was_written(
-    table: StateStore,
+    real_table: StateStore,
 ) -> None:
     ended = join(state=JoinState.ENDED, secret_uid="uid", end_reason="it has joined")
-    table.write_join(ended, instead_of=None, keep_until=None)
-    table.write_join(LATER_LAUNCH, instead_of=None, keep_until=None)
-    table.write_join(join(TWO), instead_of=None, keep_until=None)
-    assert table.joins_of(ONE) == (ended, LATER_LAUNCH)
-    assert table.load_instance_state(ONE, now=NOW).joins == (ended, LATER_LAUNCH)
-    assert set(table.joins()) == {ended, LATER_LAUNCH, join(TWO)}
+    real_table.write_join(ended, instead_of=None, keep_until=None)
+    real_table.write_join(LATER_LAUNCH, instead_of=None, keep_until=None)
+    real_table.write_join(join(TWO), instead_of=None, keep_until=None)
+    assert real_table.joins_of(ONE) == (ended, LATER_LAUNCH)
+    assert real_table.load_instance_state(ONE, now=NOW).joins == (ended, LATER_LAUNCH)
+    assert set(real_table.joins()) == {ended, LATER_LAUNCH, join(TWO)}
 
 
-def test_a_launch_has_one_join_record_even_if_many_calls_write_it(table: StateStore) -> None:
+def test_a_launch_has_one_join_record_even_if_many_calls_write_it(real_table: StateStore) -> None:
     def write(number: int) -> bool:
         try:
-            table.write_join(join(token_id=f"abc{number:03}"), instead_of=None, keep_until=None)
+            real_table.write_join(
+                join(token_id=f"abc{number:03}"), instead_of=None, keep_until=None
+            )
         except ConflictError:
             return False
         return True
@@ -328,60 +324,63 @@ def test_a_launch_has_one_join_record_even_if_many_calls_write_it(table: StateSt
     with ThreadPoolExecutor(8) as together:
         written = list(together.map(write, range(16)))
     assert sum(written) == 1
-    assert [record.token_id for record in table.joins()] == [f"abc{written.index(True):03}"]
+    assert [record.token_id for record in real_table.joins()] == [f"abc{written.index(True):03}"]
 
 
-def test_a_join_record_is_replaced_only_if_it_is_unchanged(table: StateStore) -> None:
+def test_a_join_record_is_replaced_only_if_it_is_unchanged(real_table: StateStore) -> None:
     first, second = join(), join(token_id="def456")
-    table.write_join(first, instead_of=None, keep_until=None)
-    table.write_join(second, instead_of=first, keep_until=None)
+    real_table.write_join(first, instead_of=None, keep_until=None)
+    real_table.write_join(second, instead_of=first, keep_until=None)
     with pytest.raises(ConflictError, match="has changed since it was read"):
-        table.write_join(join(state=JoinState.ENDED), instead_of=first, keep_until=None)
-    assert table.joins() == (second,)
+        real_table.write_join(join(state=JoinState.ENDED), instead_of=first, keep_until=None)
+    assert real_table.joins() == (second,)
 
 
 def test_a_join_record_that_can_be_deleted_has_an_expiry(
-    table: StateStore, clients: Clients
+    real_table: StateStore, clients: Clients
 ) -> None:
-    table.write_join(join(), instead_of=None, keep_until=NOW + timedelta(days=30))
+    real_table.write_join(join(), instead_of=None, keep_until=NOW + timedelta(days=30))
     (item,) = clients("dynamodb").scan(TableName="regrow-drill")["Items"]
     assert item["expires_at"] == {"N": str(int((NOW + timedelta(days=30)).timestamp()))}
-    assert table.joins() == (join(keep_until=NOW + timedelta(days=30)),)
+    assert real_table.joins() == (join(keep_until=NOW + timedelta(days=30)),)
 
 
 def test_the_admitted_control_plane_is_read_as_it_was_written(
-    table: StateStore, clients: Clients
+    real_table: StateStore, clients: Clients
 ) -> None:
-    assert table.admission() == Absent()
+    assert real_table.admission() == Absent()
     until, written_at = NOW + timedelta(minutes=10), NOW
     said = {"instance": ONE, "until": until.isoformat(), "written_at": written_at.isoformat()}
     item = {"pk": "control-plane", "sk": "admission", **said}
     clients("dynamodb").put_item(
         TableName="regrow-drill", Item={key: {"S": value} for key, value in item.items()}
     )
-    assert table.admission() == Admission(ONE, until, written_at)
+    assert real_table.admission() == Admission(ONE, until, written_at)
 
 
 def test_the_join_deadline_is_stored_for_workers_and_for_the_admitted_control_plane(
-    table: StateStore,
+    real_table: StateStore,
 ) -> None:
     worker, control_plane = (Admission(one, NOW + timedelta(minutes=8), NOW) for one in (ONE, TWO))
-    assert (table.admission_of(ONE), table.load_instance_state(ONE, now=NOW).admission) == (
+    assert (
+        real_table.admission_of(ONE),
+        real_table.load_instance_state(ONE, now=NOW).admission,
+    ) == (
         Absent(),
         None,
     )
-    table.save_worker_admission(worker)
-    assert table.admit_control_plane(control_plane, now=NOW)
-    assert [table.admission_of(one) for one in (ONE, TWO, THREE)] == [
+    real_table.save_worker_admission(worker)
+    assert real_table.admit_control_plane(control_plane, now=NOW)
+    assert [real_table.admission_of(one) for one in (ONE, TWO, THREE)] == [
         worker,
         control_plane,
         Absent(),
     ]
     # This machine was healthy before and has started again.
-    table.save_instance(record())
-    assert table.load_instance_state(ONE, now=NOW).admission == worker
-    table.save_worker_admission(worker.extended(NOW + timedelta(minutes=1)))
-    assert table.admission_of(ONE) == worker.extended(NOW + timedelta(minutes=1))
+    real_table.save_instance(record())
+    assert real_table.load_instance_state(ONE, now=NOW).admission == worker
+    real_table.save_worker_admission(worker.extended(NOW + timedelta(minutes=1)))
+    assert real_table.admission_of(ONE) == worker.extended(NOW + timedelta(minutes=1))
 
 
 def test_the_time_of_the_last_control_plane_pass_is_stored(table: StateStore) -> None:
@@ -429,7 +428,7 @@ def test_only_one_snapshot_runs_at_a_time_until_it_ends_or_times_out(
 
 
 def test_an_approval_is_read_as_it_was_written_and_replaced_only_if_it_is_unchanged(
-    table: StateStore,
+    real_table: StateStore,
 ) -> None:
     nothing, client = (
         approval(),
@@ -442,16 +441,16 @@ def test_an_approval_is_read_as_it_was_written_and_replaced_only_if_it_is_unchan
         serving_approved_at=NOW,
         denial_reason="it lied",
     )
-    table.write_approval(nothing, instead_of=None, keep_until=NOW + timedelta(days=400))
-    table.write_approval(client, instead_of=nothing, keep_until=NOW + timedelta(days=400))
+    real_table.write_approval(nothing, instead_of=None, keep_until=NOW + timedelta(days=400))
+    real_table.write_approval(client, instead_of=nothing, keep_until=NOW + timedelta(days=400))
     with pytest.raises(ConflictError):
-        table.write_approval(nothing, instead_of=both, keep_until=NOW + timedelta(days=400))
-    table.write_approval(both, instead_of=client, keep_until=NOW + timedelta(days=400))
-    assert table.approvals_of(ONE) == (both,)
+        real_table.write_approval(nothing, instead_of=both, keep_until=NOW + timedelta(days=400))
+    real_table.write_approval(both, instead_of=client, keep_until=NOW + timedelta(days=400))
+    assert real_table.approvals_of(ONE) == (both,)
     # A machine without a join record has no approvals.
-    assert table.load_instance_state(ONE, now=NOW).approvals == ()
-    table.write_join(join(ONE), instead_of=None, keep_until=None)
-    assert table.load_instance_state(ONE, now=NOW).approvals == (both,)
+    assert real_table.load_instance_state(ONE, now=NOW).approvals == ()
+    real_table.write_join(join(ONE), instead_of=None, keep_until=None)
+    assert real_table.load_instance_state(ONE, now=NOW).approvals == (both,)
 
 
 def test_failed_launches_are_counted_for_their_group_until_they_expire(
@@ -498,7 +497,7 @@ def test_a_postponed_alert_is_kept_unchanged_until_it_is_sent(table: StateStore)
 
 
 def test_a_flag_counts_as_acquired_even_if_the_first_answer_was_lost(
-    clients: Clients, table: StateStore
+    clients: Clients, real_table: StateStore
 ) -> None:
     """The client retries by itself after a lost answer, and then finds its own flag."""
 
@@ -512,7 +511,7 @@ def test_a_flag_counts_as_acquired_even_if_the_first_answer_was_lost(
 
     unlucky = StateStore(Loses(clients("dynamodb")), table="regrow-drill")
     assert unlucky.acquire_once("x", now=NOW, within=timedelta(hours=1))
-    assert not table.acquire_once("x", now=NOW, within=timedelta(hours=1))
+    assert not real_table.acquire_once("x", now=NOW, within=timedelta(hours=1))
 
 
 def test_an_active_alert_is_read_as_it_was_kept_until_it_should_have_recurred(table):

@@ -13,7 +13,7 @@ from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.certificates import key_problem, read_certificate
 from functions.clients.ec2 import Ec2Client
 from functions.clients.join_bundles import JoinBundlesClient
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.domain.facts import Absent
 from functions.domain.join_records import TOKEN_GROUPS, JoinState
 from functions.domain.resources import VERSION_TAG, InstanceId, Node, Role
@@ -25,9 +25,8 @@ from functions.join.certificate_request import CertificateRequest
 from functions.join.mint_ports import MintPorts
 from functions.settings import Settings
 from lab.drills.csrs import client_csr
-from tests.integration.functions.conftest import Clients
-from tests.integration.functions.surroundings import IMAGE, a_table
-from tests.unit.functions.builders import ENVIRONMENT
+from tests.integration.functions.surroundings import IMAGE, Clients, a_table
+from tests.model.builders import ENVIRONMENT
 
 CA = b"-----BEGIN CERTIFICATE-----\n"
 TOPIC = "arn:aws:sns:us-east-1:123456789012:regrow"

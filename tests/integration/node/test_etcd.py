@@ -23,7 +23,7 @@ from lab.drills.run_book import blocks
 from lab.progress import Progress
 from lab.versions import ETCD, chosen_etcd
 from tests.integration.node.etcd_members import RESTORES, Members, etcd_members, write_pki
-from tests.unit.functions.etcds import etcd_member, etcd_of
+from tests.model.etcds import etcd_member, etcd_of
 
 PROGRAMS = build.build(Progress(io.StringIO()))
 

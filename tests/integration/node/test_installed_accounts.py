@@ -24,7 +24,7 @@ from regrow.existing.cluster_objects import (
     objects_to_observe,
 )
 from tests.lab.local.control_plane import ControlPlane
-from tests.unit.functions.builders import SETTINGS
+from tests.model.builders import SETTINGS
 
 
 class Parameters:

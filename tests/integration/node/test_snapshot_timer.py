@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 import boto3
 import pytest
 
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from infra.node.failures import NodeError
 from infra.node.snapshot_timer import LEADER_WAITS_S, SnapshotTimer
 from infra.node.snapshots import Snapshots

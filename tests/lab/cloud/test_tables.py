@@ -10,13 +10,13 @@ import boto3
 import pytest
 from botocore.exceptions import ClientError
 
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.errors import RegrowError
 from lab.cloud import extension
 from lab.cloud.server import Cloud
 from tests.integration.functions.surroundings import a_table
 from tests.lab.cloud.machines.rig import QUICK, ListedMachines
-from tests.unit.functions.builders import case, machine
+from tests.model.builders import case, machine
 
 ITEMS = 40
 

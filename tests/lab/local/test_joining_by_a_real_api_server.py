@@ -53,7 +53,7 @@ from lab.drills.stolen_token import (
 from lab.light.authority import Authority
 from lab.progress import Progress
 from tests.lab.local.control_plane import ControlPlane, control_plane
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, TWO, member
+from tests.model.builders import CLUSTER, NOW, ONE, TWO, member
 from tests.unit.functions.join.approve.cluster import Cluster, a_machine, a_record, lists
 
 TOKEN_ID, MASTERS_TOKEN_ID, SECRET = "abc123", "def456", "0123456789abcdef"

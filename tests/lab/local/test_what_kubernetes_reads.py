@@ -35,7 +35,7 @@ from lab.building.compiling import Target, compile_target
 from lab.building.modules import SOURCES
 from lab.drills.csrs import a_key, block, client_csr, dns, ip, serving_csr, signed, spec
 from lab.progress import Progress
-from tests.unit.functions.builders import ONE
+from tests.model.builders import ONE
 from tests.unit.functions.join.approve.cluster import ADDRESS, PRIVATE_NAME, a_machine
 from tests.unit.functions.join.approve.test_client_requests import CONVICTING, DENIED, EVIL
 from tests.unit.functions.join.approve.test_serving_requests import (

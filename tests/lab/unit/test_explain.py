@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from functions.admin.commands import handle
 from lab.explain import as_text
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, TWO, case, pause
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import desk_of
-from tests.unit.functions.worlds import a_cluster, kill
+from tests.model.builders import NOW, ONE, SETTINGS, TWO, case, pause
+from tests.model.fakes import desk_of
+from tests.model.world import World
+from tests.model.worlds import a_cluster, kill
 
 
 def explained(world: World, **of: str) -> str:

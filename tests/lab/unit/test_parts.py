@@ -45,7 +45,7 @@ def test_the_unit_tests_depend_on_the_tests_that_this_module_reads():
 
 @pytest.mark.parametrize("part", ON_CLUSTERS)
 def test_a_part_on_a_cluster_depends_on_the_command_but_not_on_fakes_or_pictures(part):
-    changed = {"regrow/cli.py", "tests/unit/functions/fakes.py", "docs/pictures/drill.png"}
+    changed = {"regrow/cli.py", "tests/model/world.py", "docs/pictures/drill.png"}
     assert changed.intersection(files_of(part)) == {"regrow/cli.py"}
 
 

@@ -14,7 +14,7 @@ from functions.domain.policy import Policy
 from functions.domain.resources import CLUSTER_TAG, Transition
 from regrow.basics.errors import DeploymentError
 from regrow.deploy.hook_timeouts import LONGEST, SLACK, Hook, reject_long_deadlines, too_long
-from tests.unit.functions.builders import CLUSTER, SETTINGS
+from tests.model.builders import CLUSTER, SETTINGS
 
 
 @pytest.fixture

@@ -20,7 +20,7 @@ from functions.domain.resources import (
 )
 from functions.reconcile.plan import Cordon, RecordRebalanceNotice, Step
 from functions.reconcile.planner import make_plan
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     NOW,
     ONE,
     THREE,

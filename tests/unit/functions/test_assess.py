@@ -21,7 +21,7 @@ from functions.domain.facts import Absent, Facts, ManagedGroups, StoredState, Un
 from functions.domain.health import find_problem
 from functions.domain.notice import SPOT_NOTICE, Cause, Notice
 from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, Instance, InstanceState, Node, Role
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     NOW,
     ONE,
     THREE,
@@ -40,7 +40,7 @@ from tests.unit.functions.builders import (
     record,
     silent,
 )
-from tests.unit.functions.strategies import FACTS
+from tests.model.strategies import FACTS
 
 TERMINATED = instance(ONE, InstanceState.TERMINATED)
 BARE = replace(TERMINATED, tags={})

@@ -22,10 +22,12 @@ from functions.reconcile.plans.burst import CORDONS_TAKE
 from functions.reconcile.ports import Ports
 from functions.reconcile.shared_reads import share_reads
 from functions.settings import Settings
-from tests.unit.functions.builders import ONE, SETTINGS, THREE, TWO, WORKERS, machine
-from tests.unit.functions.fake_world import Call, Crash, World
-from tests.unit.functions.fakes import FakeKubernetes, FakeQueues, outside_of
-from tests.unit.functions.worlds import a_cluster, interrupt, kill, recommend
+from tests.model.builders import ONE, SETTINGS, THREE, TWO, WORKERS, machine
+from tests.model.fakes import outside_of
+from tests.model.fakes.kubernetes import FakeKubernetes
+from tests.model.fakes.queues import FakeQueues
+from tests.model.world import Call, Crash, World
+from tests.model.worlds import a_cluster, interrupt, kill, recommend
 
 TEN = [machine(number) for number in range(1, 11)]
 PATIENCE_S = 60

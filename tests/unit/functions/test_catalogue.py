@@ -10,7 +10,7 @@ from functions.catalogue import GROUP_TAGS, SETTINGS
 from functions.domain.repair_policy import RepairAction, RepairPolicy, repair_policy_of
 from functions.errors import ConfigurationError
 from functions.settings import OLDER_NAMES, Settings
-from tests.unit.functions.builders import ENVIRONMENT, group
+from tests.model.builders import ENVIRONMENT, group
 
 VALUES = {
     "REGROW_ALERT_LEVEL": ("all", "outcome"),

@@ -20,20 +20,10 @@ from functions.domain.policy import Mode
 from functions.domain.resources import MODE_TAG, PAUSE_ANNOTATION, PAUSE_TAG, InstanceState
 from functions.errors import PermanentError, RefusedError, RetryableError
 from tests.faults.driving import run_for
-from tests.unit.functions.builders import (
-    CLUSTER,
-    NOW,
-    ONE,
-    SETTINGS,
-    TWO,
-    WORKERS,
-    case,
-    machine,
-    pause,
-)
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import desk_of
-from tests.unit.functions.worlds import CONTROL_PLANE, a_cluster, kill, leave_group
+from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, TWO, WORKERS, case, machine, pause
+from tests.model.fakes import desk_of
+from tests.model.world import World
+from tests.model.worlds import CONTROL_PLANE, a_cluster, kill, leave_group
 
 EVENTS = Path(__file__).parents[3] / "events"
 

@@ -71,7 +71,7 @@ from functions.reconcile.plan import (
     SendHeartbeat,
     TakeSnapshot,
 )
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     NOW,
     ONE,
     case,
@@ -85,8 +85,8 @@ from tests.unit.functions.builders import (
     node,
     pod,
 )
-from tests.unit.functions.builders import silent as silent_worker
-from tests.unit.functions.etcds import etcd_member, unstarted
+from tests.model.builders import silent as silent_worker
+from tests.model.etcds import etcd_member, unstarted
 from tests.unit.functions.test_control_plane_plan import (
     ADMITTED,
     AHEAD,

@@ -71,7 +71,7 @@ from functions.reconcile.plan import (
     UploadJoinCertificates,
     WaitForDetach,
 )
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     NOW,
     ONE,
     SETTINGS,
@@ -87,8 +87,8 @@ from tests.unit.functions.builders import (
     memory,
     node,
 )
-from tests.unit.functions.changes import GroupChanges
-from tests.unit.functions.etcds import etcd_member, etcd_of, unstarted
+from tests.model.changes import GroupChanges
+from tests.model.etcds import etcd_member, etcd_of, unstarted
 
 TWO, THREE, FOUR = machine(2), machine(3), machine(4)
 API = "arn:aws:elasticloadbalancing:us-east-1:123456789012:targetgroup/api/0123456789abcdef"

@@ -14,11 +14,12 @@ from functions.admin.dead_letters import DeadLetter, Source, inspect, list_lette
 from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.errors import RetryableError
 from tests.faults.driving import one_pass
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, TWO
-from tests.unit.functions.fake_world import Call, Crash, World
-from tests.unit.functions.fakes import FakeDeadLetters, desk_of, outside_of
-from tests.unit.functions.samples import bodies, sample
-from tests.unit.functions.worlds import a_cluster, kill
+from tests.model.builders import NOW, ONE, SETTINGS, TWO
+from tests.model.fakes import desk_of, outside_of
+from tests.model.fakes.queues import FakeDeadLetters
+from tests.model.samples import bodies, sample
+from tests.model.world import Call, Crash, World
+from tests.model.worlds import a_cluster, kill
 
 LOOK = ReconcileRequest(ONE, "EC2 says terminated", attempts=4)
 EVENT = json.dumps(sample("ec2-terminated"))

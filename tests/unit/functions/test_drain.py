@@ -18,9 +18,10 @@ from functions.reconcile.ports import BlockedPod
 from functions.reconcile.steps.drain import evict
 from functions.reconcile.steps.node import cordon
 from functions.reconcile.steps.results import MustWait
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, facts, instance, node, pod
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import FakeKubernetes, outside_of
+from tests.model.builders import NOW, ONE, SETTINGS, facts, instance, node, pod
+from tests.model.fakes import outside_of
+from tests.model.fakes.kubernetes import FakeKubernetes
+from tests.model.world import World
 
 PODS = tuple(pod(f"web-{number}") for number in range(5))
 STEP = EvictPods(ONE, PODS, "its group takes it out")

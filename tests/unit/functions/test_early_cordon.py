@@ -15,11 +15,11 @@ from functions.events.intake import enqueue_passes
 from functions.reconcile.early_cordon import cordon_early
 from functions.reconcile.instance_pass import run_pass
 from functions.settings import Settings
-from tests.unit.functions import samples
-from tests.unit.functions.builders import CLUSTER, ONE, SETTINGS, pause
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import CONTROL_PLANE, a_cluster, interrupt, let_go, recommend
+from tests.model import samples
+from tests.model.builders import CLUSTER, ONE, SETTINGS, pause
+from tests.model.fakes import outside_of
+from tests.model.world import Call, World
+from tests.model.worlds import CONTROL_PLANE, a_cluster, interrupt, let_go, recommend
 
 SCALE_IN = ReconcileRequest(ONE, "its group terminates it")
 

@@ -15,9 +15,8 @@ from hypothesis import strategies as st
 from functions.domain.requests import ALL_ZONES, ReconcileRequest
 from functions.domain.resources import instance_id
 from functions.events.parse import EventRequest, IgnoredEvent, read_event, read_message
-from tests.templates import event_pattern
-from tests.unit.functions.builders import NOW
-from tests.unit.functions.samples import (
+from tests.model.builders import NOW
+from tests.model.samples import (
     DROPPED,
     EVENTS,
     INBOX,
@@ -30,6 +29,7 @@ from tests.unit.functions.samples import (
     changed,
     sample,
 )
+from tests.templates import event_pattern
 
 EVENT_TIME = datetime(2026, 11, 21, 12, tzinfo=UTC)
 DEDUPLICATION_ID = re.compile(r"[A-Za-z0-9!-/:-@\[-`{-~]{1,128}")  # SQS API reference, SendMessage

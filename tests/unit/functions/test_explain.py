@@ -18,7 +18,7 @@ from functions.domain.resources import PAUSE_ANNOTATION, PAUSE_TAG, InstanceId, 
 from functions.errors import RetryableError
 from functions.settings import Settings
 from tests.faults.driving import run_for
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     LIMITED,
     NOW,
     ONE,
@@ -30,9 +30,9 @@ from tests.unit.functions.builders import (
     machine,
     pause,
 )
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.fakes import desk_of
-from tests.unit.functions.worlds import CONTROL_PLANE, a_cluster, interrupt, kill, launch, let_go
+from tests.model.fakes import desk_of
+from tests.model.world import Call, World
+from tests.model.worlds import CONTROL_PLANE, a_cluster, interrupt, kill, launch, let_go
 
 FIRST, SECOND, THIRD = CONTROL_PLANE, machine(0xC2), machine(0xC3)
 READS = {

@@ -54,7 +54,7 @@ from functions.reconcile.plan import (
     TakeSnapshot,
 )
 from functions.reconcile.planner import make_plan
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     CLUSTER,
     LIMITED,
     NOW,
@@ -75,8 +75,8 @@ from tests.unit.functions.builders import (
     pause,
     silent,
 )
+from tests.model.etcds import etcd_member
 from tests.unit.functions.domain.test_health import ANY
-from tests.unit.functions.etcds import etcd_member
 
 DEAD = instance(ONE, InstanceState.TERMINATED)
 CONTROL_PLANES = "drill-control-plane"

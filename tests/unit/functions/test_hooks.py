@@ -10,7 +10,7 @@ from functions.domain.resources import Transition
 from functions.reconcile.plan import SendHeartbeat
 from functions.reconcile.planner import plan_heartbeats
 from functions.reconcile.plans.hooks import heartbeats
-from tests.unit.functions.builders import ONE, facts, fleet, group, member
+from tests.model.builders import ONE, facts, fleet, group, member
 
 
 @pytest.mark.parametrize(

@@ -17,20 +17,10 @@ from functions.events.intake import enqueue_passes
 from functions.reconcile.decision import Decision, decide
 from functions.reconcile.instance_pass import MAX_ATTEMPTS, run_pass
 from functions.settings import Settings
-from tests.unit.functions.builders import (
-    CLUSTER,
-    LIMITED,
-    NOW,
-    ONE,
-    SETTINGS,
-    case,
-    machine,
-    pause,
-    record,
-)
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import a_cluster, kill
+from tests.model.builders import CLUSTER, LIMITED, NOW, ONE, SETTINGS, case, machine, pause, record
+from tests.model.fakes import outside_of
+from tests.model.world import Call, World
+from tests.model.worlds import a_cluster, kill
 
 LOOK = ReconcileRequest(ONE, "EC2 says terminated")
 

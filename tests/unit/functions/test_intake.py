@@ -15,10 +15,10 @@ from functions.domain.requests import QueuedRequest, ReconcileRequest
 from functions.domain.resources import InstanceId
 from functions.errors import RegrowError, RetryableError
 from functions.events.intake import enqueue_passes
-from tests.unit.functions.builders import NOW
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import FakeJournal
-from tests.unit.functions.samples import DROPPED, INBOX, LOOKED_AT, ONE, TWO, bodies, sample
+from tests.model.builders import NOW
+from tests.model.fakes.journal import FakeJournal
+from tests.model.samples import DROPPED, INBOX, LOOKED_AT, ONE, TWO, bodies, sample
+from tests.model.world import World
 
 
 @dataclass

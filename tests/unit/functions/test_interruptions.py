@@ -20,7 +20,7 @@ from functions.domain.interruptions import (
 from functions.domain.notice import REBALANCE_VALID_FOR, SPOT_NOTICE, Cause, Notice, ScheduledEvent
 from functions.domain.policy import Policy
 from functions.domain.resources import CORDONED_ANNOTATION, NOTICE_ANNOTATION, Taint
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     NOW,
     ONE,
     THREE,
@@ -33,7 +33,7 @@ from tests.unit.functions.builders import (
     member,
     node,
 )
-from tests.unit.functions.changes import FactsChanges
+from tests.model.changes import FactsChanges
 
 POLICY = Policy()
 SPOT = Notice(Cause.SPOT, "terminate", NOW, NOW + SPOT_NOTICE)

@@ -14,10 +14,10 @@ from functions.errors import RetryableError
 from functions.reconcile.instance_pass import run_pass
 from functions.reconcile.last_pods import BEGINS_WITHIN, LONGEST_STAY, MAX_HELD_MACHINES
 from functions.reconcile.plans.drain import FAST_REQUEUE_PERIOD
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, machine, pause, pod
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import a_cluster, interrupt, let_go, listed_as
+from tests.model.builders import NOW, ONE, SETTINGS, machine, pause, pod
+from tests.model.fakes import outside_of
+from tests.model.world import Call, World
+from tests.model.worlds import a_cluster, interrupt, let_go, listed_as
 
 SECOND = timedelta(seconds=1)
 TIMEOUT = 30 * SECOND

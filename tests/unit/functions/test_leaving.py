@@ -45,7 +45,7 @@ from functions.reconcile.plans.drain import (
     drain_schedule,
 )
 from functions.reconcile.plans.pod_eviction import CORDON_HOLDS_AFTER
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     NOW,
     ONE,
     TARGET_GROUP,
@@ -60,7 +60,7 @@ from tests.unit.functions.builders import (
     pod,
     silent,
 )
-from tests.unit.functions.changes import FactsChanges
+from tests.model.changes import FactsChanges
 
 HOUR, MINUTE, SECOND = timedelta(hours=1), timedelta(minutes=1), timedelta(seconds=1)
 SPOT = Notice(Cause.SPOT, "terminate", NOW, NOW + SPOT_NOTICE)

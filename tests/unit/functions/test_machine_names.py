@@ -12,19 +12,9 @@ from functions.admin.machine_names import find_machine
 from functions.domain.facts import InstanceRecord
 from functions.domain.resources import GROUP_TAG, Role
 from functions.errors import PermanentError, RefusedError, RetryableError
-from tests.unit.functions.builders import (
-    CLUSTER,
-    NOW,
-    ONE,
-    SETTINGS,
-    TWO,
-    WORKERS,
-    instance,
-    machine,
-    node,
-)
-from tests.unit.functions.fakes import desk_of, outside_of
-from tests.unit.functions.worlds import a_cluster, kill, name_after_address
+from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, TWO, WORKERS, instance, machine, node
+from tests.model.fakes import desk_of, outside_of
+from tests.model.worlds import a_cluster, kill, name_after_address
 
 NODE = "ip-10-77-1-2"
 OLD = machine(0x77)

@@ -7,10 +7,10 @@ from datetime import timedelta
 from functions.domain.resources import InstanceState
 from functions.errors import RetryableError
 from functions.sweep.sweep import run_sweep
-from tests.unit.functions.builders import NOW, SETTINGS, TWO, case, not_ready
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import a_cluster, kill
+from tests.model.builders import NOW, SETTINGS, TWO, case, not_ready
+from tests.model.fakes import outside_of
+from tests.model.world import Call, World
+from tests.model.worlds import a_cluster, kill
 
 # In the fake cluster, the identity has this percentage of its lifetime left.
 IDENTITY = {"IdentityLeftPercent": 80}

@@ -25,7 +25,7 @@ from functions.reconcile.plan import (
     TakeSnapshot,
 )
 from functions.reconcile.planner import make_plan
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     CLUSTER,
     ONE,
     TARGET_GROUP,

@@ -16,7 +16,7 @@ from functions.domain.facts import Absent, Unknown
 from functions.domain.node_matching import match_nodes, writes
 from functions.domain.resources import Instance, InstanceState, Node
 from functions.reconcile.observe import read_facts
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     CLUSTER,
     NOW,
     ONE,
@@ -29,9 +29,9 @@ from tests.unit.functions.builders import (
     node,
     record,
 )
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import a_cluster, kill
+from tests.model.fakes import outside_of
+from tests.model.world import World
+from tests.model.worlds import a_cluster, kill
 
 NAME = "ip-10-77-1-1.ec2.internal"
 TERMINATED = instance(ONE, InstanceState.TERMINATED)

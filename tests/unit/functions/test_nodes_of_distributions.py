@@ -8,7 +8,7 @@ from functions.clients.kubernetes_api import node_of
 from functions.domain.assess import VerdictKind, assess
 from functions.domain.node_matching import match_nodes
 from functions.domain.resources import InstanceState
-from tests.unit.functions.builders import ONE, TWO, facts, instance, memory, record
+from tests.model.builders import ONE, TWO, facts, instance, memory, record
 
 HOST = "ip-10-77-1-1"
 ADDRESS = "10.77.1.1"

@@ -16,7 +16,7 @@ from functions.domain.notice import (
     Notice,
     ScheduledEvent,
 )
-from tests.unit.functions.builders import NOW
+from tests.model.builders import NOW
 
 MOMENTS = st.datetimes(datetime(2000, 1, 1), datetime(2999, 12, 31), timezones=st.just(UTC))  # noqa: DTZ001 - hypothesis
 NOTICES = st.builds(

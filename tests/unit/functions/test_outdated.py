@@ -11,7 +11,7 @@ from functions.domain.facts import Unknown
 from functions.domain.outdated import Launch, Launches, Outdated, OutdatedBy, outdated_machines
 from functions.domain.renewal_tags import MAX_AGE_TAG
 from functions.domain.resources import GroupInstance, Instance, InstanceState, TemplateVersion
-from tests.unit.functions.builders import NOW, ONE, group, instance, member
+from tests.model.builders import NOW, ONE, group, instance, member
 
 INSTANCE = replace(instance(), instance_type="m7i.large")
 V1, V2 = (TemplateVersion("lt-1", "workers", number) for number in "12")

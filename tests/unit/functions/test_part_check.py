@@ -9,9 +9,9 @@ from botocore.exceptions import ClientError
 from functions.clients.parts import means_missing
 from functions.errors import ConfigurationError
 from functions.sweep.part_check import check_parts
-from tests.unit.functions.builders import CLUSTER, NOW, SETTINGS
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import outside_of
+from tests.model.builders import CLUSTER, NOW, SETTINGS
+from tests.model.fakes import outside_of
+from tests.model.world import World
 
 RULE = f"regrow-{CLUSTER}-events"
 WITH_ISSUER = replace(SETTINGS, issuer_bucket="the-issuer")

@@ -26,7 +26,7 @@ from functions.domain.resources import PAUSE_ANNOTATION, PAUSE_TAG, Instance, In
 from functions.reconcile.guards import guard
 from functions.reconcile.plan import Plan, RemoveMarks
 from functions.reconcile.planner import make_plan
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     NOW,
     ONE,
     SETTINGS,
@@ -41,8 +41,8 @@ from tests.unit.functions.builders import (
     node,
     pause,
 )
-from tests.unit.functions.changes import FactsChanges
-from tests.unit.functions.strategies import FACTS
+from tests.model.changes import FactsChanges
+from tests.model.strategies import FACTS
 
 NOT_UNDERSTOOD = {
     "": "does not begin with a time",

@@ -82,7 +82,7 @@ from functions.reconcile.plans.dead import NODE_STAYS
 from functions.reconcile.plans.joining import SIMULTANEOUS_WITHIN, plan_failed_launch
 from functions.reconcile.plans.joining import plan_join as plan_arriving
 from functions.reconcile.plans.leaving import REBALANCE_SETTLE_TIME
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     NOW,
     ONE,
     OUT_OF_SERVICE,
@@ -106,8 +106,8 @@ from tests.unit.functions.builders import (
     pod,
     record,
 )
-from tests.unit.functions.changes import FactsChanges
-from tests.unit.functions.strategies import FACTS
+from tests.model.changes import FactsChanges
+from tests.model.strategies import FACTS
 
 TERMINATED = instance(ONE, InstanceState.TERMINATED)
 STOPPED = instance(ONE, InstanceState.STOPPED)

@@ -29,8 +29,8 @@ from functions.reconcile.plans.pod_eviction import (
     EvictionPlan,
     plan_eviction,
 )
-from tests.unit.functions import builders
-from tests.unit.functions.builders import NOW
+from tests.model import builders
+from tests.model.builders import NOW
 
 
 class Fate(Enum):

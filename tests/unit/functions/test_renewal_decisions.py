@@ -25,7 +25,7 @@ from functions.renewal import control_planes, reading, rules, workers
 from functions.renewal.facts import Move, RenewalFacts
 from functions.renewal.successors import wait_for_pods
 from tests.faults.renewals import NEW, OLD, minutes, outdated_cluster
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     CLUSTER,
     NOW,
     ONE,
@@ -38,8 +38,8 @@ from tests.unit.functions.builders import (
     node,
     pause,
 )
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import CONTROL_PLANES
+from tests.model.fakes import outside_of
+from tests.model.worlds import CONTROL_PLANES
 
 LEADER, FOLLOWER, OTHER_FOLLOWER = map(machine, (0xC1, 0xC2, 0xC3))
 SUCCESSOR = machine(0x200)

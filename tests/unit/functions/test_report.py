@@ -19,8 +19,8 @@ from functions.domain.resources import InstanceState
 from functions.reconcile.decision import Decision
 from functions.reconcile.guards import Refusal
 from functions.reconcile.planner import make_plan
-from tests.unit.functions.builders import NOW, ONE, SETTINGS, TWO, case, facts, instance, join
-from tests.unit.functions.strategies import FACTS
+from tests.model.builders import NOW, ONE, SETTINGS, TWO, case, facts, instance, join
+from tests.model.strategies import FACTS
 
 
 @pytest.mark.parametrize(

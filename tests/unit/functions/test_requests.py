@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from functions.domain.requests import COARSE_TICK_FROM, TICK, ReconcileRequest, next_tick
 from functions.domain.resources import InstanceId
 from functions.errors import PermanentError
-from tests.unit.functions.builders import NOW, ONE, TWO, machine
+from tests.model.builders import NOW, ONE, TWO, machine
 
 TIMES = st.datetimes(datetime(2024, 1, 1), datetime(2100, 1, 1), timezones=st.just(UTC))  # noqa: DTZ001
 LOOKS = st.builds(

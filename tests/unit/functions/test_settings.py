@@ -12,7 +12,7 @@ from functions.domain.policy import Policy, Rebalance
 from functions.domain.repair_policy import RepairAction, RepairPolicy, RepairStep
 from functions.errors import ConfigurationError
 from functions.settings import Settings
-from tests.unit.functions.builders import ENVIRONMENT
+from tests.model.builders import ENVIRONMENT
 
 
 def test_the_remediators_stack_is_all_that_settings_need() -> None:

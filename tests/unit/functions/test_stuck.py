@@ -25,7 +25,7 @@ from functions.domain.resources import (
 from functions.errors import RetryableError
 from functions.sweep.sweep import run_sweep
 from tests.faults.driving import run_for
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     CLUSTER,
     NOW,
     ONE,
@@ -40,16 +40,9 @@ from tests.unit.functions.builders import (
     member,
     node,
 )
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import (
-    CONTROL_PLANE,
-    CONTROL_PLANES,
-    a_cluster,
-    add_worker,
-    kill,
-    listed_as,
-)
+from tests.model.fakes import outside_of
+from tests.model.world import Call, World
+from tests.model.worlds import CONTROL_PLANE, CONTROL_PLANES, a_cluster, add_worker, kill, listed_as
 
 MINUTE = timedelta(minutes=1)
 NEVER = NOW - timedelta(days=30)

@@ -39,7 +39,7 @@ from functions.reconcile.observe import readiness
 from functions.sweep.sweep import run_sweep
 from functions.sweep.sweep_rules import SweepResult, find_work
 from infra.node.agent.conditions import OF_FIGURES
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     CLUSTER,
     LIMITED,
     NOW,
@@ -61,10 +61,10 @@ from tests.unit.functions.builders import (
     record,
     said,
 )
-from tests.unit.functions.etcds import etcd_pod
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import CONTROL_PLANE, a_cluster, kill, let_go, settle
+from tests.model.etcds import etcd_pod
+from tests.model.fakes import outside_of
+from tests.model.world import Call, World
+from tests.model.worlds import CONTROL_PLANE, a_cluster, kill, let_go, settle
 
 # The control plane always gets a reconcile request every half hour. This time lies in between.
 BETWEEN = NOW + timedelta(minutes=1)

@@ -6,10 +6,10 @@ from datetime import timedelta
 
 from functions.domain.resources import Role
 from functions.sweep.sweep import RECORDS_A_SWEEP, run_sweep
-from tests.unit.functions.builders import NOW, SETTINGS, machine, record
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import outside_of
-from tests.unit.functions.worlds import CONTROL_PLANE, a_cluster, add_worker
+from tests.model.builders import NOW, SETTINGS, machine, record
+from tests.model.fakes import outside_of
+from tests.model.world import World
+from tests.model.worlds import CONTROL_PLANE, a_cluster, add_worker
 
 WORKERS = [machine(0x1000 + number) for number in range(RECORDS_A_SWEEP + 5)]
 EARLIER = "uid-of-an-earlier-node"

@@ -12,7 +12,7 @@ from functions.domain.drain_policy import DrainPolicy, OnDeadline
 from functions.domain.notice import Cause, Notice
 from functions.domain.policy import Policy
 from functions.reconcile.plans.drain import INTERRUPTION_MARGIN, DrainSchedule, drain_schedule
-from tests.unit.functions.builders import NOW, ONE, group, member
+from tests.model.builders import NOW, ONE, group, member
 
 AGES = st.timedeltas(timedelta(0), timedelta(days=2))
 NOTICES = st.builds(

@@ -45,7 +45,7 @@ from functions.reconcile.plan import (
 )
 from functions.reconcile.planner import make_plan
 from functions.reconcile.plans.unhealthy import plan_repair
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     CLUSTER,
     NOW,
     ONE,
@@ -63,7 +63,7 @@ from tests.unit.functions.builders import (
     record,
     silent,
 )
-from tests.unit.functions.changes import FactsChanges
+from tests.model.changes import FactsChanges
 from tests.unit.functions.domain.test_health import ANY
 
 REPAIR = SETTINGS.policy.repair

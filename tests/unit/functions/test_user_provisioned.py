@@ -16,7 +16,7 @@ from functions.domain.policy import Policy
 from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, STANDALONE, InstanceState
 from functions.reconcile.plan import AlertLaunchFailed, AlertNotReplaced, CloseCase, RevokeJoinToken
 from functions.reconcile.planner import make_plan
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     CLUSTER,
     NOW,
     ONE,
@@ -33,7 +33,7 @@ from tests.unit.functions.builders import (
     record,
     silent,
 )
-from tests.unit.functions.changes import FactsChanges
+from tests.model.changes import FactsChanges
 
 LAUNCHED_AT, UNTIL = NOW - timedelta(hours=1), NOW + timedelta(minutes=10)
 OWN = {CLUSTER_TAG: CLUSTER, ROLE_TAG: "worker"}

@@ -22,7 +22,7 @@ from functions.clients.parameters import read_credentials, read_first_control_pl
 from functions.clients.parts import PartsClient
 from functions.clients.queues import QueuesClient
 from functions.clients.sns import AlertsClient
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.clients.zonal_shifts import ZonalShiftsClient
 from functions.domain.alerts import AlertAttributes, PendingAlert
 from functions.domain.circuit_breaker import CircuitBreaker

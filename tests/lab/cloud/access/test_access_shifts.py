@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from functions.clients.autoscaling import AutoScalingClient
-from functions.clients.state_store import StateStore
+from functions.clients.table.state_store import StateStore
 from functions.clients.zonal_shifts import ZonalShiftsClient
 from functions.domain.resources import InstanceId
 from functions.domain.zones import Impairment, ShiftKind, Swap, ZonalShift, ZoneRecord

@@ -27,7 +27,7 @@ from tests.lab.cloud.advice.shell import follow, paste
 from tests.lab.cloud.machines.fleet import Fleet
 from tests.lab.cloud.machines.rig import eventually
 from tests.lab.cloud.machines.test_retention import RETAIN
-from tests.unit.functions.builders import NOW, SETTINGS, facts, instance
+from tests.model.builders import NOW, SETTINGS, facts, instance
 
 ELSEWHERE = "eu-west-1"
 """The default region of the reader, which is not that of the cluster."""

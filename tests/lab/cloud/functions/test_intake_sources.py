@@ -14,9 +14,9 @@ from functions.domain.resources import Transition
 from functions.events.parse import IgnoredEvent, read_message
 from tests.lab.cloud.functions.local_aws import LocalAws, eventually
 from tests.lab.cloud.functions.test_machine_events import make_subnet
+from tests.model.builders import ENVIRONMENT
+from tests.model.samples import DROPPED, LET_IN, LOOKED_AT, bodies, sample
 from tests.templates import event_pattern
-from tests.unit.functions.builders import ENVIRONMENT
-from tests.unit.functions.samples import DROPPED, LET_IN, LOOKED_AT, bodies, sample
 
 ROOT = Path(__file__).parents[4]
 LIBRARIES = [path for path in sys.path if path.endswith("-packages")]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from regrow.existing.group_tags import LAUNCH_HOOK, hook_deletions
 from tests.lab.cloud.machines.fleet import Fleet
 from tests.lab.cloud.machines.rig import eventually
-from tests.unit.functions.builders import group
+from tests.model.builders import group
 
 
 def test_a_machine_that_waits_in_the_launch_hook_goes_into_service(aws):

@@ -20,7 +20,7 @@ from regrow.deploy.monitoring.limits import read_limits
 from regrow.deploy.monitoring.template import template
 from tests.lab.cloud.machines.rig import QUICK, ListedMachines
 from tests.lab.cloud.watching.watched import Watched
-from tests.unit.functions.builders import CLUSTER
+from tests.model.builders import CLUSTER
 
 
 @pytest.fixture(scope="module")

@@ -27,11 +27,11 @@ from lab.drills.csrs import client_csr
 from regrow.deploy.monitoring.limits import MACHINES_REPORT_EACH_MIN, Limit, read_limits
 from regrow.deploy.monitoring.template import alarm_name
 from tests.lab.cloud.watching.watched import Watched
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, SETTINGS, TWO, WORKERS, not_ready
-from tests.unit.functions.fake_world import Call, World
-from tests.unit.functions.fakes import outside_of
+from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, TWO, WORKERS, not_ready
+from tests.model.fakes import outside_of
+from tests.model.world import Call, World
+from tests.model.worlds import a_cluster
 from tests.unit.functions.join.approve.cluster import Cluster, client_request, cluster
-from tests.unit.functions.worlds import a_cluster
 
 Tell = Callable[[Watched], None]
 LIMITS = read_limits()

@@ -14,7 +14,7 @@ from lab.cloud.watching.evaluation import State
 from regrow.deploy.monitoring.limits import read_limits
 from regrow.deploy.monitoring.template import template
 from tests.lab.cloud.watching.watched import Watched
-from tests.unit.functions.builders import CLUSTER
+from tests.model.builders import CLUSTER
 
 OTHER_MESSAGES = ["{}", "no JSON", json.dumps({"TopicArn": "a", "Subject": "b", "Message": "c"})]
 

@@ -12,7 +12,7 @@ from lab.cloud.extension import ACCOUNT, REGION
 from lab.cloud.watching.evaluator import Watch
 from tests.lab.cloud.functions.local_aws import eventually
 from tests.lab.cloud.watching.watched import Watched
-from tests.unit.functions.builders import ONE
+from tests.model.builders import ONE
 
 
 def test_an_alarm_notifies_its_topic_and_creates_a_reconcile_request_through_eventbridge(

@@ -17,7 +17,7 @@ from lab.cloud.extension import ACCOUNT, REGION
 from lab.cloud.metrics import take_embedded
 from lab.cloud.watching.evaluation import State
 from lab.cloud.watching.evaluator import Watch
-from tests.unit.functions.builders import CLUSTER
+from tests.model.builders import CLUSTER
 
 MINUTE = timedelta(minutes=1)
 

@@ -9,7 +9,7 @@ import pytest
 from functions.domain import alert_texts
 from functions.domain.alerts import AlertMessage
 from functions.domain.requests import ALL_CONTROL_PLANES
-from tests.unit.functions.builders import NOW, ONE, WORKERS
+from tests.model.builders import NOW, ONE, WORKERS
 
 COMMAND = "aws autoscaling resume-processes --auto-scaling-group-name drill-worker"
 ENDS_WITH_COMMAND = f"you run: {COMMAND}"

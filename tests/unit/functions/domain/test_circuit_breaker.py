@@ -21,7 +21,7 @@ from functions.domain.circuit_breaker import (
     find_open_breakers,
     leases_unreadable,
 )
-from tests.unit.functions.builders import NOW, machine
+from tests.model.builders import NOW, machine
 
 USUAL = Limits()
 

@@ -10,8 +10,8 @@ from functions.domain.facts import Unknown
 from functions.domain.lifecycle_hooks import LifecycleHook
 from functions.domain.policy import Policy, Protection
 from functions.domain.resources import GroupInstance, InstanceState, Role, Transition
-from tests.unit.functions.builders import NOW, group, instance, machine
-from tests.unit.functions.etcds import etcd_member
+from tests.model.builders import NOW, group, instance, machine
+from tests.model.etcds import etcd_member
 
 NONE, HOOK, RETAINED = Hold
 ASKED = machine(1)

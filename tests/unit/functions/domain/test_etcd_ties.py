@@ -17,8 +17,8 @@ from hypothesis import strategies as st
 from functions.domain.etcd import Etcd, EtcdMember, MemberLink, StaticPod, link_members
 from functions.domain.facts import InstanceRecord, Unknown
 from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, Instance, InstanceState, Node, Role
-from tests.unit.functions.builders import CLUSTER, NOW, instance, join, machine, node
-from tests.unit.functions.etcds import address, etcd_member, etcd_of, etcd_pod, unstarted
+from tests.model.builders import CLUSTER, NOW, instance, join, machine, node
+from tests.model.etcds import address, etcd_member, etcd_of, etcd_pod, unstarted
 
 GONE = InstanceState.TERMINATED
 

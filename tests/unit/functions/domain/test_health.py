@@ -29,7 +29,7 @@ from functions.domain.repair_policy import (
 )
 from functions.domain.resources import Condition, InstanceState, Node
 from functions.reconcile.planner import make_plan
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     NOW,
     ONE,
     SETTINGS,
@@ -47,8 +47,8 @@ from tests.unit.functions.builders import (
     record,
     silent,
 )
-from tests.unit.functions.changes import FactsChanges
-from tests.unit.functions.strategies import FACTS, UNKNOWN
+from tests.model.changes import FactsChanges
+from tests.model.strategies import FACTS, UNKNOWN
 
 DAY = timedelta(days=1)
 RECORDED = memory(record=record())

@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 
 from functions.domain.leases import Lease, LeaseReading, add_reading, late_leases
-from tests.unit.functions.builders import NOW
+from tests.model.builders import NOW
 
 SECOND = timedelta(seconds=1)
 

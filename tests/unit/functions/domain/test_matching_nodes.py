@@ -8,7 +8,7 @@ import pytest
 
 from functions.domain.node_matching import was_updated_since
 from functions.domain.resources import Condition
-from tests.unit.functions.builders import NOW, node
+from tests.model.builders import NOW, node
 
 MINUTE = timedelta(minutes=1)
 

@@ -16,8 +16,8 @@ from hypothesis import strategies as st
 from functions.domain import quorum
 from functions.domain.etcd import Etcd, EtcdMember
 from functions.domain.resources import InstanceState
-from tests.unit.functions.builders import NOW, instance, machine
-from tests.unit.functions.etcds import etcd_member, etcd_of, unstarted
+from tests.model.builders import NOW, instance, machine
+from tests.model.etcds import etcd_member, etcd_of, unstarted
 
 # The victim is the member to be removed. The table gives how many other voters may be unhealthy
 # during the removal. None means that the removal is never allowed. The values for a dead victim

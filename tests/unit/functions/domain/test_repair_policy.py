@@ -30,7 +30,7 @@ from functions.domain.repair_policy import (
     repair_policy_of,
 )
 from functions.domain.resources import Group
-from tests.unit.functions.builders import NOW, ONE, WORKERS, group
+from tests.model.builders import NOW, ONE, WORKERS, group
 
 USUAL = RepairPolicy()
 ORDER = list(RepairAction)

@@ -21,8 +21,8 @@ from functions.domain.etcd import Versions
 from functions.domain.membership import Member, Membership
 from functions.domain.policy import Policy, Protection
 from functions.domain.restore import MemberData, Obstacle, Phase, RemedyKind, Source, Stage
-from tests.unit.functions.builders import NOW
-from tests.unit.functions.restores import (
+from tests.model.builders import NOW
+from tests.model.restores import (
     ALL,
     ASK,
     LOST_AT,

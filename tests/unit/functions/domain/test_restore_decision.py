@@ -22,8 +22,8 @@ from functions.domain.restore import (
     RestoreRequest,
     Stage,
 )
-from tests.unit.functions.builders import NOW
-from tests.unit.functions.restores import (
+from tests.model.builders import NOW
+from tests.model.restores import (
     ALL,
     ASK,
     LOST_AT,

@@ -10,8 +10,8 @@ import pytest
 from functions.control_planes.restore.restore_opening import next_record
 from functions.domain.resources import InstanceState
 from functions.domain.restore import NoRemedy, Phase, RemedyKind, RestoreRequest, Stage
-from tests.unit.functions.builders import NOW
-from tests.unit.functions.restores import (
+from tests.model.builders import NOW
+from tests.model.restores import (
     ALL,
     ASK,
     LOST_AT,

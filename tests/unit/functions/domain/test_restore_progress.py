@@ -8,8 +8,8 @@ import pytest
 
 from functions.control_planes.restore.restore_progress import CleanUp, Send, Wait, next_move
 from functions.domain.restore import Action, Phase, RemedyKind, Source, Stage
-from tests.unit.functions.builders import NOW
-from tests.unit.functions.restores import (
+from tests.model.builders import NOW
+from tests.model.restores import (
     LOST_AT,
     MINUTE,
     NEW,

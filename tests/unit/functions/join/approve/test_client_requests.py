@@ -40,7 +40,7 @@ from lab.drills.csrs import (
     spec,
     tlv,
 )
-from tests.unit.functions.builders import NOW, ONE, TWO, member, node
+from tests.model.builders import NOW, ONE, TWO, member, node
 from tests.unit.functions.join.approve.cluster import (
     LAUNCHED_AT,
     Call,

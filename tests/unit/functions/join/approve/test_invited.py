@@ -14,7 +14,7 @@ import pytest
 from functions.domain.join_records import Invitation
 from functions.domain.resources import CLUSTER_TAG, GROUP_TAG, ROLE_TAG, STANDALONE
 from functions.errors import RetryableError
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, TWO, member
+from tests.model.builders import CLUSTER, NOW, ONE, TWO, member
 from tests.unit.functions.join.approve.cluster import (
     LAUNCHED_AT,
     Call,

@@ -27,7 +27,7 @@ from lab.drills.csrs import (
     fingerprint,
     serving_csr,
 )
-from tests.unit.functions.builders import NOW, ONE, TWO, WORKERS, member
+from tests.model.builders import NOW, ONE, TWO, WORKERS, member
 from tests.unit.functions.join.approve.cluster import (
     ADDRESS,
     Call,

@@ -13,7 +13,7 @@ from functions.errors import PermanentError, RetryableError
 from functions.join.approve import APPROVAL_KEPT, handle
 from functions.join.pkcs10 import ParsedRequest, read_serving_request
 from lab.drills.csrs import SERVER, certificate, client_csr, dns, ip, serving_csr
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, TWO
+from tests.model.builders import CLUSTER, NOW, ONE, TWO
 from tests.unit.functions.join.approve.cluster import (
     ADDRESS,
     LAUNCHED_AT,

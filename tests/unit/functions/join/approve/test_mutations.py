@@ -32,7 +32,7 @@ from lab.drills.csrs import (
     spec,
     tlv,
 )
-from tests.unit.functions.builders import ONE
+from tests.model.builders import ONE
 from tests.unit.functions.join.approve.cluster import ADDRESS, PRIVATE_NAME
 
 Read = Callable[[str, str], ParsedRequest | InvalidRequest]

@@ -20,7 +20,7 @@ from functions.join.pkcs10 import (
     read_serving_request,
 )
 from lab.drills.csrs import CN, O, block, client_csr, der, dns, pair, rdn, serving_csr, spec, tlv
-from tests.unit.functions.builders import ONE
+from tests.model.builders import ONE
 
 NODES, OWN = pair(O, "system:nodes"), pair(CN, f"system:node:{ONE}")
 NOT_DER = InvalidRequest("it is not DER")

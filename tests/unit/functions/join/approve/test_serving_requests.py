@@ -29,7 +29,7 @@ from lab.drills.csrs import (
     spec,
     tlv,
 )
-from tests.unit.functions.builders import NOW, ONE, TWO, WORKERS, group, member, node
+from tests.model.builders import NOW, ONE, TWO, WORKERS, group, member, node
 from tests.unit.functions.join.approve.cluster import (
     ADDRESS,
     LAUNCHED_AT,

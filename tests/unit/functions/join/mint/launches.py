@@ -16,7 +16,7 @@ from functions.domain.resources import VERSION_TAG, Instance, Role
 from functions.join.bootstrap_token import TOKEN_LIFE
 from functions.join.bundle import ApiServer
 from functions.join.token_decision import ClusterFacts, JoinFacts
-from tests.unit.functions.builders import NOW, ONE, TWO, WORKERS, group, instance, member
+from tests.model.builders import NOW, ONE, TWO, WORKERS, group, instance, member
 
 IMAGE = "ami-0123456789abcdef0"
 DEADLINE = timedelta(seconds=480)

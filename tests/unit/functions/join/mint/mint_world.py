@@ -25,8 +25,8 @@ from functions.join.bootstrap_token import BootstrapToken
 from functions.join.bundle import ApiServer, JoinBundle
 from functions.join.mint import handle
 from functions.join.mint_ports import MintPorts
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, SETTINGS, TWO, group, member
-from tests.unit.functions.in_turn import InTurn
+from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, TWO, group, member
+from tests.model.in_turn import InTurn
 from tests.unit.functions.join.mint.launches import API_SERVER, IMAGE, launched
 
 ABOUT_ONE = {"machine": ONE}

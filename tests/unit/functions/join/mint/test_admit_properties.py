@@ -22,7 +22,7 @@ from functions.join.token_decision import (
     decide,
     decide_without_cluster,
 )
-from tests.unit.functions.builders import NOW, ONE, TWO, WORKERS, group, member, node
+from tests.model.builders import NOW, ONE, TWO, WORKERS, group, member, node
 from tests.unit.functions.join.mint.launches import (
     API_SERVER,
     DEADLINE,

@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from functions.domain.resources import Role
 from functions.join.bootstrap_token import generate_token, redacted, rfc3339
 from functions.join.bundle import JoinBundle
-from tests.unit.functions.builders import CLUSTER, NOW, ONE
+from tests.model.builders import CLUSTER, NOW, ONE
 from tests.unit.functions.join.mint.launches import API_SERVER
 
 RFC3339 = re.compile(r"[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2}Z")

@@ -8,7 +8,7 @@ import json
 from functions.domain.resources import Role
 from functions.join.bootstrap_token import generate_token
 from functions.join.bundle import JoinBundle
-from tests.unit.functions.builders import CLUSTER, NOW, ONE
+from tests.model.builders import CLUSTER, NOW, ONE
 from tests.unit.functions.join.mint.launches import API_SERVER
 
 

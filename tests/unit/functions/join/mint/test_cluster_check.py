@@ -9,7 +9,7 @@ import pytest
 from functions.domain.resources import JOINS_TAG
 from functions.errors import PermanentError, RetryableError
 from functions.join.token_decision import KUBEADM_GROUP
-from tests.unit.functions.builders import ONE
+from tests.model.builders import ONE
 from tests.unit.functions.join.mint.mint_world import Call, MintWorld
 
 

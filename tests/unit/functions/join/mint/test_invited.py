@@ -15,7 +15,7 @@ from functions.domain.facts import Absent
 from functions.domain.join_records import Invitation, JoinState
 from functions.domain.resources import CLUSTER_TAG, GROUP_TAG, ROLE_TAG, STANDALONE, InstanceState
 from functions.errors import RetryableError
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, TWO, group, member, node
+from tests.model.builders import CLUSTER, NOW, ONE, TWO, group, member, node
 from tests.unit.functions.join.mint.launches import launched
 from tests.unit.functions.join.mint.mint_world import Call, MintWorld
 

@@ -17,7 +17,8 @@ from functions.domain.resources import GROUP_TAG, ROLE_TAG, VERSION_TAG, Group, 
 from functions.domain.restore import Stage
 from functions.errors import ConfigurationError, ConflictError, PermanentError, RetryableError
 from functions.join.bootstrap_token import generate_token
-from tests.unit.functions.builders import CLUSTER, NOW, ONE, TWO, WORKERS, group, member, node
+from tests.model.builders import CLUSTER, NOW, ONE, TWO, WORKERS, group, member, node
+from tests.model.restores import a_restore
 from tests.unit.functions.join.mint.launches import (
     API_SERVER,
     DEADLINE,
@@ -28,7 +29,6 @@ from tests.unit.functions.join.mint.launches import (
     launched,
 )
 from tests.unit.functions.join.mint.mint_world import Call, MintWorld
-from tests.unit.functions.restores import a_restore
 
 OURS = "system:bootstrappers:regrow:worker"
 KUBEADMS = "system:bootstrappers:kubeadm:default-node-token"

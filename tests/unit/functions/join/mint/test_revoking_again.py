@@ -6,7 +6,7 @@ import pytest
 
 from functions.errors import PermanentError, RetryableError
 from functions.join.bootstrap_token import TOKEN_LIFE
-from tests.unit.functions.builders import ONE, node
+from tests.model.builders import ONE, node
 from tests.unit.functions.join.mint.mint_world import Call, MintWorld
 
 AGAIN = {"revoke": "ended"}

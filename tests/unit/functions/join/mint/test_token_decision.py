@@ -35,17 +35,7 @@ from functions.join.token_decision import (
     decide,
     decide_without_cluster,
 )
-from tests.unit.functions.builders import (
-    CLUSTER,
-    NOW,
-    ONE,
-    TWO,
-    WORKERS,
-    group,
-    instance,
-    member,
-    node,
-)
+from tests.model.builders import CLUSTER, NOW, ONE, TWO, WORKERS, group, instance, member, node
 from tests.unit.functions.join.mint.launches import (
     DEADLINE,
     IMAGE,

@@ -32,11 +32,11 @@ from infra.node.restore_record import (
     Request,
     after,
 )
-from tests.unit.functions.builders import NOW, control_plane_node
-from tests.unit.functions.etcds import etcd_member
+from tests.model.builders import NOW, control_plane_node
+from tests.model.etcds import etcd_member
 
 if TYPE_CHECKING:
-    from tests.unit.functions.fake_world import World
+    from tests.model.world import World
 
 FIRST_CLUSTER = "f1"
 VERSIONS = {"kubernetes": "1.36.3", "etcd": "3.6.8"}

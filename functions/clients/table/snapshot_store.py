@@ -18,8 +18,8 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from functions.clients.command_answers import read_snapshot
-from functions.clients.table import Condition, Item, Table
-from functions.clients.table_items import (
+from functions.clients.table.dynamodb import Condition, Item, Table
+from functions.clients.table.items import (
     epoch_seconds,
     snapshot_attributes,
     stored_snapshot_of,

@@ -25,7 +25,7 @@ from functions.domain.resources import (
     Role,
     Transition,
 )
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     CLUSTER,
     TARGET_GROUP,
     WORKERS,
@@ -36,9 +36,9 @@ from tests.unit.functions.builders import (
     member,
     node,
 )
-from tests.unit.functions.etcds import address, etcd_member, unstarted
-from tests.unit.functions.fake_world import World
-from tests.unit.functions.fakes import HOOK_TIMEOUT
+from tests.model.etcds import address, etcd_member, unstarted
+from tests.model.fakes.autoscaling import HOOK_TIMEOUT
+from tests.model.world import World
 
 CONTROL_PLANE = machine(0xC1)
 CONTROL_PLANES = "drill-control-plane"

@@ -9,7 +9,7 @@ from typing import Any
 
 from functions.domain.requests import ALL_ZONES
 
-EVENTS = Path(__file__).parents[3] / "events"
+EVENTS = Path(__file__).parents[2] / "events"
 ONE, TWO, THREE = (f"i-0123456789abcdef{number}" for number in range(3))
 REBOOT, RETIREMENT = (
     "INSTANCE_REBOOT_MAINTENANCE_SCHEDULED",

@@ -24,7 +24,7 @@ from functions.domain.restore import (
     RestoreStep,
     Stage,
 )
-from tests.unit.functions.builders import CLUSTER, NOW, group, machine
+from tests.model.builders import CLUSTER, NOW, group, machine
 
 A, B, C, NEW = (machine(number) for number in (0xA, 0xB, 0xC, 0xD))
 MINUTE = timedelta(minutes=1)

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
-from functions.clients.table import Item
+from functions.clients.table.dynamodb import Item
 from functions.domain.alerts import (
     AlertAttributes,
     AlertKind,

@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import Any
 
 from functions.clients.command_answers import read_report
-from functions.clients.table import Table
+from functions.clients.table.dynamodb import Table
 from functions.domain.upkeep import Report, Upkeep
 
 

@@ -30,7 +30,7 @@ from functions.domain.resources import (
     Role,
     Target,
 )
-from tests.unit.functions.builders import (
+from tests.model.builders import (
     CLUSTER,
     NOW,
     ONE,

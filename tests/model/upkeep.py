@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 from functions.domain.resources import InstanceId
 from functions.domain.upkeep import YEAR, Certificate, DatabaseSize, Outcome, Report, Task, Upkeep
-from tests.unit.functions.builders import NOW
+from tests.model.builders import NOW
 
 if TYPE_CHECKING:
-    from tests.unit.functions.fake_world import World
+    from tests.model.world import World
 
 QUOTA = 2 << 30
 _STOP_THE_MEMBER = (Task.RENEW_CERTIFICATES, Task.DEFRAGMENT)

@@ -40,10 +40,10 @@ from functions.domain.resources import (
     Transition,
 )
 from functions.domain.restore import Restore, RestoreRequest
-from tests.unit.functions.builders import NOW, SETTINGS
-from tests.unit.functions.fake_disks import Disks
-from tests.unit.functions.fake_upkeep import Upkeeps
-from tests.unit.functions.fake_zones import Zones
+from tests.model.builders import NOW, SETTINGS
+from tests.model.disks import Disks
+from tests.model.upkeep import Upkeeps
+from tests.model.zones import Zones
 
 _ENDED = frozenset({InstanceState.TERMINATED, InstanceState.STOPPED})
 _RUNS = frozenset({InstanceState.PENDING, InstanceState.RUNNING})
@@ -85,7 +85,7 @@ def _nothing(call: Call) -> None:
 class World:
     """The state of every fake service.
 
-    Tests set it up and read it directly. Functions reach it through `outside_of` in fakes.py.
+    Tests set it up and read it directly. Functions reach it through `outside_of` in fakes/.
     """
 
     now: datetime = NOW
@@ -182,6 +182,8 @@ class World:
     taken_down: dict[InstanceId, datetime] = field(default_factory=dict)
     records: dict[InstanceId, InstanceRecord] = field(default_factory=dict)
     ended: dict[InstanceId, InstanceRecord] = field(default_factory=dict)
+    ended_at: dict[InstanceId, datetime] = field(default_factory=dict)
+    expires_at: dict[FailedLaunch | RepairRecord | None, datetime] = field(default_factory=dict)
     pauses: dict[str, Pause] = field(default_factory=dict)
     # Machines with a silent kubelet, and the time of its last report.
     silent: dict[InstanceId, datetime] = field(default_factory=dict)

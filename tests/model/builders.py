@@ -37,7 +37,7 @@ from functions.domain.resources import (
     Taint,
 )
 from functions.settings import Settings
-from tests.unit.functions.changes import (
+from tests.model.changes import (
     ApprovalChanges,
     CaseChanges,
     FactsChanges,

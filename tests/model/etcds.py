@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any
 
 from functions.domain.etcd import ETCD, Etcd, EtcdMember, StaticPod
-from tests.unit.functions.builders import machine
+from tests.model.builders import machine
 
 
 def address(number: int) -> str:

@@ -49,12 +49,8 @@ from datetime import UTC, datetime, timedelta
 from secrets import choice, randbits, token_hex
 from typing import Any
 
-from functions.clients.rehearsal_store import RehearsalStore
-from functions.clients.renewal_store import RenewalStore, says_renewing
-from functions.clients.restore_store import RestoreStore
-from functions.clients.snapshot_store import SnapshotStore
-from functions.clients.table import Item, Table, to_item
-from functions.clients.table_items import (
+from functions.clients.table.dynamodb import Item, Table, to_item
+from functions.clients.table.items import (
     active_alert_of,
     admission_attributes,
     admission_of,
@@ -78,8 +74,12 @@ from functions.clients.table_items import (
     repair_record_of,
     without_none,
 )
-from functions.clients.upkeep_store import UpkeepStore
-from functions.clients.zone_store import ZONES, ZoneStore, zone_record_of
+from functions.clients.table.rehearsal_store import RehearsalStore
+from functions.clients.table.renewal_store import RenewalStore, says_renewing
+from functions.clients.table.restore_store import RestoreStore
+from functions.clients.table.snapshot_store import SnapshotStore
+from functions.clients.table.upkeep_store import UpkeepStore
+from functions.clients.table.zone_store import ZONES, ZoneStore, zone_record_of
 from functions.domain.alerts import AlertMessage, PendingAlert, Recurrence
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.facts import (

@@ -1,0 +1,1 @@
+"""Regrow's DynamoDB table. state_store.py lists its items."""

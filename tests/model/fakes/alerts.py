@@ -1,0 +1,32 @@
+"""The fake of the topic. It accepts only the alerts that the manual lists."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from functions.domain.alerts import (
+    WARNING,
+    AlertAttributes,
+)
+from tests.model.fakes.service import FakeService
+
+ALERTS_PAGE = Path(__file__).parents[3] / "docs" / "alerts.md"
+ALERT_NAMES = {
+    name
+    for row in re.findall(
+        r"^\| (`.*?`) \|", ALERTS_PAGE.read_text().partition("## All alerts")[2], re.MULTILINE
+    )
+    for name in re.findall(r"`(.*?)`", row)
+}
+
+
+class FakeAlerts(FakeService):
+    def send(self, name: str, subject: str, text: str, about: AlertAttributes = WARNING) -> None:
+        with self.call("send") as world:
+            assert name in ALERT_NAMES, (
+                f"people filter by {name}, and {ALERTS_PAGE.name} does not have it"
+            )
+            world.alerts.append((f"{name} {about.machine}".strip(), text))
+            world.alerts_in_words.append((subject, text))
+            world.alerts_about.append(about)
