@@ -1,6 +1,6 @@
-"""Delete the parts of a network together with their stack.
+"""Update and delete the parts of a network together with their stack.
 
-moto's CloudFormation creates them, but never deletes them.
+moto's CloudFormation only creates them.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from moto.ec2.models.internet_gateways import InternetGateway
 from moto.ec2.models.nat_gateways import NatGateway
 from moto.ec2.models.route_tables import RouteTable
 from moto.ec2.models.security_groups import SecurityGroupIngress
+from moto.ec2.models.subnets import Subnet
 from moto.ec2.models.vpcs import VPCEndPoint
 
 
@@ -53,6 +54,15 @@ def _ingress_rule(_ec2: Any, resource: SecurityGroupIngress) -> None:
     ]
 
 
+def _same_subnet(original_resource: Subnet, cloudformation_json: Any, **_: str) -> Subnet:
+    """CloudFormation replaces a subnet only for another zone or other addresses."""
+    wanted, subnet = cloudformation_json["Properties"], original_resource
+    place = (subnet.availability_zone, subnet.cidr_block)
+    if place != (wanted["AvailabilityZone"], wanted["CidrBlock"]):
+        raise NotImplementedError(f"The local AWS cannot replace the subnet {subnet.id}")
+    return subnet
+
+
 _DELETIONS: dict[type[Any], Callable[[Any, Any], object]] = {
     ElasticAddress: _address,
     InternetGateway: _internet_gateway,
@@ -64,7 +74,8 @@ _DELETIONS: dict[type[Any], Callable[[Any, Any], object]] = {
 
 
 def install() -> None:
-    """Add a deletion to moto's classes for these resources."""
+    """Add these methods to moto's classes."""
+    Subnet.update_from_cloudformation_json = staticmethod(_same_subnet)
     for model, deletion in _DELETIONS.items():
         # Without the default value, every method would use the last deletion of the loop.
         def delete(self: Any, account_id: str, region_name: str, deletion: Any = deletion) -> None:

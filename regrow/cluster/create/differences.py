@@ -226,5 +226,6 @@ def _stacks(spec: ClusterSpec, checked: Checked, session: Any) -> Iterator[Plann
             subnets = tuple(made.split(","))
             (first,) = session.client("ec2").describe_subnets(SubnetIds=[subnets[0]])["Subnets"]
             vpc_id = first["VpcId"]
+            subnets += (OF_NEW_NETWORK,) * (len(checked.zones) - len(subnets))
         vpc = {"VpcId": vpc_id, "VpcCidr": planned.parameters["Cidr"]}
     yield from stacks_in(subnets, vpc, spec, checked)

@@ -370,6 +370,7 @@ def test_diff_exits_with_one_until_create_has_applied_a_field(owner, field):
     text = owner.applies(**{field: owner.second_image if value is None else value})
     shown = {
         "restore": "REGROW_RESTORE: not set -> survivor",
+        "network.zones": "update  regrow-mine-cluster",
         "settings.REGROW_MODE": "REGROW_MODE: not set -> observe",
         "limits.machine": "-> above 93 for",
     }
