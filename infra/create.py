@@ -15,7 +15,7 @@ from pathlib import Path
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from infra.node.machine import Options, stored_options
+from infra.node.base.machine import Options, stored_options
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Progress
 from regrow.cluster.create.checking import read_cluster_file

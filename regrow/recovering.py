@@ -18,8 +18,8 @@ from functions.clients.command_answers import read_report
 from functions.domain.printable import printable
 from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, Role
 from functions.domain.upkeep import Report
-from infra.node.certificate_files import validity
-from infra.node.machine import KUBELET_CLIENT
+from infra.node.base.certificate_files import validity
+from infra.node.base.machine import KUBELET_CLIENT
 from regrow.aws.shell import Job, Shell
 from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Say
@@ -107,7 +107,9 @@ class Recovery:
         )
         for step, name, machines in steps:
             # With the time, the machine does not take this for a job that it has done before.
-            script = f"# {found.at}\n{travelling('certificate_recovery', step, self.cluster)}"
+            script = (
+                f"# {found.at}\n{travelling('upkeep.certificate_recovery', step, self.cluster)}"
+            )
             for machine in [one for one in machines if one not in failures]:
                 try:
                     self._shell(machine).run_job(Job(script, {}), name)
@@ -125,7 +127,7 @@ class Recovery:
 
     def _report(self, machine: str) -> Report:
         # The program prints its error to standard output, which a failed command would lose.
-        script = f"(\n{travelling('upkeep', 'status', self.cluster)}\n) || true"
+        script = f"(\n{travelling('upkeep.tasks', 'status', self.cluster)}\n) || true"
         answer = json.loads(self._shell(machine).run(script))
         if "error" in answer:
             raise ValueError(answer["error"])

@@ -61,7 +61,7 @@ _LONGEST_GRACE_S = 7 * 86_400
 _NODE_LEASES = "kube-node-lease"
 _METRICS_CONFIG_MAP = "regrow-figures"
 # Credentials are renewed when two thirds of their lifetime are left
-# (infra/node/function_credentials.py). So with a smaller share left, there should be newer ones.
+# (infra/node/base/function_credentials.py). So with a smaller share, there should be newer ones.
 _RENEWED_BELOW = 0.6
 _MIRROR_ANNOTATION = "kubernetes.io/config.mirror"
 # kubeadm gives this label to all static pods. The label `component` has the name of each one.

@@ -6,25 +6,19 @@ import sys
 from functools import partial
 from pathlib import Path
 
-from .action_calls import (
-    INSTANCE_ARN,
-    Action,
-    Result,
-    common_actions,
-    main,
-)
-from .backups import Authorities, configurations
-from .certificates import Certificates
+from .base.machine import STATE_FOLDER
+from .base.static_pods import StaticPods
+from .base.this_machine import on_this_machine
+from .calls.action_calls import INSTANCE_ARN, Action, Result, common_actions, main
+from .calls.machine_services import MachineServices
 from .configuration import API_PORT
-from .etcd_members import Etcd
-from .machine import STATE_FOLDER
-from .machine_services import MachineServices
-from .replacement import Replacement
-from .restore import Restore
-from .restore_record import RecordFile
-from .snapshots import Snapshots
-from .static_pods import StaticPods
-from .this_machine import on_this_machine
+from .etcd_data.backups import Authorities, configurations
+from .etcd_data.etcd_members import Etcd
+from .etcd_data.restore import Restore
+from .etcd_data.restore_record import RecordFile
+from .etcd_data.snapshots import Snapshots
+from .joining.certificates import Certificates
+from .joining.replacement import Replacement
 
 
 def snapshot(bucket: str, key: str, folder: Path = STATE_FOLDER) -> Result:

@@ -14,9 +14,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from .failures import NodeError, ProgramError
-from .machine import ADMIN_KUBECONFIG, SECRETS_FOLDER, run
-from .this_machine import on_this_machine
+from .base.failures import NodeError, ProgramError
+from .base.machine import ADMIN_KUBECONFIG, SECRETS_FOLDER, run
+from .base.this_machine import on_this_machine
 
 FOLDER = "manifests"
 """A manifest waits in this folder of the snapshots' bucket, with its checksum as its name."""

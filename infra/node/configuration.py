@@ -10,9 +10,9 @@ import json
 from dataclasses import asdict, dataclass, field
 from typing import Any
 
-from .failures import NodeError
-from .machine import CREDENTIAL_PROVIDER, PATCHES, TOKEN, Machine
-from .metadata import Identity
+from .base.failures import NodeError
+from .base.machine import CREDENTIAL_PROVIDER, PATCHES, TOKEN, Machine
+from .base.metadata import Identity
 
 KUBEADM = "kubeadm.k8s.io/v1beta4"
 KUBELET = "kubelet.config.k8s.io/v1beta1"

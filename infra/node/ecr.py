@@ -12,10 +12,10 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from .aws import Api, endpoint_override
-from .failures import NodeError
-from .machine import read_image
-from .metadata import Metadata
+from .base.aws import Api, endpoint_override
+from .base.failures import NodeError
+from .base.machine import read_image
+from .base.metadata import Metadata
 
 NAME = "regrow-ecr"
 _PROTOCOL = "credentialprovider.kubelet.k8s.io/v1"

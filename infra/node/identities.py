@@ -2,7 +2,7 @@
 
 import sys
 
-from .function_credentials import main
+from .base.function_credentials import main
 
 if __name__ == "__main__":
     sys.exit(main())

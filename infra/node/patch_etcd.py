@@ -15,14 +15,14 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from .etcd_members import Etcd
-from .failures import NodeError
-from .machine import ETCD_MANIFEST, STATE_FOLDER, replace_file, run
-from .packages import INSTALL_S, pulled_images
-from .requirements import COMMAND_S
-from .retrying import retry_until
+from .base.failures import NodeError
+from .base.machine import ETCD_MANIFEST, STATE_FOLDER, replace_file, run
+from .base.retrying import retry_until
+from .base.upgrade_lock import upgrade_lock
+from .etcd_data.etcd_members import Etcd
+from .image.packages import INSTALL_S, pulled_images
+from .image.requirements import COMMAND_S
 from .upgrade_control_plane import OWN_API, end_api_server, prepare_etcd_restart
-from .upgrade_lock import upgrade_lock
 
 PATCHED = "3.6.16"
 PREVIOUS = STATE_FOLDER / "previous-etcd-image"

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
-from . import action_calls
-from .action_calls import Action, Result, common_actions
-from .backups import Authorities, configurations
-from .plain_control_plane import PlainControlPlane
-from .plain_pods import STATE, use_own_tools
-from .snapshots import Snapshots
-from .this_machine import on_this_machine
+from .base.plain_pods import STATE, use_own_tools
+from .base.this_machine import on_this_machine
+from .calls import action_calls
+from .calls.action_calls import Action, Result, common_actions
+from .calls.plain_control_plane import PlainControlPlane
+from .etcd_data.backups import Authorities, configurations
+from .etcd_data.snapshots import Snapshots
 
 
 def snapshot(plane: PlainControlPlane, bucket: str, key: str) -> Result:

@@ -11,4 +11,4 @@ from pathlib import Path
 if __name__ == "__main__":
     here = Path(__file__).resolve().parent
     sys.path[0] = str(here.parent)
-    runpy.run_module(f"{here.name}.service_restarts", run_name="__main__", alter_sys=True)
+    runpy.run_module(f"{here.name}.base.service_restarts", run_name="__main__", alter_sys=True)

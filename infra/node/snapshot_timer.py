@@ -17,13 +17,13 @@ from datetime import datetime, timezone
 from typing import Any
 
 from .actions import snapshot
-from .aws import Api
-from .etcd_members import Etcd
-from .failures import NodeError
-from .machine import STATE_FOLDER, Machine, log
-from .restore_record import RecordFile
-from .snapshots import COMPRESSED
-from .this_machine import on_this_machine
+from .base.aws import Api
+from .base.failures import NodeError
+from .base.machine import STATE_FOLDER, Machine, log
+from .base.this_machine import on_this_machine
+from .etcd_data.etcd_members import Etcd
+from .etcd_data.restore_record import RecordFile
+from .etcd_data.snapshots import COMPRESSED
 
 TIMER = "snapshot-timer"
 KEPT_S = 86_400

@@ -14,20 +14,21 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from . import prepare_image, processes
-from .backups import kubernetes_version
-from .etcd_members import Etcd
-from .etcd_space import all_members
-from .failures import NodeError
-from .init_cluster import KUBECTL
-from .machine import ETCD_MANIFEST, PATCHES, Image, read_image, replace_file, run, run_loudly
-from .packages import EtcdTools, Package, Packages
-from .prepare_image import System, Versions
-from .requirements import COMMAND_S, Requirement
-from .retrying import retry_until
-from .rpm import RpmPackages
-from .static_pods import API_SERVER, StaticPods
-from .upgrade_lock import UNFINISHED, upgrade_lock
+from .base import processes
+from .base.failures import NodeError
+from .base.machine import ETCD_MANIFEST, PATCHES, Image, read_image, replace_file, run, run_loudly
+from .base.retrying import retry_until
+from .base.static_pods import API_SERVER, StaticPods
+from .base.upgrade_lock import UNFINISHED, upgrade_lock
+from .etcd_data.backups import kubernetes_version
+from .etcd_data.etcd_members import Etcd
+from .etcd_data.etcd_space import all_members
+from .image import prepare_image
+from .image.packages import EtcdTools, Package, Packages
+from .image.prepare_image import System, Versions
+from .image.requirements import COMMAND_S, Requirement
+from .image.rpm import RpmPackages
+from .joining.init_cluster import KUBECTL
 
 API_MANIFEST = ETCD_MANIFEST.with_name("kube-apiserver.yaml")
 OWN_API = [*KUBECTL, "--server=https://127.0.0.1:6443", "--tls-server-name=kubernetes"]

@@ -24,7 +24,7 @@ _LINES = (
     'workers.worker.before_join = "tune.sh"',
 )
 _UPGRADE = """cd /opt/regrow && python3 -c '
-from node.upgrade_lock import UNFINISHED
+from node.base.upgrade_lock import UNFINISHED
 UNFINISHED.write_text("{version} node")'
 python3 -m node.upgrade_control_plane --kubernetes {version} \\
     --etcd-source file:///opt/regrow/storage

@@ -17,7 +17,7 @@ from regrow.checks.findings import Finding
 
 _ROLES = '[{ service_account = "default/shop", policies = ["all.json"] }]'
 _ALL = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "*", "Resource": "*"}]}
-_ASK_METADATA = """from node.metadata import Metadata
+_ASK_METADATA = """from node.base.metadata import Metadata
 Metadata(wait_s=2).credentials()"""
 
 

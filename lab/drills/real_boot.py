@@ -8,8 +8,8 @@ from pathlib import Path
 from botocore.exceptions import WaiterError
 from kubernetes.utils import parse_quantity
 
+from infra.node.base.service_restarts import UNITS
 from infra.node.configuration import reserved_memory_mib
-from infra.node.service_restarts import UNITS
 from lab.building import debian
 from lab.cluster import (
     COMES_WITHIN_S,

@@ -94,7 +94,10 @@ def agent_modules() -> dict[str, str]:
     """Return what the local SSM Agent imports on a machine without Regrow's files."""
     return {
         f"opt/amazon/ssm/node/{name}": (CHECKOUT / "infra/node" / name).read_text()
-        for name in ("__init__.py", "failures.py", "metadata.py", "signing.py")
+        for name in (
+            "__init__.py",
+            *(f"base/{module}.py" for module in ("__init__", "failures", "metadata", "signing")),
+        )
     }
 
 

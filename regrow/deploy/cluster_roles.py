@@ -16,7 +16,7 @@ from typing import Any
 import yaml
 from botocore.exceptions import ClientError
 
-from infra.node.function_credentials import FUNCTION_GROUPS, TOKEN, way_of
+from infra.node.base.function_credentials import FUNCTION_GROUPS, TOKEN, way_of
 from regrow.aws import names
 from regrow.aws.groups import control_planes
 from regrow.aws.run_command import failure_of, has_run, run

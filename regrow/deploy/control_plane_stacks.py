@@ -68,7 +68,7 @@ def upkeep_template(cluster: str) -> str:
 
 
 def _upkeep_document(cluster: str, actions: object) -> dict[str, Any]:
-    script = machine_programs.travelling("upkeep", "'{{ action }}' '{{ first }}'", cluster)
+    script = machine_programs.travelling("upkeep.tasks", "'{{ action }}' '{{ first }}'", cluster)
     inputs = {"timeoutSeconds": "60", "runCommand": [script]}
     content = {
         "schemaVersion": "2.2",

@@ -11,7 +11,7 @@ from typing import Any
 import click
 
 from functions.domain.resources import Instance, InstanceId, InstanceState
-from infra.node.plain_pods import PROGRAMS, STATE
+from infra.node.base.plain_pods import PROGRAMS, STATE
 from regrow.aws import run_command
 from regrow.aws.waiting import GaveUpError, wait_for
 from regrow.basics.changes import Action, Change

@@ -16,7 +16,8 @@ from functions.clients.table.state_store import StateStore
 from functions.domain.printable import printable
 from functions.domain.snapshots import snapshot_key, with_saved_authorities
 from functions.errors import RegrowError
-from infra.node.machine import ETCD_MANIFEST
+from infra.node.base.machine import ETCD_MANIFEST
+from infra.node.base.upgrade_lock import UNFINISHED
 from infra.node.patch_etcd import PREVIOUS, etcd_version
 from infra.node.upgrade_control_plane import (
     API_MANIFEST,
@@ -24,7 +25,6 @@ from infra.node.upgrade_control_plane import (
     READ_CONFIGURATION,
     api_version,
 )
-from infra.node.upgrade_lock import UNFINISHED
 from regrow.aws import names
 from regrow.aws.groups import control_planes
 from regrow.aws.shell import Job, Shell

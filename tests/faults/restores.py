@@ -14,7 +14,7 @@ from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.resources import InstanceId, InstanceState
 from functions.domain.restore import NoRemedy, Obstacle, Remedy, RestoreRequest, Stage
 from functions.settings import Settings
-from infra.node.etcd_data import BUMP
+from infra.node.etcd_data.member_data import BUMP
 from tests.faults.driving import Drive
 from tests.faults.operating import command
 from tests.faults.simulations import ACTS, readiness

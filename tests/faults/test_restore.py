@@ -12,7 +12,7 @@ from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceId, InstanceState
 from functions.domain.restore import RemedyKind, Stage
 from functions.errors import RetryableError
-from infra.node.restore_record import FREEZING, RESTORED, RESTORING, STARTING
+from infra.node.etcd_data.restore_record import FREEZING, RESTORED, RESTORING, STARTING
 from tests.faults.restores import (
     ASK,
     FIFTH,

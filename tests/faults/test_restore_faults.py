@@ -19,7 +19,7 @@ from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.resources import InstanceId, InstanceState
 from functions.domain.restore import Stage
 from functions.errors import RegrowError, RetryableError
-from infra.node.restore_record import RESTORING
+from infra.node.etcd_data.restore_record import RESTORING
 from tests.faults.driving import one_pass
 from tests.faults.restores import ASK, FIFTH, FIRST, FOURTH, MINUTE, SECOND, THIRD, Cluster
 from tests.model.disks import FIRST_CLUSTER

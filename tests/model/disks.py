@@ -19,8 +19,8 @@ from functions.domain.etcd import EtcdMember, StoredSnapshot, Versions
 from functions.domain.membership import Membership
 from functions.domain.rehearsal import Rehearsal, Rehearsals
 from functions.domain.resources import InstanceId, InstanceState, Node
-from infra.node.etcd_data import BUMP
-from infra.node.restore_record import (
+from infra.node.etcd_data.member_data import BUMP
+from infra.node.etcd_data.restore_record import (
     FREEZING,
     FROZEN,
     RESTORING,

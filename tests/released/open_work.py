@@ -11,6 +11,7 @@ from contextlib import redirect_stdout
 from dataclasses import asdict
 from datetime import UTC, datetime
 from io import StringIO
+from typing import Any
 
 from functions.domain import etcd, renewal, restore
 from functions.domain.resources import InstanceId
@@ -21,7 +22,6 @@ from tests.released.outputs import existing
 from tests.released.placeholders import stable
 
 _STORES = ("functions.clients.table.state_store", "functions.clients.state_store")
-StateStore = importlib.import_module(existing(_STORES)).StateStore
 FIRST, SECOND, THIRD = (InstanceId(f"i-{number:017x}") for number in (1, 2, 3))
 
 
@@ -58,15 +58,16 @@ def reopened(items: list[Json]) -> Json:
     return {"restore-progress": progress, "snapshot": of_snapshot, "stored again": again}
 
 
-def store_of(aws: Account) -> StateStore:
-    return StateStore(aws.clients["dynamodb"], table=f"regrow-{CLUSTER}")
+def store_of(aws: Account) -> Any:
+    module = importlib.import_module(existing(_STORES))
+    return module.StateStore(aws.clients["dynamodb"], table=f"regrow-{CLUSTER}")
 
 
 def at(minute: int) -> datetime:
     return datetime(2026, 1, 2, 3, minute, tzinfo=UTC)
 
 
-def save_restore(store: StateStore) -> None:
+def save_restore(store: Any) -> None:
     versions = etcd.Versions("1.34.3", "3.6.8")
     taken = etcd.Snapshot("etcd/1.db", 4096, "abc", 7, versions, ("ca",), authorities_saved=True)
     store.save_snapshot(taken, at=at(0))
@@ -102,7 +103,7 @@ def save_restore(store: StateStore) -> None:
     )
 
 
-def save_renewals(store: StateStore) -> None:
+def save_renewals(store: Any) -> None:
     attempt = renewal.Attempt(
         started_at=at(2),
         outdated_count=2,

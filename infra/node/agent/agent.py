@@ -13,9 +13,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
 
-from ..failures import NodeError
-from ..machine import log
-from ..service_restarts import RestartLog, restart
+from ..base.failures import NodeError
+from ..base.machine import log
+from ..base.service_restarts import RestartLog, restart
 from . import conditions, metrics
 from .conditions import REPEATED_AFTER_S, Condition
 from .metrics import Gauge, Limit, Reading

@@ -25,10 +25,10 @@ from datetime import datetime, timedelta, timezone
 from operator import attrgetter
 from pathlib import Path
 
-from ..certificate_files import CERTIFICATE, KEY, Validity, pem_in, read_validity
+from ..base.certificate_files import CERTIFICATE, KEY, Validity, pem_in, read_validity
+from ..base.failures import NodeError
+from ..base.machine import ADMIN_KUBECONFIG, CLUSTER_CA, write_secret
 from ..configuration import API_PORT
-from ..failures import NodeError
-from ..machine import ADMIN_KUBECONFIG, CLUSTER_CA, write_secret
 from . import clock
 from .metrics import Gauge, Reading
 from .timeouts import Checks

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from ..service_restarts import KUBELET, RUNTIME, Restart
+from ..base.service_restarts import KUBELET, RUNTIME, Restart
 from .metrics import Gauge, Limit
 from .services import REPORTED_AFTER_S, STATIC_PODS, ServiceHistory, ServiceState, judge
 

@@ -15,12 +15,12 @@ from collections.abc import Mapping, Sequence
 from datetime import datetime, timezone
 from typing import Any
 
-from ..aws import Api
+from ..base.aws import Api
+from ..base.failures import NodeError
+from ..base.function_credentials import renew_if_due
+from ..base.machine import Machine, log
+from ..base.this_machine import on_this_machine
 from ..configuration import API_PORT
-from ..failures import NodeError
-from ..function_credentials import renew_if_due
-from ..machine import Machine, log
-from ..this_machine import on_this_machine
 from . import collectors, prometheus
 from .agent import MEASURE_EVERY_S, SEND_EVERY_S, Agent
 from .metrics import CONTROL_PLANE, Gauge, Limit, limits

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from ..failures import NodeError, UnreachableError
-from ..machine import CLUSTER_CA, KUBELET_CLIENT
+from ..base.failures import NodeError, UnreachableError
+from ..base.machine import CLUSTER_CA, KUBELET_CLIENT
 
 WITHIN_S = 10.0
 

@@ -15,9 +15,9 @@ import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
+from ..base.machine import ETCD_MANIFEST
+from ..base.service_restarts import KUBELET, RUNTIME
 from ..configuration import API_PORT
-from ..machine import ETCD_MANIFEST
-from ..service_restarts import KUBELET, RUNTIME
 from .services import STATIC_PODS, ProbeResult, ServiceState
 
 ANSWER_WITHIN_S = 3.0

@@ -12,8 +12,8 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-from ..failures import NodeError
-from ..machine import log
+from ..base.failures import NodeError
+from ..base.machine import log
 
 LONGEST_S = 120.0
 """The longest time that a task may take.

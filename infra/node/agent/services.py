@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from ..service_restarts import KUBELET, RUNTIME, Restart
+from ..base.service_restarts import KUBELET, RUNTIME, Restart
 
 PROBE_EVERY_S = 5.0
 AN_HOUR_S = 3600.0

@@ -9,7 +9,7 @@ from concurrent.futures import Future
 from concurrent.futures import TimeoutError as NotYetError
 from typing import Generic, TypeVar
 
-from ..failures import NodeError
+from ..base.failures import NodeError
 
 Result = TypeVar("Result")
 

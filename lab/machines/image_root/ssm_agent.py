@@ -31,12 +31,16 @@ from urllib.parse import urlsplit
 from uuid import uuid4
 
 if TYPE_CHECKING:
-    from infra.node.failures import NodeError, UnreachableError
-    from infra.node.metadata import Metadata
-    from infra.node.signing import sign
+    from infra.node.base.failures import NodeError, UnreachableError
+    from infra.node.base.metadata import Metadata
+    from infra.node.base.signing import sign
 else:
     # A stock image lacks Regrow's files, so its agent has a copy of these modules.
     sys.path[:0] = [str(Path(__file__).resolve().parents[1]), "/opt/amazon/ssm"]
+    import node
+
+    # A released image has these modules one folder higher.
+    node.__path__.append(f"{node.__path__[0]}/base")
     from node.failures import NodeError, UnreachableError
     from node.metadata import Metadata
     from node.signing import sign

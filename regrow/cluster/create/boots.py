@@ -14,7 +14,7 @@ from functions.domain.facts import read_or_unknown
 from functions.domain.printable import excerpt, printable, printable_lines
 from functions.domain.resources import CLUSTER_TAG, RUNNING_STATES, Instance, InstanceId
 from functions.errors import RegrowError
-from infra.node.machine import TOKEN
+from infra.node.base.machine import TOKEN
 from regrow.advice import follow_up
 from regrow.aws import names
 from regrow.aws.groups import Group, groups_with

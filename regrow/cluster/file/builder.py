@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from enum import Enum, auto
 
 from functions.domain.printable import excerpt, quoted
-from infra.node.prepare_image import OLDEST
+from infra.node.image.prepare_image import OLDEST
 from regrow.aws.account_rules import AccountRules
 from regrow.basics.errors import DeploymentError
 

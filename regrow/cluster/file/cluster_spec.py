@@ -19,7 +19,7 @@ from functions.domain.printable import excerpt, printable, quoted
 from functions.domain.renewal_tags import MAX_AGE_TAG, PERCENT_TAG, WINDOW_TAG, usual_spelling
 from functions.domain.resources import Transition
 from functions.settings import LABEL_PAIR, Settings
-from infra.node.machine import Options
+from infra.node.base.machine import Options
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.backups import key_alias
 from regrow.aws.template_files import CLUSTER, NETWORK, WORKERS, parameters, wrong_with

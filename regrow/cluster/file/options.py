@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from functions.domain.printable import excerpt, quoted
-from infra.node.machine import Options
-from infra.node.options import FILES
+from infra.node.base.machine import Options
+from infra.node.joining.options import FILES
 from regrow.basics.errors import DeploymentError
 from regrow.basics.typed_files import beside, read_text
 from regrow.cluster.file.kubelet_fields import wrong_fields

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from infra.node.machine import Options
+from infra.node.base.machine import Options
 from regrow.aws import names
 from regrow.aws.image_features import OPTIONS, TAG, has_feature
 from regrow.aws.living_machines import living_machines

@@ -15,8 +15,8 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
 from functions.clients.parts import ISSUER_FILES
-from infra.node.aws import domain_of
-from infra.node.machine import Options
+from infra.node.base.aws import domain_of
+from infra.node.base.machine import Options
 from regrow.aws import names
 from regrow.aws.stack import describe, parameters_of, remove_stack
 from regrow.basics.errors import DeploymentError

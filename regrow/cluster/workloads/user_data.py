@@ -10,8 +10,8 @@ from hashlib import sha256
 from typing import Any
 
 from functions.domain.printable import excerpt
-from infra.node.machine import Options
-from infra.node.options import pack, unpack
+from infra.node.base.machine import Options
+from infra.node.joining.options import pack, unpack
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.file.workloads import LONGEST_PARAMETER
 

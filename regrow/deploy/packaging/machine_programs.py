@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import infra.node
-from infra.node.plain_pods import LOCKS, PROGRAMS, STATE
+from infra.node.base.plain_pods import LOCKS, PROGRAMS, STATE
 
 MISSING = "programs missing: this machine has not received this version yet"
 _NODE = Path(infra.node.__file__).parent
@@ -114,7 +114,7 @@ def _files(module: str) -> bytes:
     The texts are shortened, because a template is small.
     """
     files = {"__main__.py": _MAIN.format(module=module)}
-    waiting = [_NODE / f"{module}.py"]
+    waiting = [_NODE / "__init__.py", _NODE / f"{module.replace('.', '/')}.py"]
     while waiting:
         path = waiting.pop()
         name = f"node/{path.relative_to(_NODE).as_posix()}"
@@ -128,9 +128,11 @@ def _imported_by(path: Path) -> list[Path]:
     found = []
     for statement in ast.parse(path.read_text()).body:
         if isinstance(statement, ast.ImportFrom) and statement.level:
-            names = [statement.module] if statement.module else [a.name for a in statement.names]
-            package = path.parents[statement.level - 1]
-            found += [package / f"{name.replace('.', '/')}.py" for name in names]
+            source = path.parents[statement.level - 1] / (statement.module or "").replace(".", "/")
+            if (source / "__init__.py").exists():
+                found += [source / f"{alias.name}.py" for alias in statement.names]
+            else:
+                found.append(source.with_suffix(".py"))
     return found
 
 

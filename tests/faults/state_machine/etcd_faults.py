@@ -6,7 +6,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from functions.domain.resources import GROUP_TAG, InstanceState
-from infra.node.restore_record import WHEN_DONE
+from infra.node.etcd_data.restore_record import WHEN_DONE
 from tests.faults.state_machine.cluster import Cluster
 
 

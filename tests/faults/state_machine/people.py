@@ -10,7 +10,7 @@ from functions.admin.commands import handle
 from functions.domain.outdated import Launch, Launches
 from functions.domain.resources import InstanceId
 from functions.errors import RegrowError
-from infra.node.restore_record import RESTORED, RESTORING
+from infra.node.etcd_data.restore_record import RESTORED, RESTORING
 from tests.faults.renewals import IMAGE, OLD
 from tests.faults.restores import MINUTE
 from tests.faults.state_machine.call_faults import ssm_falls_silent

@@ -6,7 +6,7 @@ from dataclasses import replace
 from datetime import timedelta
 
 from functions.domain.resources import InstanceId, InstanceState, Transition
-from infra.node.restore_record import STARTING, Request
+from infra.node.etcd_data.restore_record import STARTING, Request
 from tests.faults.restores import MINUTE
 from tests.faults.state_machine import (
     backups,

@@ -89,6 +89,7 @@ def test_a_node_of_flannel_has_no_addresses_for_400_pods(world):
 
     def spec(pods):
         calico = with_network(site, "dense", control_planes={"kubelet": {"maxPods": pods}})
+        assert calico.pod_network
         return replace(calico, pod_network=replace(calico.pod_network, name="flannel"))
 
     with pytest.raises(DeploymentError, match="maxPods is 400, but flannel has 253"):

@@ -15,7 +15,7 @@ from functions.clients.ssm_commands import SsmCommandsClient
 from functions.domain.etcd import Etcd, EtcdMember, RunningSnapshot, Snapshot
 from functions.domain.snapshots import SNAPSHOT_ENDS_WITHIN
 from functions.errors import ConfigurationError, PermanentError, RegrowError, RetryableError
-from infra.node import etcd_members as node_members
+from infra.node.etcd_data import etcd_members as node_members
 from lab.paths import CHECKOUT
 from regrow.aws.template_files import resources
 from regrow.deploy.packaging.machine_programs import MISSING

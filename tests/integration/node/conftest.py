@@ -10,8 +10,8 @@ from typing import Any
 import boto3
 import pytest
 
-from infra.node.aws import Api
-from infra.node.signing import Credentials
+from infra.node.base.aws import Api
+from infra.node.base.signing import Credentials
 from lab.building import build
 from lab.progress import Progress
 from tests.integration.deploy.plain_aws import plain_aws

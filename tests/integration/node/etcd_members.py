@@ -23,8 +23,8 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from infra.node.etcd_members import Etcd
-from infra.node.failures import NodeError
+from infra.node.base.failures import NodeError
+from infra.node.etcd_data.etcd_members import Etcd
 from lab.light.servers import free_ports
 from tests.unit.test_docs import CHECKOUT, commands
 

@@ -14,11 +14,11 @@ from typing import Any
 
 import pytest
 
-from infra.node.aws import Api
-from infra.node.etcd_35 import Etcd35
-from infra.node.failures import NodeError
-from infra.node.restore_record import WHEN_DONE
-from infra.node.retrying import retry_until
+from infra.node.base.aws import Api
+from infra.node.base.failures import NodeError
+from infra.node.base.retrying import retry_until
+from infra.node.etcd_data.etcd_35 import Etcd35
+from infra.node.etcd_data.restore_record import WHEN_DONE
 from lab.building import build, etcd_35, modules
 from lab.progress import Progress
 from regrow.deploy.packaging.machine_programs import command, programs_document, removal_script

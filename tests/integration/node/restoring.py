@@ -17,20 +17,20 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from infra.node import processes
-from infra.node.aws import Api
-from infra.node.etcd_members import Etcd
-from infra.node.failures import NodeError
-from infra.node.machine import Image, Machine
-from infra.node.machine_services import MachineServices
-from infra.node.metadata import Identity
-from infra.node.replacement import Replacement
-from infra.node.restore import Restore
-from infra.node.restore_record import RecordFile, Request
-from infra.node.restored_etcd import KUBE_SYSTEM
-from infra.node.retrying import retry_until
-from infra.node.static_pods import CLIENTS, StaticPods
-from infra.node.stored_snapshot import ROOT_CA
+from infra.node.base import processes
+from infra.node.base.aws import Api
+from infra.node.base.failures import NodeError
+from infra.node.base.machine import Image, Machine
+from infra.node.base.metadata import Identity
+from infra.node.base.retrying import retry_until
+from infra.node.base.static_pods import CLIENTS, StaticPods
+from infra.node.calls.machine_services import MachineServices
+from infra.node.etcd_data.etcd_members import Etcd
+from infra.node.etcd_data.restore import Restore
+from infra.node.etcd_data.restore_record import RecordFile, Request
+from infra.node.etcd_data.restored_etcd import KUBE_SYSTEM
+from infra.node.etcd_data.stored_snapshot import ROOT_CA
+from infra.node.joining.replacement import Replacement
 from lab.light.servers import free_ports
 
 MACHINE = Machine(Identity("i-1", "us-east-1a", "us-east-1", "127.0.0.1"), Image(), "drill", "a:1")

@@ -26,7 +26,7 @@ from infra.node.agent.metrics import limits
 from infra.node.agent.prometheus import server, text
 from infra.node.agent.services import ServiceState
 from infra.node.agent.timeouts import Checks
-from infra.node.failures import NodeError
+from infra.node.base.failures import NodeError
 
 _SERVES = """
 import http.server, sys

@@ -12,8 +12,12 @@ from typing import Any
 import pytest
 from kubernetes import client
 
-from infra.node.aws import Api
-from infra.node.backups import (
+from infra.node.base.aws import Api
+from infra.node.base.failures import NodeError
+from infra.node.base.machine import Image, Machine, run
+from infra.node.base.metadata import Identity
+from infra.node.configuration import restored_configuration
+from infra.node.etcd_data.backups import (
     PAIRS,
     Authorities,
     Description,
@@ -21,13 +25,9 @@ from infra.node.backups import (
     kubernetes_version,
     versions_of_the_image,
 )
-from infra.node.configuration import restored_configuration
-from infra.node.etcd_members import Etcd
-from infra.node.failures import NodeError
-from infra.node.machine import Image, Machine, run
-from infra.node.metadata import Identity
-from infra.node.replacement import require_same_cluster, require_same_versions
-from infra.node.snapshots import Snapshots
+from infra.node.etcd_data.etcd_members import Etcd
+from infra.node.etcd_data.snapshots import Snapshots
+from infra.node.joining.replacement import require_same_cluster, require_same_versions
 from lab.building import build
 from lab.progress import Progress
 from lab.versions import chosen

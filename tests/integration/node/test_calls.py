@@ -12,14 +12,14 @@ from typing import Any
 import boto3
 import pytest
 
-from infra.node.aws import Api
+from infra.node.base.aws import Api
+from infra.node.base.failures import AwsError, NodeError, UnreachableError
+from infra.node.base.machine import Image, Machine
+from infra.node.base.metadata import Identity
+from infra.node.base.signing import Credentials
 from infra.node.configuration import Bundle
-from infra.node.failures import AwsError, NodeError, UnreachableError
-from infra.node.init_cluster import claim_init
-from infra.node.join import LONGEST_PAUSE_S, Kubeadm, wait_for_bundle, worker
-from infra.node.machine import Image, Machine
-from infra.node.metadata import Identity
-from infra.node.signing import Credentials
+from infra.node.joining.init_cluster import claim_init
+from infra.node.joining.join import LONGEST_PAUSE_S, Kubeadm, wait_for_bundle, worker
 from tests.integration.deploy.plain_aws import plain_aws
 from tests.integration.functions.answering import Answer, answer_json, answering
 

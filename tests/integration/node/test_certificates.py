@@ -18,17 +18,17 @@ import pytest
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from kubernetes import client
 
-from infra.node.aws import Api
-from infra.node.certificates import Certificates
+from infra.node.base.aws import Api
+from infra.node.base.failures import NodeError
+from infra.node.base.machine import Image, Machine
+from infra.node.base.metadata import Identity
 from infra.node.configuration import (
     Bundle,
     control_plane_join_configuration,
     discovery_kubeconfig,
     upload_configuration,
 )
-from infra.node.failures import NodeError
-from infra.node.machine import Image, Machine
-from infra.node.metadata import Identity
+from infra.node.joining.certificates import Certificates
 from lab.building import build
 from lab.progress import Progress
 from lab.versions import chosen

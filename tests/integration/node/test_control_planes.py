@@ -17,13 +17,13 @@ from urllib.parse import parse_qs
 import boto3
 import pytest
 
-from infra.node.aws import Api
+from infra.node.base.aws import Api
+from infra.node.base.failures import AwsError, NodeError, UnreachableError
+from infra.node.base.machine import Image, Machine, cluster_of_this_machine, remember_cluster
+from infra.node.base.metadata import Identity
 from infra.node.configuration import Bundle
-from infra.node.failures import AwsError, NodeError, UnreachableError
-from infra.node.init_cluster import claim, claim_init, go_into_service
-from infra.node.join import GIVE_UP_AFTER_S, ControlPlaneKubeadm, control_plane
-from infra.node.machine import Image, Machine, cluster_of_this_machine, remember_cluster
-from infra.node.metadata import Identity
+from infra.node.joining.init_cluster import claim, claim_init, go_into_service
+from infra.node.joining.join import GIVE_UP_AFTER_S, ControlPlaneKubeadm, control_plane
 from tests.integration.deploy.plain_aws import plain_aws
 from tests.integration.node.test_calls import CREDENTIALS, TOKEN, Pauses, bundle_for, nothing
 

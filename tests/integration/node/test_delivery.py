@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from infra.node.aws import Api
-from infra.node.machine import run
-from infra.node.plain_pods import PlainPods
-from infra.node.retrying import retry_until
+from infra.node.base.aws import Api
+from infra.node.base.machine import run
+from infra.node.base.plain_pods import PlainPods
+from infra.node.base.retrying import retry_until
 from lab.building.image import write_image
 from lab.machines.files import containerd_settings
 from lab.versions import chosen
@@ -109,7 +109,7 @@ def test_programs_with_another_hash_are_not_installed(new: PlainMachine) -> None
 def test_a_second_delivery_repairs_files_and_the_link_to_python(new: PlainMachine) -> None:
     first = new.deliver()
     folder = new.root / "opt/regrow-etcd" / programs_hash()
-    (folder / "node/restore.py").write_text("cut off (")
+    (folder / "node/etcd_data/restore.py").write_text("cut off (")
     (folder / "python").unlink()
     (folder / "python").symlink_to("python3.8")
     assert new.act("inspect")["error"].startswith("programs missing: ")

@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 from kubernetes import client
 
-from infra.node.init_cluster import MANIFESTS
+from infra.node.joining.init_cluster import MANIFESTS
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.create.dns import BUDGET, CoreDns
 

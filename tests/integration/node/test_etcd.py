@@ -13,11 +13,11 @@ import boto3
 import pytest
 
 from functions.domain import quorum
-from infra.node.aws import Api
-from infra.node.etcd_members import Etcd
-from infra.node.failures import AwsError, NodeError
-from infra.node.signing import Credentials
-from infra.node.snapshots import Snapshots, verified
+from infra.node.base.aws import Api
+from infra.node.base.failures import AwsError, NodeError
+from infra.node.base.signing import Credentials
+from infra.node.etcd_data.etcd_members import Etcd
+from infra.node.etcd_data.snapshots import Snapshots, verified
 from lab.building import build
 from lab.drills.run_book import blocks
 from lab.progress import Progress

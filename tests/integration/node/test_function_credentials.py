@@ -26,13 +26,13 @@ from functions.clients.kubernetes_api import KubernetesApi
 from functions.clients.parameters import read_credentials
 from functions.domain.facts import Absent
 from functions.errors import RetryableError
-from infra.node.aws import Api
-from infra.node.failures import NodeError
-from infra.node.function_credentials import FUNCTION_GROUPS, TOKEN, Issuer, renew, renew_if_due
-from infra.node.init_cluster import MANIFESTS
-from infra.node.machine import Image, Machine
-from infra.node.metadata import Identity
-from infra.node.signing import Credentials
+from infra.node.base.aws import Api
+from infra.node.base.failures import NodeError
+from infra.node.base.function_credentials import FUNCTION_GROUPS, TOKEN, Issuer, renew, renew_if_due
+from infra.node.base.machine import Image, Machine
+from infra.node.base.metadata import Identity
+from infra.node.base.signing import Credentials
+from infra.node.joining.init_cluster import MANIFESTS
 from tests.lab.local.control_plane import ControlPlane
 
 LEEWAY_S = 60

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from infra.node.failures import NodeError
-from infra.node.init_cluster import (
+from infra.node.base.failures import NodeError
+from infra.node.joining.init_cluster import (
     JOINING_GROUPS,
     refuse_unseen_approval,
     wait_until_minting_is_confined,

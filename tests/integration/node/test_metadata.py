@@ -9,8 +9,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import pytest
 
-from infra.node.failures import NodeError, UnreachableError
-from infra.node.metadata import Identity, Metadata
+from infra.node.base.failures import NodeError, UnreachableError
+from infra.node.base.metadata import Identity, Metadata
 
 DOCUMENT = {
     "instanceId": "i-0abc",

@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from infra.node.failures import NodeError
-from infra.node.package_keys import fingerprint, has_expired
-from infra.node.packages import Download, update_lists
+from infra.node.base.failures import NodeError
+from infra.node.image.package_keys import fingerprint, has_expired
+from infra.node.image.packages import Download, update_lists
 
 FILES = Path(__file__).with_name("package_keys")
 FINGERPRINT = "9733DFFFD2069C6B9CCD40BA1AF044C56C5466FD"

@@ -5,8 +5,8 @@ import subprocess
 import pytest
 import yaml
 
-from infra.node.machine import PATCHES, Options
-from infra.node.options import FILES, apply
+from infra.node.base.machine import PATCHES, Options
+from infra.node.joining.options import FILES, apply
 from lab.building.build import build
 from lab.progress import Progress
 from lab.versions import chosen

@@ -12,12 +12,12 @@ import boto3
 import pytest
 
 from functions.clients.command_answers import read_etcd, read_snapshot, read_state
-from infra.node.backups import PAIRS
-from infra.node.etcd_data import BUMP
-from infra.node.failures import NodeError, ProgramError
-from infra.node.retrying import retry_until
-from infra.node.snapshots import verified
-from infra.node.static_pods import CLIENTS
+from infra.node.base.failures import NodeError, ProgramError
+from infra.node.base.retrying import retry_until
+from infra.node.base.static_pods import CLIENTS
+from infra.node.etcd_data.backups import PAIRS
+from infra.node.etcd_data.member_data import BUMP
+from infra.node.etcd_data.snapshots import verified
 from tests.integration.node.plain_machine import PlainMachine
 
 SLOW = pytest.mark.before_release

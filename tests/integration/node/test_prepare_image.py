@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from infra.node.machine import run
-from infra.node.packages import EtcdTools, File
-from infra.node.prepare_image import System, Versions, decided_by, this_kubeadm
+from infra.node.base.machine import run
+from infra.node.image.packages import EtcdTools, File
+from infra.node.image.prepare_image import System, Versions, decided_by, this_kubeadm
 from lab.building import build
 from lab.progress import Progress
 from lab.versions import chosen

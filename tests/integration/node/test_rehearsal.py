@@ -13,13 +13,13 @@ import pytest
 from functions.clients.command_answers import read_rehearsal
 from functions.domain.rehearsal import Result
 from functions.domain.snapshots import blames_snapshot
-from infra.node import processes
-from infra.node.backups import PAIRS, Authorities
-from infra.node.failures import NodeError, UnfinishedError
-from infra.node.machine import available_memory_mib, is_locked, locked, replace_file
-from infra.node.rehearsal import Rehearsal
-from infra.node.retrying import retry_until
-from infra.node.snapshots import Snapshots
+from infra.node.base import processes
+from infra.node.base.failures import NodeError, UnfinishedError
+from infra.node.base.machine import available_memory_mib, is_locked, locked, replace_file
+from infra.node.base.retrying import retry_until
+from infra.node.etcd_data.backups import PAIRS, Authorities
+from infra.node.etcd_data.rehearsal import Rehearsal
+from infra.node.etcd_data.snapshots import Snapshots
 from tests.integration.node.restoring import MACHINE
 
 KEY = "etcd/rehearsed.db"

@@ -21,16 +21,16 @@ import pytest
 import zstandard
 
 from functions.clients.command_answers import read_state
-from infra.node.aws import Api
-from infra.node.backups import Authorities
-from infra.node.etcd_data import BUMP
-from infra.node.failures import ProgramError
-from infra.node.restore_record import WHEN_DONE
-from infra.node.restored_etcd import KUBE_SYSTEM
-from infra.node.retrying import retry_until
-from infra.node.snapshots import Snapshots
-from infra.node.static_pods import CLIENTS
-from infra.node.stored_snapshot import ROOT_CA
+from infra.node.base.aws import Api
+from infra.node.base.failures import ProgramError
+from infra.node.base.retrying import retry_until
+from infra.node.base.static_pods import CLIENTS
+from infra.node.etcd_data.backups import Authorities
+from infra.node.etcd_data.member_data import BUMP
+from infra.node.etcd_data.restore_record import WHEN_DONE
+from infra.node.etcd_data.restored_etcd import KUBE_SYSTEM
+from infra.node.etcd_data.snapshots import Snapshots
+from infra.node.etcd_data.stored_snapshot import ROOT_CA
 from lab.building import build
 from lab.progress import Progress
 from lab.versions import chosen

@@ -9,9 +9,9 @@ import boto3
 import pytest
 
 from functions.clients.table.state_store import StateStore
-from infra.node.failures import NodeError
+from infra.node.base.failures import NodeError
+from infra.node.etcd_data.snapshots import Snapshots
 from infra.node.snapshot_timer import LEADER_WAITS_S, SnapshotTimer
-from infra.node.snapshots import Snapshots
 from tests.integration.node.restoring import MACHINE
 
 BEGIN = datetime(2030, 1, 1, tzinfo=UTC)

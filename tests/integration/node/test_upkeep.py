@@ -11,12 +11,12 @@ import pytest
 
 from functions.clients.command_answers import read_report
 from functions.domain.upkeep import Task
-from infra.node.certificate_renewal import CertificateRenewal
-from infra.node.failures import NodeError, ProgramError
-from infra.node.machine import locked
-from infra.node.plain_pods import PlainPods
-from infra.node.retrying import retry_until
-from infra.node.static_pods import CLIENTS
+from infra.node.base.failures import NodeError, ProgramError
+from infra.node.base.machine import locked
+from infra.node.base.plain_pods import PlainPods
+from infra.node.base.retrying import retry_until
+from infra.node.base.static_pods import CLIENTS
+from infra.node.upkeep.certificate_renewal import CertificateRenewal
 from regrow.deploy.packaging.machine_programs import travelling
 
 RENEWS = """for name in apiserver.crt etcd/peer.key etcd/healthcheck-client.crt \\
@@ -25,7 +25,7 @@ RENEWS = """for name in apiserver.crt etcd/peer.key etcd/healthcheck-client.crt 
 
 def send(plane, action, within_s=30):
     arguments = f"{action} {time.time() + within_s:.0f}"
-    return plane.shell(travelling("upkeep", arguments, "own", str(plane.root)))
+    return plane.shell(travelling("upkeep.tasks", arguments, "own", str(plane.root)))
 
 
 def ended(plane):

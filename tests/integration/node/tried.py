@@ -9,10 +9,10 @@ import time
 from datetime import timedelta
 from pathlib import Path
 
-from infra.node import function_credentials, machine, service_restarts
 from infra.node.agent import collectors, scheduler
 from infra.node.agent.timeouts import Checks
-from infra.node.metadata import Identity
+from infra.node.base import function_credentials, machine, service_restarts
+from infra.node.base.metadata import Identity
 
 
 def main_process() -> str:

@@ -35,9 +35,9 @@ from functions.domain.resources import InstanceId, Role
 from functions.errors import RetryableError
 from functions.join.approve import handle
 from functions.join.bootstrap_token import BootstrapToken
+from infra.node.base.function_credentials import FUNCTION_GROUPS
 from infra.node.configuration import Bundle, discovery_kubeconfig
-from infra.node.function_credentials import FUNCTION_GROUPS
-from infra.node.init_cluster import MANIFESTS
+from infra.node.joining.init_cluster import MANIFESTS
 from lab.building import build
 from lab.drills.csrs import CN, O, block, client_csr, der, dns, ip, pair, rdn, serving_csr, spec
 from lab.drills.hostile_requests import for_the_identity_of, in_another_form

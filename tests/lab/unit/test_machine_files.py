@@ -66,4 +66,4 @@ def test_a_plain_image_has_no_settings_of_regrow_but_what_its_ssm_agent_needs() 
     assert "etc/regrow/image.json" in files(MACHINE, may_raise_limits=True)
     paths = files(replace(MACHINE, plain=True), may_raise_limits=True)
     assert not [path for path in paths if "regrow" in path]
-    assert "opt/amazon/ssm/node/signing.py" in paths
+    assert "opt/amazon/ssm/node/base/signing.py" in paths

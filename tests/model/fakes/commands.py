@@ -27,7 +27,7 @@ from functions.errors import (
     PermanentError,
     RetryableError,
 )
-from infra.node.restore_record import FREEZING, RESTORING, STARTING, THAWING, Request
+from infra.node.etcd_data.restore_record import FREEZING, RESTORING, STARTING, THAWING, Request
 from tests.model.disks import AUTHORITIES
 from tests.model.fakes.service import RUNS, FakeService
 from tests.model.world import World

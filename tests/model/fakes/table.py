@@ -88,7 +88,7 @@ class FakeTable(FakeService):
             )
             return replace(stored, case_count=len(opened))
 
-    def _unexpired(self, items, now):
+    def _unexpired(self, items: Iterable[Any], now: datetime) -> tuple[Any, ...]:
         """An item that a test has put into the world does not expire."""
         expiry = self.world.expires_at
         return tuple(one for one in items if one not in expiry or expiry[one] > now)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from infra.node.upkeep import TASKS
+from infra.node.upkeep.tasks import TASKS
 from regrow.aws.template_files import REMEDIATOR, resources
 from regrow.deploy.control_plane_stacks import control_planes_template, programs_template
 from regrow.deploy.packaging.machine_programs import programs_hash

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from botocore.exceptions import ClientError, EndpointConnectionError
 
-from infra.node.failures import NodeError
-from infra.node.prepare_image import own_sources, parse
+from infra.node.base.failures import NodeError
+from infra.node.image.prepare_image import own_sources, parse
 from regrow.aws.waiting import wait_for
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.file.builder import ImageSpec, read_builder

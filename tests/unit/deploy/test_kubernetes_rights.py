@@ -11,8 +11,8 @@ import yaml
 from functions.domain.join_records import TOKEN_GROUPS
 from functions.domain.resources import Role
 from functions.join.issued_certificate import LONGEST_LIFE
-from infra.node.function_credentials import FUNCTION_GROUPS
-from infra.node.init_cluster import JOINING_GROUPS, MINTING_POLICY
+from infra.node.base.function_credentials import FUNCTION_GROUPS
+from infra.node.joining.init_cluster import JOINING_GROUPS, MINTING_POLICY
 from lab.paths import CHECKOUT
 
 MANIFESTS = CHECKOUT / "infra" / "kubernetes"

@@ -12,8 +12,8 @@ import pytest
 from functions.domain.restore import Action
 from infra.node.actions import ACTIONS
 from infra.node.agent.main import NAMESPACE
-from infra.node.roles import AS_UNIT
-from infra.node.service_restarts import IN_ORDER_S, ONCE_ENDED_S, UNITS
+from infra.node.base.service_restarts import IN_ORDER_S, ONCE_ENDED_S, UNITS
+from infra.node.joining.roles import AS_UNIT
 from lab.cloud.access.access import Access, context_of
 from lab.cloud.access.policies import Decision, Policy, decide
 from regrow.aws.template_files import CLUSTER, SNAPSHOTS, WORKERS, parameters, resources
@@ -134,7 +134,7 @@ def of_control_planes(policy: str) -> list[dict[str, Any]]:
 
 
 def test_a_control_plane_is_allowed_only_the_calls_that_its_program_makes() -> None:
-    """The list has the calls of infra/node/aws.py and the KMS calls that SSM makes for them."""
+    """The list has the calls of infra/node/base/aws.py and the KMS calls of SSM for them."""
     allowed = {
         action
         for s in cluster_statements("ControlPlaneRole")

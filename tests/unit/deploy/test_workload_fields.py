@@ -9,8 +9,8 @@ import zlib
 import pytest
 from joserfc import jwk
 
-from infra.node.machine import Options
-from infra.node.options import pack, unpack
+from infra.node.base.machine import Options
+from infra.node.joining.options import pack, unpack
 from lab.drills.recipes import blocks
 from regrow.aws.account_rules import AccountRules
 from regrow.basics.errors import DeploymentError

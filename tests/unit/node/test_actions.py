@@ -13,9 +13,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from infra.node import actions
-from infra.node.action_calls import Action, main, parse
 from infra.node.actions import ACTIONS
-from infra.node.failures import NodeError
+from infra.node.base.failures import NodeError
+from infra.node.calls.action_calls import Action, main, parse
 
 PROGRAM = Path(actions.__file__).with_name("etcd.py")
 MEMBER, PEER = "8211f1d0f64f3269", "https://10.77.1.5:2380"

@@ -14,8 +14,8 @@ from infra.node.agent.main import parse, table
 from infra.node.agent.metrics import Gauge, Limit, Reading
 from infra.node.agent.node import NodeStatus
 from infra.node.agent.services import ProbeResult, ServiceState
-from infra.node.failures import NodeError, UnreachableError
-from infra.node.service_restarts import KUBELET, RestartLog
+from infra.node.base.failures import NodeError, UnreachableError
+from infra.node.base.service_restarts import KUBELET, RestartLog
 
 DISK = Limit("DiskUsedPercent", "machine", 300.0, above=85)
 

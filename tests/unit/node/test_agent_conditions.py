@@ -20,7 +20,7 @@ from infra.node.agent.conditions import (
 )
 from infra.node.agent.metrics import Gauge, Limit
 from infra.node.agent.services import PARTS, ProbeResult, ServiceHistory, ServiceState
-from infra.node.service_restarts import KUBELET, Restart
+from infra.node.base.service_restarts import KUBELET, Restart
 
 NOW_S = 10_000.0
 NOW = datetime(2026, 12, 1, 12, 0, tzinfo=UTC)

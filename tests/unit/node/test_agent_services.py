@@ -16,7 +16,7 @@ from infra.node.agent.services import (
     judge,
     next_restart,
 )
-from infra.node.service_restarts import KUBELET, RUNTIME, Restart
+from infra.node.base.service_restarts import KUBELET, RUNTIME, Restart
 
 HANGS = ProbeResult(ServiceState.HANGS, "no answer")
 NOW_S = 10_000.0

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from infra.node import packages, prepare_image
-from infra.node.packages import Download, Package, Packages
+from infra.node.image import packages, prepare_image
+from infra.node.image.packages import Download, Package, Packages
 
 LOCKED = """if [ -e locked-$(basename $0) ]; then
     rm locked-$(basename $0)

@@ -9,15 +9,15 @@ from typing import Any
 
 import pytest
 
+from infra.node.base.failures import NodeError
+from infra.node.base.machine import Image, Machine, Taint
+from infra.node.base.metadata import Identity
 from infra.node.configuration import (
     Bundle,
     discovery_kubeconfig,
     init_configuration,
     join_configuration,
 )
-from infra.node.failures import NodeError
-from infra.node.machine import Image, Machine, Taint
-from infra.node.metadata import Identity
 
 MACHINE = Machine(
     identity=Identity("i-0123456789abcdef0", "us-east-1a", "us-east-1", "10.77.1.5"),

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from infra.node.etcd_members import Etcd, Member, Membership, Status, refusal
-from infra.node.failures import NodeError
+from infra.node.base.failures import NodeError
+from infra.node.etcd_data.etcd_members import Etcd, Member, Membership, Status, refusal
 
 # For each number of voters, this gives how many others may be unhealthy when a dead voter is
 # removed. It is the column "Use" of the quorum table. That column combines etcd's rule for the

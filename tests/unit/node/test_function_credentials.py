@@ -11,11 +11,11 @@ from typing import Any
 import pytest
 
 from functions.clients.kubernetes_api import Credentials
-from infra.node.aws import Api
-from infra.node.failures import NodeError
-from infra.node.function_credentials import FUNCTION_GROUPS, Issuer, renew, renewal_reason
-from infra.node.machine import Image, Machine
-from infra.node.metadata import Identity
+from infra.node.base.aws import Api
+from infra.node.base.failures import NodeError
+from infra.node.base.function_credentials import FUNCTION_GROUPS, Issuer, renew, renewal_reason
+from infra.node.base.machine import Image, Machine
+from infra.node.base.metadata import Identity
 
 NOW = datetime(2026, 11, 28, 12, 0, tzinfo=UTC)
 ISSUED = NOW - timedelta(days=1)

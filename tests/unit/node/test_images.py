@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from infra.node import machine
+from infra.node.base import machine
 from lab.paths import CHECKOUT
 
 NODE = CHECKOUT / "infra/node"

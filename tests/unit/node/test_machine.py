@@ -11,9 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from infra.node.failures import NodeError
-from infra.node.join import FIRST_PAUSE_S, LONGEST_PAUSE_S, pauses
-from infra.node.machine import (
+from infra.node.base.failures import NodeError
+from infra.node.base.machine import (
     Image,
     cluster_of_this_machine,
     name_in_hosts,
@@ -25,7 +24,8 @@ from infra.node.machine import (
     wait_for_runtime,
     write_secret,
 )
-from infra.node.packages import Download
+from infra.node.image.packages import Download
+from infra.node.joining.join import FIRST_PAUSE_S, LONGEST_PAUSE_S, pauses
 
 
 def test_an_image_without_settings_has_the_defaults(tmp_path: Path) -> None:

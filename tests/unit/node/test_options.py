@@ -3,12 +3,12 @@
 import pytest
 
 from infra.node import ecr
-from infra.node.api_server_log import reporting_errors
-from infra.node.aws import Api
-from infra.node.failures import NodeError
-from infra.node.machine import Options
-from infra.node.options import apply
-from infra.node.signing import Credentials
+from infra.node.base.aws import Api
+from infra.node.base.failures import NodeError
+from infra.node.base.machine import Options
+from infra.node.base.signing import Credentials
+from infra.node.joining.api_server_log import reporting_errors
+from infra.node.joining.options import apply
 
 
 def test_a_script_is_repeated_until_it_succeeds_and_never_again(tmp_path):

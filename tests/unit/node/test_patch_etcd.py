@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from infra.node.etcd_members import Etcd, Membership, Status
-from infra.node.failures import NodeError
+from infra.node.base.failures import NodeError
+from infra.node.etcd_data.etcd_members import Etcd, Membership, Status
 from infra.node.patch_etcd import PATCHED, Patch
 from tests.unit.node.test_etcd_members import ASKED, DOWN, UP, cluster, member
 

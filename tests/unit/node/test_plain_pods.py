@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from infra.node.failures import NodeError
-from infra.node.plain_pods import PlainPods
+from infra.node.base.failures import NodeError
+from infra.node.base.plain_pods import PlainPods
 
 
 def pods_with_key(folder: Path, *, pki: Path, key: Path) -> PlainPods:

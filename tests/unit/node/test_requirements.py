@@ -9,11 +9,12 @@ from pathlib import Path
 
 import pytest
 
-from infra.node import packages, prepare_image, roles
-from infra.node.failures import NodeError
-from infra.node.machine import Image
-from infra.node.packages import Download, EtcdTools, File, Package
-from infra.node.requirements import KernelSetting, at_boot, require_all
+from infra.node.base.failures import NodeError
+from infra.node.base.machine import Image
+from infra.node.image import packages, prepare_image
+from infra.node.image.packages import Download, EtcdTools, File, Package
+from infra.node.image.requirements import KernelSetting, at_boot, require_all
+from infra.node.joining import roles
 from tests.integration.functions.answering import Answer, answering
 
 LAX = Image(kubelet_config={"failSwapOn": False, "failCgroupV1": False})
@@ -53,7 +54,7 @@ def test_the_first_boot_with_an_incomplete_image_fails_at_once_and_names_the_rem
 def test_a_correct_kernel_setting_is_no_problem(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
-    monkeypatch.setattr("infra.node.requirements.PROC", tmp_path)
+    monkeypatch.setattr("infra.node.image.requirements.PROC", tmp_path)
     setting = KernelSetting("net.ipv4.ip_forward", "1")
     assert setting.problem() == "is unknown"
     setting.path.parent.mkdir(parents=True)

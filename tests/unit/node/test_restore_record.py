@@ -9,8 +9,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from infra.node.failures import NodeError
-from infra.node.restore_record import WHEN_DONE, Record, RecordFile, RefusedError, Request, after
+from infra.node.base.failures import NodeError
+from infra.node.etcd_data.restore_record import (
+    WHEN_DONE,
+    Record,
+    RecordFile,
+    RefusedError,
+    Request,
+    after,
+)
 
 PHASES = [*WHEN_DONE, *WHEN_DONE.values()]
 ACCEPTED_IN = {

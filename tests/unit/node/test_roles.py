@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from infra.node.roles import AS_UNIT, BOOT, go_on_at_next_start, parse
+from infra.node.joining.roles import AS_UNIT, BOOT, go_on_at_next_start, parse
 
 GIVEN = [
     "--cluster",

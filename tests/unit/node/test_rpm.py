@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from infra.node import prepare_image
-from infra.node.packages import File, Package
-from infra.node.rpm import RpmPackages
+from infra.node.image import prepare_image
+from infra.node.image.packages import File, Package
+from infra.node.image.rpm import RpmPackages
 
 AMAZON_LINUX = prepare_image.System(prepare_image.AMAZON_LINUX, "", "amd64")
 RPM = """#!/bin/sh

@@ -17,11 +17,11 @@ from pathlib import Path
 
 import pytest
 
-from infra.node import service_restarts
-from infra.node.failures import NodeError
-from infra.node.service_restarts import Restart, RestartLog, main, restart
+from infra.node.base import service_restarts
+from infra.node.base.failures import NodeError
+from infra.node.base.service_restarts import Restart, RestartLog, main, restart
 
-PROGRAM = Path(service_restarts.__file__).with_name("services.py")
+PROGRAM = Path(service_restarts.__file__).parents[1] / "services.py"
 
 
 class Systemctl:

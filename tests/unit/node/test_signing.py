@@ -11,8 +11,8 @@ from botocore.auth import S3SigV4Auth, SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials as BotocoreCredentials
 
-from infra.node.aws import Api
-from infra.node.signing import Credentials, sign
+from infra.node.base.aws import Api
+from infra.node.base.signing import Credentials, sign
 
 CREDENTIALS = Credentials(
     "AKIDEXAMPLE", "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY", "a/session+token=="

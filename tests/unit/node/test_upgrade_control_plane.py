@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from infra.node.etcd_members import Etcd, Member, Membership
-from infra.node.failures import NodeError
-from infra.node.machine import Image
-from infra.node.packages import Package, Packages
-from infra.node.prepare_image import System, Versions
-from infra.node.rpm import RpmPackages
+from infra.node.base.failures import NodeError
+from infra.node.base.machine import Image
+from infra.node.etcd_data.etcd_members import Etcd, Member, Membership
+from infra.node.image.packages import Package, Packages
+from infra.node.image.prepare_image import System, Versions
+from infra.node.image.rpm import RpmPackages
 from infra.node.upgrade_control_plane import Upgrade, kubeadm_alone
 from tests.unit.node.test_etcd_members import DOWN, cluster, member
 

@@ -21,7 +21,7 @@ from functions.domain.requests import QueuedRequest, ReconcileRequest
 from functions.domain.resources import InstanceId, Transition
 from functions.errors import ConfigurationError, PermanentError, RetryableError
 from functions.reconcile.message_hold import HELD_FOR
-from infra.node.signing import Credentials
+from infra.node.base.signing import Credentials
 from lab.cloud.access import trail
 from lab.pages.rights import of_roles
 from tests.lab.cloud.access.account import CLUSTER, Account

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
-from infra.node.signing import Credentials, sign
+from infra.node.base.signing import Credentials, sign
 from tests.lab.cloud.machines.rig import Aws
 
 TTL, TOKEN = "X-aws-ec2-metadata-token-ttl-seconds", "X-aws-ec2-metadata-token"

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 from botocore.exceptions import ClientError
 
-from infra.node.aws import Api
-from infra.node.failures import AwsError, NodeError
-from infra.node.init_cluster import claim_init
-from infra.node.machine import Image, Machine
-from infra.node.metadata import Identity
-from infra.node.signing import Credentials
+from infra.node.base.aws import Api
+from infra.node.base.failures import AwsError, NodeError
+from infra.node.base.machine import Image, Machine
+from infra.node.base.metadata import Identity
+from infra.node.base.signing import Credentials
+from infra.node.joining.init_cluster import claim_init
 from tests.integration.node.test_calls import Pauses
 from tests.lab.cloud.access.account import CLUSTER, Account
 from tests.lab.cloud.access.conftest import account, delays

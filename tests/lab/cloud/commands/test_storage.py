@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from infra.node.aws import Api
-from infra.node.failures import AwsError
+from infra.node.base.aws import Api
+from infra.node.base.failures import AwsError
 from tests.lab.cloud.commands.played import PlayedAgent, as_role, machine
 from tests.lab.cloud.machines.rig import Aws
 

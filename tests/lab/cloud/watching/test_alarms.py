@@ -19,8 +19,8 @@ from functions.reconcile.plan import AlertLaunchFailed
 from functions.reconcile.steps.joining import report_failed_launch
 from functions.sweep.sweep import run_sweep
 from infra.node.agent.main import NAMESPACE, dimensions_of
-from infra.node.machine import Image, Machine
-from infra.node.metadata import Identity
+from infra.node.base.machine import Image, Machine
+from infra.node.base.metadata import Identity
 from lab.cloud import metrics
 from lab.cloud.watching.evaluation import LOOKS_FURTHER_BACK, State
 from lab.drills.csrs import client_csr

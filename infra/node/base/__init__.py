@@ -1,0 +1,1 @@
+"""What all programs share: this machine, its static pods, and its calls to AWS."""

@@ -1,0 +1,1 @@
+"""What `actions` and `plain_actions` need to answer the functions."""

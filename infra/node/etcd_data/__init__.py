@@ -1,0 +1,1 @@
+"""etcd's members and data: snapshots, restores and their rehearsal."""

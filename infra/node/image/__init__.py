@@ -1,0 +1,1 @@
+"""What an image must have, and how a stock machine gets it."""

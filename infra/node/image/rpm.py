@@ -1,0 +1,76 @@
+"""The packages of Amazon Linux 2023, which rpm checks and dnf installs."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from ..base.failures import NodeError
+from ..base.machine import run
+from .packages import FIXED_BY_PREPARE, INSTALL_S, File, Package
+from .requirements import COMMAND_S
+
+DNF = ["dnf", "--assumeyes", "--enablerepo=regrow-*", "--setopt=install_weak_deps=False"]
+"""The start of a dnf command. It enables the sources that `repository` writes as disabled."""
+
+
+def repository(name: str, url: str) -> File:
+    """Return dnf's file for a source.
+
+    Only Regrow enables the source, so that no upgrade of the system changes its packages.
+    Signatures are checked, unless the source is on this machine's own disk (file:).
+    """
+    url = url.rstrip("/")
+    signature = f"gpgcheck=1\ngpgkey={url}/repodata/repomd.xml.key"
+    if url.startswith("file:"):
+        signature = "gpgcheck=0"
+    text = f"[regrow-{name}]\nname=regrow-{name}\nbaseurl={url}/\nenabled=0\n{signature}\n"
+    path = Path(f"/etc/yum.repos.d/regrow-{name}.repo")
+    return File(path, text)
+
+
+@dataclass(frozen=True)
+class RpmPackages:
+    """Packages that are installed together, in these versions."""
+
+    packages: tuple[Package, ...]
+    name: str = "packages"
+    fix: str = FIXED_BY_PREPARE
+
+    def problem(self) -> str | None:
+        """Return the problems of all packages in one text, or None."""
+        problems = map(_problem_with, self.packages)
+        found = [problem for problem in problems if problem]
+        return "; ".join(found) or None
+
+    def fix_it(self) -> None:
+        """Install the packages. An exact version is installed even if a newer one is there."""
+        names = map(_dnf_name, self.packages)
+        run([*DNF, "install", *names], timeout_s=INSTALL_S)
+
+
+def _problem_with(package: Package) -> str | None:
+    """Return why the package is not installed in the right version, or None.
+
+    Every failure of rpm counts as "not installed", even a timeout.
+    """
+    command = ["rpm", "--query", "--queryformat", "%{VERSION}", package.name]
+    try:
+        version = run(command, timeout_s=COMMAND_S)
+    except NodeError:
+        return f"{package.name} is not installed"
+    if package.is_right(version):
+        return None
+    return f"{package.name} is {version}, not {package.version}"
+
+
+def _dnf_name(package: Package) -> str:
+    """Return the package in dnf's form, NAME-VERSION-RELEASE.
+
+    For example, kubelet 1.36.3 becomes `kubelet-1.36.3-*`, and 1.36 becomes `kubelet-1.36.*`.
+    """
+    if not package.version:
+        return package.name
+    is_exact = package.version.count(".") == 2
+    separator = "-" if is_exact else "."
+    return f"{package.name}-{package.version}{separator}*"

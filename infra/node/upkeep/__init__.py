@@ -1,0 +1,1 @@
+"""The work on a control plane's certificates and database."""
