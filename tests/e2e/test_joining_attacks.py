@@ -48,6 +48,7 @@ from lab.drills.stolen_token import (
     with_new_token,
     with_token,
 )
+from tests.e2e.identities import published
 from tests.e2e.joiner import (
     Joiner,
     Outcome,
@@ -63,7 +64,6 @@ from tests.e2e.joiner import (
 )
 from tests.e2e.scene import NOBODY, Scene
 from tests.e2e.sights import SeenMachine, see_machine
-from tests.e2e.test_rights import published
 
 DENIED = "AccessDeniedException"
 ALLOWED_BUT_UNMET = "ConditionalCheckFailedException"

@@ -21,10 +21,10 @@ from lab.cloud.functions.faults import kill_function
 from lab.cluster import wait_for
 from lab.drills.joining import see_bundles, see_joins, see_tokens
 from lab.linux.cgroups import Cgroup
+from tests.e2e.freezing import frozen
 from tests.e2e.joiner import Joiner, launched, pending, secret_of, without_sweeps, word_on
 from tests.e2e.scene import Scene
 from tests.e2e.scene import is_ready as says_ready
-from tests.e2e.test_kubernetes_away import frozen
 
 # This is more AWS calls than one run of `mint` or `approve` makes.
 MOST_CALLS = 40

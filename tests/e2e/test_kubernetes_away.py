@@ -15,7 +15,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from lab.cloud.functions.faults import kill_function
 from lab.cluster import wait_for
-from lab.linux.cgroups import Cgroup
+from tests.e2e.freezing import frozen
 from tests.e2e.journal import Journal
 from tests.e2e.scene import Scene, settings_of
 from tests.e2e.sights import see_machine
@@ -70,17 +70,6 @@ def await_held(passes: Journal, why: str, **about: str) -> None:
         )
 
     wait_for(f"a pass that holds: {why}", told)
-
-
-@contextmanager
-def frozen(scene: Scene, machine: str) -> Iterator[None]:
-    """Freeze all processes of the machine. Its network interface still answers."""
-    group = Cgroup.of(scene.cluster.world.place.group, machine)
-    group.freeze()
-    try:
-        yield
-    finally:
-        group.thaw()
 
 
 @contextmanager

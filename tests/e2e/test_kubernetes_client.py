@@ -18,9 +18,9 @@ from functions.domain.facts import Absent
 from functions.domain.resources import Node, Pod, Taint
 from functions.errors import ConflictError
 from lab.cluster import wait_for
+from tests.e2e.identities import identity
 from tests.e2e.scene import Scene, settings_of
 from tests.e2e.sights import CORDONED, OUT_OF_SERVICE
-from tests.e2e.test_rights import identity
 
 NAME = "e2e-node"
 OTHER_UID = "00000000-0000-0000-0000-000000000000"

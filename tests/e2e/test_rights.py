@@ -20,7 +20,8 @@ from lab.cluster import wait_for
 from lab.drills.csrs import client_csr, dns, serving_csr
 from lab.drills.stolen_token import connection, is_known
 from regrow.deploy.cluster_roles import apply_roles
-from tests.e2e.scene import Scene, settings_of
+from tests.e2e.identities import identity, published
+from tests.e2e.scene import Scene
 
 TYPE = "bootstrap.kubernetes.io/token"
 TOKEN_ID, TOKEN_SECRET = "e2etok", "0123456789abcdef"
@@ -31,26 +32,6 @@ KUBEADM_GROUP = "system:bootstrappers:kubeadm:default-node-token"
 UNSEEN = "system:certificates.k8s.io:certificatesigningrequests:nodeclient"
 OTHER_UID = "00000000-0000-0000-0000-000000000000"
 Call = Callable[[client.ApiClient], Any]
-
-
-def published(scene: Scene, name: str) -> dict[str, str]:
-    """Return the credentials that the control plane published for a function."""
-    parameter = f"{settings_of(scene.cluster)['REGROW_KUBECONFIG_PATH']}/{name}"
-    value = scene.client("ssm").get_parameter(Name=parameter, WithDecryption=True)["Parameter"][
-        "Value"
-    ]
-    content: dict[str, str] = json.loads(value)
-    return content
-
-
-def identity(scene: Scene, name: str) -> client.ApiClient:
-    """Return an API client that authenticates with the certificate of a function."""
-    content = published(scene, name)
-    certificate = {
-        "client-certificate-data": content["client_certificate_data"],
-        "client-key-data": content["client_key_data"],
-    }
-    return connection(content["server"], content["ca_data"], certificate)
 
 
 @pytest.fixture

@@ -14,8 +14,8 @@ from lab.cluster import Cluster, wait_for
 from lab.drills.volume import judge_lines
 from lab.drills.volume_setup import CONTROLLER, ledger, storage_driver, writer_of
 from lab.paths import WorldError
+from tests.e2e.drilling import COMES, DIES, assert_in_order, drill
 from tests.e2e.scene import Scene
-from tests.e2e.test_drills import COMES, DIES, assert_in_order, drill
 
 pytestmark = pytest.mark.storage
 

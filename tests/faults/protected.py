@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
+from functools import partial
 
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import (
@@ -18,11 +19,12 @@ from functions.domain.resources import (
     InstanceId,
     InstanceState,
 )
+from functions.domain.restore import NoRemedy, Obstacle, Stage
 from functions.settings import Settings
 from regrow.existing.group_tags import tags_to_heal
 from tests.faults.driving import Drive
 from tests.faults.restores import MINUTE, Cluster
-from tests.faults.test_restore_faults import READS as RESTORE_READS
+from tests.faults.restores import READS as RESTORE_READS
 from tests.model.builders import ENVIRONMENT, machine, node
 from tests.model.etcds import etcd_member, unstarted
 from tests.model.world import World
@@ -219,3 +221,17 @@ class Protected(Cluster):
     def alerts(self) -> list[str]:
         """Return each alert with the machine that it is about."""
         return [name for name, _ in self.world.alerts]
+
+
+def restore(cluster: Protected) -> None:
+    cluster.ask()
+    cluster.until(partial(is_restored, cluster))
+
+
+def obstacle(cluster: Protected) -> Obstacle | None:
+    shown = cluster.shown()
+    return shown.obstacle if isinstance(shown, NoRemedy) else None
+
+
+def is_restored(cluster: Protected) -> bool:
+    return cluster.stage is Stage.DONE

@@ -14,7 +14,15 @@ from datetime import datetime, timedelta
 from functions.domain.outdated import Launch, Launches
 from functions.domain.renewal import Renewal
 from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import Group, InstanceId, Pod, TemplateVersion, Transition
+from functions.domain.resources import (
+    OUTDATED_TAINT,
+    Group,
+    InstanceId,
+    Pod,
+    Taint,
+    TemplateVersion,
+    Transition,
+)
 from functions.renewal.requests import request_renewal
 from functions.settings import Settings
 from tests.faults.driving import Drive
@@ -22,7 +30,7 @@ from tests.model.builders import SETTINGS, WORKERS, instance, machine
 from tests.model.fakes import outside_of
 from tests.model.fakes.autoscaling import HOOK_TIMEOUT
 from tests.model.world import World
-from tests.model.worlds import CONTROL_PLANES, a_cluster, launch, listed_as, settle
+from tests.model.worlds import CONTROL_PLANES, a_cluster, launch, let_go, listed_as, settle
 
 IMAGE = instance().image
 OLD, NEW = (TemplateVersion("lt-0123456789abcdef0", "drill", version) for version in "12")
@@ -205,3 +213,20 @@ def aged_cluster(settings: Settings = SETTINGS) -> Renewing:
     young = machine(3)
     world.instances[young] = replace(world.instances[young], launched_at=world.now - minutes(90))
     return scene
+
+
+ONE, TWO, THREE = map(machine, (1, 2, 3))
+
+
+def with_held_worker(scene: Renewing) -> Renewing:
+    """Run until the first worker is replaced, its pod starts, and the second new worker waits."""
+    scene.successors_start = False
+    scene.request()
+    scene.run_until(lambda: ONE not in scene.world.nodes and scene.held())
+    return scene
+
+
+def renew(world, machine):
+    outdated = Taint(OUTDATED_TAINT, "PreferNoSchedule", "image")
+    world.nodes[machine] = replace(world.nodes[machine], taints=(outdated,))
+    let_go(world, machine)

@@ -10,6 +10,7 @@ from typing import Any
 from functions.control_planes.restore.observe_restore import read_evidence
 from functions.control_planes.restore.restore_decision import automatic_remedy, choose_remedy
 from functions.domain.facts import Unknown
+from functions.domain.outdated import Launch, Launches
 from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.resources import InstanceId, InstanceState
 from functions.domain.restore import NoRemedy, Obstacle, Remedy, RestoreRequest, Stage
@@ -17,6 +18,7 @@ from functions.settings import Settings
 from infra.node.etcd_data.member_data import BUMP
 from tests.faults.driving import Drive
 from tests.faults.operating import command
+from tests.faults.renewals import IMAGE, OLD
 from tests.faults.simulations import ACTS, readiness
 from tests.model.builders import ENVIRONMENT, WORKERS, machine
 from tests.model.disks import FIRST_CLUSTER, Data
@@ -197,3 +199,43 @@ class Cluster:
 
 def _is_of_a_first_worker(whom: str) -> bool:
     return whom.startswith("uid-of-web-") or whom.endswith((machine(1), machine(2)))
+
+
+HOUR = timedelta(hours=1)
+INIT = settings_with("snapshot", **OF_INIT)
+
+
+def running(settings=INIT, size=3):
+    cluster = Cluster.of(size, settings)
+    cluster.world.launches[CONTROL_PLANES] = Launches((Launch(OLD, IMAGE),))
+    cluster.run(20 * MINUTE)
+    return cluster
+
+
+def skip(cluster, duration):
+    cluster.world.now += duration
+    cluster.run(6 * MINUTE)
+
+
+SLOWLY = timedelta(seconds=12)
+
+
+def newest_snapshot(cluster: Cluster) -> Data:
+    _, key = cluster.world.snapshots[-1]
+    return cluster.world.disks.bucket[key].data
+
+
+def two_survivors(cluster: Cluster, *, behind: InstanceId = SECOND) -> Cluster:
+    cluster.lose(THIRD, FOURTH, FIFTH)
+    cluster.change_data(behind, behind=7)
+    return cluster
+
+
+# A fault at one of these calls leaves the world as a fault at the next call does.
+READS = frozenset({
+    "groups", "instances", "listed", "health", "records", "joins", "cases", "pauses", "restore",
+    "restore_request", "first_control_plane", "stored_snapshot", "snapshot_begun", "flag_set_at",
+    "lasting_snapshot",
+    "last_control_plane_pass", "failed_status_checks", "etcd", "node", "inspect", "history",
+    "membership", "restore_to_stop", "at_addresses",
+})  # fmt: skip

@@ -5,35 +5,31 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
-from typing import Any
 
 import pytest
 
 from functions.admin.commands import handle
 from functions.domain.facts import Pause
 from functions.domain.repair_policy import REPAIR_SILENT_TAG
-from functions.domain.resources import InstanceId
 from functions.errors import RetryableError
 from functions.settings import Settings
+from tests.faults.control_planes import (
+    FIRST,
+    MINUTE,
+    REPLACES,
+    SECOND,
+    THIRD,
+    WAIT,
+    a_plane,
+    assert_whole,
+    change_member,
+    replacements,
+)
 from tests.faults.driving import at, run_for
-from tests.faults.test_control_planes import assert_whole, replacements
-from tests.faults.test_unhealthy_control_plane import FIRST, MINUTE, SECOND, THIRD, a_plane
 from tests.model.builders import NOW, SETTINGS
 from tests.model.fakes import desk_of
 from tests.model.world import Call, Crash, World
 from tests.model.worlds import CONTROL_PLANES
-
-WAIT = 15 * MINUTE
-REPLACES = replace(SETTINGS, policy=replace(SETTINGS.policy, replaces_broken_after=WAIT))
-
-
-def change_member(world: World, machine: InstanceId, **changes: Any) -> None:
-    (member,) = (member for member in world.etcd.values() if member.name == machine)
-    world.etcd[member.id] = replace(member, **changes)
-    # The kubelet of a control plane reports only through its own API server and etcd member.
-    world.silent.pop(machine, None)
-    if not world.etcd[member.id].responds:
-        world.silent[machine] = world.now
 
 
 def with_dead_member(size: int = 3) -> World:

@@ -10,8 +10,7 @@ from functions.domain.renewal import Stage
 from functions.domain.resources import NO_SCALE_DOWN_ANNOTATION, Taint
 from regrow.texts.acting_text import terminated
 from tests.faults.operating import change_group, command
-from tests.faults.renewals import minutes, outdated_cluster
-from tests.faults.test_renewal import with_held_worker
+from tests.faults.renewals import minutes, outdated_cluster, with_held_worker
 from tests.faults.zones import A, B, C
 from tests.model.builders import WORKERS, machine
 

@@ -15,7 +15,7 @@ from functions.domain.repair_policy import (
 from functions.errors import ConfigurationError, RetryableError
 from regrow.existing.group_tags import tags_to_heal
 from tests.faults.driving import at
-from tests.faults.test_silent_host import MINUTE, SECOND, cut_off, started
+from tests.faults.unhealthy_workers import MINUTE, SECOND, cut_off, started
 from tests.model.builders import ONE, TWO, WORKERS, pause
 from tests.model.world import Crash
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import timedelta
 
 import pytest
 
@@ -18,18 +17,13 @@ from functions.domain.resources import Condition
 from regrow.existing.group_tags import tags_to_heal
 from tests.faults.driving import Drive
 from tests.faults.restores import OF_INIT, settings_with
+from tests.faults.unhealthy_workers import MINUTE, SECOND, flap, not_ready
 from tests.model.builders import NOW, ONE, SETTINGS, WORKERS, machine, pause
 from tests.model.worlds import CONTROL_PLANE, CONTROL_PLANES, a_cluster
 
-SECOND, MINUTE = timedelta(seconds=1), timedelta(minutes=1)
 ALLOWED = {REPAIR_FLAPPING_TAG: "yes"}
 GPU_RULE = {"regrow:condition:GpuReady:Xid": "after=600 reboot=900"}
 INIT = settings_with("snapshot", **OF_INIT)
-
-
-def not_ready(world, one, is_down, since):
-    ready = Condition("Ready", str(not is_down), "", "PLEG is not healthy", since, world.now)
-    world.nodes[one] = replace(world.nodes[one], ready=not is_down, conditions=(ready,))
 
 
 def silent(world, one, is_down, since):
@@ -41,13 +35,6 @@ def silent(world, one, is_down, since):
 def gpu_fault(world, one, is_down, since):
     gpu = Condition("GpuReady", str(not is_down), "Xid" if is_down else "", "", since, world.now)
     world.nodes[one] = replace(world.nodes[one], conditions=(gpu,))
-
-
-def flap(world, one, fault, down_s=170, up_s=60, times=1000):
-    count, elapsed = divmod(world.now - NOW, (down_s + up_s) * SECOND)
-    is_down = count < times and elapsed < down_s * SECOND
-    if one in world.nodes:
-        fault(world, one, is_down, world.now - elapsed + (0 if is_down else down_s) * SECOND)
 
 
 def cluster(tags=(), workers=5, control_planes=1):

@@ -10,14 +10,14 @@ from datetime import timedelta
 import pytest
 
 from functions.domain.resources import CLUSTER_TAG, ROLE_TAG, STANDALONE, InstanceId
-from tests.faults.driving import run_for
-from tests.faults.test_control_planes import (
+from tests.faults.control_planes import (
     a_death,
     dies_on_its_way,
     is_learner,
     member_of,
     stop_when,
 )
+from tests.faults.driving import run_for
 from tests.model.builders import CLUSTER, join, launched, machine, node, pause
 from tests.model.world import World
 from tests.model.worlds import CONTROL_PLANES, a_cluster, add_group, kill, launch

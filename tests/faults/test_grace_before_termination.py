@@ -11,9 +11,9 @@ from functions.domain.drain_policy import OnDeadline
 from functions.domain.lifecycle_hooks import TERMINATE_HOOK, LifecycleHook, longest_drain
 from functions.domain.notice import ScheduledEvent
 from functions.domain.resources import Transition
-from tests.faults.test_reported_conditions import Faulty
-from tests.faults.test_returning_pods import renew
-from tests.faults.test_waits_of_drains import alert_about_pods, seconds, with_pod
+from tests.faults.drains import alert_about_pods, seconds, with_pod
+from tests.faults.renewals import renew
+from tests.faults.unhealthy_workers import Faulty
 from tests.model.builders import NOW, ONE, SETTINGS, WORKERS
 from tests.model.worlds import interrupt, let_go
 

@@ -19,8 +19,8 @@ from functions.errors import ConfigurationError, ConflictError, RetryableError
 from functions.join.certificate_request import CertificateRequest
 from tests.model.builders import NOW, ONE, member
 from tests.model.world import Crash
-from tests.unit.functions.join.approve import test_client_requests as client
-from tests.unit.functions.join.approve import test_serving_requests as serving
+from tests.unit.functions.join.approve import client_requests as client
+from tests.unit.functions.join.approve import serving_requests as serving
 from tests.unit.functions.join.approve.cluster import (
     Call,
     Cluster,
@@ -30,8 +30,8 @@ from tests.unit.functions.join.approve.cluster import (
     lists,
 )
 from tests.unit.functions.join.approve.cluster import serving_request as asks_to_serve
+from tests.unit.functions.join.mint.launches import MAY_NOT_JOIN
 from tests.unit.functions.join.mint.mint_world import MintWorld
-from tests.unit.functions.join.mint.test_mint import MAY_NOT_JOIN
 
 FAULTS = (
     Crash(),

@@ -14,11 +14,11 @@ from functions.domain.resources import InstanceState, Transition
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
 from functions.sweep.sweep import run_sweep
 from tests.faults.driving import VISIBILITY, at, one_pass, run_for, run_to_end, with_another_pass_at
+from tests.faults.joining_workers import NEW, a_launch, assert_joined
 from tests.model.builders import (
     CLUSTER,
     NOW,
     SETTINGS,
-    TARGET_GROUP,
     WORKERS,
     approval,
     machine,
@@ -30,34 +30,12 @@ from tests.model.fakes.autoscaling import HOOK_TIMEOUT
 from tests.model.world import Call, Crash, World
 from tests.model.worlds import a_cluster, launch, listed_as
 
-NEW = machine(0x42)
 LOOK = ReconcileRequest(NEW, f"{WORKERS} launches it")
-ENTRY = ["mint", "approve", "approve", "complete hook", "revoke"]
-
-
-def a_launch() -> World:
-    world = a_cluster()
-    world.groups[WORKERS] = replace(world.groups[WORKERS], desired=3)
-    launch(world, NEW)
-    return world
 
 
 def never_joining(world: World) -> None:
     """Stop all new machines from sending certificate requests."""
     world.mute = {machine(number) for number in range(0x42, 0x142)}
-
-
-def assert_joined(world: World) -> None:
-    """Assert that NEW was admitted once and is in service, with no join credentials left."""
-    assert world.violations == []
-    assert sorted(what for what, whom in world.effects if whom == NEW) == sorted(ENTRY)
-    assert not any(record.is_open for record in world.joins.values())
-    member = world.groups[WORKERS].member(NEW)
-    assert member
-    assert member.in_service
-    assert (NEW, TARGET_GROUP) in world.targets
-    assert world.nodes[NEW].ready
-    assert world.abandoned == set()
 
 
 def calls_of_an_undisturbed_case() -> list[Call]:

@@ -4,9 +4,14 @@ from functions.domain.zones import ShiftKind, ZoneRecord
 from regrow.deploy.forgotten_work import forgotten_work
 from tests.faults.renewals import aged_cluster
 from tests.faults.restores import MINUTE
-from tests.faults.test_return_from_standby import zone_returns
-from tests.faults.test_zones import replaced_elsewhere
-from tests.faults.zones import A, ZonalCluster, end_shifts_of_others, shift_of_another
+from tests.faults.zones import (
+    A,
+    ZonalCluster,
+    end_shifts_of_others,
+    replaced_elsewhere,
+    shift_of_another,
+    zone_returns,
+)
 from tests.model.builders import WORKERS
 
 

@@ -9,18 +9,18 @@ from functools import partial
 import pytest
 
 from tests.faults import (
-    test_announced_worker,
-    test_changing_control_planes,
-    test_control_planes,
-    test_dead_worker,
-    test_joining_worker,
-    test_leaving_worker,
-    test_unhealthy_control_plane,
-    test_unhealthy_worker,
+    announced_workers,
+    changing_control_planes,
+    control_planes,
+    dead_workers,
+    joining_workers,
+    leaving_workers,
+    unhealthy_control_planes,
+    unhealthy_workers,
 )
 from tests.faults.driving import Story, run_for, run_to_end
 from tests.faults.mishaps import MISHAPS, WEATHER
-from tests.faults.test_unhealthy_worker import READS, TELLS
+from tests.faults.unhealthy_workers import READS, TELLS
 from tests.model.world import World
 from tests.model.worlds import a_cluster
 
@@ -32,66 +32,60 @@ def to_its_end(check: Callable[[World], None], world: World) -> None:
 
 
 def a_control_plane_dies(world: World) -> None:
-    test_control_planes.until_rest(world)
-    test_control_planes.assert_healed(world)
+    control_planes.until_rest(world)
+    control_planes.assert_healed(world)
 
 
 def two_control_planes_die(world: World) -> None:
-    test_control_planes.until_rest(world)
-    test_control_planes.assert_whole(world, 5)
+    control_planes.until_rest(world)
+    control_planes.assert_whole(world, 5)
 
 
 def the_replacement_dies_half_way(world: World) -> None:
     run_for(world, timedelta(seconds=25))
-    test_control_planes.dies_on_its_way(world, test_control_planes.replacements(world)[-1])
-    test_control_planes.until_rest(world)
-    test_control_planes.assert_whole(world)
+    control_planes.dies_on_its_way(world, control_planes.replacements(world)[-1])
+    control_planes.until_rest(world)
+    control_planes.assert_whole(world)
 
 
 def three_workers() -> World:
     return a_cluster(3, volumes=False)
 
 
-def announced(tell: test_announced_worker.Tell) -> Story:
+def announced(tell: announced_workers.Tell) -> Story:
     return Story(three_workers, lambda world: tell(world, True))
 
 
 def two_of_five() -> World:
-    return test_control_planes.a_death(5, test_control_planes.FIRST, test_control_planes.SECOND)
+    return control_planes.a_death(5, control_planes.FIRST, control_planes.SECOND)
 
 
 STORIES: dict[str, Story] = {
-    "a worker dies": Story(
-        test_dead_worker.a_death, partial(to_its_end, test_dead_worker.assert_healed)
-    ),
+    "a worker dies": Story(dead_workers.a_death, partial(to_its_end, dead_workers.assert_healed)),
     "a worker leaves by a scale-in": Story(
-        test_leaving_worker.a_scale_in, partial(to_its_end, test_leaving_worker.assert_left)
+        leaving_workers.a_scale_in, partial(to_its_end, leaving_workers.assert_left)
     ),
     "a worker joins": Story(
-        test_joining_worker.a_launch, partial(to_its_end, test_joining_worker.assert_joined)
+        joining_workers.a_launch, partial(to_its_end, joining_workers.assert_joined)
     ),
-    "a worker is stopped and started": Story(
-        test_dead_worker.a_stop, test_dead_worker.starts_again
-    ),
-    "a control plane dies": Story(test_control_planes.a_death, a_control_plane_dies),
+    "a worker is stopped and started": Story(dead_workers.a_stop, dead_workers.starts_again),
+    "a control plane dies": Story(control_planes.a_death, a_control_plane_dies),
     "two control planes of five die": Story(two_of_five, two_control_planes_die),
     "a control plane dies, then its replacement": Story(
-        test_control_planes.a_death, the_replacement_dies_half_way
+        control_planes.a_death, the_replacement_dies_half_way
     ),
     **{
-        f"of control planes {name}": Story(
-            partial(test_changing_control_planes.begin, name), story.tell
-        )
-        for name, story in test_changing_control_planes.STORIES.items()
+        f"of control planes {name}": Story(partial(changing_control_planes.begin, name), story.tell)
+        for name, story in changing_control_planes.STORIES.items()
     },
-    **{name: announced(tell) for name, tell in test_announced_worker.STORIES.items()},
+    **{name: announced(tell) for name, tell in announced_workers.STORIES.items()},
     **{
-        f"a worker is silent, {name}": Story(test_unhealthy_worker.a_pool, tell)
-        for name, tell in test_unhealthy_worker.STORIES.items()
+        f"a worker is silent, {name}": Story(unhealthy_workers.a_pool, tell)
+        for name, tell in unhealthy_workers.STORIES.items()
     },
     **{
-        f"a control plane is silent, {name}": Story(test_unhealthy_control_plane.a_plane, tell)
-        for name, tell in test_unhealthy_control_plane.STORIES.items()
+        f"a control plane is silent, {name}": Story(control_planes.a_plane, tell)
+        for name, tell in unhealthy_control_planes.STORIES.items()
     },
 }
 

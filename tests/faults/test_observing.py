@@ -13,7 +13,7 @@ from functions.domain.resources import JOINS_TAG, MODE_TAG
 from functions.reconcile.plan import STEP_WORDS
 from functions.settings import Settings
 from tests.faults.driving import Drive, run_for
-from tests.faults.test_reused_address import keeping
+from tests.faults.reused_address import keeping
 from tests.model.builders import ONE, SETTINGS, TWO, WORKERS, instance, join, machine, node
 from tests.model.world import World
 from tests.model.worlds import CONTROL_PLANES, a_cluster, add_worker, kill, leave_group, let_go

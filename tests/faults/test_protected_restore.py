@@ -8,24 +8,24 @@ from functools import cache, partial
 import pytest
 
 from functions.domain.resources import InstanceId, InstanceState
-from functions.domain.restore import NoRemedy, Obstacle, Remedy, Stage
+from functions.domain.restore import Obstacle, Remedy
 from functions.domain.restore_texts import ended
 from functions.settings import Settings
 from tests.faults.driving import at
-from tests.faults.protected import HEAL, READS, SAVE, Protected, Script, installed
+from tests.faults.protected import (
+    HEAL,
+    READS,
+    SAVE,
+    Protected,
+    Script,
+    installed,
+    is_restored,
+    obstacle,
+    restore,
+)
 from tests.faults.restores import FIFTH, FIRST, FOURTH, MINUTE, SECOND, THIRD
 from tests.model.world import Crash
 from tests.model.worlds import CONTROL_PLANES, leave_group, listed_as
-
-
-def restore(cluster: Protected) -> None:
-    cluster.ask()
-    cluster.until(partial(is_restored, cluster))
-
-
-def obstacle(cluster: Protected) -> Obstacle | None:
-    shown = cluster.shown()
-    return shown.obstacle if isinstance(shown, NoRemedy) else None
 
 
 def test_regrow_only_reports_the_loss_whatever_its_setting_says() -> None:
@@ -138,10 +138,6 @@ def asked() -> Protected:
     cluster.run(1.5 * MINUTE)
     cluster.ask()
     return cluster
-
-
-def is_restored(cluster: Protected) -> bool:
-    return cluster.stage is Stage.DONE
 
 
 @cache

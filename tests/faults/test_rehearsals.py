@@ -16,24 +16,16 @@ from regrow.texts import readiness_text, status_text
 from tests.faults.driving import at
 from tests.faults.operating import command
 from tests.faults.renewals import IMAGE, OLD
-from tests.faults.restores import FIRST, MINUTE, OF_INIT, SNAPSHOT, Cluster, settings_with
+from tests.faults.restores import (
+    FIRST,
+    HOUR,
+    MINUTE,
+    SNAPSHOT,
+    running,
+    skip,
+)
 from tests.model.world import Crash
 from tests.model.worlds import CONTROL_PLANES
-
-HOUR = timedelta(hours=1)
-INIT = settings_with("snapshot", **OF_INIT)
-
-
-def running(settings=INIT, size=3):
-    cluster = Cluster.of(size, settings)
-    cluster.world.launches[CONTROL_PLANES] = Launches((Launch(OLD, IMAGE),))
-    cluster.run(20 * MINUTE)
-    return cluster
-
-
-def skip(cluster, duration):
-    cluster.world.now += duration
-    cluster.run(6 * MINUTE)
 
 
 def rehearse(cluster):

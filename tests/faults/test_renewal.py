@@ -22,21 +22,23 @@ from functions.domain.resources import VERSION_TAG, Transition
 from functions.errors import ConfigurationError, RetryableError
 from tests.faults.driving import one_pass
 from tests.faults.operating import alerts_in_status, change_group, come_back_after, command
-from tests.faults.renewals import IMAGE, NEW, OLD, Renewing, aged_cluster, minutes, outdated_cluster
+from tests.faults.renewals import (
+    IMAGE,
+    NEW,
+    OLD,
+    ONE,
+    THREE,
+    TWO,
+    Renewing,
+    aged_cluster,
+    minutes,
+    outdated_cluster,
+    with_held_worker,
+)
 from tests.model.builders import CLUSTER, SETTINGS, WORKERS, machine
 from tests.model.fakes import desk_of
 from tests.model.world import Call, InstanceRefresh
 from tests.model.worlds import add_group, add_worker, kill
-
-ONE, TWO, THREE = map(machine, (1, 2, 3))
-
-
-def with_held_worker(scene: Renewing) -> Renewing:
-    """Run until the first worker is replaced, its pod starts, and the second new worker waits."""
-    scene.successors_start = False
-    scene.request()
-    scene.run_until(lambda: ONE not in scene.world.nodes and scene.held())
-    return scene
 
 
 def test_all_workers_are_replaced_and_each_pod_moves_once() -> None:

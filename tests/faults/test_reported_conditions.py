@@ -3,66 +3,21 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import datetime, timedelta
+from datetime import timedelta
 
 import pytest
 
 from functions.domain.drain_policy import OnDeadline
 from functions.domain.repair_policy import CONDITIONS_TAG, REPAIR_SILENT_TAG
-from functions.domain.resources import Condition, Pod
+from functions.domain.resources import Pod
 from functions.errors import RetryableError
-from tests.faults.driving import Drive, at
+from tests.faults.driving import at
+from tests.faults.unhealthy_workers import AT_ONCE, GPU, Faulty
 from tests.model.builders import NOW, ONE, SETTINGS, TARGET_GROUP, WORKERS, machine
 from tests.model.world import Crash
-from tests.model.worlds import CONTROL_PLANE, CONTROL_PLANES, a_cluster, let_go
+from tests.model.worlds import CONTROL_PLANE, let_go
 
-GPU = "AcceleratedHardwareReady"
-AT_ONCE = {f"regrow:condition:{GPU}": "after=0 reboot=300 replace"}
 LISTED = {CONDITIONS_TAG: GPU, REPAIR_SILENT_TAG: "reboot=420 replace"}
-BOOTS_IN = timedelta(seconds=100)
-
-
-class Faulty:
-    """A machine whose agent reports a fault. A reboot takes its time, and may end the fault."""
-
-    def __init__(self, tags=AT_ONCE, *, workers=5, one=ONE, reboot_helps=True, resets=False):
-        self.world = a_cluster(workers, volumes=False, control_planes=3)
-        for name in (WORKERS, CONTROL_PLANES):
-            self.world.groups[name] = replace(self.world.groups[name], tags=tags)
-        self.one, self.reboot_helps, self.resets = one, reboot_helps, resets
-        self.since: datetime | None = NOW
-        self.reboots, self.back_at = 0, None
-        self.settings = SETTINGS
-        self.seconds = {}
-        self.weather(self.world)
-
-    def weather(self, world):
-        if self.one not in world.nodes:
-            return
-        if (reboots := world.effects.count(("reboot", self.one))) > self.reboots:
-            self.reboots, self.back_at = reboots, world.now + BOOTS_IN
-        if self.back_at and world.now >= self.back_at:
-            self.back_at, self.since = None, None if self.reboot_helps else world.now
-            world.nodes[self.one] = replace(world.nodes[self.one], boot_id=f"boot-{self.reboots}")
-        if not self.back_at:
-            since = world.now if self.resets else self.since
-            status = "False" if self.since else "True"
-            fault = Condition(GPU, status, "NvidiaXID79Error", "", since, world.now)
-            world.nodes[self.one] = replace(world.nodes[self.one], conditions=(fault,))
-
-    def run(self, minutes):
-        world, end = self.world, self.world.now + timedelta(minutes=minutes)
-        drive = Drive(world, self.settings, next_sweep=world.now, weather=self.weather)
-        while world.now < end:
-            drive.step()
-            for what, _ in world.effects:
-                self.seconds.setdefault(what, (world.now - NOW).total_seconds())
-        assert world.violations == []
-        return [what for what, _ in world.effects]
-
-    @property
-    def alerts(self):
-        return [name.split()[0] for name, _ in self.world.alerts if name != "node-condition"]
 
 
 REBOOTED = ["cordon", "deregister", "evict pod", "evict pod", "reboot", "register", "restore"]

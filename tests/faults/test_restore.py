@@ -15,33 +15,21 @@ from functions.errors import RetryableError
 from infra.node.etcd_data.restore_record import FREEZING, RESTORED, RESTORING, STARTING
 from tests.faults.restores import (
     ASK,
-    FIFTH,
     FIRST,
-    FOURTH,
     MINUTE,
     SECOND,
+    SLOWLY,
     SNAPSHOT,
     SURVIVOR,
     THIRD,
     Cluster,
+    newest_snapshot,
+    two_survivors,
 )
 from tests.model.builders import ONE, TARGET_GROUP, WORKERS, machine
-from tests.model.disks import FIRST_CLUSTER, Data
+from tests.model.disks import FIRST_CLUSTER
 from tests.model.world import Call, Crash
 from tests.model.worlds import add_worker, listed_as, schedule
-
-SLOWLY = timedelta(seconds=12)
-
-
-def newest_snapshot(cluster: Cluster) -> Data:
-    _, key = cluster.world.snapshots[-1]
-    return cluster.world.disks.bucket[key].data
-
-
-def two_survivors(cluster: Cluster, *, behind: InstanceId = SECOND) -> Cluster:
-    cluster.lose(THIRD, FOURTH, FIFTH)
-    cluster.change_data(behind, behind=7)
-    return cluster
 
 
 @pytest.mark.parametrize(("count", "lost"), [(3, (FIRST, THIRD)), (1, (FIRST,))])

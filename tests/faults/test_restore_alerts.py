@@ -9,8 +9,8 @@ from functions.admin.commands import handle
 from functions.domain.policy import RestoreMode
 from functions.domain.resources import InstanceId, InstanceState
 from functions.errors import ConfigurationError
+from tests.faults.control_planes import FIRST, SECOND, THIRD, assert_whole, replacements
 from tests.faults.driving import run_for
-from tests.faults.test_control_planes import FIRST, SECOND, THIRD, assert_whole, replacements
 from tests.model.builders import SETTINGS
 from tests.model.fakes import desk_of
 from tests.model.world import Call, World

@@ -10,7 +10,7 @@ import pytest
 from functions.domain.resources import InstanceId
 from functions.domain.restore import Obstacle, Stage
 from functions.errors import RefusedError
-from tests.faults.protected import SAVE, Protected
+from tests.faults.protected import SAVE, Protected, obstacle, restore
 from tests.faults.restores import (
     ASK,
     FIFTH,
@@ -18,12 +18,12 @@ from tests.faults.restores import (
     FOURTH,
     MINUTE,
     SECOND,
+    SLOWLY,
     SURVIVOR,
     THIRD,
     Cluster,
+    newest_snapshot,
 )
-from tests.faults.test_protected_restore import obstacle, restore
-from tests.faults.test_restore import SLOWLY, newest_snapshot
 from tests.model.etcds import etcd_member
 from tests.model.worlds import listed_as
 

@@ -8,8 +8,17 @@ import pytest
 
 from functions.domain.resources import MODE_TAG, InstanceState
 from functions.domain.restore import Obstacle, Stage
-from tests.faults.restores import ASK, FIRST, MINUTE, SECOND, SURVIVOR, THIRD, Cluster
-from tests.faults.test_restore import SLOWLY, two_survivors
+from tests.faults.restores import (
+    ASK,
+    FIRST,
+    MINUTE,
+    SECOND,
+    SLOWLY,
+    SURVIVOR,
+    THIRD,
+    Cluster,
+    two_survivors,
+)
 from tests.model.worlds import CONTROL_PLANES
 
 

@@ -21,19 +21,10 @@ from functions.domain.restore import Stage
 from functions.errors import RegrowError, RetryableError
 from infra.node.etcd_data.restore_record import RESTORING
 from tests.faults.driving import one_pass
-from tests.faults.restores import ASK, FIFTH, FIRST, FOURTH, MINUTE, SECOND, THIRD, Cluster
+from tests.faults.restores import ASK, FIFTH, FIRST, FOURTH, MINUTE, READS, SECOND, THIRD, Cluster
 from tests.model.disks import FIRST_CLUSTER
 from tests.model.world import Call, Crash
 from tests.model.worlds import CONTROL_PLANES, listed_as
-
-# A fault at one of these calls leaves the world as a fault at the next call does.
-READS = frozenset({
-    "groups", "instances", "listed", "health", "records", "joins", "cases", "pauses", "restore",
-    "restore_request", "first_control_plane", "stored_snapshot", "snapshot_begun", "flag_set_at",
-    "lasting_snapshot",
-    "last_control_plane_pass", "failed_status_checks", "etcd", "node", "inspect", "history",
-    "membership", "restore_to_stop", "at_addresses",
-})  # fmt: skip
 
 
 def broken_hosts() -> Cluster:

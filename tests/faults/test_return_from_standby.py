@@ -10,8 +10,7 @@ from functions.domain.resources import Taint
 from functions.errors import RetryableError
 from tests.faults.operating import alerts_in_status, change_group, come_back_after
 from tests.faults.restores import MINUTE
-from tests.faults.test_zones import replaced_elsewhere
-from tests.faults.zones import A, B, ZonalCluster
+from tests.faults.zones import A, B, ZonalCluster, replaced_elsewhere, zone_returns
 from tests.model.builders import WORKERS
 
 
@@ -21,13 +20,6 @@ def group(cluster):
 
 def in_standby(cluster):
     return [one.id for one in group(cluster).members if one.in_standby]
-
-
-def zone_returns(cluster, minutes=15):
-    cluster.outage.end()
-    cluster.run(MINUTE)
-    cluster.drive.checks_leases = False
-    cluster.run(minutes * MINUTE)
 
 
 def test_an_autoscaler_that_always_takes_the_room_costs_one_worker_for_each_in_standby():

@@ -7,9 +7,10 @@ from datetime import timedelta
 
 import pytest
 
-from functions.domain.resources import OUTDATED_TAINT, UNSCHEDULABLE_TAINT, Pod, Taint, Toleration
-from tests.faults.test_reported_conditions import Faulty
-from tests.faults.test_waits_of_drains import alert_about_pods, seconds, with_pod
+from functions.domain.resources import UNSCHEDULABLE_TAINT, Pod, Toleration
+from tests.faults.drains import alert_about_pods, seconds, with_pod
+from tests.faults.renewals import renew
+from tests.faults.unhealthy_workers import Faulty
 from tests.model.builders import NOW, ONE
 from tests.model.worlds import interrupt, let_go, schedule
 
@@ -35,12 +36,6 @@ def keep_on_node(world, toleration=EVERY_TAINT):
 
 def evictions(world):
     return sum(what == "evict pod" and "operator" in uid for what, uid in world.effects)
-
-
-def renew(world, machine):
-    outdated = Taint(OUTDATED_TAINT, "PreferNoSchedule", "image")
-    world.nodes[machine] = replace(world.nodes[machine], taints=(outdated,))
-    let_go(world, machine)
 
 
 def maintain(world, machine):

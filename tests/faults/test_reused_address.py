@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
 
@@ -14,6 +13,7 @@ from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import JOINS_TAG, Condition, InstanceId, InstanceState, Role
 from functions.errors import RetryableError
 from tests.faults.driving import Drive, run_for
+from tests.faults.reused_address import keeping
 from tests.model import worlds
 from tests.model.builders import NOW, ONE, SETTINGS, TWO, WORKERS, instance, machine, node
 from tests.model.world import Call, World
@@ -245,16 +245,6 @@ def test_a_new_worker_joins_although_an_old_node_has_its_address(provider_id: st
     run_for(world, HOUR)
     assert is_in_service(world, new)
     assert [alert for alert, _ in world.alerts if alert.endswith(new)] == []
-
-
-def keeping(volumes: dict[str, str]) -> Callable[[World], None]:
-    """Return a `settle` function under which these volumes never detach."""
-
-    def settle(world: World) -> None:
-        worlds.settle(world)
-        world.attachments.update(volumes)
-
-    return settle
 
 
 def test_a_new_worker_joins_while_the_dead_one_before_it_waits_for_a_volume() -> None:

@@ -7,8 +7,8 @@ from datetime import timedelta
 import pytest
 
 from functions.errors import RetryableError
+from tests.faults.control_planes import expiring
 from tests.faults.restores import ASK, FIRST, MINUTE, SECOND, THIRD, Cluster
-from tests.faults.test_upkeep import expiring
 from tests.faults.zones import A, ZonalCluster
 
 

@@ -3,45 +3,24 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import timedelta
 
 import pytest
 
 from functions.domain.leases import unreachable_key
 from functions.domain.policy import Mode
-from functions.domain.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG
 from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import MODE_TAG, REGROW_ANNOTATIONS, Pod, Toleration
+from functions.domain.resources import MODE_TAG, REGROW_ANNOTATIONS, Toleration
 from functions.domain.silent_hosts import MOVE_PODS_TAG
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.decision import decide
-from tests.faults.driving import Drive, at, one_pass
+from tests.faults.driving import at, one_pass
+from tests.faults.unhealthy_workers import MINUTE, NO_REPAIR, SECOND, WEB, cut_off, started
 from tests.model.builders import CLUSTER, ONE, SETTINGS, TWO, WORKERS, machine, pause
 from tests.model.fakes import outside_of
 from tests.model.world import Crash
-from tests.model.worlds import CONTROL_PLANE, a_cluster, add_group, add_worker
+from tests.model.worlds import CONTROL_PLANE, add_group, add_worker
 
-SECOND = timedelta(seconds=1)
-MINUTE = 60 * SECOND
 UNREACHABLE = "node.kubernetes.io/unreachable"
-WEB = Pod("default", "web", "uid-of-web", finished=False, is_replica=True)
-NO_REPAIR = {REPAIR_SILENT_TAG: "none", REPAIR_IMPAIRED_TAG: "none"}
-
-
-def started(workers=4, *, pod=WEB, tags=NO_REPAIR, **policy):
-    """Return a cluster after a plain `regrow heal`, with the pod and a volume on ONE."""
-    world = a_cluster(workers, pods_each=0)
-    world.pods[pod] = ONE
-    world.groups[WORKERS] = replace(world.groups[WORKERS], tags=tags)
-    settings = replace(SETTINGS, policy=replace(SETTINGS.policy, **policy))
-    drive = Drive(world, settings, next_sweep=world.now, checks_leases=True)
-    drive.run(MINUTE)
-    return world, drive
-
-
-def cut_off(world, *machines):
-    world.silent |= dict.fromkeys(machines, world.now)
-    world.unreachable.update(machines)
 
 
 def has_moved(world):

@@ -14,11 +14,20 @@ import functions
 from functions.domain.resources import MODE_TAG, PAUSE_TAG
 from functions.domain.restore import Stage
 from functions.errors import RefusedError
+from tests.faults.control_planes import REPLACES, WAIT, change_member
 from tests.faults.driving import Drive
 from tests.faults.operating import change_group, come_back_after, command, outdate_control_planes
-from tests.faults.restores import ASK, FIFTH, FOURTH, MINUTE, SECOND, SURVIVOR, THIRD, Cluster
-from tests.faults.test_broken_control_plane import REPLACES, WAIT, change_member
-from tests.faults.test_restore import SLOWLY
+from tests.faults.restores import (
+    ASK,
+    FIFTH,
+    FOURTH,
+    MINUTE,
+    SECOND,
+    SLOWLY,
+    SURVIVOR,
+    THIRD,
+    Cluster,
+)
 from tests.model.builders import CLUSTER, pause
 from tests.model.worlds import CONTROL_PLANES, a_cluster, listed_as
 

@@ -6,7 +6,6 @@ It never does this to two workers of a small group at once, and never to a healt
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
 from itertools import pairwise, takewhile
@@ -24,130 +23,29 @@ from functions.domain.repair_policy import (
     RepairRecord,
 )
 from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import REGROW_ANNOTATIONS, Condition, InstanceId
+from functions.domain.resources import Condition
 from functions.errors import ConfigurationError, ConflictError, RegrowError, RetryableError
 from functions.sweep.sweep import run_sweep
 from tests.faults.driving import Drive, at, one_pass, run_for, run_to_end
+from tests.faults.unhealthy_workers import (
+    MINUTE,
+    READS,
+    STORIES,
+    TELLS,
+    a_pool,
+    a_reboot_mends_it,
+    a_restart_mends_it,
+    assert_replaced,
+    assert_same_machine,
+    assert_whole,
+    rungs,
+    to_the_end,
+    told,
+)
 from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, THREE, TWO, WORKERS, machine, pause
 from tests.model.fakes import outside_of
 from tests.model.world import Call, Crash, World
 from tests.model.worlds import a_cluster, add_group, add_worker, settle
-
-OF_ONE_FAILURE = ("sweep-stopped", "register-failed", "restart-denied")
-REPLACED = [f"replacing {ONE}", f"drain-timed-out {ONE}"]
-RUNGS = frozenset({"restart kubelet", "restart runtime", "reboot", "replace"})
-MINUTE = timedelta(minutes=1)
-# This is enough time for all repair steps, one failure and the replacement.
-TIME_ENOUGH = 18 * MINUTE
-
-
-def a_pool(workers: int = 3) -> World:
-    return a_cluster(workers, pods_each=1, volumes=False)
-
-
-def rungs(world: World, one: InstanceId = ONE) -> list[str]:
-    return [what for what, whom in world.effects if what in RUNGS and whom == one]
-
-
-def told(world: World) -> list[str]:
-    """Return the alerts, except those that a single failed call is enough to cause.
-
-    `assert_reboot_was_told` checks the alert about a reboot.
-    """
-    left_out = (*OF_ONE_FAILURE, "rebooting")
-    return [alert for alert, _ in world.alerts if not any(part in alert for part in left_out)]
-
-
-def assert_reboot_was_told(world: World) -> None:
-    if "reboot" in rungs(world):
-        assert f"Rebooting {ONE}" in dict(world.alerts_in_words)
-
-
-def assert_whole(world: World, workers: int = 3) -> None:
-    """Assert that the desired number of workers is in service and Ready.
-
-    Also assert that no work is in progress, and that nothing forbidden was done.
-    """
-    assert world.violations == []
-    assert (world.cases, world.places) == ({}, {})
-    members = world.groups[WORKERS].members
-    assert len(members) == workers
-    assert all(member.in_service for member in members)
-    ours = {member.id for member in members}
-    assert {node.name for node in world.nodes.values() if not node.control_plane} == ours
-    assert all(node.ready and not node.unschedulable for node in world.nodes.values())
-    assert not ours & set(world.silent)
-    assert len(world.pods) == workers
-    assert set(world.pods.values()) <= set(world.nodes)
-    assert not any(record.is_open for record in world.joins.values())
-    assert {one for one, _ in world.targets} >= ours
-    assert set(Counter(rungs(world)).values()) <= {1, 2}
-    assert rungs(world).count("replace") <= 1
-
-
-def assert_same_machine(world: World) -> None:
-    """Assert that repair steps short of a replacement were enough, and left no marks on ONE."""
-    assert_whole(world)
-    assert world.member(ONE)
-    assert REGROW_ANNOTATIONS.isdisjoint(world.nodes[ONE].annotations)
-    assert {effect for effect in world.effects if effect[0] not in RUNGS} == set()
-    assert "replace" not in rungs(world)
-    assert told(world) == []
-    assert_reboot_was_told(world)
-
-
-def assert_replaced(world: World) -> None:
-    assert_whole(world)
-    assert world.member(ONE) is None
-    assert ONE not in world.nodes
-    assert rungs(world).count("replace") == 1
-    assert sorted(set(told(world))) == sorted(REPLACED)
-    assert_reboot_was_told(world)
-    harm = [
-        effect for effect in world.effects if effect[0] in ("fence", "delete node", "complete hook")
-    ]
-    assert [effect for effect in harm if ONE in effect[1]] == [
-        ("complete hook", ONE), ("fence", f"uid-of-{ONE}"), ("delete node", f"uid-of-{ONE}"),
-    ]  # fmt: skip
-
-
-def to_the_end(world: World, duration: timedelta = TIME_ENOUGH) -> None:
-    run_for(world, duration)
-    run_to_end(world)
-
-
-def a_restart_mends_it(world: World) -> None:
-    world.silent[ONE], world.mended_by[ONE] = world.now, RepairAction.RESTART
-    to_the_end(world)
-    assert_same_machine(world)
-
-
-def a_reboot_mends_it(world: World) -> None:
-    world.silent[ONE], world.mended_by[ONE] = world.now, RepairAction.REBOOT
-    to_the_end(world)
-    assert_same_machine(world)
-
-
-def nothing_mends_it(world: World) -> None:
-    world.silent[ONE] = world.now
-    to_the_end(world)
-    assert_replaced(world)
-
-
-def its_host_dies(world: World) -> None:
-    """Fail the host. EC2 still reports `running`, and the status checks fail a minute later."""
-    world.silent[ONE], world.impaired[ONE] = world.now, world.now + MINUTE
-    to_the_end(world)
-    assert_replaced(world)
-
-
-def it_comes_back_by_itself(world: World) -> None:
-    """Let the kubelet recover by itself, after a failed restart and before the reboot."""
-    world.silent[ONE] = world.now
-    run_for(world, timedelta(seconds=200))
-    world.mends_at[ONE] = world.now
-    to_the_end(world, 3 * MINUTE)
-    assert_same_machine(world)
 
 
 def test_a_node_condition_that_the_groups_tag_names_starts_the_repair_steps() -> None:
@@ -162,28 +60,6 @@ def test_a_node_condition_that_the_groups_tag_names_starts_the_repair_steps() ->
     assert rungs(world) == ["reboot", "replace"], "a restart could not be had"
     assert ONE not in world.nodes
     assert world.violations == []
-
-
-STORIES: dict[str, Callable[[World], None]] = {
-    "a restart repairs it": a_restart_mends_it,
-    "a reboot repairs it": a_reboot_mends_it,
-    "nothing repairs it": nothing_mends_it,
-    "its host dies": its_host_dies,
-    "it comes back by itself": it_comes_back_by_itself,
-}
-READS = frozenset({
-    "groups", "instances", "instance", "all_scheduled_events", "spot_interruptions", "nodes",
-    "node",
-    "pods_on",
-    "static_pods", "attachments_of", "health", "targets", "cases", "records", "joins", "pauses",
-    "load_instance_state",
-    "stored_snapshot", "last_control_plane_pass", "lease_renewals", "lease_renewed_at",
-    "lasting_snapshot",
-    "repair_records",
-    "breakers", "failed_status_checks",
-    "is_refreshing", "failed_ebs_checks", "etcd", "admission",
-    "snapshot_begun", "flag_set_at", "own_hooks", "first_seen",
-})  # fmt: skip
 
 
 def points() -> list[tuple[str, Call]]:
@@ -219,7 +95,6 @@ def rung_of(name: str, calls: list[Call]) -> tuple[str, ...]:
     return (name, *near) if near else ()
 
 
-TELLS = frozenset({"acquire_once", "send"})
 FOUND = points()
 POINTS = [(name, call.number) for name, call in FOUND if call.method not in TELLS]
 WRITES = [(name, call.number) for name, call in FOUND if call.method not in READS | TELLS]

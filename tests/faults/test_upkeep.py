@@ -1,13 +1,12 @@
 """Regrow renews certificates and frees space in etcd, on one control plane at a time."""
 
 from dataclasses import replace
-from datetime import timedelta
 
 import pytest
 
-from functions.domain.upkeep import YEAR
 from functions.errors import ConfigurationError, RetryableError
 from regrow.texts import certificates_text, status_text
+from tests.faults.control_planes import DAY, expiring
 from tests.faults.driving import at
 from tests.faults.operating import alerts_in_status, change_group, come_back_after, command
 from tests.faults.protected import HEAL, Protected, installed
@@ -23,16 +22,7 @@ from tests.faults.restores import (
 )
 from tests.model.world import Crash
 
-DAY = timedelta(days=1)
 RENEW = "renew-certificates"
-
-
-def expiring(cluster, days):
-    world = cluster.world
-    for member in world.etcd.values():
-        world.upkeep.issued_at[member.name] = world.now - YEAR + days * DAY
-    world.upkeep.stored = None
-    return cluster
 
 
 def tasks(cluster):

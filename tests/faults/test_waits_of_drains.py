@@ -9,7 +9,6 @@ import pytest
 
 from functions.domain.drain_policy import OnDeadline, PodRule
 from functions.domain.repair_policy import REPAIR_SILENT_TAG
-from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import (
     CONTROL_PLANE_LABEL,
     Condition,
@@ -19,35 +18,11 @@ from functions.domain.resources import (
     Toleration,
 )
 from functions.errors import ConfigurationError
-from tests.faults.driving import Drive
-from tests.model.builders import NOW, ONE, SETTINGS, TARGET_GROUP, WORKERS
-from tests.model.worlds import CONTROL_PLANE, a_cluster, interrupt, let_go, schedule
+from tests.faults.drains import alert_about_pods, seconds, with_pod
+from tests.model.builders import NOW, ONE, TARGET_GROUP, WORKERS
+from tests.model.worlds import CONTROL_PLANE, interrupt, let_go, schedule
 
 KEPT = {"opt_out_annotation": "regrow.dev/do-not-evict=true"}
-
-
-def with_pod(workers=3, **fields):
-    world = a_cluster(workers, pods_each=0, volumes=False)
-    world.pods[replace(Pod("default", "web", "uid-of-web", False, owner="rs"), **fields)] = ONE
-    return world
-
-
-def seconds(world, minutes, weather=lambda _: None, **drain):
-    """Let time pass, and return the second in which each kind of effect first happened."""
-    policy = replace(SETTINGS.policy, drain=replace(SETTINGS.drain, **drain))
-    drive = Drive(world, replace(SETTINGS, policy=policy), next_sweep=NOW, weather=weather)
-    world.passes.append(ReconcileRequest(ONE, "an event", notice=world.interrupted.get(ONE)))
-    first: dict[str, float] = {}
-    while world.now < NOW + timedelta(minutes=minutes):
-        drive.step()
-        for what, _ in world.effects:
-            first.setdefault(what, (world.now - NOW).total_seconds())
-    assert world.violations == []
-    return first
-
-
-def alert_about_pods(world):
-    return dict(world.alerts).get(f"drain-timed-out {ONE}")
 
 
 def test_a_dead_host_is_released_without_a_wait_for_budgets_or_requests_and_without_advice():

@@ -17,21 +17,21 @@ from tests.faults.operating import alerts_in_status, change_group, command
 from tests.faults.renewals import IMAGE, OLD
 from tests.faults.restores import MINUTE
 from tests.faults.simulations import ZONES, acts
-from tests.faults.zones import A, B, C, ZonalCluster, end_shifts_of_others, shift_of_another
+from tests.faults.zones import (
+    A,
+    B,
+    C,
+    ZonalCluster,
+    end_shifts_of_others,
+    replaced_elsewhere,
+    shift_of_another,
+)
 from tests.model.builders import CLUSTER, WORKERS, pause
 from tests.model.world import Crash
 from tests.model.worlds import CONTROL_PLANES, leave_group
 
 SECOND = timedelta(seconds=1)
 EVEN = {A: 2, B: 2, C: 2}
-
-
-def replaced_elsewhere(workers=6, **changes):
-    cluster = ZonalCluster(workers)
-    change_group(cluster, WORKERS, **changes)
-    dark = cluster.darken(A)
-    cluster.run_until(lambda: len(cluster.serving()) == workers)
-    return cluster, dark
 
 
 def avoided(cluster, group=WORKERS):

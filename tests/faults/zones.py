@@ -11,6 +11,7 @@ from functions.domain.resources import InstanceId, InstanceState, Pod
 from functions.domain.zones import ShiftKind, ZonalShift
 from functions.settings import Settings
 from tests.faults.driving import Drive
+from tests.faults.operating import change_group
 from tests.faults.restores import MINUTE, Cluster
 from tests.faults.simulations import ZONES, readiness
 from tests.model.builders import SETTINGS, WORKERS, machine
@@ -132,3 +133,18 @@ class ZonalCluster(Cluster):
             and not (group.suspended_processes or world.cases)
             and not any(node.unschedulable or node.annotations for node in world.nodes.values())
         )
+
+
+def replaced_elsewhere(workers=6, **changes):
+    cluster = ZonalCluster(workers)
+    change_group(cluster, WORKERS, **changes)
+    dark = cluster.darken(A)
+    cluster.run_until(lambda: len(cluster.serving()) == workers)
+    return cluster, dark
+
+
+def zone_returns(cluster, minutes=15):
+    cluster.outage.end()
+    cluster.run(MINUTE)
+    cluster.drive.checks_leases = False
+    cluster.run(minutes * MINUTE)

@@ -1,8 +1,8 @@
 """Regrow heals groups that the played Cluster Autoscaler resizes, with the manual's recipe."""
 
 from tests.light.autoscaling import autoscaler, let_it_resize
+from tests.light.databases import DATABASE
 from tests.light.looking import objects, ready, until
-from tests.light.test_world import DATABASE
 
 ONE_FOR_EACH_WORKER = """
 apiVersion: apps/v1

@@ -18,23 +18,9 @@ from lab.light.servers import Ports
 from lab.light.volumes import ZONE
 from lab.light.world import LightWorld
 from lab.paths import WorldError, is_up
+from tests.light.databases import DATABASE
 from tests.light.looking import condition, objects, ready, until
 
-DATABASE = """
-apiVersion: apps/v1
-kind: StatefulSet
-metadata: {name: db}
-spec:
-  replicas: 1
-  selector: {matchLabels: {app: db}}
-  template:
-    metadata: {labels: {app: db}}
-    spec:
-      containers: [{name: db, image: db, volumeMounts: [{name: data, mountPath: /data}]}]
-  volumeClaimTemplates:
-    - metadata: {name: data}
-      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
-"""
 on_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has all of 127.0.0.0/8")
 
 

@@ -19,8 +19,8 @@ from regrow.existing.api_server import refuse_users_own_way
 from regrow.existing.cluster import ApiServer
 from regrow.existing.connecting import connect_cluster
 from regrow.installation import Account, Target
+from tests.regrow.empty_account import REGION, account, join_all
 from tests.regrow.kubernetes_server import API, AUTHORITY, CLUSTER_INFO, VERSION
-from tests.regrow.test_without_installation import REGION, account, join_all
 
 __all__ = ["account"]
 ROOT_CA = "/api/v1/namespaces/kube-public/configmaps/kube-root-ca.crt"

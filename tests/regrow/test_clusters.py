@@ -12,8 +12,7 @@ from click.testing import CliRunner
 from regrow.basics.errors import NO_REGION
 from regrow.cli import main
 from tests.integration.functions.answering import Server, answer_json, answering
-from tests.regrow.test_other_clusters import functions_left, install_functions
-from tests.regrow.test_without_installation import account
+from tests.regrow.empty_account import account, functions_left, install_functions
 
 __all__ = ["account"]
 EXAMPLE = Path(__file__).parents[2] / "infra" / "cluster" / "example.toml"

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-import boto3
 import pytest
 
+from tests.regrow.empty_account import (
+    account,
+    functions_left,
+    install_functions,
+    join_all,
+    tag_group,
+)
 from tests.regrow.kubernetes_server import API, AUTHORITY
-from tests.regrow.test_other_clusters import functions_left, install_functions
-from tests.regrow.test_without_installation import REGION, account, join_all
 
 __all__ = ["account"]
 
@@ -16,15 +20,6 @@ __all__ = ["account"]
 def installed(account):
     install_functions("prod", REGROW_API_SERVER=API, REGROW_API_CA=AUTHORITY)
     return account
-
-
-def tag_group(**joins):
-    """Put Regrow's tags on one group. No Node belongs to the group, as if it had no machines."""
-    tags = {"regrow:cluster": "prod", "regrow:role": "worker", **joins}
-    group = {"ResourceId": "web", "ResourceType": "auto-scaling-group", "PropagateAtLaunch": False}
-    boto3.client("autoscaling", REGION).create_or_update_tags(
-        Tags=[{**group, "Key": key, "Value": value} for key, value in tags.items()]
-    )
 
 
 def test_its_tags_are_removed_too(installed):

@@ -32,9 +32,7 @@ from tests.model.worlds import (
     name_after_address,
     take_over,
 )
-from tests.regrow.test_empty_groups import tag_group
-from tests.regrow.test_other_clusters import install_functions
-from tests.regrow.test_without_installation import account
+from tests.regrow.empty_account import account, install_functions, tag_group
 
 __all__ = ["account"]
 

@@ -4,9 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from tests.regrow.empty_account import (
+    account,
+    functions_left,
+    give_to_regrow,
+    install_functions,
+    join_all,
+)
 from tests.regrow.kubernetes_server import API, AUTHORITY
-from tests.regrow.test_other_clusters import functions_left, give_to_regrow, install_functions
-from tests.regrow.test_without_installation import account, join_all
 
 __all__ = ["account"]
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.regrow.test_without_installation import account, join_all
+from tests.regrow.empty_account import account, join_all
 
 __all__ = ["account"]
 

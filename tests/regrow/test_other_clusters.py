@@ -3,48 +3,28 @@
 from __future__ import annotations
 
 import io
-import json
 import re
 import shlex
-import zipfile
 
 import boto3
 import pytest
 
+from tests.regrow.empty_account import (
+    NOW,
+    REGION,
+    account,
+    functions_left,
+    give_to_regrow,
+    install_functions,
+    join_all,
+)
 from tests.regrow.kubernetes_server import API, AUTHORITY
-from tests.regrow.test_without_installation import NOW, REGION, account, join_all
 from tests.released.account import ANSWERED
 from tests.released.terminal import on_each_call
 
 __all__ = ["account"]
 OTHER = "https://10.9.9.9:6443"
 OTHERS_AUTHORITY = "T1RIRVI="
-
-
-def install_functions(cluster, **settings):
-    """Create Regrow's functions for a cluster, with these settings."""
-    iam, functions = boto3.client("iam", REGION), boto3.client("lambda", REGION)
-    trusted = {"Service": "lambda.amazonaws.com"}
-    statement = {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": trusted}
-    policy = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
-    role = iam.create_role(RoleName=f"regrow-{cluster}", AssumeRolePolicyDocument=policy)
-    code = io.BytesIO()
-    with zipfile.ZipFile(code, "w") as archive:
-        archive.writestr("app.py", "")
-    for name in ("drill", "read"):
-        functions.create_function(
-            FunctionName=f"regrow-{cluster}-{name}",
-            Runtime="python3.13",
-            Role=role["Role"]["Arn"],
-            Handler="app.read",
-            Code={"ZipFile": code.getvalue()},
-            Environment={"Variables": settings},
-        )
-
-
-def functions_left():
-    listed = boto3.client("lambda", REGION).list_functions()["Functions"]
-    return sorted(function["FunctionName"] for function in listed)
 
 
 @pytest.mark.parametrize(
@@ -112,18 +92,6 @@ def test_another_region_is_not_mistaken_for_a_cluster_without_machines(account):
     result = account.run("uninstall", "--yes", region="eu-west-1")
     assert result.exit_code == 3, result.output
     assert "EC2 knows no machine of prod in eu-west-1" in result.output
-
-
-def give_to_regrow(group, **tags):
-    tags = {"cluster": "prod", "role": "worker", "joins": "by-itself", **tags}
-    of_group = {
-        "ResourceId": group,
-        "ResourceType": "auto-scaling-group",
-        "PropagateAtLaunch": False,
-    }
-    boto3.client("autoscaling", REGION).create_or_update_tags(
-        Tags=[{**of_group, "Key": f"regrow:{key}", "Value": value} for key, value in tags.items()]
-    )
 
 
 def only_join(account, group):

@@ -9,8 +9,8 @@ import pytest
 from moto.ec2.exceptions import EC2ClientError
 from moto.ec2.responses.launch_templates import LaunchTemplates
 
-from tests.regrow.test_without_installation import REGION, Account, join_all
-from tests.regrow.test_without_installation import account as account
+from tests.regrow.empty_account import REGION, Account, join_all
+from tests.regrow.empty_account import account as account
 
 
 def outdated_by(account: Account) -> dict[str, tuple[bool | None, str | None]]:

@@ -8,31 +8,23 @@ from dataclasses import replace
 import boto3
 import pytest
 from click.testing import CliRunner
-from moto.core.responses import ActionResult
-from moto.ssm.responses import SimpleSystemManagerResponse
 
 from functions.domain.resources import CLUSTER_TAG, ROLE_TAG
 from regrow.errors import UserMustActError
-from regrow.existing.connecting import connect_cluster
 from regrow.existing.control_plane_checks import checks, profiles_of, refuse_other_kinds
 from regrow.existing.control_plane_programs import await_agents, program_removals
 from regrow.existing.control_plane_roles import roles_of
 from regrow.existing.eks import EksCluster
-from regrow.installation import Account, Target
+from tests.regrow.empty_account import REGION, account, install_functions, join_all
+from tests.regrow.kubeadm_cluster import KUBEADM, connected
+from tests.regrow.kubeadm_cluster import agents as agents
 from tests.regrow.kubernetes_server import VERSION
-from tests.regrow.test_other_clusters import install_functions
-from tests.regrow.test_without_installation import REGION, account, join_all
 
 __all__ = ["account"]
-KUBEADM = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config"
 
 
 def configure(account, etcd="local: {}"):
     account.objects.replaced[KUBEADM] = {"data": {"ClusterConfiguration": f"etcd: {{{etcd}}}"}}
-
-
-def connected():
-    return connect_cluster(Target(Account(REGION), None, "table"))
 
 
 def refusal(account):
@@ -116,21 +108,6 @@ def test_a_joining_control_plane_does_not_make_its_group_one_of_workers(account)
         ]
     )
     assert [group.name for group in connected().groups] == ["web"]
-
-
-@pytest.fixture
-def agents(monkeypatch):
-    """Return the list of machines whose agent is connected. moto knows no agents."""
-    listed: list[str] = []
-
-    def describe(_):
-        found = [{"InstanceId": one, "PingStatus": "Online"} for one in listed]
-        return ActionResult({"InstanceInformationList": found})
-
-    monkeypatch.setattr(
-        SimpleSystemManagerResponse, "describe_instance_information", describe, raising=False
-    )
-    return listed
 
 
 def found(result):

@@ -11,8 +11,8 @@ from kubernetes import client
 from regrow.existing.control_plane_checks import checks, profiles_of, secrets_note
 from tests.integration.functions.answering import answer_json, answering
 from tests.integration.functions.kubernetes_objects import status
-from tests.regrow.test_protect_refusals import KUBEADM, agents, connected
-from tests.regrow.test_without_installation import account, join_all
+from tests.regrow.empty_account import account, join_all
+from tests.regrow.kubeadm_cluster import KUBEADM, agents, connected
 
 __all__ = ["account", "agents"]
 pytestmark = pytest.mark.usefixtures("agents")

@@ -5,8 +5,7 @@ from datetime import timedelta
 
 import pytest
 
-from tests.faults.restores import ASK
-from tests.faults.test_rehearsals import HOUR, running, skip
+from tests.faults.restores import ASK, HOUR, running, skip
 from tests.regrow.installed import invoked, run, serve
 
 

@@ -6,9 +6,8 @@ import pytest
 
 from regrow.existing.secure_joins import without_node
 from tests.model.builders import ONE, THREE, TWO, group, instance, member, node
+from tests.regrow.empty_account import account, give_to_regrow, install_functions, join_all
 from tests.regrow.kubernetes_server import API, AUTHORITY, VERSION
-from tests.regrow.test_other_clusters import give_to_regrow, install_functions
-from tests.regrow.test_without_installation import account, join_all
 
 __all__ = ["account"]
 

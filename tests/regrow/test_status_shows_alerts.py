@@ -16,7 +16,7 @@ from functions.renewal.requests import request_renewal
 from regrow.texts import machine_text, status_text
 from regrow.texts.output import show
 from tests.faults.driving import Drive
-from tests.faults.test_flapping import flap, not_ready
+from tests.faults.unhealthy_workers import flap, not_ready
 from tests.model.builders import NOW, ONE, SETTINGS, TWO, WORKERS, machine, pause
 from tests.model.etcds import etcd_member
 from tests.model.fakes import desk_of, outside_of

@@ -4,99 +4,14 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Iterator
-from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from pathlib import Path
 
 import boto3
 import pytest
-from click.testing import CliRunner, Result
-from moto import mock_aws
-from moto.autoscaling.responses import AutoScalingResponse
-from moto.core import DEFAULT_ACCOUNT_ID
-from moto.core.responses import ActionResult
-from moto.ec2.models import ec2_backends
 
-from regrow.cli import main
-from tests.regrow.kubernetes_server import Objects, kubernetes_server
-
-REGION = "us-east-1"
-NOW = datetime.now(UTC)
-
-
-@dataclass
-class Account:
-    objects: Objects
-    groups: dict[str, list[str]]
-    instances: dict[str, dict[str, object]]
-
-    def run(self, *arguments: str, region: str = REGION) -> Result:
-        return CliRunner().invoke(main, [*arguments, "--region", region])
-
-    def terminate(self, instance: str) -> None:
-        boto3.client("ec2", REGION).terminate_instances(InstanceIds=[instance])
-
-
-@pytest.fixture
-def account(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Account]:
-    """Yield an account with two groups without Regrow's tags, and a control plane in no group."""
-    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "config"))
-    monkeypatch.setenv("AWS_ACCESS_KEY_ID", "testing")
-    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "testing")
-    monkeypatch.setenv("MOTO_EC2_LOAD_DEFAULT_AMIS", "false")
-    # moto does not implement instance refreshes.
-    monkeypatch.setattr(
-        AutoScalingResponse,
-        "describe_instance_refreshes",
-        lambda _: ActionResult({"InstanceRefreshes": []}),
-        raising=False,
-    )
-    with mock_aws():
-        ec2, autoscaling = boto3.client("ec2", REGION), boto3.client("autoscaling", REGION)
-        subnet = ec2.describe_subnets()["Subnets"][0]["SubnetId"]
-        image = "ami-0123456789abcdef0"
-        ec2.create_launch_template(
-            LaunchTemplateName="workers",
-            LaunchTemplateData={"ImageId": image, "InstanceType": "t3.medium"},
-        )
-        for name, count in (("batch", 2), ("web", 3)):
-            autoscaling.create_auto_scaling_group(
-                AutoScalingGroupName=name,
-                MinSize=0,
-                MaxSize=9,
-                DesiredCapacity=count,
-                VPCZoneIdentifier=subnet,
-                LaunchTemplate={"LaunchTemplateName": "workers", "Version": "$Latest"},
-            )
-        ec2.run_instances(ImageId=image, MinCount=1, MaxCount=1, SubnetId=subnet)
-        for instance in ec2_backends[DEFAULT_ACCOUNT_ID][REGION].all_instances():
-            instance.launch_time = (NOW - timedelta(days=30)).strftime("%Y-%m-%dT%H:%M:%S.000Z")
-        described = autoscaling.describe_auto_scaling_groups()["AutoScalingGroups"]
-        groups = {
-            group["AutoScalingGroupName"]: [each["InstanceId"] for each in group["Instances"]]
-            for group in described
-        }
-        instances = {
-            each["InstanceId"]: each
-            for reservation in ec2.describe_instances()["Reservations"]
-            for each in reservation["Instances"]
-        }
-        objects = Objects()
-        with kubernetes_server(objects, tmp_path / "config"):
-            yield Account(objects, groups, instances)
-        assert objects.writes == []
-
-
-def join_all(account: Account, silent: str = "") -> None:
-    in_groups = {machine for members in account.groups.values() for machine in members}
-    for machine, instance in account.instances.items():
-        account.objects.add_node(
-            instance,
-            NOW,
-            silent_for=timedelta(minutes=12 if machine == silent else 0),
-            control_plane=machine not in in_groups,
-        )
+from tests.regrow.empty_account import NOW, REGION, Account, join_all
+from tests.regrow.empty_account import account as account
 
 
 def test_a_healthy_cluster_that_regrow_does_not_know_is_healthy(account: Account) -> None:

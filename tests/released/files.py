@@ -6,6 +6,7 @@ import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
+from importlib import import_module
 from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -67,10 +68,10 @@ def terraform() -> Json:
 
 def monitoring() -> Json:
     """Return the template of alarms and dashboard, which the deployment makes from the limits."""
-    from regrow.deploy.monitoring.limits import read_limits
-    from regrow.deploy.monitoring.template import template
-
-    return dict(json.loads(template(read_limits(), cluster="drill", topic_arn=TOPIC)))
+    home = "regrow.deploy" if Path("regrow/deploy").is_dir() else "infra"
+    limits = import_module(f"{home}.monitoring.limits").read_limits()
+    template = import_module(f"{home}.monitoring.template").template
+    return dict(json.loads(template(limits, cluster="drill", topic_arn=TOPIC)))
 
 
 def interface_of(template: Json) -> Json:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import importlib.util
 import re
 import shlex
-from pathlib import Path
 
 import botocore.session
 import click
@@ -15,16 +14,8 @@ from botocore import xform_name
 from lab.bench.__main__ import _parser as bench_parser
 from lab.drills import existing_kinds, kinds
 from regrow.cli import main
+from tests.unit.manual import CHECKOUT, PAGES, arguments_in_manual, commands, prose
 
-CHECKOUT = Path(__file__).parents[2]
-PAGES = sorted(
-    [
-        *CHECKOUT.glob("*.md"),
-        *(CHECKOUT / "docs").rglob("*.md"),
-        *(CHECKOUT / "events").glob("*.md"),
-        *(CHECKOUT / "lab" / "bench").glob("*.md"),
-    ]
-)
 SOURCES = sorted(
     source for folder in ("functions", "regrow") for source in (CHECKOUT / folder).rglob("*.py")
 )
@@ -38,10 +29,6 @@ AWS_CLI_OPTIONS = {"query", "output", "max-items", "cli-binary-format"}
 
 def relative(page):
     return str(page.relative_to(CHECKOUT))
-
-
-def prose(page):
-    return re.sub(r"```.*?```", "", page.read_text(), flags=re.DOTALL)
 
 
 def anchors(page):
@@ -97,23 +84,6 @@ def test_every_setting_tag_and_annotation_is_in_the_code():
     named = {name for page in PAGES for name in NAME.findall(page.read_text())}
     assert {"REGROW_MODE", "regrow:mode", "regrow.dev/pause-until"} <= named
     assert {name for name in named if name not in code} == set()
-
-
-def commands(page, program="regrow"):
-    """Return each command line of this program, from code blocks and from sentences."""
-    joined = page.read_text().replace("\\\n", " ")
-    blocks = re.findall(r"```.*?\n(.*?)```", joined, re.DOTALL)
-    lines = [line for block in blocks for line in block.splitlines()]
-    lines += re.findall(r"`([^`\n]+)`", prose(page))
-    lines = [line.strip().removeprefix(".venv/bin/") for line in lines]
-    return [line for line in lines if re.match(rf"{program} [a-z-]", line)]
-
-
-def arguments_in_manual(program):
-    """Return the arguments of each different command line of this program, from all pages."""
-    lines = {line for page in PAGES for line in commands(page, program)}
-    assert lines, program
-    return [shlex.split(line.removeprefix(program), comments=True) for line in sorted(lines)]
 
 
 @pytest.mark.parametrize("page", [*PAGES, *SOURCES], ids=relative)

@@ -5,38 +5,22 @@ from __future__ import annotations
 import base64
 import re
 from pathlib import Path
-from typing import Any
 
 import pytest
 from click.testing import CliRunner
 
-from regrow.aws import image_features
 from regrow.basics.errors import DeploymentError
 from regrow.cli import main
 from regrow.cluster.create.checking import check
 from regrow.cluster.create.creating import make_stacks
 from regrow.cluster.create.warnings import ebs_key_warnings
-from regrow.cluster.file.cluster_spec import ClusterSpec
 from tests.integration.deploy.comparing import compared
 from tests.integration.deploy.conftest import Site, World
-from tests.integration.deploy.test_create import described, stacks
-from tests.unit.deploy.test_network_pods import OF_FLANNEL, workload
+from tests.integration.deploy.created import MANIFEST, described, stacks, tag_as_new, with_network
+from tests.unit.deploy.manifests import OF_FLANNEL, workload
 
 STOCK_IMAGE = "ami-12c6146b"
 """One of the images that moto has in every region."""
-MANIFEST = "apiVersion: v1\nkind: Namespace\nmetadata: {name: a}\n"
-
-
-def with_network(site: Site, name: str, cidr: str = "10.244.0.0/16", **more: Any) -> ClusterSpec:
-    file = site.checkout / "network.yaml"
-    file.write_text(MANIFEST)
-    network = {"name": "calico", "cidr": cidr, "path": str(file)}
-    return described(site, name, pod_network=network, workers={"worker": {}}, **more)
-
-
-def tag_as_new(site: Site) -> None:
-    tags = [{"Key": key, "Value": value} for key, value in image_features.TAGS.items()]
-    site.client("ec2").create_tags(Resources=[site.image()], Tags=tags)
 
 
 def boot_options(site: Site, cluster: str) -> list[str]:

@@ -18,7 +18,7 @@ from regrow.cluster.create.creating import make_stacks
 from regrow.cluster.file.cluster_spec import parse_spec
 from tests.integration.deploy.computer import computer, copy_of_regrow
 from tests.integration.deploy.recorded import recorded
-from tests.integration.deploy.test_plans import DEPLOY, INSTALL, User
+from tests.integration.deploy.user import DEPLOY, INSTALL, User
 
 pytestmark = pytest.mark.before_release
 BOUNDARY = "arn:aws:iam::123456789012:policy/boundary"

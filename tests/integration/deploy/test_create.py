@@ -18,72 +18,26 @@ from regrow.aws.template_files import NETWORK, WORKERS
 from regrow.aws.zones import choose_zones
 from regrow.basics.changes import NOTHING_TO_CHANGE
 from regrow.basics.errors import DeploymentError
-from regrow.basics.progress import Progress
 from regrow.cluster.create.checking import check
-from regrow.cluster.create.creating import Created, create, make_stacks, table
+from regrow.cluster.create.creating import make_stacks, table
 from regrow.cluster.create.given_subnets import vpc_of
 from regrow.cluster.create.planned_stacks import network_stack
 from regrow.cluster.create.previewing import Preview, as_text
 from regrow.cluster.create.removing import remove
-from regrow.cluster.file.cluster_spec import ClusterSpec, parse_spec
+from regrow.cluster.file.cluster_spec import ClusterSpec
 from regrow.cluster.images.checks import image_of
 from tests.integration.deploy.comparing import compared
 from tests.integration.deploy.conftest import Site, World
+from tests.integration.deploy.created import (
+    SPOT,
+    Told,
+    capacity,
+    described,
+    functions,
+    made,
+    stacks,
+)
 from tests.lab.cloud.machines.rig import eventually
-
-SPOT = {"count": 1, "on_demand_percent": 0, "instance_types": ["m5.large", "m5a.large"]}
-
-
-class Told(Progress):
-    """Records the progress lines that the operator would read."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.lines: list[str] = []
-
-    def say(self, text: str) -> None:
-        self.lines.append(text)
-
-
-def described(site: Site, name: str, **more: Any) -> ClusterSpec:
-    return parse_spec(
-        {"name": name, "image": site.image(), "workers": {"worker": {}, "batch": SPOT}, **more}
-    )
-
-
-def made(site: Site, description: ClusterSpec, progress: Progress | None = None) -> Created:
-    build = site.build / description.name
-    return create(
-        description,
-        session=site.session,
-        source=site.checkout,
-        build=build,
-        progress=progress or Told(),
-    )
-
-
-def stacks(site: Site, cluster: str) -> dict[str, str]:
-    found = site.client("cloudformation").describe_stacks()["Stacks"]
-    begin = f"regrow-{cluster}-"
-    return {
-        one["StackName"].removeprefix(begin): one["StackStatus"]
-        for one in found
-        if one["StackName"].startswith(begin)
-    }
-
-
-def functions(site: Site, cluster: str) -> dict[str, Any]:
-    found = site.client("lambda").list_functions()["Functions"]
-    return {
-        one["FunctionName"]: one
-        for one in found
-        if one["FunctionName"].startswith(f"regrow-{cluster}-")
-    }
-
-
-def capacity(site: Site, group: str) -> int:
-    found = site.client("autoscaling").describe_auto_scaling_groups(AutoScalingGroupNames=[group])
-    return int(found["AutoScalingGroups"][0]["DesiredCapacity"])
 
 
 class Watching(Told):

@@ -14,7 +14,7 @@ from regrow.basics.version import DOWNGRADE_VARIABLE, VERSION_VARIABLE, version_
 from regrow.cluster.create.removing import worker_stacks
 from regrow.deploy.deploying import deploy
 from regrow.deploy.previous import read_previous
-from tests.integration.deploy.test_create import described, made
+from tests.integration.deploy.created import described, made
 
 NEWER = "999.0.0"
 

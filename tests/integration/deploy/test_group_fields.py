@@ -14,7 +14,7 @@ from regrow.cluster.create.creating import allow_scaling, make_stacks
 from regrow.cluster.file.cluster_spec import ClusterSpec, parse_spec
 from tests.integration.deploy.comparing import compared
 from tests.integration.deploy.conftest import Site, World
-from tests.integration.deploy.test_create import capacity, described
+from tests.integration.deploy.created import capacity, described
 
 TAG = "k8s.io/cluster-autoscaler/"
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.integration.deploy.conftest import World
-from tests.integration.deploy.test_create import Told, capacity, described, functions, made, stacks
+from tests.integration.deploy.created import Told, capacity, described, functions, made, stacks
 
 READS = ("Describe", "Get", "List", "RunInstances")
 """`check` calls RunInstances only as a dry run."""

@@ -23,7 +23,7 @@ from regrow.cluster.workloads import issuer
 from regrow.cluster.workloads.identity import make_roles
 from tests.integration.deploy.comparing import compared
 from tests.integration.deploy.conftest import Site, World
-from tests.lab.cloud.access.test_pod_roles import PUBLIC
+from tests.lab.cloud.access.account import PUBLIC
 
 NAME = "regrow-lost-remediator"
 PARAMETERS = {"ClusterName": "lost", "AlarmEmail": "ops@example.org"}

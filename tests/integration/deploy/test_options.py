@@ -9,7 +9,7 @@ from regrow.aws.image_features import TAGS
 from regrow.cluster.create.creating import make_stacks
 from regrow.cluster.file.cluster_spec import parse_spec
 from regrow.upgrade.launch_templates import LaunchTemplates
-from tests.integration.deploy.test_add_ons import tag_as_new
+from tests.integration.deploy.created import tag_as_new
 
 RELEASED = checkout_of("80c4c5e1")
 MAKE = """import boto3

@@ -11,7 +11,6 @@ import tomllib
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 
 import boto3
 import pytest
@@ -22,36 +21,13 @@ from regrow.aws import image_features
 from regrow.aws.stack import tag_list
 from regrow.aws.template_files import INFRA
 from regrow.basics.version import RELEASE
-from tests.integration.deploy.computer import Computer, computer, copy_of_regrow
+from tests.integration.deploy.computer import computer, copy_of_regrow
 from tests.integration.deploy.history import commit_at
-from tests.integration.deploy.recorded import Recorded, planned, recorded
+from tests.integration.deploy.recorded import recorded
+from tests.integration.deploy.user import DEPLOY, INSTALL, User
 from tests.released.installing import SECURE_TEMPLATE
 
-INSTALL = "install --subnet-ids none"
-DEPLOY = "deploy -c released"
 HEALERS_ROLE = "/apis/rbac.authorization.k8s.io/v1/clusterroles/regrow:remediate"
-
-
-@dataclass(frozen=True)
-class User:
-    world: Recorded
-    computer: Computer
-    folder: Path
-
-    def runs_as_planned(self, line: str, exit_code: int = 0) -> str:
-        """Return the text of the plan, if the command keeps to it and needs no second run."""
-        self.world.changed()
-        plan = self.computer.plan(line)
-        assert self.world.changed() == set(), "a dry run changes nothing"
-        self.computer.run(f"{line} --yes", exit_code)
-        assert self.world.changed() == planned(plan) != set()
-        again = self.computer.run(line, exit_code)
-        assert "There is nothing to change." in again.stderr
-        assert self.world.changed() == set()
-        return str(plan["plan"])
-
-    def code(self) -> set[str]:
-        return {function["CodeSha256"] for function in self.world.functions().values()}
 
 
 @pytest.fixture(scope="module")

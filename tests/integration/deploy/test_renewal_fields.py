@@ -12,7 +12,7 @@ from regrow.basics.errors import DeploymentError
 from regrow.cluster.file.cluster_spec import parse_spec
 from tests.integration.deploy.comparing import compared
 from tests.integration.deploy.conftest import World
-from tests.integration.deploy.test_create import described, made
+from tests.integration.deploy.created import described, made
 
 
 @pytest.mark.parametrize(

@@ -16,8 +16,7 @@ from regrow.cluster.create.creating import make_stacks
 from regrow.cluster.create.room import refuse_full_subnets, refuse_zones_without_type
 from regrow.deploy.deploying import deploy
 from tests.integration.deploy.conftest import site_at
-from tests.integration.deploy.test_add_ons import tag_as_new, with_network
-from tests.integration.deploy.test_create import Told, described
+from tests.integration.deploy.created import Told, described, tag_as_new, with_network
 from tests.lab.cloud.machines.rig import QUICK, ListedMachines
 
 

@@ -15,7 +15,7 @@ from regrow.deploy.monitoring.template import alarm_name
 from tests.integration.deploy.computer import computer, copy_of_regrow
 from tests.integration.deploy.history import commit_at
 from tests.integration.deploy.recorded import recorded
-from tests.integration.deploy.test_plans import INSTALL, User
+from tests.integration.deploy.user import INSTALL, User
 
 
 @pytest.fixture(scope="module")

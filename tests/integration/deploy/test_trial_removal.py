@@ -22,7 +22,7 @@ from regrow.trial.cluster import NotTriedError, TrialCluster
 from regrow.trial.plan import NEEDS
 from regrow.trial.remover import Remover, handler
 from regrow.trial.stacks import TEMPLATE, existing_trials, tag_the_rest
-from tests.integration.deploy.test_create import described, made
+from tests.integration.deploy.created import described, made
 from tests.lab.cloud.machines.rig import eventually
 
 TRIAL = "trial-00c0ffee"

@@ -17,7 +17,7 @@ from functions.domain.resources import InstanceId, Transition
 from functions.errors import PermanentError, RetryableError
 from tests.integration.functions.answering import Server
 from tests.integration.functions.surroundings import Clients, a_group, queue_urls, received
-from tests.integration.functions.test_app import Account, account, api_server, batch
+from tests.integration.functions.whole_app import Account, account, api_server, batch
 from tests.model.builders import ONE, THREE, TWO, WORKERS
 
 __all__ = ["account", "api_server"]

@@ -6,7 +6,7 @@ This covers leases, status checks, reboots, replacements and the stored state.
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import timedelta
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
@@ -14,8 +14,6 @@ import pytest
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.clients.ec2 import Ec2Client
-from functions.clients.kubernetes import KubernetesClient
-from functions.clients.kubernetes_api import Credentials
 from functions.clients.table.state_store import REPAIR_RECORDS_KEPT, StateStore
 from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.facts import Absent
@@ -29,29 +27,18 @@ from functions.domain.repair_policy import (
 )
 from functions.domain.resources import Condition, InstanceId, Node
 from functions.errors import RegrowError, RetryableError
-from tests.integration.functions.answering import Answer, Server, answer_json, answering
+from tests.integration.functions.answering import Answer, answer_json, answering
+from tests.integration.functions.aws_errors import client, ec2_error, query_error
+from tests.integration.functions.kubernetes_answers import RENEWED, RENEWED_AT, kubernetes, leases
 from tests.integration.functions.kubernetes_objects import node_json, not_found, status
 from tests.integration.functions.surroundings import Clients, a_group
-from tests.integration.functions.test_aws_errors import client, ec2_error, query_error
 from tests.model.builders import CLUSTER, NOW, ONE, THREE, TWO, WORKERS, machine
 
-RENEWED = "2026-11-21T12:00:00.123456Z"
 BEGAN = "2026-11-21T12:00:00Z"
-RENEWED_AT = datetime(2026, 11, 21, 12, 0, 0, 123456, tzinfo=UTC)
-
-
-def kubernetes(server: Server, page_size: int = 500) -> KubernetesClient:
-    return KubernetesClient(lambda: Credentials(server.url, b"", b"", b""), page_size=page_size)
 
 
 def lease(name: str, spec: object = None) -> dict[str, Any]:
     return {"metadata": {"name": name, "namespace": "kube-node-lease"}, "spec": spec}
-
-
-def leases(*items: dict[str, Any], more: str = "") -> Answer:
-    return answer_json(
-        {"kind": "LeaseList", "metadata": {"continue": more} if more else {}, "items": list(items)}
-    )
 
 
 def test_the_last_sign_of_life_of_a_kubelet_is_the_renewal_of_its_lease() -> None:

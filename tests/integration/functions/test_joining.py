@@ -14,7 +14,7 @@ from functions.clients.join_functions import JoinFunctionsClient
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.ports import JoinResult as Told
 from tests.integration.functions.answering import Answer, answer_json, answering
-from tests.integration.functions.test_aws_errors import client, json_error
+from tests.integration.functions.aws_errors import client, json_error
 from tests.model.builders import ONE
 from tests.unit.functions.join.mint.mint_world import MintWorld
 

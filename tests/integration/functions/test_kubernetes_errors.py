@@ -5,12 +5,10 @@ Any other failure counts as no answer, even if it looks similar.
 
 from __future__ import annotations
 
-import json
 import logging
 import socket
 import traceback
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from threading import Thread
 
 import pytest
@@ -23,6 +21,10 @@ from functions.domain.facts import Absent
 from functions.domain.resources import Node
 from functions.errors import ConfigurationError, ConflictError, RetryableError
 from tests.integration.functions.answering import Answer, answer_json, answering, closed_port
+from tests.integration.functions.kubernetes_answers import (
+    answer_with_a_node,
+    answering_once_a_connection,
+)
 from tests.integration.functions.kubernetes_objects import node_json, not_found, status
 from tests.model.builders import NOW, ONE, node, pod
 
@@ -230,38 +232,6 @@ def test_a_connection_that_closes_during_the_answer_is_retryable() -> None:
         with pytest.raises(RetryableError, match="the connection broke"):
             edge(f"http://127.0.0.1:{listening.getsockname()[1]}").node(ONE)
         thread.join()
-
-
-def answer_with_a_node(connection: socket.socket) -> bool:
-    """Answer a request with a Node. Return whether the client has sent a request."""
-    asked, body = connection.recv(10_000), json.dumps(node_json()).encode()
-    connection.sendall(
-        b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body) if asked else b""
-    )
-    return bool(asked)
-
-
-@contextmanager
-def answering_once_a_connection() -> Iterator[str]:
-    """Serve only one request on each connection, and yield the URL.
-
-    This imitates API servers behind a load balancer that die right after they have answered. Their
-    connections stay open but silent.
-    """
-    kept: list[socket.socket] = []
-
-    def serve() -> None:
-        while not kept or answer_with_a_node(kept[-1]):
-            kept.append(listening.accept()[0])
-
-    with socket.create_server(("127.0.0.1", 0)) as listening:
-        thread = Thread(target=serve)
-        thread.start()
-        yield f"http://127.0.0.1:{listening.getsockname()[1]}"
-        socket.create_connection(listening.getsockname()).close()
-        thread.join()
-    for connection in kept:
-        connection.close()
 
 
 def test_an_idle_or_failed_connection_is_not_used_again() -> None:

@@ -14,8 +14,8 @@ from functions.domain.circuit_breaker import CircuitBreaker
 from functions.domain.renewal import Attempt, Evicted, Renewal, RenewalRequest, Stage
 from functions.domain.resources import Taint
 from tests.integration.functions.answering import answer_json, answering
+from tests.integration.functions.kubernetes_answers import edge, pods
 from tests.integration.functions.kubernetes_objects import node_json
-from tests.integration.functions.test_static_pods import edge, pods
 from tests.model.builders import NOW, ONE, THREE, TWO, WORKERS, node
 
 LATER = NOW + timedelta(minutes=1)

@@ -33,9 +33,8 @@ from functions.domain.snapshots import PassedOver
 from functions.domain.upkeep import YEAR, Certificate, DatabaseSize, Outcome, Report, Task, Upkeep
 from functions.errors import ConfigurationError, ConflictError, PermanentError, RetryableError
 from tests.integration.functions.answering import answering
-from tests.integration.functions.surroundings import a_group
-from tests.integration.functions.test_aws_errors import client, json_error
-from tests.integration.functions.test_commands import (
+from tests.integration.functions.aws_errors import client, json_error
+from tests.integration.functions.run_command import (
     ARN,
     COMMAND,
     SENT,
@@ -43,6 +42,7 @@ from tests.integration.functions.test_commands import (
     ended,
     machine_answering,
 )
+from tests.integration.functions.surroundings import a_group
 from tests.model.builders import NOW, ONE, TWO, machine
 from tests.model.restores import SNAPSHOT, VERSIONS, A, B, a_restore
 

@@ -13,9 +13,9 @@ from functions.domain.requests import ALL_LEASES, ReconcileRequest
 from functions.domain.resources import Toleration
 from functions.domain.silent_hosts import Probe
 from tests.integration.functions.answering import answer_json, answering, closed_port
+from tests.integration.functions.kubernetes_answers import RENEWED, RENEWED_AT, kubernetes, leases
 from tests.integration.functions.kubernetes_objects import not_found
 from tests.integration.functions.surroundings import a_table, queue_urls, received
-from tests.integration.functions.test_health_checks import RENEWED, RENEWED_AT, kubernetes, leases
 from tests.model.builders import NOW, ONE, TWO
 
 HERE = "127.0.0.1"

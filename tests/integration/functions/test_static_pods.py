@@ -7,22 +7,15 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from functions.clients.kubernetes import KubernetesClient
-from functions.clients.kubernetes_api import Credentials
 from functions.domain.etcd import StaticPod
 from functions.errors import RetryableError
-from tests.integration.functions.answering import Answer, Server, answer_json, answering
+from tests.integration.functions.answering import answering
+from tests.integration.functions.kubernetes_answers import edge, pods
 from tests.integration.functions.kubernetes_objects import status
 from tests.model.builders import ONE, THREE, TWO
 
 MIRROR = {"kubernetes.io/config.mirror": "5f0c"}
 URL = {"kubeadm.kubernetes.io/etcd.advertise-client-urls": "https://10.77.1.1:2379"}
-
-
-def pods(*items: dict[str, Any], more: str = "") -> Answer:
-    return answer_json(
-        {"kind": "PodList", "metadata": {"continue": more} if more else {}, "items": list(items)}
-    )
 
 
 def pod_json(
@@ -50,10 +43,6 @@ def pod_json(
         "spec": spec,
         "status": status,
     }
-
-
-def edge(server: Server) -> KubernetesClient:
-    return KubernetesClient(lambda: Credentials(server.url, b"", b"", b""))
 
 
 def test_only_mirror_pods_of_control_planes_are_read_page_by_page() -> None:

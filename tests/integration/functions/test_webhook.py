@@ -11,7 +11,7 @@ from functions.clients.webhook import post
 from functions.errors import PermanentError, RetryableError
 from functions.events.slack import slack_messages
 from tests.integration.functions.answering import Answer, answering, closed_port
-from tests.integration.functions.test_kubernetes_errors import answering_once_a_connection
+from tests.integration.functions.kubernetes_answers import answering_once_a_connection
 
 
 def notification(message: str, subject: str | None = "i-1 is replaced") -> dict[str, object]:

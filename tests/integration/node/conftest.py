@@ -16,9 +16,9 @@ from lab.building import build
 from lab.progress import Progress
 from tests.integration.deploy.plain_aws import plain_aws
 from tests.integration.node.etcd_members import write_pki
+from tests.integration.node.metadata_service import Service
 from tests.integration.node.plain_machine import PlainMachine, etcd_image, plain_cluster
 from tests.integration.node.restoring import Plane
-from tests.integration.node.test_metadata import Service
 from tests.lab.local.control_plane import ControlPlane, control_plane
 
 

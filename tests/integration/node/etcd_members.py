@@ -26,7 +26,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from infra.node.base.failures import NodeError
 from infra.node.etcd_data.etcd_members import Etcd
 from lab.light.servers import free_ports
-from tests.unit.test_docs import CHECKOUT, commands
+from tests.unit.manual import CHECKOUT, commands
 
 HOST = "127.0.0.1"
 UP_WITHIN_S = 300.0

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import base64
-import json
 import stat
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -16,18 +14,19 @@ from infra.node.base.aws import Api
 from infra.node.base.failures import AwsError, NodeError, UnreachableError
 from infra.node.base.machine import Image, Machine
 from infra.node.base.metadata import Identity
-from infra.node.base.signing import Credentials
 from infra.node.configuration import Bundle
 from infra.node.joining.init_cluster import claim_init
 from infra.node.joining.join import LONGEST_PAUSE_S, Kubeadm, wait_for_bundle, worker
 from tests.integration.deploy.plain_aws import plain_aws
 from tests.integration.functions.answering import Answer, answer_json, answering
-
-CREDENTIALS = Credentials("AKIDEXAMPLE", "secret", "session")
-TOKEN = "abcdef.0123456789abcdef"
-AUTHORITY = base64.b64encode(
-    b"-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----\n"
-).decode()
+from tests.integration.node.machine_calls import (
+    AUTHORITY,
+    CREDENTIALS,
+    TOKEN,
+    Pauses,
+    bundle_for,
+    nothing,
+)
 
 
 @pytest.fixture(scope="module")
@@ -159,37 +158,6 @@ def machine_of(cluster: str) -> Machine:
         cluster,
         "10.77.0.10:6443",
     )
-
-
-def bundle_for(machine: Machine, *, token: str = TOKEN, **changed: str) -> str:
-    content = {
-        "cluster": machine.cluster,
-        "node_name": machine.node_name,
-        "server": "https://10.77.0.10:6443",
-    }
-    return json.dumps({**content, "ca_data": AUTHORITY, "token": token, **changed})
-
-
-class Pauses:
-    """A fake clock that advances only when `sleep` is called. Each call runs the next event."""
-
-    def __init__(self, *events: Callable[[], object]) -> None:
-        self.now_s = 0.0
-        self.waits = 0
-        self._events = events
-
-    def clock(self) -> float:
-        return self.now_s
-
-    def sleep(self, seconds: float) -> None:
-        self.now_s += seconds
-        if self.waits < len(self._events):
-            self._events[self.waits]()
-        self.waits += 1
-
-
-def nothing() -> None:
-    """Do nothing during a wait."""
 
 
 def test_a_worker_waits_until_its_bundle_is_there(

@@ -25,7 +25,7 @@ from infra.node.configuration import Bundle
 from infra.node.joining.init_cluster import claim, claim_init, go_into_service
 from infra.node.joining.join import GIVE_UP_AFTER_S, ControlPlaneKubeadm, control_plane
 from tests.integration.deploy.plain_aws import plain_aws
-from tests.integration.node.test_calls import CREDENTIALS, TOKEN, Pauses, bundle_for, nothing
+from tests.integration.node.machine_calls import CREDENTIALS, TOKEN, Pauses, bundle_for, nothing
 
 KEY, RENEWED = "0123456789abcdef" * 4, "f" * 64
 HOOK_REFUSAL = (

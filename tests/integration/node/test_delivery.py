@@ -29,7 +29,7 @@ from tests.integration.node.plain_machine import (
     plain_cluster,
     programs_of_the_lab,
 )
-from tests.unit.node.test_images import interpreter
+from tests.unit.node.interpreters import interpreter
 
 IMAGE = "registry.k8s.io/etcd:1"
 UNUSED_PLUGINS = ("grpc.v1.cri", "cri.v1.runtime", "internal.v1.opt")

@@ -10,7 +10,7 @@ import pytest
 
 from lab.building import build
 from lab.progress import Progress
-from tests.unit.test_docs import arguments_in_manual
+from tests.unit.manual import arguments_in_manual
 
 PROGRAMS = build.build(Progress(io.StringIO()))
 NAMES_IN_MANUAL = {"kubectl": "kubectl", "kubeadm": "kubeadm", "etcdutl": "etcdutl", "etcdctl": "e"}

@@ -20,7 +20,7 @@ from infra.node.agent.services import ServiceState
 from lab.building import build
 from lab.progress import Progress
 from tests.lab.local.etcd_processes import HOST, Process, Processes, etcd_cluster, until
-from tests.unit.functions.domain.test_quorum import MOST_OTHERS_UNHEALTHY
+from tests.unit.functions.domain.tables import MOST_OTHERS_UNHEALTHY
 
 ROWS = [
     (voters, victim, others)

@@ -36,9 +36,9 @@ from lab.building.modules import SOURCES
 from lab.drills.csrs import a_key, block, client_csr, dns, ip, serving_csr, signed, spec
 from lab.progress import Progress
 from tests.model.builders import ONE
+from tests.unit.functions.join.approve.client_requests import CONVICTING, DENIED, EVIL
 from tests.unit.functions.join.approve.cluster import ADDRESS, PRIVATE_NAME, a_machine
-from tests.unit.functions.join.approve.test_client_requests import CONVICTING, DENIED, EVIL
-from tests.unit.functions.join.approve.test_serving_requests import (
+from tests.unit.functions.join.approve.serving_requests import (
     GOOD,
     STRANGE_FORMS,
     STRANGE_NAMES,

@@ -148,3 +148,10 @@ def test_a_passed_test_is_repeated_only_after_a_failed_teardown(tmp_path, second
     for _ in range(2):
         done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True)
     assert repeated in done.stdout
+
+
+def test_no_module_imports_a_module_of_tests() -> None:
+    """A pass of a drill does not depend on other tests, so it would miss their changes."""
+    search = ["git", "grep", "-lE", r"^(from tests[a-z0-9_.]*(\.| import )|    )test_\w+(,| )"]
+    found = subprocess.run(search, cwd=CHECKOUT, capture_output=True, text=True, check=False)
+    assert (found.stdout, found.stderr) == ("", "")

@@ -18,7 +18,7 @@ from regrow.cluster.add_ons.applying import Applier, planned_changes
 from regrow.cluster.add_ons.manifests import load
 from regrow.cluster.add_ons.refusals import API_S, MISSING_S, patience_s
 from regrow.cluster.file.add_ons import Source
-from tests.unit.deploy.test_cluster_rights import DONE, FAILED, NOT_DELIVERED, ONE, TWO
+from tests.unit.deploy.invocations import DONE, FAILED, NOT_DELIVERED, ONE, TWO
 
 INVALID = 'The Service "web" is invalid: spec.ports: Required value'
 NO_KIND = (

@@ -17,26 +17,7 @@ import pytest
 
 from regrow.aws.template_files import CLUSTER, resources
 from regrow.deploy.cluster_roles import apply_roles
-
-ONE, TWO = "i-00000000000000001", "i-00000000000000002"
-DONE = {
-    "Status": "Success",
-    "StatusDetails": "Success",
-    "ResponseCode": 0,
-    "StandardErrorContent": "",
-}
-DONE["StandardOutputContent"] = "role/a created\nrole/b unchanged\nrole/c unchanged\n"
-FAILED = DONE | {
-    "Status": "Failed",
-    "StatusDetails": "Failed",
-    "ResponseCode": 1,
-    "StandardErrorContent": "no API",
-}
-NOT_DELIVERED = FAILED | {
-    "Status": "TimedOut",
-    "StatusDetails": "DeliveryTimedOut",
-    "ResponseCode": -1,
-}
+from tests.unit.deploy.invocations import DONE, FAILED, NOT_DELIVERED, ONE, TWO
 
 
 @dataclass

@@ -8,7 +8,7 @@ from infra.node.upkeep.tasks import TASKS
 from regrow.aws.template_files import REMEDIATOR, resources
 from regrow.deploy.control_plane_stacks import control_planes_template, programs_template
 from regrow.deploy.packaging.machine_programs import programs_hash
-from tests.unit.deploy.test_function_rights import who_may
+from tests.unit.deploy.roles import who_may
 
 
 def test_the_programs_fit_into_a_template_without_a_bucket() -> None:

@@ -3,30 +3,23 @@
 from __future__ import annotations
 
 from fnmatch import fnmatchcase
-from typing import Any
 
 import pytest
 
 from regrow.aws.template_files import REMEDIATOR, resources
-from tests.unit.deploy.roles import ROLES, named, shared_policies
+from tests.unit.deploy.roles import (
+    OF_LAMBDA,
+    ROLES,
+    actions,
+    named,
+    statements,
+    who_may,
+)
 
 
 def arn_of(service: str) -> str:
     """Return the ARN prefix of a service in the form that the templates use."""
     return f"arn:${{AWS::Partition}}:{service}:${{AWS::Region}}:${{AWS::AccountId}}"
-
-
-def statements(role: str) -> list[dict[str, Any]]:
-    """Return the statements of a role's inline policies and of the policies that name the role."""
-    own = resources(REMEDIATOR)[role]["Properties"]["Policies"]
-    documents = [policy["PolicyDocument"] for policy in (*own, *shared_policies(role))]
-    return [statement for document in documents for statement in document["Statement"]]
-
-
-def actions(role: str) -> set[str]:
-    """Return the actions that a role is allowed."""
-    granted = (statement for statement in statements(role) if statement["Effect"] == "Allow")
-    return {action for statement in granted for action in named(statement, "Action")}
 
 
 def test_topics_and_rules_of_this_account_may_send_to_the_inbox() -> None:
@@ -83,10 +76,6 @@ def test_remediate_may_not_terminate_while_regrow_only_observes() -> None:
     assert "RemediateRole" in policy["Properties"]["Roles"]
     assert is_denied("ec2:TerminateInstances")
     assert not is_denied("ec2:DescribeInstances")
-
-
-def who_may(action: str) -> set[str]:
-    return {role for role in ROLES if action in actions(role)}
 
 
 @pytest.mark.parametrize(
@@ -278,20 +267,6 @@ def test_roles_may_change_only_suspension_tags_and_only_on_groups_of_the_cluster
                 "aws:TagKeys": ["regrow:launch-suspended-until", "regrow:launch-suspended-because"]
             },
         }
-
-
-OF_LAMBDA = {
-    *("logs:CreateLogGroup", "logs:CreateLogStream", "logs:PutLogEvents"),
-    *("ec2:CreateNetworkInterface", "ec2:DescribeNetworkInterfaces", "ec2:DescribeSubnets"),
-    *(
-        "ec2:DeleteNetworkInterface",
-        "ec2:AssignPrivateIpAddresses",
-        "ec2:UnassignPrivateIpAddresses",
-    ),
-    *("sqs:ReceiveMessage", "sqs:DeleteMessage", "sqs:GetQueueAttributes"),
-}
-"""Lambda itself uses these actions under a function's role, for logs, VPC interfaces and polling.
-"""
 
 
 @pytest.mark.parametrize("role", sorted(ROLES - {"IntakeRole", "WebhookRole"}))

@@ -10,13 +10,7 @@ from regrow.basics.errors import DeploymentError
 from regrow.cluster.add_ons.manifests import Manifest
 from regrow.cluster.add_ons.network_pods import container_images, refuse_untolerated_taints
 from regrow.cluster.file.add_ons import Source
-
-OF_FLANNEL = "{operator: Exists, effect: NoSchedule}"
-
-
-def workload(pod: str, kind: str = "DaemonSet") -> str:
-    top = f"apiVersion: apps/v1, kind: {kind}, metadata: {{name: a}}"
-    return f"{{{top}, spec: {{template: {{spec: {{{pod}}}}}}}}}"
+from tests.unit.deploy.manifests import OF_FLANNEL, workload
 
 
 def manifest(*documents: str) -> Manifest:

@@ -87,7 +87,7 @@ from tests.model.builders import (
 )
 from tests.model.builders import silent as silent_worker
 from tests.model.etcds import etcd_member, unstarted
-from tests.unit.functions.test_control_plane_plan import (
+from tests.unit.functions.control_plane_plans import (
     ADMITTED,
     AHEAD,
     API,

@@ -76,7 +76,7 @@ from tests.model.builders import (
     silent,
 )
 from tests.model.etcds import etcd_member
-from tests.unit.functions.domain.test_health import ANY
+from tests.unit.functions.domain.tables import ANY
 
 DEAD = instance(ONE, InstanceState.TERMINATED)
 CONTROL_PLANES = "drill-control-plane"

@@ -64,7 +64,7 @@ from tests.model.builders import (
     silent,
 )
 from tests.model.changes import FactsChanges
-from tests.unit.functions.domain.test_health import ANY
+from tests.unit.functions.domain.tables import ANY
 
 REPAIR = SETTINGS.policy.repair
 

@@ -11,7 +11,8 @@ from typing import Any
 import pytest
 
 from infra.node.base.failures import NodeError
-from infra.node.etcd_data.etcd_members import Etcd, Member, Membership, Status, refusal
+from infra.node.etcd_data.etcd_members import Etcd, Member, Status, refusal
+from tests.unit.node.members import ASKED, DOWN, UP, VICTIM, cluster, member
 
 # For each number of voters, this gives how many others may be unhealthy when a dead voter is
 # removed. It is the column "Use" of the quorum table. That column combines etcd's rule for the
@@ -19,33 +20,10 @@ from infra.node.etcd_data.etcd_members import Etcd, Member, Membership, Status, 
 OTHERS_UNHEALTHY_AT_MOST = {1: -1, 2: -1, 3: 0, 4: 0, 5: 1, 6: 1, 7: 2}
 # A member that answers can also vote for its removal, but it does not help the remaining voters.
 ANSWERING_AT_MOST = {1: -1, 2: 0, 3: 0, 4: 1, 5: 1, 6: 2, 7: 2}
-VICTIM, ASKED = "f0", "a0"
-UP, DOWN = (
-    Status(leader=ASKED, raft_index=9, version="3.6.8"),
-    Status(error="context deadline exceeded"),
-)
-
-
-def member(
-    id_: str, status: Status = UP, *, learner: bool = False, name: str | None = None
-) -> Member:
-    named = f"i-{id_}" if name is None else name
-    return Member(
-        id_,
-        named,
-        (f"https://10.0.0.{int(id_, 16)}:2380",),
-        (f"https://{id_}:2379",),
-        learner,
-        status,
-    )
 
 
 def url(one: Member) -> str:
     return one.peer_urls[0]
-
-
-def cluster(*members: Member, alarms: tuple[tuple[str, str], ...] = ()) -> Membership:
-    return Membership("c1", ASKED, members, alarms)
 
 
 @pytest.mark.parametrize(

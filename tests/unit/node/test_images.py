@@ -6,8 +6,6 @@ That ranges from Python 3.9 (Amazon Linux 2023) to 3.13 (Debian 13).
 from __future__ import annotations
 
 import ast
-import os
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -15,6 +13,7 @@ import pytest
 
 from infra.node.base import machine
 from lab.paths import CHECKOUT
+from tests.unit.node.interpreters import interpreter
 
 NODE = CHECKOUT / "infra/node"
 MODULES = [
@@ -25,16 +24,6 @@ IMPORTING = (
     "import importlib, sys; sys.path[0] = sys.argv[1]; [importlib.import_module(name) for name "
     "in sys.argv[2:]]"
 )
-
-
-def interpreter(version: str) -> str | None:
-    """Return the path of a Python interpreter of this version from pyenv or /usr/bin, or None."""
-    pyenv = Path(os.environ.get("PYENV_ROOT") or Path.home() / ".pyenv")
-    there = [
-        *map(str, pyenv.glob(f"versions/{version}.*/bin/python{version}")),
-        f"/usr/bin/python{version}",
-    ]
-    return next(filter(shutil.which, there), None)
 
 
 @pytest.mark.parametrize("version", ["3.9", "3.10", "3.12", "3.13"])

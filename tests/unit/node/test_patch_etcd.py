@@ -10,7 +10,7 @@ import pytest
 from infra.node.base.failures import NodeError
 from infra.node.etcd_data.etcd_members import Etcd, Membership, Status
 from infra.node.patch_etcd import PATCHED, Patch
-from tests.unit.node.test_etcd_members import ASKED, DOWN, UP, cluster, member
+from tests.unit.node.members import ASKED, DOWN, UP, cluster, member
 
 OLD = "spec:\n  containers:\n  - name: etcd\n    image: mirror.test:5000/etcd:3.6.8-0\n"
 NEW = OLD.replace("3.6.8", PATCHED)

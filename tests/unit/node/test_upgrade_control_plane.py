@@ -14,7 +14,7 @@ from infra.node.image.packages import Package, Packages
 from infra.node.image.prepare_image import System, Versions
 from infra.node.image.rpm import RpmPackages
 from infra.node.upgrade_control_plane import Upgrade, kubeadm_alone
-from tests.unit.node.test_etcd_members import DOWN, cluster, member
+from tests.unit.node.members import DOWN, cluster, member
 
 OLD, NEW = "1.36.8", "1.37.3"
 UBUNTU = System("ubuntu", "noble", "amd64")

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 import boto3
 from botocore.config import Config
 from botocore.exceptions import ClientError
+from joserfc import jwk
 
 from lab.cloud.functions.deployed import Deployed
 from lab.cloud.functions.variables import variables
@@ -147,3 +148,7 @@ def outcome(client: Any, operation: str, **arguments: Any) -> str:
 
 def instance_arn(instance_id: str) -> str:
     return f"arn:aws:ec2:{REGION}:{ACCOUNT}:instance/{instance_id}"
+
+
+KEY, OTHER_KEY = jwk.RSAKey.generate_key(2048), jwk.RSAKey.generate_key(2048)
+PUBLIC = KEY.as_pem(private=False)

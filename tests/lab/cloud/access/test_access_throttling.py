@@ -15,8 +15,8 @@ from functions.errors import RetryableError
 from lab.cloud.access.gate import THROTTLING_PATH
 from lab.cloud.delays import Delays
 from tests.lab.cloud.access.account import Account, outcome
+from tests.lab.cloud.access.client_calls import MASTERS
 from tests.lab.cloud.access.conftest import MACHINES_STAY
-from tests.lab.cloud.access.test_access_clients import MASTERS
 
 
 @pytest.fixture(scope="module")

@@ -4,7 +4,7 @@ import time
 
 import boto3
 import pytest
-from joserfc import jwk, jwt
+from joserfc import jwt
 
 from lab.drills.recipes import blocks
 from regrow.aws import image_features
@@ -17,10 +17,8 @@ from regrow.cluster.file.cluster_spec import parse_spec
 from regrow.cluster.workloads import issuer
 from regrow.cluster.workloads.identity import make_roles
 from tests.integration.deploy.comparing import compared
-from tests.lab.cloud.access.account import CLUSTER, IMAGE, outcome
+from tests.lab.cloud.access.account import CLUSTER, IMAGE, KEY, OTHER_KEY, PUBLIC, outcome
 
-KEY, OTHER_KEY = jwk.RSAKey.generate_key(2048), jwk.RSAKey.generate_key(2048)
-PUBLIC = KEY.as_pem(private=False)
 ADMIN = "arn:aws:iam::aws:policy/AdministratorAccess"
 EBS = "arn:aws:iam::aws:policy/AmazonEBSCSIDriverPolicyV2"
 

@@ -25,7 +25,7 @@ from infra.node.base.signing import Credentials
 from lab.cloud.access import trail
 from lab.pages.rights import of_roles
 from tests.lab.cloud.access.account import CLUSTER, Account
-from tests.lab.cloud.access.test_access_clients import (
+from tests.lab.cloud.access.client_calls import (
     CALLS,
     FUNCTIONS,
     MASTERS,
@@ -35,7 +35,7 @@ from tests.lab.cloud.access.test_access_clients import (
 )
 from tests.lab.cloud.commands.played import PlayedAgent
 from tests.lab.cloud.machines.rig import eventually
-from tests.unit.deploy.test_function_rights import OF_LAMBDA
+from tests.unit.deploy.roles import OF_LAMBDA
 
 __all__ = ["_published"]
 CLASSIC = "classic"

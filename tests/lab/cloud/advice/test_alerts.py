@@ -24,9 +24,8 @@ from regrow.deploy.alert_targets import unconfirmed
 from regrow.deploy.packaging.chalice_project import Network
 from regrow.existing.kubelet_port import missing_rules
 from tests.lab.cloud.advice.shell import follow, paste
-from tests.lab.cloud.machines.fleet import Fleet
+from tests.lab.cloud.machines.fleet import RETAIN, Fleet
 from tests.lab.cloud.machines.rig import eventually
-from tests.lab.cloud.machines.test_retention import RETAIN
 from tests.model.builders import NOW, SETTINGS, facts, instance
 
 ELSEWHERE = "eu-west-1"

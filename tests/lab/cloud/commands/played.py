@@ -13,6 +13,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from infra.node.base.signing import Credentials, sign
+from tests.lab.cloud.access.account import CLUSTER, Account
 from tests.lab.cloud.machines.rig import Aws
 
 TTL, TOKEN = "X-aws-ec2-metadata-token-ttl-seconds", "X-aws-ec2-metadata-token"
@@ -168,3 +169,15 @@ def _metadata(aws: Aws, instance_id: str, path: str) -> str:
         return connection.getresponse().read().decode()
     finally:
         connection.close()
+
+
+def agent(account: Account, role: str) -> PlayedAgent:
+    return agent_of(account, account.run(f"regrow-{CLUSTER}-{role}"))
+
+
+def agent_of(account: Account, instance_id: str) -> PlayedAgent:
+    keys = account.machine(instance_id)
+    given = Credentials(
+        keys["aws_access_key_id"], keys["aws_secret_access_key"], keys["aws_session_token"]
+    )
+    return PlayedAgent(account.cloud.endpoint, instance_id, given)

@@ -40,8 +40,7 @@ from regrow.connecting.tunnel import Tunnel
 from tests.integration.functions.answering import closed_port
 from tests.lab.cloud.access.account import ACCOUNT, CLUSTER, REGION, Account, outcome
 from tests.lab.cloud.access.conftest import account, delays
-from tests.lab.cloud.commands.played import PlayedAgent
-from tests.lab.cloud.commands.test_deployed_roles import agent, agent_of
+from tests.lab.cloud.commands.played import PlayedAgent, agent, agent_of
 from tests.lab.cloud.machines.rig import eventually
 from tests.regrow.tls_servers import api_server, certificate, server_context
 

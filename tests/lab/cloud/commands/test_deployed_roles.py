@@ -12,28 +12,15 @@ from infra.node.base.aws import Api
 from infra.node.base.failures import AwsError, NodeError
 from infra.node.base.machine import Image, Machine
 from infra.node.base.metadata import Identity
-from infra.node.base.signing import Credentials
 from infra.node.joining.init_cluster import claim_init
-from tests.integration.node.test_calls import Pauses
+from tests.integration.node.machine_calls import Pauses
 from tests.lab.cloud.access.account import CLUSTER, Account
 from tests.lab.cloud.access.conftest import account, delays
-from tests.lab.cloud.commands.played import PlayedAgent, RefusedError
+from tests.lab.cloud.commands.played import PlayedAgent, RefusedError, agent
 
 __all__ = ["account", "delays"]
 DOCUMENT = f"regrow-{CLUSTER}-control-plane"
 OF_MACHINES = f"regrow-{CLUSTER}-machine"
-
-
-def agent(account: Account, role: str) -> PlayedAgent:
-    return agent_of(account, account.run(f"regrow-{CLUSTER}-{role}"))
-
-
-def agent_of(account: Account, instance_id: str) -> PlayedAgent:
-    keys = account.machine(instance_id)
-    given = Credentials(
-        keys["aws_access_key_id"], keys["aws_secret_access_key"], keys["aws_session_token"]
-    )
-    return PlayedAgent(account.cloud.endpoint, instance_id, given)
 
 
 def test_a_control_plane_receives_the_command_of_its_document(account: Account) -> None:

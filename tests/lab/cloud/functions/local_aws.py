@@ -132,3 +132,12 @@ def eventually(holds: Callable[[], Any], within_s: float = 120.0) -> Any:
         assert time.monotonic() < deadline, f"did not come true within {within_s} s"
         time.sleep(0.01)
     return result
+
+
+def make_subnet(aws: LocalAws, network: str) -> str:
+    ec2 = aws.client("ec2")
+    vpc = ec2.create_vpc(CidrBlock=f"{network}.0.0/16")["Vpc"]["VpcId"]
+    made = ec2.create_subnet(
+        VpcId=vpc, CidrBlock=f"{network}.1.0/24", AvailabilityZone="us-east-1a"
+    )
+    return str(made["Subnet"]["SubnetId"])

@@ -12,8 +12,7 @@ import pytest
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import Transition
 from functions.events.parse import IgnoredEvent, read_message
-from tests.lab.cloud.functions.local_aws import LocalAws, eventually
-from tests.lab.cloud.functions.test_machine_events import make_subnet
+from tests.lab.cloud.functions.local_aws import LocalAws, eventually, make_subnet
 from tests.model.builders import ENVIRONMENT
 from tests.model.samples import DROPPED, LET_IN, LOOKED_AT, bodies, sample
 from tests.templates import event_pattern

@@ -4,16 +4,7 @@ from __future__ import annotations
 
 import json
 
-from tests.lab.cloud.functions.local_aws import LocalAws, eventually
-
-
-def make_subnet(aws: LocalAws, network: str) -> str:
-    ec2 = aws.client("ec2")
-    vpc = ec2.create_vpc(CidrBlock=f"{network}.0.0/16")["Vpc"]["VpcId"]
-    made = ec2.create_subnet(
-        VpcId=vpc, CidrBlock=f"{network}.1.0/24", AvailabilityZone="us-east-1a"
-    )
-    return str(made["Subnet"]["SubnetId"])
+from tests.lab.cloud.functions.local_aws import LocalAws, eventually, make_subnet
 
 
 def test_the_end_of_an_instance_reaches_functions_through_rule_and_queue(aws: LocalAws) -> None:

@@ -104,3 +104,48 @@ class Fleet:
             LifecycleActionResult=result,
             **which,
         )
+
+
+def checks(aws: Aws, machine: str) -> dict[str, str]:
+    status = aws.client("ec2").describe_instance_status(InstanceIds=[machine])["InstanceStatuses"][
+        0
+    ]
+    return {
+        kind: status[kind]["Status"]
+        for kind in ("SystemStatus", "InstanceStatus", "AttachedEbsStatus")
+    }
+
+
+NEW_IMAGE = "ami-0fedcba0987654321"
+
+
+def outdated(aws: Aws, size: int, image: str = NEW_IMAGE) -> tuple[Fleet, list[str]]:
+    """Return a group whose launch template has changed, and its machines."""
+    fleet = Fleet.of(aws, size)
+    old = [member["InstanceId"] for member in fleet.wait_in_service(size)]
+    aws.client("ec2").create_launch_template_version(
+        LaunchTemplateName=fleet.name, SourceVersion="1", LaunchTemplateData={"ImageId": image}
+    )
+    update(fleet, LaunchTemplate={"LaunchTemplateName": fleet.name, "Version": "$Latest"})
+    return fleet, old
+
+
+def update(fleet: Fleet, **changes: Any) -> None:
+    fleet.api.update_auto_scaling_group(AutoScalingGroupName=fleet.name, **changes)
+
+
+def newest(fleet: Fleet) -> dict[str, Any]:
+    answer = fleet.api.describe_instance_refreshes(AutoScalingGroupName=fleet.name, MaxRecords=1)
+    return dict(answer["InstanceRefreshes"][0])
+
+
+def ended(fleet: Fleet) -> str:
+    eventually(lambda: "EndTime" in newest(fleet))
+    return str(newest(fleet)["Status"])
+
+
+def states(fleet: Fleet) -> list[str]:
+    return sorted(member["LifecycleState"] for member in fleet.members())
+
+
+RETAIN: dict[str, Any] = {"RetentionTriggers": {"TerminateHookAbandon": "retain"}}

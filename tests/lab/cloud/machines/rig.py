@@ -199,3 +199,11 @@ def aws(delays: Delays) -> Iterator[Aws]:
     finally:
         cloud.stop()
         extension.restore()
+
+
+@dataclasses.dataclass(frozen=True)
+class Session:
+    aws: Aws
+
+    def client(self, service: str) -> Any:
+        return self.aws.client(service)

@@ -15,8 +15,8 @@ from lab.cluster import Cluster
 from lab.drills.operating import host_dies, host_ends_slowly, host_is_mended, network_fails
 from lab.paths import WorldError, WorldPaths
 from lab.worlds.world import World
-from tests.lab.cloud.machines.rig import QUICK, Aws, eventually, never
-from tests.lab.cloud.machines.test_maintenance import Session
+from tests.lab.cloud.machines.fleet import checks
+from tests.lab.cloud.machines.rig import QUICK, Aws, Session, eventually, never
 
 IMPAIRED = {
     kind: [{"Name": f"{kind}.status", "Values": ["impaired"]}]
@@ -27,16 +27,6 @@ IMPAIRED = {
 @pytest.fixture
 def cluster(aws: Aws, tmp_path: Path) -> Cluster:
     return Cluster(World(WorldPaths(tmp_path, "t"), 0), Session(aws))
-
-
-def checks(aws: Aws, machine: str) -> dict[str, str]:
-    status = aws.client("ec2").describe_instance_status(InstanceIds=[machine])["InstanceStatuses"][
-        0
-    ]
-    return {
-        kind: status[kind]["Status"]
-        for kind in ("SystemStatus", "InstanceStatus", "AttachedEbsStatus")
-    }
 
 
 def found(aws: Aws, **asked: Any) -> set[str]:

@@ -7,7 +7,7 @@ from click.testing import CliRunner
 
 from regrow.cli import main
 from regrow.cluster.images.for_cluster import with_images
-from tests.lab.cloud.machines.test_images import cluster, deploy, ec2_backend, leave_prepared
+from tests.lab.cloud.machines.building import cluster, deploy, ec2_backend, leave_prepared
 
 __all__ = ["ec2_backend"]
 FILE = 'name = "mine"\nkubernetes = "1.36.3"\n[workers.worker]\n'

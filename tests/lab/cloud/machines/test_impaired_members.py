@@ -7,9 +7,8 @@ from dataclasses import replace
 import pytest
 
 from lab.cloud.delays import Delays
-from tests.lab.cloud.machines.fleet import Fleet
+from tests.lab.cloud.machines.fleet import Fleet, checks
 from tests.lab.cloud.machines.rig import QUICK, Aws, eventually
-from tests.lab.cloud.machines.test_hosts import checks
 
 
 @pytest.fixture

@@ -5,7 +5,6 @@ AWS Health reports the event once for all affected instances.
 
 from __future__ import annotations
 
-import dataclasses
 import json
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -17,18 +16,10 @@ from lab.cluster import Cluster
 from lab.drills import announcing
 from lab.paths import WorldError, WorldPaths
 from lab.worlds.world import World
-from tests.lab.cloud.machines.rig import QUICK, Aws, eventually
+from tests.lab.cloud.machines.rig import QUICK, Aws, Session, eventually
 
 HEALTH = "AWS Health Event"
 TOMORROW = datetime.now(UTC).replace(microsecond=0) + timedelta(days=1)
-
-
-@dataclasses.dataclass(frozen=True)
-class Session:
-    aws: Aws
-
-    def client(self, service: str) -> Any:
-        return self.aws.client(service)
 
 
 @pytest.fixture

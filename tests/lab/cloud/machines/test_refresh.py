@@ -8,27 +8,11 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.lab.cloud.machines.fleet import Fleet
+from tests.lab.cloud.machines.fleet import NEW_IMAGE, Fleet, ended, newest, outdated, states, update
 from tests.lab.cloud.machines.rig import QUICK, Aws, eventually, never
 
 LAUNCH_FIRST: dict[str, Any] = {"MinHealthyPercentage": 100, "MaxHealthyPercentage": 100}
-NEW_IMAGE = "ami-0fedcba0987654321"
 SHORT_HOUR = dataclasses.replace(QUICK, hook_second_s=0.0001)
-
-
-def outdated(aws: Aws, size: int, image: str = NEW_IMAGE) -> tuple[Fleet, list[str]]:
-    """Return a group whose launch template has changed, and its machines."""
-    fleet = Fleet.of(aws, size)
-    old = [member["InstanceId"] for member in fleet.wait_in_service(size)]
-    aws.client("ec2").create_launch_template_version(
-        LaunchTemplateName=fleet.name, SourceVersion="1", LaunchTemplateData={"ImageId": image}
-    )
-    update(fleet, LaunchTemplate={"LaunchTemplateName": fleet.name, "Version": "$Latest"})
-    return fleet, old
-
-
-def update(fleet: Fleet, **changes: Any) -> None:
-    fleet.api.update_auto_scaling_group(AutoScalingGroupName=fleet.name, **changes)
 
 
 def start(fleet: Fleet, **preferences: Any) -> str:
@@ -42,24 +26,10 @@ def cancel(fleet: Fleet, **options: Any) -> None:
     fleet.api.cancel_instance_refresh(AutoScalingGroupName=fleet.name, **options)
 
 
-def newest(fleet: Fleet) -> dict[str, Any]:
-    answer = fleet.api.describe_instance_refreshes(AutoScalingGroupName=fleet.name, MaxRecords=1)
-    return dict(answer["InstanceRefreshes"][0])
-
-
-def ended(fleet: Fleet) -> str:
-    eventually(lambda: "EndTime" in newest(fleet))
-    return str(newest(fleet)["Status"])
-
-
 def protect(fleet: Fleet, instances: list[str], protection: bool = True) -> None:
     fleet.api.set_instance_protection(
         AutoScalingGroupName=fleet.name, InstanceIds=instances, ProtectedFromScaleIn=protection
     )
-
-
-def states(fleet: Fleet) -> list[str]:
-    return sorted(member["LifecycleState"] for member in fleet.members())
 
 
 def test_a_refresh_launches_first_and_passes_both_hooks(aws: Aws) -> None:

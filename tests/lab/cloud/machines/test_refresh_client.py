@@ -7,9 +7,8 @@ from datetime import UTC, datetime
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.renewal import Refresh
 from functions.domain.resources import InstanceId
-from tests.lab.cloud.machines.fleet import Fleet
+from tests.lab.cloud.machines.fleet import Fleet, ended, outdated, states
 from tests.lab.cloud.machines.rig import Aws, eventually
-from tests.lab.cloud.machines.test_refresh import ended, outdated, states
 
 
 def test_a_refresh_launches_first_and_leaves_protected_workers(aws: Aws) -> None:

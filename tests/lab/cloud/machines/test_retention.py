@@ -11,11 +11,10 @@ from typing import Any
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.lab.cloud.machines.fleet import Fleet
+from tests.lab.cloud.machines.fleet import RETAIN, Fleet
 from tests.lab.cloud.machines.rig import Aws, eventually, never
-from tests.lab.cloud.machines.test_formation import template
+from tests.lab.cloud.machines.stacks import template
 
-RETAIN: dict[str, Any] = {"RetentionTriggers": {"TerminateHookAbandon": "retain"}}
 TERMINATE: dict[str, Any] = {"RetentionTriggers": {"TerminateHookAbandon": "terminate"}}
 
 

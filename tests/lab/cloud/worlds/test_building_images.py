@@ -17,7 +17,7 @@ from regrow.basics.errors import DeploymentError
 from regrow.cluster.file.builder import BuilderSpec, ImageSpec
 from regrow.cluster.images import building
 from regrow.cluster.images.builder import Builder, stack_name, stack_parameters
-from tests.lab.cloud.machines.test_images import ensure_image
+from tests.lab.cloud.machines.building import ensure_image
 from tests.lab.cloud.worlds.conftest import Session, Site
 
 SPEC = ImageSpec("1.34")

@@ -19,8 +19,8 @@ import pytest
 from lab.machines.stock import Package, write_etcd_release, write_repository
 from lab.paths import PROGRAMS
 from lab.worlds.world import World
+from tests.lab.local.worlds.containerd import CONTAINERD
 from tests.lab.local.worlds.light import STANDIN, LightWorld, Machine
-from tests.lab.local.worlds.test_services import CONTAINERD
 
 IMAGES = (
     "registry.k8s.io/pause:3.10.2",

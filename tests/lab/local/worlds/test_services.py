@@ -13,16 +13,9 @@ from pathlib import Path
 import pytest
 
 from lab.worlds.world import World
+from tests.lab.local.worlds.containerd import CONTAINERD
 from tests.lab.local.worlds.light import STANDIN, LightWorld, Machine, eventually
 
-CONTAINERD = """#!/usr/local/bin/python3
-import os, signal, socket
-os.makedirs("/run/containerd")
-server = socket.socket(socket.AF_UNIX)
-server.bind("/run/containerd/containerd.sock")
-server.listen()
-signal.pause()
-"""
 KUBELET = """#!/bin/sh
 trap 'echo told to end >> /var/log/kubelet-calls; exit 0' TERM
 echo "$@" >> /var/log/kubelet-calls

@@ -8,7 +8,6 @@ from typing import Any, Unpack
 
 import pytest
 from hypothesis import given
-from hypothesis import strategies as st
 
 from functions.domain.assess import VerdictKind, assess
 from functions.domain.facts import Absent, Facts, Unknown
@@ -20,7 +19,6 @@ from functions.domain.health import (
 )
 from functions.domain.repair_policy import (
     CONDITIONS_TAG,
-    FailedStatusCheck,
     HealthProblem,
     RepairAction,
     RepairAttempt,
@@ -48,19 +46,10 @@ from tests.model.builders import (
     silent,
 )
 from tests.model.changes import FactsChanges
-from tests.model.strategies import FACTS, UNKNOWN
+from tests.unit.functions.domain.tables import ANY, ago, failing
 
 DAY = timedelta(days=1)
 RECORDED = memory(record=record())
-
-
-def ago(seconds: float) -> datetime:
-    return NOW - timedelta(seconds=seconds)
-
-
-def failing(seconds: float | None, *checks: str) -> tuple[FailedStatusCheck, ...]:
-    since = None if seconds is None else ago(seconds)
-    return tuple(FailedStatusCheck(check, since) for check in checks or ("instance",))
 
 
 def ready(status: str, since_s: float, renewed_s: float | None, **changes: Any) -> Facts:
@@ -386,28 +375,6 @@ def test_invented_conditions_cannot_fill_the_history() -> None:
     found = find_problem(silent(100, node=not_ready(ONE, ago(60), "Unknown", *invented)))
     assert found
     assert len(found.evidence) < 10
-
-
-TIMES = st.sampled_from([-3600, 0, 39, 40, 41, 100, 3600]).map(ago)
-ANY = st.builds(
-    lambda seen, renewed_at, conditions, failed_status_checks: replace(
-        seen,
-        lease_renewed_at=renewed_at,
-        failed_status_checks=failed_status_checks,
-        node=replace(seen.node, conditions=conditions)
-        if isinstance(seen.node, Node)
-        else seen.node,
-    ),
-    FACTS,
-    TIMES | st.just(Absent()) | UNKNOWN,
-    st.builds(
-        lambda status, since: (Condition("Ready", status, since=since),),
-        st.sampled_from(["True", "False", "Unknown"]),
-        st.none() | TIMES,
-    )
-    | st.just(()),
-    st.sampled_from([(), failing(200), failing(None, "system"), failing(10, "ebs")]) | UNKNOWN,
-)
 
 
 @given(ANY)

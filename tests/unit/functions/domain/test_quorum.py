@@ -18,15 +18,8 @@ from functions.domain.etcd import Etcd, EtcdMember
 from functions.domain.resources import InstanceState
 from tests.model.builders import NOW, instance, machine
 from tests.model.etcds import etcd_member, etcd_of, unstarted
+from tests.unit.functions.domain.tables import MOST_OTHERS_UNHEALTHY
 
-# The victim is the member to be removed. The table gives how many other voters may be unhealthy
-# during the removal. None means that the removal is never allowed. The values for a dead victim
-# come from the design's reference. A victim that answers can also vote for its removal, which helps
-# with an even number of voters. The remaining cluster is the same in both cases.
-MOST_OTHERS_UNHEALTHY = {
-    "dead": {1: None, 2: None, 3: 0, 4: 0, 5: 1, 6: 1, 7: 2},
-    "answering": {1: None, 2: 0, 3: 0, 4: 1, 5: 1, 6: 2, 7: 2},
-}
 NOSPACE = ("NOSPACE",)
 
 

@@ -9,59 +9,39 @@ from typing import Any
 import pytest
 
 from functions.domain.facts import InstanceRecord
-from functions.domain.join_records import JoinState
 from functions.domain.resources import JOINS_TAG, InstanceId, InstanceState, Node, Role
 from functions.errors import ConfigurationError, RetryableError
-from lab.drills import csrs
 from lab.drills.csrs import (
-    MS_EXTENSIONS,
     a_key,
-    attribute,
-    block,
-    der,
     dns,
-    extension,
-    extensions,
     ip,
-    node_subject,
-    sans,
     serving_csr,
-    spec,
-    tlv,
 )
 from tests.model.builders import NOW, ONE, TWO, WORKERS, group, member, node
 from tests.unit.functions.join.approve.cluster import (
     ADDRESS,
     LAUNCHED_AT,
-    PRIVATE_NAME,
     Call,
     Cluster,
     a_machine,
-    a_record,
     an_approval,
     client_request,
     cluster,
     lists,
     serving_request,
 )
-
-GOOD = (dns(ONE), dns(PRIVATE_NAME), ip(ADDRESS))
-EVIL = dns("kubernetes")
-
-
-def let_in(*requests: Any, **changes: Any) -> Cluster:
-    """Return the cluster after the machine got its client certificate."""
-    approval = an_approval()
-    return cluster(*requests, **({"approvals": {approval.launch: approval}} | changes))
-
-
-def asks_for(*names: bytes) -> Any:
-    return serving_request(serving_csr(ONE, *names))
-
-
-def with_attributes(*attributes: bytes) -> str:
-    return spec(block(der(node_subject(ONE), *attributes)))
-
+from tests.unit.functions.join.approve.serving_requests import (
+    CLAIMS,
+    EVIL,
+    GOOD,
+    MACHINES,
+    OF_IPV6,
+    SIX,
+    STRANGE_FORMS,
+    STRANGE_NAMES,
+    asks_for,
+    let_in,
+)
 
 LARGE = a_machine(
     private_addresses=(ADDRESS, "10.77.1.50", "10.77.2.9"),
@@ -114,43 +94,6 @@ def test_requests_of_machines_that_join_without_regrow_are_ignored():
     assert world.decided == {}
 
 
-STRANGE_NAMES = {
-    "s01 another machine's address": ip("10.77.1.2"),
-    "s02 another node": dns(TWO),
-    "s03 the api server": dns("kubernetes.default.svc"),
-    "s04 the api server in capitals": dns("KUBERNETES.default.svc"),
-    "s05 the load balancer": dns("api-1234567890.elb.us-east-1.amazonaws.com"),
-    "s05 the load balancer's address": ip("10.77.0.10"),
-    "s05 the service of the api server": ip("10.96.0.1"),
-    "s06 any name": dns("*"),
-    "s06 any name of the network": dns("*.ec2.internal"),
-    "s07 a dot at the end": dns(f"{PRIVATE_NAME}."),
-    "s07 an empty name": dns(""),
-    "s07 nul": dns(f"{ONE}\0"),
-    "s07 nul and more": dns(f"{ONE}\0.evil"),
-    "s07 its name in capitals": dns(ONE.upper()),
-    "s07 utf-8": dns("nöde"),
-    "s07 300 characters": dns("a" * 300),
-    "s07 its address as a name": dns(ADDRESS),
-    "s08 mapped to IPv6": ip(f"::ffff:{ADDRESS}"),
-    "s08 five bytes": ip(bytes((10, 77, 1, 1, 0))),
-    "s08 no bytes": ip(b""),
-    "s09 loopback": ip("127.0.0.1"),
-    "s09 metadata": ip("169.254.169.254"),
-    "s09 loopback of IPv6": ip("::1"),
-    "s09 any address": ip("0.0.0.0"),
-    "s09 a pod": ip("192.168.1.7"),
-    "s09 localhost": dns("localhost"),
-    "s10 e-mail": tlv(0x81, b"root@example.com"),
-    "s10 uri": tlv(0x86, b"spiffe://cluster/ns/kube-system"),
-    "s10 other name": tlv(
-        0xA0, csrs.oid("2b0601040182371402 03".replace(" ", "")), tlv(0xA0, tlv(0x0C, b"evil"))
-    ),
-    "s10 directory name": tlv(0xA4, tlv(0x30, node_subject(TWO))),
-    "s15 twice the same": dns(ONE),
-}
-
-
 @pytest.mark.parametrize("name", STRANGE_NAMES.values(), ids=STRANGE_NAMES)
 @pytest.mark.parametrize("first", [True, False])
 def test_s01_to_s15_one_name_of_another_machine_is_enough_to_deny(name: bytes, first: bool) -> None:
@@ -161,39 +104,6 @@ def test_s01_to_s15_one_name_of_another_machine_is_enough_to_deny(name: bytes, f
     assert world.convicted == set()
 
 
-STRANGE_FORMS = {
-    "s11 microsoft good, pkcs9 evil": with_attributes(
-        extensions(sans(*GOOD), kind=MS_EXTENSIONS), extensions(sans(*GOOD, EVIL))
-    ),
-    "s11 pkcs9 good, microsoft evil": with_attributes(
-        extensions(sans(*GOOD)), extensions(sans(*GOOD, EVIL), kind=MS_EXTENSIONS)
-    ),
-    "s11 microsoft alone": with_attributes(extensions(sans(*GOOD), kind=MS_EXTENSIONS)),
-    "s11 two of pkcs9": with_attributes(extensions(sans(*GOOD)), extensions(sans(EVIL))),
-    "s11 two values": with_attributes(
-        attribute(csrs.PKCS9_EXTENSIONS, tlv(0x30, sans(*GOOD)), tlv(0x30, sans(EVIL)))
-    ),
-    "s11 two extensions": with_attributes(extensions(sans(*GOOD), sans(EVIL))),
-    "s12 no attribute": with_attributes(),
-    "s12 no name": serving_csr(ONE),
-    "s16 what it may be used for": with_attributes(
-        extensions(sans(*GOOD), extension(csrs.KEY_USAGE, tlv(3, b"\x01\x06")))
-    ),
-    "s16 a ca": with_attributes(
-        extensions(extension(csrs.BASIC_CONSTRAINTS, tlv(0x30, b"\x01\x01\xff")), sans(*GOOD))
-    ),
-    "s16 a ca alone": with_attributes(
-        extensions(extension(csrs.BASIC_CONSTRAINTS, tlv(0x30, b"\x01\x01\xff")))
-    ),
-    "critical": with_attributes(extensions(extension(csrs.SAN, tlv(0x30, *GOOD), critical=True))),
-    "a password besides": with_attributes(
-        extensions(sans(*GOOD)), attribute(csrs.CHALLENGE_PASSWORD, tlv(0x0C, b"x"))
-    ),
-    "s17 another node's subject": serving_csr(TWO, *GOOD),
-    "neither its name nor its primary address": serving_csr(ONE, dns(PRIVATE_NAME)),
-}
-
-
 @pytest.mark.parametrize("csr", STRANGE_FORMS.values(), ids=STRANGE_FORMS)
 def test_s11_to_s17_a_request_in_any_other_form_is_denied(csr: str) -> None:
     request = serving_request(csr)
@@ -201,18 +111,6 @@ def test_s11_to_s17_a_request_in_any_other_form_is_denied(csr: str) -> None:
     world.approve()
     assert world.word_on(request) == "Denied"
     assert world.convicted == set()
-
-
-CLAIMS: list[tuple[dict[str, Any], str]] = [
-    ({"extra": {}}, "Pending"),
-    ({"usages": ("digital signature", "key encipherment", "server auth")}, "Approved"),
-    ({"extra": {"authentication.kubernetes.io/pod-name": ("evil",)}}, "Denied"),
-    ({"usages": ("digital signature", "server auth", "client auth")}, "Denied"),
-    ({"groups": ("system:nodes", "system:masters", "system:authenticated")}, "Denied"),
-    ({"groups": ("system:authenticated",)}, "Denied"),
-    ({"user_uid": "1"}, "Denied"),
-    ({"expiration_s": 10 * 365 * 86_400}, "Denied"),
-]
 
 
 @pytest.mark.parametrize(
@@ -286,42 +184,6 @@ def test_s19_a_request_with_names_that_can_never_be_the_machines_does_not_wait(n
     world = let_in(request, instances={ONE: a_machine(private_dns_name=None)})
     world.approve()
     assert world.word_on(request) == "Denied"
-
-
-SIX = "2600:1f18:24d:ea00::7"
-DUAL = a_machine(ipv6_addresses=(SIX, "2600:1f18:24d:ea01::9"))
-SIX_ALONE = a_machine(
-    address=None,
-    private_addresses=(),
-    ipv6_addresses=(SIX,),
-    private_dns_name=f"{ONE}.ec2.internal",
-)
-OF_IPV6 = {
-    "both families": (DUAL, (dns(ONE), ip(ADDRESS), ip(SIX)), "Approved"),
-    "the first address of the second interface": (
-        DUAL,
-        (dns(ONE), ip("2600:1f18:24d:ea01::9")),
-        "Approved",
-    ),
-    "its first address and no name": (DUAL, (ip(SIX),), "Approved"),
-    "the second interface's address alone": (DUAL, (ip("2600:1f18:24d:ea01::9"),), "Denied"),
-    "IPv6 alone": (SIX_ALONE, (dns(ONE), ip(SIX)), "Approved"),
-    "IPv6 alone, by its address": (SIX_ALONE, (ip(SIX),), "Approved"),
-    "the name that EC2 gives by instance id": (
-        SIX_ALONE,
-        (dns(f"{ONE}.ec2.internal"), ip(SIX)),
-        "Approved",
-    ),
-    "IPv6 alone, with an IPv4 address that it had": (SIX_ALONE, (dns(ONE), ip(ADDRESS)), "Denied"),
-    "the next address of the network": (DUAL, (dns(ONE), ip("2600:1f18:24d:ea00::8")), "Denied"),
-    "link-local": (DUAL, (dns(ONE), ip("fe80::1")), "Denied"),
-    "IPv4 mapped into IPv6": (DUAL, (dns(ONE), ip(f"::ffff:{ADDRESS}")), "Denied"),
-    "IPv4 in the old form": (DUAL, (dns(ONE), ip(f"::{ADDRESS}")), "Denied"),
-    "an address as text": (DUAL, (dns(ONE), dns(SIX)), "Denied"),
-    "an address cut short": (DUAL, (dns(ONE), ip(b"\x26\x00\x1f\x18")), "Denied"),
-    "an address and a zone": (DUAL, (dns(ONE), dns(f"{SIX}%eth0")), "Denied"),
-    "no address known yet": (replace(SIX_ALONE, ipv6_addresses=()), (dns(ONE), ip(SIX)), "Pending"),
-}
 
 
 @pytest.mark.parametrize("case", OF_IPV6)
@@ -525,41 +387,6 @@ def test_an_admitted_machine_without_a_stored_certificate_is_treated_like_an_old
     world.records, world.nodes = (written_down(),), {ONE: a_node()}
     world.approve()
     assert world.word_on(request) == "Approved"
-
-
-MACHINES = {
-    "pending": ({"instances": {ONE: a_machine(state=InstanceState.PENDING)}}, "Approved"),
-    "s20 its join has ended long ago": (
-        {"joins": (a_record(state=JoinState.ENDED, token_expires_at=NOW - timedelta(days=365)),)},
-        "Approved",
-    ),
-    "s20 in service": ({"groups": lists(member(ONE))}, "Approved"),
-    "draining": ({"groups": lists(member(ONE, "Terminating:Wait"))}, "Approved"),
-    "s21 terminated": (
-        {"instances": {ONE: a_machine(state=InstanceState.TERMINATED, address=None)}},
-        "Denied",
-    ),
-    "stopping": ({"instances": {ONE: a_machine(state=InstanceState.STOPPING)}}, "Denied"),
-    "unknown to ec2": ({"instances": {}}, "Pending"),
-    "without an address": (
-        {"instances": {ONE: a_machine(address=None, private_addresses=())}},
-        "Pending",
-    ),
-    "in no group of the cluster": ({"groups": lists(member(TWO))}, "Pending"),
-    "without a record": ({"joins": ()}, "Pending"),
-    "started again since it joined": ({"instances": {ONE: a_machine(launched_at=NOW)}}, "Approved"),
-    "without a client certificate by us": ({"approvals": {}}, "Pending"),
-    "denied": (
-        {
-            "approvals": {
-                a_record().launch: an_approval(denial_reason="it asked for another's name")
-            }
-        },
-        "Denied",
-    ),
-    "the founder": ({"joins": (), "approvals": {}, "founder": ONE}, "Approved"),
-    "not the founder": ({"joins": (), "approvals": {}, "founder": TWO}, "Pending"),
-}
 
 
 @pytest.mark.parametrize(("changes", "word"), MACHINES.values(), ids=MACHINES)

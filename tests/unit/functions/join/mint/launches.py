@@ -12,11 +12,11 @@ from typing import Any
 from functions.domain.facts import Absent
 from functions.domain.join_records import Admission, Approval, JoinRecord, JoinState
 from functions.domain.policy import Policy
-from functions.domain.resources import VERSION_TAG, Instance, Role
+from functions.domain.resources import VERSION_TAG, Instance, InstanceState, Role
 from functions.join.bootstrap_token import TOKEN_LIFE
 from functions.join.bundle import ApiServer
 from functions.join.token_decision import ClusterFacts, JoinFacts
-from tests.model.builders import NOW, ONE, TWO, WORKERS, group, instance, member
+from tests.model.builders import NOW, ONE, TWO, WORKERS, group, instance, member, node
 
 IMAGE = "ami-0123456789abcdef0"
 DEADLINE = timedelta(seconds=480)
@@ -90,3 +90,21 @@ def launch(**changes: Any) -> JoinFacts:
     )
     own = {name: fact for name, fact in changes.items() if name not in of_cluster}
     return replace(whole, **({"cluster_facts": cluster_facts} | own))
+
+
+OURS = "system:bootstrappers:regrow:worker"
+KUBEADMS = "system:bootstrappers:kubeadm:default-node-token"
+MAY_NOT_JOIN = [
+    {"instance": Absent(), "groups": (group(member(TWO)),)},
+    {"instance": launched(state=InstanceState.TERMINATED)},
+    {"groups": (group(member(ONE, "Warmed:Pending:Wait")),)},
+    {"node": node(ONE)},
+    {"now": NOW + DEADLINE},
+    {"image_tags": {}},
+    {"image_tags": {VERSION_TAG: "v1.35.0"}},
+    {"version": "v1.37.0"},
+    {"signing": ("abcdef",)},
+    {"approved_unseen": frozenset({OURS})},
+    {"approved_unseen": frozenset({KUBEADMS})},
+    {"approvals": (denied(),)},
+]

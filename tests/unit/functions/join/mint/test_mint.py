@@ -13,7 +13,7 @@ import pytest
 
 from functions.domain.facts import Absent
 from functions.domain.join_records import Approval, JoinState
-from functions.domain.resources import GROUP_TAG, ROLE_TAG, VERSION_TAG, Group, InstanceState, Role
+from functions.domain.resources import GROUP_TAG, ROLE_TAG, Group, InstanceState, Role
 from functions.domain.restore import Stage
 from functions.errors import ConfigurationError, ConflictError, PermanentError, RetryableError
 from functions.join.bootstrap_token import generate_token
@@ -23,15 +23,15 @@ from tests.unit.functions.join.mint.launches import (
     API_SERVER,
     DEADLINE,
     IMAGE,
+    KUBEADMS,
+    MAY_NOT_JOIN,
+    OURS,
     admission,
     denied,
     join,
     launched,
 )
 from tests.unit.functions.join.mint.mint_world import Call, MintWorld
-
-OURS = "system:bootstrappers:regrow:worker"
-KUBEADMS = "system:bootstrappers:kubeadm:default-node-token"
 
 
 def a_minted_world(**changes: Any) -> MintWorld:
@@ -253,22 +253,6 @@ def test_an_instance_that_starts_again_gets_a_new_token_and_loses_the_old_one() 
     assert old not in world.secrets
     assert len(world.joins) == 2
     assert_one_token_and_its_bundle(world)
-
-
-MAY_NOT_JOIN = [
-    {"instance": Absent(), "groups": (group(member(TWO)),)},
-    {"instance": launched(state=InstanceState.TERMINATED)},
-    {"groups": (group(member(ONE, "Warmed:Pending:Wait")),)},
-    {"node": node(ONE)},
-    {"now": NOW + DEADLINE},
-    {"image_tags": {}},
-    {"image_tags": {VERSION_TAG: "v1.35.0"}},
-    {"version": "v1.37.0"},
-    {"signing": ("abcdef",)},
-    {"approved_unseen": frozenset({OURS})},
-    {"approved_unseen": frozenset({KUBEADMS})},
-    {"approvals": (denied(),)},
-]
 
 
 @pytest.mark.parametrize(
