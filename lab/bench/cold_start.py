@@ -20,16 +20,13 @@ from lab.bench import Figures
 from lab.bench.first_pass import interruption
 from lab.building import emulator
 from lab.building.cache import cache_root
+from lab.building.checkouts import IN_ANY_VERSION
 
-_BUILD = """
-import sys
-from pathlib import Path
-from regrow.deploy.packaging.chalice_project import Project, write_project
-from regrow.deploy.packaging.package import build_package
-
-project = Project(Path(sys.argv[1]), "bench")
-write_project(Path.cwd(), project)
-print(build_package(project, Path(sys.argv[2]), lambda _: None).path)
+_BUILD = f"""{IN_ANY_VERSION}
+chalice_project = import_module(home + ".chalice_project")
+project = chalice_project.Project(Path(sys.argv[1]), "bench")
+chalice_project.write_project(Path.cwd(), project)
+print(package.build_package(project, Path(sys.argv[2]), lambda _: None).path)
 """
 _INVOKE = """
 import json, sys, time

@@ -10,11 +10,16 @@ from lab.building.cache import cache_root, make_once
 from lab.paths import CHECKOUT, WorldError
 from lab.progress import Progress
 
-_FETCH_REQUIREMENTS = """
+IN_ANY_VERSION = """
 import sys
+from importlib import import_module
 from pathlib import Path
-from regrow.deploy.packaging.package import fetch_requirements
-fetch_requirements(Path("requirements.txt").resolve(), Path(sys.argv[1]), print)
+home = "regrow.deploy.packaging" if Path("regrow/deploy").is_dir() else "infra.deployment"
+package = import_module(f"{home}.package")
+"""
+"""The beginning of a program that runs in the folder of a commit."""
+_FETCH_REQUIREMENTS = f"""{IN_ANY_VERSION}
+package.fetch_requirements(Path("requirements.txt").resolve(), Path(sys.argv[1]), print)
 """
 
 
