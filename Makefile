@@ -161,6 +161,7 @@ drills: ## what takes minutes and hardly ever changes
 	@$(MAKE) --no-print-directory zones
 	@$(MAKE) --no-print-directory workloads
 	@$(MAKE) --no-print-directory trials
+	@$(MAKE) --no-print-directory slow_aws
 	@$(MAKE) --no-print-directory new_clusters
 	@$(MAKE) --no-print-directory upgrades
 	@$(MAKE) --no-print-directory released_clusters
@@ -210,6 +211,9 @@ workloads:
 trials:
 	@$(MAKE) $(IN_TURN) drill-trial drill-trial-stopped drill-trial-killed drill-trial-refused
 
+slow_aws:
+	@$(MAKE) $(IN_TURN) drill-slow-workers drill-slow-control-planes
+
 new_clusters:
 	@$(MAKE) $(IN_TURN) drill-from-nothing drill-real-boot
 
@@ -233,6 +237,13 @@ drill-two-groups: machines programs
 		$(LOCAL) up --world $(own_world) --control-planes 3 --worker-groups 2 && \
 		$(LOCAL) drill worker --world $(own_world) && \
 		$(LOCAL) drill control-plane --world $(own_world)
+
+# The first drill makes the world, and only `renew` gives it Services.
+drill-slow-workers: SLOW_DRILLS = renew worker scale-in spot
+drill-slow-control-planes: SLOW_DRILLS = control-plane all-lost
+drill-slow-workers drill-slow-control-planes: machines programs
+	$(call stopping,$(own_world)) for drill in $(SLOW_DRILLS); do \
+		$(LOCAL) drill $$drill --world $(own_world) --delays slow || exit; done
 
 drill-all-lost: machines programs
 	$(VENV)/bin/pytest -k all-lost tests/e2e_control_planes

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from lab.cloud.delays import Delays
 from lab.cluster import Cluster, wait_for
 from lab.drills.actions import terminate_in_group
 from lab.drills.context import DrillContext, DrillResult
@@ -32,7 +33,7 @@ from regrow.checks.witness import SeenNode
 from regrow.checks.writer import LONGEST_GAP_S, Writer, judge_writes
 
 MEMBER_REMOVED_WITHIN_S = 15.0
-"""The time limit from the event about the machine's end to the removal of its etcd member."""
+"""The time limit from the machine's end to the removal of its etcd member."""
 
 REPLACED_WITHIN_S = {"instant": 90.0, "aws": 240.0, "slow": 420.0}
 """The time limits from the kill until the replacement's etcd member votes and its Node is Ready.
@@ -144,18 +145,21 @@ class ControlPlanes:
     def judge_times(self, killed_at: datetime) -> tuple[Finding, ...]:
         """Return findings about the time limits. They are checked once, at the end of the drill.
 
-        The limit for the removal of the etcd member counts from AWS's event. The limit for the
-        replacement counts from `killed_at`, until the new member votes and its Node is Ready.
+        The limit for the removal of the etcd member counts from the instance's end, which Regrow
+        may learn late. The limit for the replacement counts from `killed_at`, until the new member
+        votes and its Node is Ready.
         """
         reached = self.drill.timeline.milestones
         limit_s = REPLACED_WITHIN_S[self.drill.cluster.delays]
         replaced_at = later_of(reached.get("voting"), reached.get("ready"))
+        delays = Delays.named(self.drill.cluster.delays)
+        removal_s = MEMBER_REMOVED_WITHIN_S + delays.event_spread_s + delays.describe_lag_s
         return (
             within(
-                f"its member was removed within {MEMBER_REMOVED_WITHIN_S:.0f} s of the event",
-                reached.get("event"),
+                f"its member was removed within {removal_s:.0f} s of its end",
+                reached.get("terminated") or reached.get("event"),
                 reached.get("member_removed"),
-                MEMBER_REMOVED_WITHIN_S,
+                removal_s,
             ),
             within(
                 f"within {limit_s:.0f} s of the kill another one voted and was Ready",

@@ -60,6 +60,7 @@ class Kind:
     that the drill deploys the released version of Regrow. With `released_image`, the machines of
     a new world have the programs of that version. With `released_stacks`, that version also creates
     the cluster. After a drill with `ends_world`, the cluster is of no use for another.
+    With the delays `slow`, each alert that `alerts` does not name is a failure.
     """
 
     name: str
@@ -77,6 +78,7 @@ class Kind:
     released_stacks: bool = False
     zones: int = ZONES
     ends_world: bool = False
+    alerts: tuple[str, ...] = ()
 
 
 _NO_HARM = "Regrow moves no pod and ends no machine"
@@ -479,6 +481,7 @@ _ALL = (
         "reported revision are lost",
         restoring.lose_all,
         with_lines(*SNAPSHOT),
+        alerts=("etcd-quorum-lost", "restore-planned", "restore-finished"),
         control_planes=3,
         workers=1,
         storage=True,

@@ -24,6 +24,7 @@ from lab.drills.kinds import Kind
 from lab.explain import as_text
 from lab.paths import WorldError
 from regrow.checks.alerts import Subscriber
+from regrow.checks.findings import judge_none
 from regrow.checks.news import News
 from regrow.checks.timeline import Tail, Timeline
 from regrow.checks.witness import Witness
@@ -81,6 +82,9 @@ def run(
     # A released stack gives a newer image no right to look for the schedule of snapshots.
     lines = [one for one in aws_log.lines() if not (kind.deploys_released and _TIMER.search(one))]
     findings += (judge_denials(lines),)
+    if cluster.delays == "slow":
+        false_alerts = [one.subject for one in alerts if one.name not in kind.alerts]
+        findings += (judge_none("no false alert was sent", false_alerts),)
     healed = all(finding.kept for finding in findings)
     ended_at = datetime.now(UTC)
     return {
