@@ -65,9 +65,9 @@ def test_install_names_an_empty_group_beside_those_of_the_cluster(user: User) ->
 
 
 def test_deploy_names_each_setting_that_it_resets_and_keeps_the_code(user: User) -> None:
-    user.runs_as_planned(f"{DEPLOY} --setting REGROW_TELL=all")
+    user.runs_as_planned(f"{DEPLOY} --setting REGROW_ALERT_LEVEL=all")
     plan = user.runs_as_planned(f"{DEPLOY} --setting REGROW_JOIN_DEADLINE_S=600")
-    assert "REGROW_TELL: all -> not set" in plan
+    assert "REGROW_ALERT_LEVEL: all -> not set" in plan
     assert "REGROW_JOIN_DEADLINE_S: not set -> 600" in plan
     assert "code" not in plan
 
@@ -75,7 +75,7 @@ def test_deploy_names_each_setting_that_it_resets_and_keeps_the_code(user: User)
 def test_a_dry_run_refuses_what_the_real_run_refuses(user: User) -> None:
     for line, exit_code, reason in (
         (f"{DEPLOY} --setting REGROW_TEL=all", 1, "is not a known setting"),
-        (f"{DEPLOY} --setting REGROW_TELL=some", 1, "it must be trouble"),
+        (f"{DEPLOY} --setting REGROW_ALERT_LEVEL=some", 1, "it must be trouble"),
         (f"{DEPLOY} --alarm-email nobody", 1, "it must be an address"),
         (f"{DEPLOY} --remove", 1, "regrow uninstall"),
         ("heal wbe", 2, "has no group 'wbe'"),
@@ -360,8 +360,8 @@ def test_create_changes_nothing_after_diff_has_exited_with_zero(owner):
 
 
 def test_diff_shows_what_create_takes_back_outside_the_stacks(owner):
-    owner.user.computer.run("settings set REGROW_TELL all -c mine --yes")
-    assert "REGROW_TELL: all -> not set" in owner.applies()
+    owner.user.computer.run("settings set REGROW_ALERT_LEVEL all -c mine --yes")
+    assert "REGROW_ALERT_LEVEL: all -> not set" in owner.applies()
     autoscaling, group = boto3.client("autoscaling"), "regrow-mine-worker"
     autoscaling.update_auto_scaling_group(AutoScalingGroupName=group, MinSize=0)
     assert "MinSize: 0 -> 1" in owner.applies()
