@@ -12,7 +12,7 @@ from types import ModuleType
 _FORMER_MODULES = {
     "create": (
         *("cluster.add_ons", "cluster.cluster_spec", "image.spec", "workloads.spec"),
-        *("deployment.cluster_spec", "deployment.description"),
+        *("deployment.cluster_spec", "deployment.description", "node.machine"),
     ),
     "deploy": (
         *("deployment", "deployment.account_rules", "deployment.alert_targets"),
