@@ -95,6 +95,8 @@ Resources:
 
   FirstRouteTable:
     Type: AWS::EC2::RouteTable
+    # CloudFormation refuses an update that changes only parameters and conditions.
+    Metadata: {Trial: !Ref Trial}
     Properties:
       VpcId: !Ref Vpc
       Tags:

@@ -262,6 +262,8 @@ Resources:
 
   TerminateHook:
     Type: AWS::AutoScaling::LifecycleHook
+    # CloudFormation refuses an update that changes only parameters and conditions.
+    Metadata: {Trial: !Ref Trial}
     Properties:
       AutoScalingGroupName: !Ref Group
       LifecycleHookName: regrow-terminate

@@ -18,7 +18,10 @@ def listed(client: Any, operation: str, path: str, by: dict[str, list[str]]) -> 
 
 def is_denied(error: ClientError) -> bool:
     code = error.response["Error"]["Code"]
-    return code in ("UnauthorizedOperation", "AccessDenied", "AccessDeniedException")
+    return code.startswith("AccessDenied") or code in (
+        "UnauthorizedOperation",
+        "AuthorizationError",
+    )
 
 
 @contextmanager

@@ -37,7 +37,7 @@ def quota_checks(needs: Needs, account: Any) -> Iterator[Check]:
     quotas: list[tuple[str, str, str, int, Callable[[], int]]] = [
         ("vCPUs of On-Demand instances", "ec2", "L-1216C47A", needs.vcpus, partial(_vcpus, ec2)),
         ("Elastic IPs", "ec2", "L-0263D0A3", needs.elastic_ips, partial(_elastic_ips, ec2)),
-        ("VPCs", "vpc", "L-F678F1CE", needs.vpcs, partial(_vpcs, ec2)),
+        ("VPCs", "vpc", "L-F678F1CE", needs.vpcs, partial(_vpcs, account)),
     ]
     for what, service, code, needed, count in quotas:
         if not needed:
@@ -92,8 +92,14 @@ def _vcpus(ec2: Any) -> int:
 
 
 def _elastic_ips(ec2: Any) -> int:
-    return len(ec2.describe_addresses()["Addresses"])
+    """Those of services, such as a load balancer's, and those of an own pool do not count."""
+    return sum(
+        "ServiceManaged" not in one and one.get("PublicIpv4Pool", "amazon") == "amazon"
+        for one in ec2.describe_addresses()["Addresses"]
+    )
 
 
-def _vpcs(ec2: Any) -> int:
-    return len(listed(ec2, "describe_vpcs", "Vpcs[]", {}))
+def _vpcs(account: Any) -> int:
+    """Those that other accounts share do not count."""
+    owners = listed(account.client("ec2"), "describe_vpcs", "Vpcs[].OwnerId", {})
+    return owners.count(account.client("sts").get_caller_identity()["Account"])

@@ -321,7 +321,8 @@ class Deployer:
                 raise
             say(
                 f"Warning: this account allows a function only {limit[1]} MB. So Regrow is slower, "
-                "and may run out of memory in a large cluster. Ask AWS Support for more"
+                "and may run out of memory in a large cluster. Ask AWS Support for more. Regrow "
+                "tries its own size again with its next version"
             )
             self._most_memory_mib = limit[1]
             self._deploy_code(say)

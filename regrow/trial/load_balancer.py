@@ -56,8 +56,8 @@ def deregister_a_target(scene: Scene) -> None:
             int, scene.shell(scene.busiest_worker(), script, _WITHIN_S + 90).split()
         )
     finally:
-        balancing.register_targets(**target)
         scene.findings.append(scene.run("resume"))
-    seen = f"the last one came after about {last_s} s"
+        balancing.register_targets(**target)
+    seen = f"the last one came {last_s} s after the first probe"
     scene.answers.give("deregistration", last_s <= _AT_ONCE_S, seen)
     scene.findings.append(Finding("it gets no further connection", missed >= 60, seen))

@@ -254,8 +254,11 @@ class Remover:
             for one in resources
             if one["ResourceStatus"] == "DELETE_FAILED" and one["ResourceType"] in _DELETED_EARLY
         ]
-        are_gone = failed and not any((*self._instances(), *self._balancers(), *self._network()))
+        are_gone = failed and not self.has_costly_parts()
         formation.delete_stack(StackName=stack, **({"RetainResources": failed} if are_gone else {}))
+
+    def has_costly_parts(self) -> bool:
+        return any((*self._instances(), *self._balancers(), *self._network()))
 
     def _empty_bucket(self, bucket: str) -> None:
         path = "[Versions, DeleteMarkers][][]"
@@ -298,6 +301,10 @@ def handler(event: Mapping[str, Any], context: Any) -> dict[str, Any]:
         if context.get_remaining_time_in_millis() < _RESERVE_MS:
             return asdict(result)
         time.sleep(_PAUSE_S)
+    if not result.is_done and remover.has_costly_parts():
+        # One round for each call costs much less than these parts.
+        print(result)
+        return asdict(result)
     for rule in (trial_names.witness(trial), trial_names.removal(trial)):
         session.client("events").disable_rule(Name=rule)
     if result.is_done:

@@ -16,7 +16,7 @@ from botocore.exceptions import ClientError
 
 from regrow import PROJECT
 from regrow.aws import names, template_files
-from regrow.aws.lookups import is_denied
+from regrow.aws.lookups import if_allowed, is_denied
 from regrow.aws.stack import (
     Watch,
     outputs,
@@ -25,10 +25,10 @@ from regrow.aws.stack import (
     standing,
 )
 from regrow.aws.stack_changes import stack_changes
-from regrow.basics.changes import NOTHING_TO_CHANGE, Action, Change
+from regrow.basics.changes import NOTHING_TO_CHANGE, Action, Change, old_and_new
 from regrow.basics.errors import DeploymentError, refuse_windows
 from regrow.basics.progress import Progress, Say
-from regrow.basics.version import version_of
+from regrow.basics.version import VERSION_VARIABLE, version_of
 from regrow.cluster.create import differences
 from regrow.cluster.create.checking import Checked, check
 from regrow.cluster.create.given_subnets import affordable_settings
@@ -40,6 +40,7 @@ from regrow.cluster.images.for_cluster import (
     with_images,
 )
 from regrow.deploy import deploying as functions
+from regrow.deploy.configuring import changed_limits
 from regrow.deploy.deployer import COST, Choices, Deployer
 from regrow.deploy.deploying import Deployment
 from regrow.deploy.packaging.build_folder import project_of, single_deployment
@@ -197,7 +198,7 @@ class Creation:
             except (ClientError, DeploymentError) as error:
                 if not self.is_plan or (isinstance(error, ClientError) and not is_denied(error)):
                     raise
-                yield from self._without_functions(error)
+                yield from self._without_functions(choices, error)
                 return None
             yield from plan.changes
             for subject in (f"stack {names.stack(spec.name)}", "functions"):
@@ -208,15 +209,26 @@ class Creation:
                 self.deployment = functions.verified(deployer, previous, self.progress)
         return deployer
 
-    def _without_functions(self, error: Exception) -> Iterator[Change]:
+    def _without_functions(self, choices: Choices, error: Exception) -> Iterator[Change]:
         """`diff` has never needed the rights to read functions, nor a way to PyPI."""
         name, formation = names.stack(self.spec.name), self.session.client("cloudformation")
         given = self.spec.listeners.parameters() | self.spec.rules.parameters()
         template, tags = template_files.REMEDIATOR.read_text(), self.checked.rules.tags
         changes = stack_changes(name, standing(name, formation), template, given, formation, tags)
         yield from list(changes) or [Change.keeping(f"stack {name}")]
-        details = [f"their version, settings and limits were not compared: {error}"]
-        yield replace(Change.keeping("functions"), details=details)
+        uncompared, details = "version, settings and limits were", []
+        with if_allowed(lambda _: None):
+            previous = read_previous(self.spec.name, self.session)
+            version = {VERSION_VARIABLE: version_of(self.source)}
+            had = previous.settings | {VERSION_VARIABLE: previous.version}
+            details = old_and_new(had, {**(choices.settings or {}), **version})
+            if choices.limits is not None:
+                details += changed_limits(previous, choices.limits)
+            uncompared = "code, triggers and rights were"
+        kept = Change.keeping("functions")
+        action = Action.UPDATE if details else Action.KEEP
+        note = f"their {uncompared} not compared: {error}"
+        yield replace(kept, action=action, details=[*details, note])
 
     def _sleep(self, seconds: float) -> None:
         if self.watch:

@@ -66,7 +66,7 @@ def of_stacks(
     def make(planned: PlannedStack, say: Say) -> None:
         is_cluster = planned.part == "cluster"
         # A new cluster would otherwise wait for an earlier one of that name.
-        if is_cluster and checked.new:
+        if is_cluster and not standing(names.stack(spec.name, planned.part), formation):
             delete_parameters(spec.name, session.client("ssm"), say)
         if "Maximum" in planned.parameters:
             allow_fewer(autoscaling, planned.group, most=int(planned.parameters["Maximum"]))

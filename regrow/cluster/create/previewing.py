@@ -10,7 +10,9 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from functions.domain.printable import printable_lines
+from regrow.aws.lookups import if_allowed
 from regrow.basics.changes import Action, Change
+from regrow.basics.errors import DeploymentError
 from regrow.basics.progress import Progress
 from regrow.cluster.create.cost import monthly_cost
 from regrow.cluster.create.creating import Creation
@@ -67,6 +69,11 @@ class Preview:
     def warnings(self) -> list[str]:
         checked, spec, session = self.creation.checked, self.creation.spec, self.creation.session
         found = [*checked.warnings, *warnings_about(spec, checked)]
+        try:
+            with if_allowed(lambda _: None):
+                self.creation.refuse_previous(allow_downgrade=False)
+        except DeploymentError as refusal:
+            found.append(f"`regrow create` would refuse: {refusal}")
         found += account_warnings(spec, checked, session)
         affordable_settings(spec, session.client("ec2"), found.append)
         if not checked.new:

@@ -30,7 +30,7 @@ _NEEDED = (
     *("providerID", "registerNode", "registerWithTaints", "staticPodPath", "podLogsDir"),
     *("containerRuntimeEndpoint", "cgroupDriver"),
 )
-_DURATION = re.compile(r"0|([0-9]+(\.[0-9]+)?(ns|us|ms|s|m|h))+")
+_DURATION = re.compile(r"0|(([0-9]+\.?[0-9]*|\.[0-9]+)(ns|us|ms|s|m|h))+")
 _QUANTITY = r"\+?([0-9]+\.?[0-9]*|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?"
 _FORMS = (
     (
@@ -106,6 +106,8 @@ def _wanted_form(field: str, given: Any) -> str:
     """Return what a value of the right type must be, if the kubelet would not start with it."""
     if type(given) is int and given < 0 and not field.endswith(_MAY_BE_NEGATIVE):
         return "0 or more"
+    if (field, given) == ("containerLogMaxSize", ""):
+        return ""
     for fields, form, wanted in _FORMS:
         if re.match(fields, field) and not re.fullmatch(form, given):
             return wanted

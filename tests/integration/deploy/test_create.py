@@ -532,3 +532,20 @@ def test_a_login_that_may_not_read_functions_still_gets_a_diff_of_the_stacks(wor
     entries = Preview(spec, site.session).entries()
     assert {one.action for one in entries} == {"keep"}
     assert "settings and limits were not compared" in as_text(entries)
+
+
+def test_a_login_that_may_not_read_subscriptions_still_gets_a_diff_of_the_settings(world):
+    site = world.site
+    made(site, described(site, "reader", workers={"worker": {}}))
+
+    def refuse(**_):
+        raise ClientError({"Error": {"Code": "AuthorizationError"}}, "ListSubscriptionsByTopic")
+
+    def changes(**more):
+        preview = Preview(described(site, "reader", workers={"worker": {}}, **more), site.session)
+        preview.creation.source = site.checkout
+        return as_text(one for one in preview.entries() if one.action != "keep")
+
+    site.session.events.register("before-call.sns.ListSubscriptionsByTopic", refuse)
+    assert changes() == ""
+    assert "REGROW_MODE: not set -> observe" in changes(settings={"REGROW_MODE": "observe"})

@@ -379,6 +379,8 @@ def test_settings_refuses_an_unknown_mode_and_a_pause_that_has_ended(owner):
 
 
 def test_a_file_with_the_name_of_an_installed_cluster_changes_nothing(owner):
+    owner.user.computer.run(f"{INSTALL} --yes")
     for command in ("destroy --yes", "create"):
         result, changed = owner.run(command, 1, name="released")
         assert ("regrow uninstall" in result.stderr, changed) == (True, set())
+    assert "regrow uninstall" in owner.run("check", 0, name="released")[0].stdout

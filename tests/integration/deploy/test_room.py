@@ -9,10 +9,12 @@ import pytest
 from functions.domain.resources import VERSION_TAG
 from lab.cloud.server import Cloud
 from regrow.aws import image_features
+from regrow.aws.quotas import Needs, quota_checks
 from regrow.aws.stack import tag_list
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.create.checking import check
 from regrow.cluster.create.creating import make_stacks
+from regrow.cluster.create.differences import of_stacks
 from regrow.cluster.create.room import refuse_full_subnets, refuse_zones_without_type
 from regrow.deploy.deploying import deploy
 from tests.integration.deploy.conftest import site_at
@@ -143,3 +145,33 @@ def test_the_functions_get_the_memory_that_a_new_account_allows(tmp_path, monkey
         cloud.stop()
     assert "allows a function only 512 MB" in first
     assert "There is nothing to change." in second
+
+
+def test_the_addresses_of_load_balancers_and_shared_vpcs_leave_room(world):
+    session, answer = world.site.session, type("Answer", (), {"status_code": 200})
+    addresses = [{"ServiceManaged": "alb"}, {"PublicIpv4Pool": "ipv4pool-ec2-1"}, {}, {}]
+    for call, given in (
+        ("service-quotas", {"Quota": {"Value": 5.0}}),
+        ("ec2.DescribeAddresses", {"Addresses": addresses}),
+        ("ec2.DescribeVpcs", {"Vpcs": [{"OwnerId": "999999999999"}] * 5}),
+    ):
+        session.events.register(f"before-call.{call}", lambda given=given, **_: (answer, given))
+
+    def results():
+        return [one.result for one in quota_checks(Needs(elastic_ips=3, vpcs=1), session)]
+
+    assert results() == ["ok", "ok"]
+    addresses.append({"PublicIpv4Pool": "amazon"})
+    assert results() == ["fail", "ok"]
+
+
+def test_a_second_run_keeps_the_parameters_of_a_cluster_that_the_first_has_begun(world):
+    site, ssm = world.site, world.site.client("ssm")
+    spec = described(site, "raced", health_check_interval_s=20)
+    late = of_stacks(spec, check(spec, site.session, print), site.session)
+    make_stacks(described(site, "raced"), site.session, print)
+    ssm.put_parameter(Name="/regrow/raced/initialised-by", Value="i-1", Type="String")
+    (update,) = (change for change in late if change.changes_something)
+    update.carry_out(print)
+    assert update.subject == "stack regrow-raced-cluster"
+    assert ssm.get_parameters(Names=["/regrow/raced/initialised-by"])["Parameters"]

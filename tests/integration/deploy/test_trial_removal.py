@@ -20,7 +20,7 @@ from regrow.preflight import Check
 from regrow.trial import stacks
 from regrow.trial.cluster import NotTriedError, TrialCluster
 from regrow.trial.plan import NEEDS
-from regrow.trial.remover import Remover, handler
+from regrow.trial.remover import Leftover, Remover, handler
 from regrow.trial.stacks import TEMPLATE, existing_trials, tag_the_rest
 from tests.integration.deploy.created import described, made
 from tests.lab.cloud.machines.rig import eventually
@@ -179,9 +179,12 @@ def test_a_stack_retains_only_what_the_removal_has_deleted_itself(world):
     assert requests == [None, ["EIP"]]
 
 
-@pytest.mark.parametrize(("hours", "state"), [(1, "ENABLED"), (7, "DISABLED")])
+@pytest.mark.parametrize(
+    ("hours", "is_costly", "state"),
+    [(1, False, "ENABLED"), (7, False, "DISABLED"), (7, True, "ENABLED")],
+)
 def test_a_function_that_keeps_failing_stops_some_hours_after_the_deadline(
-    world, monkeypatch, hours, state
+    world, monkeypatch, hours, is_costly, state
 ):
     site = world.site
     role_of_function(site)
@@ -189,6 +192,9 @@ def test_a_function_that_keeps_failing_stops_some_hours_after_the_deadline(
     site.client("ec2").create_tags(
         Resources=[image], Tags=[{"Key": trial_names.TAG, "Value": TRIAL}]
     )
+    if is_costly:
+        # A new address appears after each round.
+        monkeypatch.setattr(Remover, "_network", lambda _: [Leftover("an address", lambda: None)])
     monkeypatch.setenv("TRIAL", TRIAL)
     monkeypatch.setenv("ENDS_AT", (datetime.now(UTC) - timedelta(hours=hours)).isoformat())
     assert handler({}, SimpleNamespace(get_remaining_time_in_millis=lambda: 0))["left"]
