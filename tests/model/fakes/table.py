@@ -362,7 +362,7 @@ class FakeTable(FakeService):
     def history(self, instance: InstanceId) -> tuple[dict[str, Any], ...]:
         with self.call("history") as world:
             own = (entry for machine, entry in world.history if machine == instance)
-            return tuple(sorted(own, key=lambda entry: entry["at"]))
+            return tuple(sorted(own, key=lambda entry: entry.get("at", "")))
 
     def save_worker_admission(self, admission: Admission) -> None:
         with self.call("save_worker_admission") as world:
