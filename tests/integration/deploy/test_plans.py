@@ -383,4 +383,4 @@ def test_a_file_with_the_name_of_an_installed_cluster_changes_nothing(owner):
     for command in ("destroy --yes", "create"):
         result, changed = owner.run(command, 1, name="released")
         assert ("regrow uninstall" in result.stderr, changed) == (True, set())
-    assert "regrow uninstall" in owner.run("check", 0, name="released")[0].stdout
+    assert "already exists" in owner.run("check", 1, name="released")[0].stderr
