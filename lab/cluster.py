@@ -39,9 +39,10 @@ WORKERS = 2
 WORKER_GROUPS = 1
 CONTROL_PLANES = 1
 ZONES = 2
-READY_WITHIN_S = 600.0
+_DELAYS_VARIABLE = "LAB_ENTERED_DELAYS"
+READY_WITHIN_S = 300.0
 """Fail if a new cluster makes no progress for this long. Control planes join one after another."""
-COMES_WITHIN_S = 600.0
+COMES_WITHIN_S = 300.0
 """The default limit of `wait_for`.
 
 It is long, because the host may be busy. It only prevents endless waiting. The benchmarks measure
@@ -242,7 +243,14 @@ def enter(world: World) -> Cluster:
             os.environ[name] = value
     session = boto3.Session()
     session.events.register("before-send", _ask_for_the_present)
-    return Cluster(world, session)
+    cluster = Cluster(world, session)
+    os.environ[_DELAYS_VARIABLE] = cluster.delays
+    return cluster
+
+
+def _stretched(limit_s: float) -> float:
+    """Double a default limit in a world with the delays `slow`, and only there."""
+    return limit_s * (2 if os.environ.get(_DELAYS_VARIABLE) == "slow" else 1)
 
 
 def _ask_for_the_present(request: Any, **_: Any) -> None:
@@ -386,7 +394,7 @@ def describe(
 
 
 def wait_until_ready(
-    cluster: Cluster, *, machines: int, within_s: float = READY_WITHIN_S, progress: Progress
+    cluster: Cluster, *, machines: int, within_s: float | None = None, progress: Progress
 ) -> None:
     """Wait until all Nodes are Ready and all machines are in service. Show the progress.
 
@@ -396,6 +404,7 @@ def wait_until_ready(
     Only a sweep finds this machine. So this function starts sweeps, instead of waiting for the
     schedule.
     """
+    within_s = _stretched(READY_WITHIN_S) if within_s is None else within_s
     deadline = time.monotonic() + within_s
     next_sweep = time.monotonic()
     most_done = 0
@@ -500,13 +509,14 @@ def wait_for(
     event: str,
     has_happened: Callable[[], bool],
     *,
-    within_s: float = COMES_WITHIN_S,
+    within_s: float | None = None,
     every_s: float = 0.2,
 ) -> None:
     """Wait until `has_happened` returns True. Raise WorldError after `within_s` seconds.
 
     `event` says in words what is awaited. It appears only in the error.
     """
+    within_s = _stretched(COMES_WITHIN_S) if within_s is None else within_s
     deadline = time.monotonic() + within_s
     while not has_happened():
         if time.monotonic() > deadline:

@@ -201,7 +201,7 @@ def _plan_recovered(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
     if steps and is_pending:
         return (Requeue(SOON, "it is starting, and load balancers accept only running instances"),)
     if steps and isinstance(node, Node) and _may_be_stale(node, facts):
-        return (Requeue(SOON, "AWS has just said that it leaves, so this answer may be older"),)
+        return (Requeue(SOON, "its drain has just begun, so EC2's answer may be out of date"),)
     if not facts.case:
         return (*steps, *_await_serving_certificate(facts))
     if isinstance(node, Absent) and facts.case.phase is Phase.CLEANING:

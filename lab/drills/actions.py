@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from lab.cluster import COMES_WITHIN_S, Cluster, wait_for
+from lab.cluster import Cluster, wait_for
 from lab.paths import WorldError
 from regrow.checks.findings import REPLICAS, WORKLOAD_APP
 from regrow.checks.witness import SeenNode, Witness
@@ -85,7 +85,7 @@ def await_whole(
     witness: Witness,
     *,
     without: str | None = None,
-    within_s: float = COMES_WITHIN_S,
+    within_s: float | None = None,
 ) -> None:
     """Wait until the workers' group is complete and Regrow has nothing left to do.
 

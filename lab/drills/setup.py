@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 
-from lab.cluster import COMES_WITHIN_S, Cluster
+from lab.cluster import Cluster
 from lab.drills.actions import await_whole, set_capacity, terminate_in_group
 from lab.drills.announcing import spot_workers
 from lab.drills.many_nodes import instances
@@ -97,7 +97,7 @@ def _set_balancing(
 
 
 def replace(
-    cluster: Cluster, witness: Witness, machine: str, *, within_s: float = COMES_WITHIN_S
+    cluster: Cluster, witness: Witness, machine: str, *, within_s: float | None = None
 ) -> None:
     """Let the group replace this machine, and wait until the cluster is complete again."""
     terminate_in_group(cluster, machine)

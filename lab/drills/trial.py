@@ -172,8 +172,11 @@ def _report(drill: ExistingDrill) -> dict[str, Any]:
     (data,) = re.findall(r'<script type="application/json"[^>]*>(.*?)</script>', page, re.DOTALL)
     report: dict[str, Any] = json.loads(data)
     denied = [one["id"] for one in report["questions"] if one["answer"] == "no"]
-    if drill.cluster.delays == "slow" and "deregistration" in denied:
-        denied.remove("deregistration")
+    played = _scenes(report).get("deregistration", {}).get("result") == "passed"
+    if drill.cluster.delays == "slow" and played:
+        has_seen_lag = "deregistration" in denied
+        drill.findings.append(Finding("it sees the load balancer's lag", has_seen_lag, str(denied)))
+        denied = [one for one in denied if one != "deregistration"]
     drill.findings.append(judge_none("no question has the answer no", denied))
     source = report["source"]
     drill.findings.append(Finding("it says that it is simulated", source == "simulation", source))

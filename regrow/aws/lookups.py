@@ -17,11 +17,8 @@ def listed(client: Any, operation: str, path: str, by: dict[str, list[str]]) -> 
 
 
 def is_denied(error: ClientError) -> bool:
-    code = error.response["Error"]["Code"]
-    return code.startswith("AccessDenied") or code in (
-        "UnauthorizedOperation",
-        "AuthorizationError",
-    )
+    code: str = error.response["Error"]["Code"]
+    return code.startswith(("AccessDenied", "UnauthorizedOperation", "AuthorizationError"))
 
 
 @contextmanager

@@ -38,8 +38,8 @@ class Change:
     details: Sequence[str] = ()
 
     @classmethod
-    def keeping(cls, subject: str) -> Change:
-        return cls(Action.KEEP, subject, lambda say: say(f"{subject} is up to date"))
+    def keeping(cls, subject: str, verb: str = "is") -> Change:
+        return cls(Action.KEEP, subject, lambda say: say(f"{subject} {verb} up to date"))
 
     @property
     def changes_something(self) -> bool:

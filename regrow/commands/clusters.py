@@ -129,11 +129,8 @@ def check(account: Account, file: Path, output: str) -> None:
 
     with deployment_errors():
         preview = _preview(account, file)
-        warnings, checked, name = (
-            preview.warnings(),
-            preview.creation.checked,
-            preview.creation.spec.name,
-        )
+        warnings = preview.warnings() + preview.refusals()
+    checked, name = preview.creation.checked, preview.creation.spec.name
     result = {"cluster": name, "new": checked.new, "zones": list(checked.zones)}
     text = f"{name} can be {'created' if checked.new else 'updated'}.\n{as_warnings(warnings)}"
     _show(result | {"warnings": warnings}, text.rstrip(), output)
@@ -153,7 +150,7 @@ def diff(account: Account, file: Path, output: str) -> None:
     with deployment_errors():
         preview = _preview(account, file)
         has_differences = _show_entries(preview, output)
-        if warnings := preview.warnings():
+        if warnings := preview.warnings() + preview.refusals():
             click.echo(as_warnings(warnings), err=True)
     sys.exit(1 if has_differences else 0)
 

@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from functions.domain.printable import command_line
 from regrow import PROJECT
 from regrow.aws import names
 from regrow.aws.account_rules import AccountRules
@@ -31,7 +30,7 @@ from regrow.deploy.packaging.build_folder import project_of, single_deployment
 from regrow.deploy.packaging.chalice_project import Network
 from regrow.deploy.packaging.package import Package
 from regrow.deploy.packaging.runtimes import ended_runtime
-from regrow.deploy.previous import Origin, PreviousDeployment, read_previous
+from regrow.deploy.previous import PreviousDeployment, read_previous
 from regrow.deploy.settings import (
     AUTHORITIES_KEY,
     CONTROL_PLANES,
@@ -202,15 +201,7 @@ def remove(
 
 
 def refuse_existing_cluster(cluster: str, session: Any) -> None:
-    """Raise DeploymentError if `regrow install` has also changed groups and the cluster.
-
-    `remove` would leave these changes behind.
-    """
-    if read_previous(cluster, session).origin in (Origin.INSTALL, Origin.FILES):
-        uninstall = command_line("regrow", "uninstall", "--cluster", cluster)
-        raise DeploymentError(
-            f"`regrow install` has also changed the cluster and its groups; run: {uninstall}"
-        )
+    read_previous(cluster, session).refuse_installed()
 
 
 def is_aws(session: Any) -> bool:

@@ -14,6 +14,7 @@ from functools import cached_property
 from typing import Any
 
 from functions.domain.policy import Mode, Protection
+from functions.domain.printable import command_line
 from regrow.aws import names
 from regrow.aws.stack import Stack, outputs, parameters_of, standing
 from regrow.basics.errors import DeploymentError
@@ -132,8 +133,7 @@ class PreviousDeployment:
     @property
     def unknown_settings(self) -> list[str]:
         known = {CLUSTER_VARIABLE, ISSUER_VARIABLE, LIMITS_VARIABLE, VERSION_VARIABLE}
-        known.add(MEMORY_VARIABLE)
-        return sorted(self._variables.keys() - {*known, *ENVIRONMENT, *SETTINGS})
+        return sorted(self._variables.keys() - {*known, MEMORY_VARIABLE, *ENVIRONMENT, *SETTINGS})
 
     @cached_property
     def changed_limits(self) -> ChangedLimits:
@@ -151,6 +151,14 @@ class PreviousDeployment:
             raise DeploymentError(
                 f"the stack {names.stack(self.cluster)} comes from files of "
                 "`regrow install --write`; the README beside them says how to change it"
+            )
+
+    def refuse_installed(self) -> None:
+        """`create` and a removal would not undo what `regrow install` did to groups and cluster."""
+        if self.origin in (Origin.INSTALL, Origin.FILES):
+            uninstall = command_line("regrow", "uninstall", "--cluster", self.cluster)
+            raise DeploymentError(
+                f"`regrow install` has also changed the cluster and its groups; run: {uninstall}"
             )
 
     def refuse_downgrade(self, version: str, *, allowed: bool = False) -> None:

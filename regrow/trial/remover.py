@@ -200,9 +200,13 @@ class Remover:
         """DeregisterImage succeeds even if it cannot delete the image's snapshot."""
         ec2 = self._client("ec2")
         of_trial = [{"Name": f"tag:{trial_names.TAG}", "Values": [self._trial]}]
-        images = str(ec2.describe_images(Owners=["self"], Filters=of_trial)["Images"])
+        in_images = {
+            device.get("Ebs", {}).get("SnapshotId")
+            for image in ec2.describe_images(Owners=["self"], Filters=of_trial)["Images"]
+            for device in image.get("BlockDeviceMappings", ())
+        }
         for one in ec2.describe_snapshots(OwnerIds=["self"], Filters=of_trial)["Snapshots"]:
-            if one["SnapshotId"] not in images:
+            if one["SnapshotId"] not in in_images:
                 delete = partial(ec2.delete_snapshot, SnapshotId=one["SnapshotId"])
                 yield Leftover(f"the snapshot {one['SnapshotId']}", delete)
 

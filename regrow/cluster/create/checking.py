@@ -243,7 +243,10 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
 def _refuse_more_pods_than_addresses(
     table: str, kubelet: Mapping[str, Any], description: ClusterSpec
 ) -> None:
-    """kubeadm gives each Node a /24, and flannel gives pods no other addresses."""
+    """kubeadm gives each Node a /24, and flannel gives pods no other addresses.
+
+    Pods in the host's network need none, so a few more than 253 can run.
+    """
     is_flannel = description.pod_network and description.pod_network.name == FLANNEL
     if is_flannel and kubelet.get("maxPods", 0) > 256:
         raise DeploymentError(

@@ -135,12 +135,11 @@ class Creation:
         """Return what is installed, if this version of `create` may change it."""
         previous = read_previous(self.spec.name, self.session)
         previous.refuse_downgrade(version_of(self.source), allowed=allow_downgrade)
-        functions.refuse_existing_cluster(self.spec.name, self.session)
+        previous.refuse_installed()
         return previous
 
     @cached_property
     def checked(self) -> Checked:
-        """A mistake in the file must not wait for the build of an image."""
         functions.reject_ended_runtime(self.session, sys.version_info[:2])
         self.spec = with_as_many_control_planes(self.spec, self.session)
         checked = check(self.spec, self.session, self.progress.say)
@@ -163,7 +162,7 @@ class Creation:
         yield from manifests(of_pod_network=False)
 
     def _of_images(self) -> Iterator[Change]:
-        _ = self.checked
+        _ = self.checked  # A mistake in the file must not wait for the build of an image.
         plans = planned_images(self.spec, self.session)
         is_missing = not all(plan.image_id for plan in plans)
 
@@ -203,7 +202,7 @@ class Creation:
             yield from plan.changes
             for subject in (f"stack {names.stack(spec.name)}", "functions"):
                 if not any(one.subject.startswith(subject) for one in plan.changes):
-                    yield Change.keeping(subject)
+                    yield Change.keeping(subject, "are" if subject == "functions" else "is")
             self.notes += (note for note in plan.notes if note != COST)
             if not self.is_plan:
                 self.deployment = functions.verified(deployer, previous, self.progress)

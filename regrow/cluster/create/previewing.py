@@ -69,16 +69,20 @@ class Preview:
     def warnings(self) -> list[str]:
         checked, spec, session = self.creation.checked, self.creation.spec, self.creation.session
         found = [*checked.warnings, *warnings_about(spec, checked)]
-        try:
-            with if_allowed(lambda _: None):
-                self.creation.refuse_previous(allow_downgrade=False)
-        except DeploymentError as refusal:
-            found.append(f"`regrow create` would refuse: {refusal}")
         found += account_warnings(spec, checked, session)
         affordable_settings(spec, session.client("ec2"), found.append)
         if not checked.new:
             found += expiry_warnings(spec.name, session.client("dynamodb"), datetime.now(UTC))
         return found
+
+    def refusals(self) -> list[str]:
+        """`check` and `diff` only warn of these, because they have no `--allow-downgrade`."""
+        try:
+            with if_allowed(self.creation.progress.say):
+                self.creation.refuse_previous(allow_downgrade=False)
+        except DeploymentError as refusal:
+            return [f"`regrow create` would refuse: {refusal}"]
+        return []
 
     def remarks(self) -> str:
         """Return the notes of the entries that were read, the warnings, and the monthly cost."""

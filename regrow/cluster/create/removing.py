@@ -10,9 +10,7 @@ from typing import Any
 from regrow.aws import names
 from regrow.aws.backups import authorities_path, what_stays
 from regrow.aws.emptying import release_machines
-from regrow.aws.stack import (
-    remove_stack,
-)
+from regrow.aws.stack import remove_stack
 from regrow.basics.progress import Progress, Say
 from regrow.cluster.images.for_cluster import images_of
 from regrow.cluster.workloads import leftovers

@@ -186,10 +186,9 @@ class Waiter:
     def _request_control_plane_pass(self) -> None:
         sqs = self._clients["sqs"]
         request = ReconcileRequest(ALL_CONTROL_PLANES, "regrow create waits for the first snapshot")
+        queue = names.resource(self._cluster, "pass.fifo")
         sqs.send_message(
-            QueueUrl=sqs.get_queue_url(QueueName=names.resource(self._cluster, "pass.fifo"))[
-                "QueueUrl"
-            ],
+            QueueUrl=sqs.get_queue_url(QueueName=queue)["QueueUrl"],
             MessageBody=request.to_json(),
             MessageGroupId=request.message_group,
             MessageDeduplicationId=str(uuid4()),

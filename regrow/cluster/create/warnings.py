@@ -130,9 +130,8 @@ def _restore_as_text(spec: ClusterSpec) -> str | None:
     """Such a tag or label may be meant, so this is no error."""
     pairs = {f"{key}={value}" for key, value in spec.rules.tags.items()}
     pairs.update(*(one.get("NodeLabels", "").split(",") for one in spec.workers.values()))
-    if RESTORE_FIELDS["restore"] in spec.settings or not pairs & {
-        f"restore={one}" for one in RESTORES
-    }:
+    as_texts = {f"restore={one}" for one in RESTORES}
+    if RESTORE_FIELDS["restore"] in spec.settings or pairs.isdisjoint(as_texts):
         return None
     return "restore is a tag or a label here. As a field, it belongs above the first table."
 

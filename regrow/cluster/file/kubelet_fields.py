@@ -30,8 +30,8 @@ _NEEDED = (
     *("providerID", "registerNode", "registerWithTaints", "staticPodPath", "podLogsDir"),
     *("containerRuntimeEndpoint", "cgroupDriver"),
 )
-_DURATION = re.compile(r"0|(([0-9]+\.?[0-9]*|\.[0-9]+)(ns|us|ms|s|m|h))+")
-_QUANTITY = r"\+?([0-9]+\.?[0-9]*|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?"
+_DURATION = re.compile(r"0|(([0-9]+(\.[0-9]*)?|\.[0-9]+)(ns|us|ms|s|m|h))+")
+_QUANTITY = r"\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][-+]?[0-9]+)?"
 _FORMS = (
     (
         r"(kube|system)Reserved\.|containerLogMaxSize|reservedMemory.*\.limits\.",

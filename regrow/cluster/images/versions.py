@@ -60,14 +60,14 @@ def other_version_note(spec: ClusterSpec, session: Any) -> str | None:
         return None
     if wanted.covers(deployed) or deployed.covers(wanted):
         return None
-    finding = f"the file has Kubernetes {wanted}, and the groups of {spec.name} have {deployed}"
+    finding = f"file has Kubernetes {wanted}, and the groups of {spec.name} have {deployed}"
     if "ImageId" in spec.cluster:
         harm = f"No machine can join unless the control planes already run 1.{wanted.minor}"
         if deployed.minor == wanted.minor:
             harm = f"New machines need a registry unless the control planes already run {wanted}"
-        return f"T{finding[1:]}. {harm}. `regrow upgrade FILE` upgrades them too."
+        return f"The {finding}. {harm}. `regrow upgrade FILE` upgrades them too."
     way = "Run `regrow upgrade FILE`" if wanted > deployed else f"Name {deployed} in the file"
-    raise DeploymentError(f"{finding}. `create` does not change the version. {way}")
+    raise DeploymentError(f"the {finding}. `create` does not change the version. {way}")
 
 
 def other_minor_notes(spec: ClusterSpec, session: Any) -> Iterator[str]:

@@ -534,6 +534,20 @@ def test_a_login_that_may_not_read_functions_still_gets_a_diff_of_the_stacks(wor
     assert "settings and limits were not compared" in as_text(entries)
 
 
+def test_only_check_and_diff_warn_that_create_would_refuse_a_downgrade(world):
+    site, functions = world.site, world.site.client("lambda")
+    made(site, spec := described(site, "newer", workers={"worker": {}}))
+    preview = Preview(spec, site.session)
+    preview.creation.source = site.checkout
+    assert preview.refusals() == []
+    newer = {"Variables": {"REGROW_VERSION": "9.0.0+20400101120000.gabcdef1"}}
+    functions.update_function_configuration(
+        FunctionName="regrow-newer-remediate", Environment=newer
+    )
+    assert "which is newer" in preview.refusals()[0]
+    assert "would refuse" not in preview.remarks()
+
+
 def test_a_login_that_may_not_read_subscriptions_still_gets_a_diff_of_the_settings(world):
     site = world.site
     made(site, described(site, "reader", workers={"worker": {}}))
