@@ -189,13 +189,15 @@ def check(description: ClusterSpec, session: Any, say: Say) -> Checked:
     for group, typed in description.group_zones.items() if subnet_zones else ():
         with problems.collected():
             group_zones[group] = full_names(group, typed, subnet_zones, ec2.meta.region_name)
-    with problems.collected(as_warning=not new), if_allowed(say):
+    # The zones of an existing network cannot change any more.
+    has_network = _stack_of(description, "network", formation) is not None
+    with problems.collected(as_warning=has_network or not new), if_allowed(say):
         refuse_zones_without_type(description, subnet_zones, group_zones, ec2)
     if description.subnets and subnet_zones:
         with problems.collected(as_warning=not new):
             refuse_full_subnets(description, ec2, is_new=new)
     if new:
-        new_zones = 0 if _stack_of(description, "network", formation) else len(zones)
+        new_zones = 0 if has_network else len(zones)
         with problems.collected(), if_allowed(say):
             refuse_small_quotas(description, new_zones, session, say)
     for table, options in description.options.items():
