@@ -15,12 +15,21 @@ from functions.control_planes.restore.restore_members import (
     identified,
     listed_by_survivors,
 )
-from functions.control_planes.restore.restore_opening import stopped
+from functions.control_planes.restore.restore_opening import next_record, stopped
 from functions.control_planes.restore.restore_progress import Wait, wait_or_leave
 from functions.domain.etcd import Versions
 from functions.domain.membership import Member, Membership
 from functions.domain.policy import Policy, Protection
-from functions.domain.restore import MemberData, Obstacle, Phase, RemedyKind, Source, Stage
+from functions.domain.restore import (
+    REVISION_BUMP,
+    MemberData,
+    Obstacle,
+    Phase,
+    RemedyKind,
+    Restore,
+    Source,
+    Stage,
+)
 from tests.model.builders import NOW
 from tests.model.restores import (
     ALL,
@@ -157,3 +166,17 @@ def test_only_a_current_member_or_an_empty_machine_of_regrow_takes_a_snapshot():
     assert not can_open(survivor(A, is_retired=True), SNAPSHOT)
     own = replacement(joins_by_itself=True)
     assert asked(own, policy=PROTECTED).obstacle is Obstacle.NO_SNAPSHOT
+
+
+def test_a_restore_remembers_the_highest_revision_when_its_snapshot_is_gone():
+    def opened(**changes):
+        lost = evidence(replacement(), lost_since=NOW - 10 * MINUTE, **changes)
+        restore = next_record(lost, None, ALL, HOUR)
+        assert isinstance(restore, Restore)
+        return restore
+
+    served = 7 * REVISION_BUMP
+    first = opened(snapshot=replace(SNAPSHOT, revision=served))
+    cancelled = first.entering(Stage.CANCELLED, "a test", NOW - 5 * MINUTE)
+    assert SNAPSHOT.revision + REVISION_BUMP * opened(last=cancelled).number > served
+    assert opened().number == 1
