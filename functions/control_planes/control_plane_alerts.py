@@ -19,7 +19,14 @@ from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.policy import RestoreMode
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceState
-from functions.domain.restore import AUTOMATIC_WAIT, Evidence, NoRemedy, Restore
+from functions.domain.restore import (
+    AUTOMATIC_WAIT,
+    REPLACED_WITHIN,
+    Evidence,
+    NoRemedy,
+    Obstacle,
+    Restore,
+)
 from functions.domain.upkeep import Upkeep
 from functions.reconcile.execute import PassResult
 from functions.reconcile.instance_pass import MAX_ATTEMPTS
@@ -109,7 +116,8 @@ def alert_quorum_lost(
         read_or_unknown(lambda: ports.store.acquire_once("sweep-stopped", now=now, within=_HOUR))
     if isinstance(decision, NoRemedy) and settings.policy.restore is not RestoreMode.ASK:
         refusal = restore_texts.refused(settings.cluster, decision)
-        notify_of(ports, Finding(refusal, must_last=AUTOMATIC_WAIT), now=now)
+        wait = REPLACED_WITHIN if decision.obstacle is Obstacle.NO_HOST else AUTOMATIC_WAIT
+        notify_of(ports, Finding(refusal, must_last=wait), now=now)
     ports.log.info("quorum_lost", reason=status, then=outlook.strip())
     ports.log.count("quorum_lost")
 

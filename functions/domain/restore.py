@@ -18,6 +18,8 @@ from functions.domain.snapshots import PassedOver
 REQUEST_VALID_FOR = timedelta(minutes=2)
 # The quorum may return by itself within this time, and the operator can pause Regrow.
 AUTOMATIC_WAIT = timedelta(minutes=2)
+# A group notices a death, and its new machine boots, within this time.
+REPLACED_WITHIN = timedelta(minutes=5)
 # A machine raises the revision by this times the restore's number (infra/node/etcd_data/).
 REVISION_BUMP = 1_000_000_000
 

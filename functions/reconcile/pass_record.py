@@ -16,7 +16,7 @@ from functions.domain.pause_settings import (
 )
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import Node
-from functions.errors import ConfigurationError, RetryableError
+from functions.errors import KUBERNETES_SILENT, ConfigurationError, RetryableError
 from functions.reconcile.decision import Decision
 from functions.reconcile.execute import PassResult
 from functions.reconcile.guards import NO_FREE_SLOT, Refusal
@@ -241,6 +241,9 @@ def _alert_repeated_failure(
     group = verdict.group.name if verdict.group else ""
     call = outcome.reason.partition(" ")[0] if outcome.failed else "reading"
     reason = verdict.reason if unread else outcome.reason
+    if KUBERNETES_SILENT in reason and ports.store.flag_set_at("etcd-quorum-lost", now=now):
+        # That alert has named the cause.
+        return
     in_words = STEP_WORDS.get(call, "update its records") if outcome.failed else None
     message = alert_texts.keeps_failing(request.instance, group, call, reason, in_words=in_words)
     # If very many machines are dead, the passes for a single one are too rare. So the failures of

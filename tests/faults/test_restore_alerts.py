@@ -5,13 +5,16 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
+import pytest
+
 from functions.admin.commands import handle
 from functions.domain.policy import RestoreMode
+from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import InstanceId, InstanceState
-from functions.errors import ConfigurationError
+from functions.errors import KUBERNETES_SILENT, ConfigurationError, RetryableError
 from tests.faults.control_planes import FIRST, SECOND, THIRD, assert_whole, replacements
-from tests.faults.driving import run_for
-from tests.model.builders import SETTINGS
+from tests.faults.driving import Drive, run_for
+from tests.model.builders import ONE, SETTINGS
 from tests.model.fakes import desk_of
 from tests.model.world import Call, World
 from tests.model.worlds import a_cluster, kill
@@ -89,6 +92,34 @@ def test_a_refusal_names_the_silent_machine_until_it_is_terminated() -> None:
     kill(world, SECOND)
     run(world, 12)
     assert in_status(world) == set()
+
+
+@pytest.mark.parametrize(("minutes", "is_refused"), [(4, False), (7, True)])
+def test_a_group_has_five_minutes_to_launch_a_machine_for_the_snapshot(minutes, is_refused):
+    world = after_losing(FIRST, SECOND, THIRD)
+    end = timedelta(minutes=minutes)
+    Drive(world, AUTOMATIC, next_sweep=world.now, settles=settle_without_launches).run(end)
+    assert sent(world, "etcd-quorum-lost")
+    assert bool(sent(world, "restore-refused")) is is_refused
+
+
+def settle_without_launches(world: World) -> None:
+    world.mend()
+
+
+@pytest.mark.parametrize("is_quorum_lost", [True, False])
+def test_a_silent_api_is_not_reported_again_for_a_worker_after_the_lost_quorum(is_quorum_lost):
+    def silence(call: Call) -> None:
+        if call.service == "kubernetes":
+            raise RetryableError(f"{KUBERNETES_SILENT}: connection refused")
+
+    world = after_losing(ONE, *([SECOND, THIRD] if is_quorum_lost else []))
+    world.disks.failing["starting"] = 10_000
+    world.before = silence
+    for _ in range(8):
+        world.passes.append(ReconcileRequest(ONE, "an event"))
+        run(world, 1)
+    assert bool(sent(world, f"keeps-failing {ONE}")) is not is_quorum_lost
 
 
 def test_a_stage_that_lasts_is_reported_with_the_error_of_the_machine() -> None:

@@ -17,13 +17,20 @@ from functions.domain.etcd import Etcd
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.policy import Policy
 from functions.domain.resources import LAUNCH_PROCESS, Group, InstanceState, Transition
-from functions.domain.restore import AUTOMATIC_WAIT, Evidence, NoRemedy, Obstacle, Restore, Stage
+from functions.domain.restore import (
+    AUTOMATIC_WAIT,
+    REPLACED_WITHIN,
+    Evidence,
+    NoRemedy,
+    Obstacle,
+    Restore,
+    Stage,
+)
 from functions.reconcile.cluster_snapshot import suspension_key
 from functions.reconcile.execute import PassResult
 from functions.reconcile.plan import LATER, SOON
 
 _API_ANSWERS_WITHIN_S = 1.0
-_REPLACED_WITHIN = timedelta(minutes=5)
 # After this time in one stage, a pass every few seconds is no longer worth its commands.
 _QUICK_FOR = timedelta(minutes=3)
 
@@ -79,7 +86,7 @@ def _may_begin_soon(
     return (
         policy.restore_wait < AUTOMATIC_WAIT
         and decision.obstacle in (Obstacle.UNKNOWN, Obstacle.SILENT, Obstacle.NO_HOST)
-        and evidence.at - evidence.lost_since < _REPLACED_WITHIN
+        and evidence.at - evidence.lost_since < REPLACED_WITHIN
     )
 
 
