@@ -78,10 +78,16 @@ def _stays_ended(last: Renewal, facts: RenewalFacts) -> bool:
 
 
 def counted(renewal: Renewal, facts: RenewalFacts) -> Renewal:
-    remaining = len(facts.outdated(renewal))
+    outdated = facts.outdated(renewal)
+    remaining = len(outdated)
+    # EC2 may list a new machine later than its group does.
+    unlisted = [
+        one for one in facts.pending if one in outdated and one not in facts.cluster.instances
+    ]
     if remaining < renewal.remaining:
         renewal = replace(renewal, progress_at=facts.now)
-    return replace(renewal, remaining=remaining, total=max(renewal.total, remaining))
+    total = max(renewal.total, remaining - len(unlisted))
+    return replace(renewal, remaining=remaining, total=total)
 
 
 def timed(renewal: Renewal, facts: RenewalFacts) -> Renewal:

@@ -198,6 +198,12 @@ def test_a_renewal_fails_at_its_deadline(group, limit):
     assert_is(rules.overdue(renewal(progress_at=NOW - limit), facts(group)), Stage.FAILED, "why")
 
 
+def test_a_new_machine_that_ec2_does_not_list_yet_does_not_raise_the_total():
+    unlisted = with_cluster(with_successor(facts()), instances=facts().cluster.instances)
+    assert rules.counted(renewal(), unlisted) == renewal(total=3, remaining=4)
+    assert rules.counted(renewal(), with_successor(facts(), template=OLD)).total == 4
+
+
 def test_progress_a_pause_and_an_earlier_renewal_restart_the_deadline():
     old = renewal(progress_at=NOW - minutes(5))
     assert rules.timed(renewal(), facts()).progress_at == NOW
