@@ -36,6 +36,8 @@ class Change:
     subject: str
     make: Callable[[Say], object] = field(repr=False)
     details: Sequence[str] = ()
+    # The word for the progress, if the action's own does not fit.
+    doing: str = ""
 
     @classmethod
     def keeping(cls, subject: str, verb: str = "is") -> Change:
@@ -46,7 +48,8 @@ class Change:
         return self.action not in (Action.CHECK, Action.KEEP)
 
     def carry_out(self, say: Say) -> None:
-        announcement = f"{self.action.removesuffix('e')}ing {self.subject}"
+        doing = self.doing or f"{self.action.removesuffix('e')}ing"
+        announcement = f"{doing} {self.subject}"
 
         def say_more(text: str) -> None:
             if text != announcement:

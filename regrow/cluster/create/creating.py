@@ -8,7 +8,7 @@ import time
 from collections.abc import Generator, Iterable, Iterator
 from contextlib import ExitStack
 from dataclasses import asdict, dataclass, field, replace
-from functools import cached_property, partial
+from functools import cache, cached_property, partial
 from pathlib import Path
 from typing import Any
 
@@ -142,9 +142,9 @@ class Creation:
     def checked(self) -> Checked:
         functions.reject_ended_runtime(self.session, sys.version_info[:2])
         self.spec = with_as_many_control_planes(self.spec, self.session)
-        checked = check(self.spec, self.session, self.progress.say)
+        checked = check(self.spec, self.session, self._say_once)
         filled = with_existing_images(self.spec, self.session)
-        return checked if filled == self.spec else check(filled, self.session, self.progress.say)
+        return checked if filled == self.spec else check(filled, self.session, self._say_once)
 
     def changes(self) -> Iterator[Change]:
         yield from self._of_images()
@@ -228,6 +228,11 @@ class Creation:
         action = Action.UPDATE if details else Action.KEEP
         note = f"their {uncompared} not compared: {error}"
         yield replace(kept, action=action, details=[*details, note])
+
+    @cached_property
+    def _say_once(self) -> Say:
+        """The checks run again when the images are known."""
+        return cache(self.progress.say)
 
     def _sleep(self, seconds: float) -> None:
         if self.watch:

@@ -141,7 +141,7 @@ def of_manifests(
 
     if sources or lines:
         action = Action.CREATE if checked.new else Action.UPDATE if lines else Action.CHECK
-        yield Change(action, "manifests", make, lines)
+        yield Change(action, "manifests", make, lines, doing="applying")
 
 
 def of_pod_roles(
