@@ -591,6 +591,9 @@ class Node:
         """Return when the drain began, None if no valid annotation says so."""
         return self._time(DRAINING_ANNOTATION, at)
 
+    def fenced_since(self, at: datetime) -> datetime | None:
+        return self._time(FENCED_ANNOTATION, at)
+
     def draining_for_reboot_since(self, at: datetime) -> datetime | None:
         """Return when the drain for a repair began, None if no valid annotation says so."""
         return self._time(REBOOT_DRAIN_ANNOTATION, at)

@@ -49,6 +49,7 @@ from functions.reconcile.plans.unreachable import plan_move
 
 # EC2 is eventually consistent, so an answer may be older than the one before.
 _READS_LAG = timedelta(seconds=30)
+_STALE = Requeue(SOON, "Regrow has just marked its Node, so EC2's answer may be out of date")
 
 
 def make_plan(verdict: Verdict, facts: Facts, policy: Policy) -> Plan:
@@ -160,6 +161,8 @@ def _plan_standby(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
     # the API's load balancer again.
     node = facts.node if isinstance(facts.node, Node) and not facts.node.control_plane else None
     if is_running and node and FENCED_ANNOTATION in node.annotations:
+        if _may_be_stale(node, facts):
+            return (*steps, _STALE)
         reason = "the instance runs again, so Regrow undoes its marks"
         steps.append(RemoveMarks(node.name, node.uid, reason))
     elif is_running and node and node.unreachable_since and node.ready and not find_problem(facts):
@@ -171,9 +174,10 @@ def _plan_standby(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
 
 
 def _may_be_stale(node: Node, facts: Facts) -> bool:
-    """Return whether AWS may still show the machine as it was before its drain began."""
-    since = node.draining_since(facts.observed_at)
-    return since is not None and facts.observed_at - since < _READS_LAG
+    """Return whether AWS may still show the machine as it was before its drain or its fence."""
+    now = facts.observed_at
+    marks = (node.draining_since(now), node.fenced_since(now))
+    return any(since and now - since < _READS_LAG for since in marks)
 
 
 def _plan_recovered(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
@@ -201,7 +205,7 @@ def _plan_recovered(verdict: Verdict, facts: Facts) -> tuple[Step, ...]:
     if steps and is_pending:
         return (Requeue(SOON, "it is starting, and load balancers accept only running instances"),)
     if steps and isinstance(node, Node) and _may_be_stale(node, facts):
-        return (Requeue(SOON, "its drain has just begun, so EC2's answer may be out of date"),)
+        return (_STALE,)
     if not facts.case:
         return (*steps, *_await_serving_certificate(facts))
     if isinstance(node, Absent) and facts.case.phase is Phase.CLEANING:

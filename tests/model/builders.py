@@ -202,7 +202,8 @@ def silent(seconds: float, **changes: Unpack[FactsChanges]) -> Facts:
 
 
 def fenced(id_: InstanceId = ONE, **changes: Unpack[NodeChanges]) -> Node:
-    marks = {CORDONED_ANNOTATION: NOW.isoformat(), FENCED_ANNOTATION: NOW.isoformat()}
+    since = (NOW - timedelta(minutes=1)).isoformat()
+    marks = {CORDONED_ANNOTATION: since, FENCED_ANNOTATION: since}
     whole = node(id_, ready=False, unschedulable=True, taints=(OUT_OF_SERVICE,), annotations=marks)
     return replace(whole, **changes)
 

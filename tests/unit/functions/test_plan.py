@@ -20,6 +20,7 @@ from functions.domain.resources import (
     CORDONED_ANNOTATION,
     DRAINING_ANNOTATION,
     EXCLUDED_ANNOTATION,
+    FENCED_ANNOTATION,
     JOINS_TAG,
     NOTICE_ANNOTATION,
     UNINITIALIZED_TAINT,
@@ -420,6 +421,10 @@ PLANS: dict[str, tuple[Facts, list[type[Step]]]] = {
     ),
     "runs by an answer that may be older than its drain": (
         facts(node=draining(timedelta(seconds=2))),
+        [Requeue],
+    ),
+    "runs by an answer that may be older than its fence": (
+        facts(node=fenced(annotations={FENCED_ANNOTATION: NOW.isoformat()})),
         [Requeue],
     ),
     "runs, drained by us, its group no longer lists it": (facts(node=draining(), fleet=LEFT), []),
