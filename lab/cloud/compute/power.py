@@ -42,6 +42,7 @@ class Power:
         # One lock for each instance, so that only one action at a time changes its machine.
         self._machine_locks: defaultdict[str, threading.Lock] = defaultdict(threading.Lock)
         self._rebooting: set[str] = set()
+        self._booting: set[tuple[str, float | None]] = set()
         self.dark_zones: set[str] = set()
         self._slow_ends_s: dict[str, float] = {}
 
@@ -115,9 +116,9 @@ class Power:
                 self.end(instance, skip_os=True, final=final, reason=reason)
 
     def rebooting(self) -> frozenset[str]:
-        """Return the instances that are being rebooted."""
+        """Return the running instances whose machine is off because it is about to boot."""
         with self.lock:
-            return frozenset(self._rebooting)
+            return frozenset((*self._rebooting, *(one for one, _ in self._booting)))
 
     def fail_host(self, instance: MachineInstance) -> None:
         """End everything on the machine. EC2 still reports the instance as running."""
@@ -160,6 +161,7 @@ class Power:
                 instance.move("running")
                 self._announce(instance, instance.state)
                 if boot_s:
+                    self._booting.add((instance.id, instance.running_since))
                     self._services.timers.after(
                         boot_s, self._boot, instance, instance.running_since
                     )
@@ -169,6 +171,8 @@ class Power:
             is_on = instance.id in self._services.hardware.running()
             if instance.running_since == running_since and not is_on:
                 self._start_machine(instance)
+            with self.lock:
+                self._booting.discard((instance.id, running_since))
 
     def _start_machine(self, instance: MachineInstance) -> bool:
         try:

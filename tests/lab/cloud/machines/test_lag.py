@@ -7,6 +7,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from lab.cloud.events.bus import EventBus
+from lab.machines.hardware import POWERED_OFF
 from lab.paths import CURRENT_HEADER
 from tests.lab.cloud.machines.rig import QUICK, eventually, never
 
@@ -84,3 +85,13 @@ def test_events_come_twice_and_out_of_order(aws, tmp_path):
     delivered = [one.event_id for one in bus.deliveries()]
     assert sorted(delivered) == sorted(2 * ids)
     assert list(dict.fromkeys(delivered)) != ids
+
+
+@with_delays(boot_s=1.0)
+def test_an_earlier_power_off_on_the_console_does_not_stop_an_instance_that_boots(aws):
+    instance = aws.run()
+    aws.machines.consoles[instance] = POWERED_OFF
+    eventually(lambda: instance in aws.machines.running())
+    assert state(aws, instance) == "running"
+    aws.machines.kill(instance)
+    eventually(lambda: state(aws, instance) == "stopped")
