@@ -122,13 +122,14 @@ def sweep(event: CloudWatchEvent) -> None:
     from functions.clients.parts import PartsClient
     from functions.reconcile.lease_check import request_lease_checks
     from functions.sweep.part_check import check_parts
-    from functions.sweep.sweep import run_sweep
+    from functions.sweep.sweep import alert_if_slow, run_sweep
 
     with _log("sweep") as log:
         began = _now()
         try:
             request_lease_checks(_ports(log), _settings(), _now)
-            run_sweep(_ports(log), _settings(), now=_now())
+            if not run_sweep(_ports(log), _settings(), now=_now()).stopped_reason:
+                alert_if_slow(_ports(log), _settings(), began=began, now=_now())
             _renew_tokens(log, "remediate", ["remediate", "read"])
         finally:
             parts = PartsClient(lambda service: _client(service, CONFIG_OF_PART_CHECKS))

@@ -70,6 +70,7 @@ nav:
   - How it works:
       - docs/how-it-works/overview.md
       - docs/how-it-works/dead-workers.md
+      - docs/how-it-works/marking-pods.md
       - docs/how-it-works/draining.md
       - docs/how-it-works/unhealthy-machines.md
       - docs/how-it-works/zones.md

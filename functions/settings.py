@@ -266,6 +266,7 @@ class Settings:
                 repair=_repair_policy(reader),
                 mode=reader.choice("REGROW_MODE", Mode.HEAL),
                 moves_pods=reader.choice("REGROW_MOVE_PODS", _Switch.YES) is _Switch.YES,
+                marks_pods=reader.choice("REGROW_MARK_PODS", _Switch.NO) is _Switch.YES,
                 limits_cleanups=max_in_flight is not None,
                 restore=restore,
                 restore_wait=reader.seconds("REGROW_RESTORE_WAIT_S", 120, 10, 3600),

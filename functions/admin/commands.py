@@ -37,6 +37,7 @@ from typing import Any, Literal, assert_never
 
 from functions.admin.dead_letters import list_letters, redrive
 from functions.admin.explain import explain_cluster, explain_machine
+from functions.admin.health_checks import slow_health_checks
 from functions.admin.history import case_report, recent_incidents
 from functions.admin.machine_names import ENDED_LATELY, find_machine, named_id
 from functions.admin.ports import AdminPorts
@@ -73,6 +74,7 @@ from functions.domain.resources import (
     Role,
     instance_id,
 )
+from functions.domain.size_limit import size_warnings
 from functions.errors import PermanentError, RefusedError
 from functions.renewal.requests import current_renewals
 from functions.settings import Settings
@@ -248,7 +250,11 @@ def _explain(
         overview, admin.ports.ec2, cluster=settings.cluster, at=now, api_server=settings.api_server
     )
     groups = overview.cluster.groups
-    return report | {"readiness": readiness_in_overview(groups, admin.ports, settings, now=now)}
+    return report | {
+        "readiness": readiness_in_overview(groups, admin.ports, settings, now=now),
+        "slow_health_checks": slow_health_checks(groups, admin.ports),
+        "size_warnings": size_warnings(len(overview.cluster.joined_zones)),
+    }
 
 
 def _pause(

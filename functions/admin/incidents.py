@@ -44,6 +44,8 @@ class Incident:
 
     @property
     def cause(self) -> str:
+        if self.verdict == "healthy":
+            return self.steps["MarkPods"]
         return self.steps.get("GiveUpLaunch") or str(self.entries[0].get("reason", ""))
 
     @property
@@ -128,7 +130,9 @@ def _is_observation(entry: Entry) -> bool:
 def _begins(entry: Entry) -> bool:
     # After the end of a case or a join, a later pass may still delete a token or certificates.
     only_tidies_up = step_names(entry) in ({"Revoke"}, {"ForgetCertificates"})
-    return entry.get("verdict") in _TROUBLE and not only_tidies_up
+    return "MarkPods" in step_names(entry) or (
+        entry.get("verdict") in _TROUBLE and not only_tidies_up
+    )
 
 
 def _is_about_something_else(entry: Entry, current: list[Entry], done: set[str]) -> bool:
@@ -151,4 +155,4 @@ def _closes(entry: Entry, done: set[str]) -> bool:
         is_given_up = not done.isdisjoint({"GiveUpLaunch", "CountAbandoned"})
         return "CompleteHook" in steps and not has_its_turn and not is_given_up
     # Without a step, the pass was refused or has failed.
-    return entry.get("verdict") in _AT_REST and bool(steps)
+    return entry.get("verdict") in _AT_REST and bool(steps - {"MarkPods", "NoteKubeletReturn"})

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from ipaddress import ip_address
 from typing import TypeVar
 
@@ -74,8 +75,11 @@ def find_machine(
         raise PermanentError(
             f"{quoted(name)} is not an instance id, the name of a Node or an address"
         )
-    machines = _read(ports, cluster, ended)
-    candidates = _candidates(wanted, machines, now)
+    # The records of more than a year take long to read, so they come last.
+    for since in (now - ENDED_LATELY, datetime.min.replace(tzinfo=UTC)):
+        machines = _read(ports, cluster, partial(ended, since=since))
+        if (candidates := _candidates(wanted, machines, now)) or machines.unread:
+            break
     if len(candidates) > 1:
         listed = "; ".join(_described(candidate, machines) for candidate in candidates)
         raise RefusedError(f"{quoted(name)} fits several machines. Name one by its id: {listed}")
@@ -108,7 +112,7 @@ def _canonical(name: object) -> str:
     return bare
 
 
-def _read(ports: Ports, cluster: str, ended: Callable[..., Iterable[Ended]]) -> _Machines:
+def _read(ports: Ports, cluster: str, ended: Callable[[], Iterable[Ended]]) -> _Machines:
     unread: list[str] = []
 
     def read(call: Callable[[], Iterable[_Item]]) -> tuple[_Item, ...]:
@@ -131,7 +135,7 @@ def _read(ports: Ports, cluster: str, ended: Callable[..., Iterable[Ended]]) -> 
         *((record.instance, record.node_name) for record in records),
         *((case.instance, case.node_name) for case in cases),
     )
-    archived = read(lambda: ended(since=datetime.min.replace(tzinfo=UTC)))
+    archived = read(ended)
     matched = match_nodes(nodes, instances.values(), records, renewals)
     return _Machines(instances, matched, recorded, archived, tuple(unread))
 

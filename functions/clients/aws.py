@@ -64,16 +64,20 @@ def _new_client(service: str, config: Config) -> Any:
     import boto3
     import botocore.session
 
-    from functions.clients.aws_models import QuickLoader
+    from functions.clients.aws_models import QuickLoader, parse_quickly, skip_unused_fields
 
     if boto3.DEFAULT_SESSION is None:
         session = botocore.session.get_session()
         session.register_component("data_loader", QuickLoader())
+        parse_quickly(session)
         boto3.setup_default_session(botocore_session=session)
     # The many objects of a model all stay, so the garbage collector need never search them.
     gc.disable()
     try:
-        return boto3.client(service, config=config)
+        client = boto3.client(service, config=config)
+        if service == "ec2":
+            skip_unused_fields(client)
+        return client
     finally:
         gc.freeze()
         gc.enable()

@@ -1,16 +1,23 @@
-"""Read botocore's models of the AWS services, with less work than its loader does."""
+"""Read botocore's models of the AWS services and large answers, with less work than it does."""
 
 from __future__ import annotations
 
 import gzip
 import json
+from contextlib import suppress
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 from botocore.loaders import JSONFileLoader, Loader
+from botocore.utils import parse_timestamp
 
 # Only the package has this folder (regrow/deploy/packaging/small_models.py).
 _SMALL_MODELS = Path(__file__).with_name("small_models")
+_USED_STRUCTURES = frozenset({
+    "IamInstanceProfile", "Ipv6Addresses", "MetadataOptions", "NetworkInterfaces", "Placement",
+    "PrivateIpAddresses", "State", "Tags",
+})  # fmt: skip
 
 
 class _PlainFiles(JSONFileLoader):  # type: ignore[misc]
@@ -34,3 +41,35 @@ class QuickLoader(Loader):  # type: ignore[misc]
         raises DataNotFoundError when it is loaded.
         """
         return [folder.name for folder in Path(self.BUILTIN_DATA_PATH).iterdir()]
+
+
+def parse_quickly(session: Any) -> None:
+    """botocore would spend most of a large cluster's sweep on times and on the table's items."""
+    session.get_component("response_parser_factory").set_parser_defaults(timestamp_parser=_time)
+    session.register("before-parse.dynamodb.Query", _take_items)
+
+
+def _time(value: Any) -> datetime:
+    is_utc = isinstance(value, str) and value.endswith("Z")
+    return datetime.fromisoformat(value) if is_utc else parse_timestamp(value)
+
+
+def _take_items(
+    response_dict: dict[str, Any], customized_response_dict: dict[str, Any], **_: Any
+) -> None:
+    """The table has no binary values, so its items need no conversion."""
+    # botocore itself deals with errors and with broken answers.
+    with suppress(ValueError, KeyError):
+        answer = json.loads(response_dict["body"])
+        customized_response_dict["Items"] = answer.pop("Items")
+        response_dict["body"] = json.dumps(answer).encode()
+
+
+def skip_unused_fields(ec2: Any) -> None:
+    """Let a client of EC2 parse only the structures of an instance that clients/ec2.py reads."""
+    answer = ec2.meta.service_model.operation_model("DescribeInstances").output_shape
+    instance = answer.members["Reservations"].member.members["Instances"].member
+    for shape in (instance, instance.members["NetworkInterfaces"].member):
+        for name, member in list(shape.members.items()):
+            if member.type_name in ("structure", "list") and name not in _USED_STRUCTURES:
+                del shape.members[name]

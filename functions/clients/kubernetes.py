@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Set
 from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime, timedelta
 from itertools import compress, islice
 from typing import Any
 
-from functions.clients import evictions, workloads
+from functions.clients import evictions, pod_readiness, workloads
 from functions.clients.kubernetes_api import (
     PARALLEL,
     Credentials,
@@ -27,6 +27,7 @@ from functions.domain.etcd import StaticPod
 from functions.domain.facts import Absent
 from functions.domain.leases import Lease
 from functions.domain.notice import Notice
+from functions.domain.pod_marks import MARK_REASON, QUICK_ANNOTATION
 from functions.domain.printable import printable
 from functions.domain.resources import (
     CORDONED_ANNOTATION,
@@ -48,7 +49,7 @@ from functions.domain.resources import (
     Taint,
     Toleration,
 )
-from functions.domain.silent_hosts import KUBELET_PORT, Probe
+from functions.domain.silent_hosts import KUBELET_PORT, PROBE_TIMEOUT_S, Probe
 from functions.domain.timestamps import parse_timestamp
 from functions.errors import ConflictError
 from functions.reconcile.ports import BlockedPod
@@ -225,8 +226,16 @@ class KubernetesClient:
             "list Leases", "CoordinationV1Api", "list_namespaced_lease", namespace=_NODE_LEASES
         )
 
-    def probe_kubelets(self, addresses: Collection[str]) -> Mapping[str, Probe]:
-        return probe(addresses, KUBELET_PORT)
+    def probe_kubelets(
+        self, addresses: Collection[str], timeout_s: float = PROBE_TIMEOUT_S
+    ) -> Mapping[str, Probe]:
+        return probe(addresses, KUBELET_PORT, timeout_s)
+
+    def ready_elsewhere(self, pods: Collection[Pod], silent: Set[str]) -> frozenset[str]:
+        return pod_readiness.ready_elsewhere(self._api, pods, silent)
+
+    def set_pods_ready(self, pods: Iterable[Pod], *, ready: bool, at: datetime) -> None:
+        pod_readiness.set_ready(self._api, pods, ready=ready, at=at)
 
     def shared_claims(self, claims: Collection[str]) -> frozenset[str]:
         with ThreadPoolExecutor(max_workers=PARALLEL) as pool:
@@ -286,10 +295,8 @@ class KubernetesClient:
         metadata |= _annotations_patch(annotations)
         self._patch(node, {"spec": {"unschedulable": True}, "metadata": metadata})
 
-    def annotate_notice(self, node: Node, notice: Notice) -> None:
-        """Write the notice of AWS into an annotation of the Node. Change nothing else."""
-        annotations = {NOTICE_ANNOTATION: notice.to_json()}
-        self._patch(node, {"metadata": {"annotations": annotations}})
+    def annotate(self, node: Node, key: str, value: str | None) -> None:
+        self._patch(node, {"metadata": {"annotations": {key: value}}})
 
     def fence(self, node: Node, *, at: datetime) -> None:
         """Cordon the Node and taint it as out of service, so that Kubernetes detaches volumes.
@@ -542,13 +549,12 @@ def _pod(raw: dict[str, Any]) -> Pod:
         has_exclusive_volume=any(_NOT_ATTACHED.isdisjoint(volume) for volume in volumes),
         workload=workloads.workload_of(raw),
         ready=_ready(raw),
+        marks_quickly=annotations.get(QUICK_ANNOTATION) == "true",
+        is_marked=pod_readiness.condition(raw, "Ready").get("reason") == MARK_REASON,
+        containers_ready=pod_readiness.containers_ready(raw),
+        resource_version=metadata.get("resourceVersion", ""),
     )
 
 
 def _ready(raw: dict[str, Any]) -> bool:
-    """Return whether the pod's condition Ready is true."""
-    status = raw.get("status", {})
-    conditions = status.get("conditions", [])
-    return any(
-        condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions
-    )
+    return pod_readiness.condition(raw, "Ready").get("status") == "True"

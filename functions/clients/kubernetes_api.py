@@ -566,7 +566,8 @@ def _connect(credentials: Credentials) -> Any:
     # that has just died, and no request was sent then. The pass decides about all other retries.
     configuration.retries = Retry(total=None, connect=1, read=False, redirect=0, status=0, other=0)
     configuration.connection_pool_maxsize = PARALLEL
-    api = client.ApiClient(configuration)
+    # The API server compresses only large answers. A list of Nodes shrinks to a tenth or less.
+    api = client.ApiClient(configuration, "Accept-Encoding", "gzip")
     if urlsplit(credentials.server).scheme == "https":
         # The library has no setting for a TLS context, and would add the public authorities to it.
         tls = {"ssl_context": _tls_of(credentials), "ca_certs": None}

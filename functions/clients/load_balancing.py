@@ -63,16 +63,25 @@ class LoadBalancingClient:
 
     def _load_balancers_in(self, vpc: str) -> Iterator[str]:
         """Yield the target groups that can send requests to instances, then the classic ones."""
-        with translate_errors("Elastic Load Balancing", "DescribeTargetGroups"):
-            pages = self._client.get_paginator("describe_target_groups").paginate()
-            target_groups = list(pages.search("TargetGroups[?LoadBalancerArns]"))
-        for group in target_groups:
+        for group in self._target_groups():
             if group.get("VpcId") == vpc and group["TargetType"] == "instance":
                 yield group["TargetGroupArn"]
         with translate_errors("Elastic Load Balancing", "DescribeLoadBalancers"):
             pages = self._classic.get_paginator("describe_load_balancers").paginate()
             classic = list(pages.search("LoadBalancerDescriptions"))
         yield from (one["LoadBalancerName"] for one in classic if one.get("VPCId") == vpc)
+
+    def _target_groups(self) -> list[dict[str, Any]]:
+        with translate_errors("Elastic Load Balancing", "DescribeTargetGroups"):
+            pages = self._client.get_paginator("describe_target_groups").paginate()
+            return list(pages.search("TargetGroups[?LoadBalancerArns]"))
+
+    def seconds_until_unhealthy(self) -> dict[str, int]:
+        return {
+            one["TargetGroupArn"]: one.get("HealthCheckIntervalSeconds", 0)
+            * one.get("UnhealthyThresholdCount", 0)
+            for one in self._target_groups()
+        }
 
     def tags(self, load_balancer: str) -> dict[str, str] | None:
         """Return its tags, or None if it is gone. A call for several would fail with one gone."""

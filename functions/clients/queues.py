@@ -86,14 +86,16 @@ class QueuesClient:
             )
 
     def enqueue_when_due(self, *requests: ReconcileRequest, now: datetime) -> None:
-        """Send at most ten requests, each delayed until its own `due_s`."""
+        """Send the requests, each delayed until its own `due_s`."""
+        if len(requests) > _BATCH:
+            self.enqueue_when_due(*requests[_BATCH:], now=now)
         entries = [
             {
                 "Id": str(number),
                 "MessageBody": request.to_json(),
                 "DelaySeconds": max(0, math.ceil((request.due_s or 0) - now.timestamp())),
             }
-            for number, request in enumerate(requests)
+            for number, request in enumerate(requests[:_BATCH])
         ]
         with translate_errors("SQS", "SendMessageBatch"):
             answer = self._client.send_message_batch(

@@ -2,33 +2,81 @@
 
 from __future__ import annotations
 
+import errno
+import selectors
 import socket
+import time
+from collections import deque
 from collections.abc import Collection
-from concurrent.futures import ThreadPoolExecutor
-from functools import partial
+from contextlib import ExitStack
+from threading import BoundedSemaphore
 
-from functions.domain.silent_hosts import Probe
+from functions.domain.silent_hosts import PROBE_TIMEOUT_S, Probe
 
-# Linux repeats a lost SYN after one second, so a single lost packet is no silence.
-TIMEOUT_S = 2.5
-# A Lambda function may have 1,024 threads and as many open files.
-_AT_ONCE = 200
-
-
-def probe(addresses: Collection[str], port: int, timeout_s: float = TIMEOUT_S) -> dict[str, Probe]:
-    with ThreadPoolExecutor(_AT_ONCE) as pool:
-        results = pool.map(partial(_connect, port=port, timeout_s=timeout_s), addresses)
-        return dict(zip(addresses, results, strict=True))
+# A Lambda function may have 1,024 open files, and the other passes of its batch need some too.
+AT_ONCE = 700
+_sockets = BoundedSemaphore(AT_ONCE)
 
 
-def _connect(address: str, *, port: int, timeout_s: float) -> Probe:
-    try:
-        socket.create_connection((address, port), timeout_s).close()
-    except ConnectionRefusedError:
-        return Probe.ANSWERED
-    except TimeoutError:
-        return Probe.SILENT
-    except OSError:
-        # A VPC drops packets to a dead host. "No route to host" may come from a live firewall.
-        return Probe.FAILED
-    return Probe.ANSWERED
+def probe(
+    addresses: Collection[str], port: int, timeout_s: float = PROBE_TIMEOUT_S
+) -> dict[str, Probe]:
+    results = dict.fromkeys(addresses, Probe.FAILED)
+    waiting = deque(results)
+    # The oldest connection comes first.
+    deadlines: dict[socket.socket, tuple[float, str]] = {}
+
+    def end(connection: socket.socket, result: Probe) -> None:
+        results[deadlines.pop(connection)[1]] = result
+        selector.unregister(connection)
+        connection.close()
+        _sockets.release()
+
+    def end_all() -> None:
+        for connection in list(deadlines):
+            end(connection, Probe.FAILED)
+
+    with ExitStack() as stack:
+        try:
+            selector = stack.enter_context(selectors.DefaultSelector())
+        except OSError:
+            return results
+        stack.callback(end_all)
+        while waiting or deadlines:
+            while waiting and _sockets.acquire(blocking=not deadlines):
+                address = waiting.popleft()
+                begun = _connect(address, port)
+                if isinstance(begun, Probe):
+                    results[address] = begun
+                    _sockets.release()
+                else:
+                    selector.register(begun, selectors.EVENT_WRITE, begun)
+                    deadlines[begun] = (time.monotonic() + timeout_s, address)
+            # A busy process may be late here. So an answer counts even after its deadline.
+            now_s = time.monotonic()
+            first_s = next(iter(deadlines.values()))[0] if deadlines else now_s
+            for key, _ in selector.select(max(0, first_s - now_s)):
+                end(key.data, _result(key.data.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)))
+            for connection in [one for one, (end_s, _) in deadlines.items() if end_s <= now_s]:
+                end(connection, Probe.SILENT)
+    return results
+
+
+def _connect(address: str, port: int) -> socket.socket | Probe:
+    with ExitStack() as stack:
+        try:
+            family = socket.AF_INET6 if ":" in address else socket.AF_INET
+            connection = stack.enter_context(socket.socket(family))
+            connection.setblocking(False)
+            error = connection.connect_ex((address, port))
+        except OSError:
+            return Probe.FAILED
+        if error != errno.EINPROGRESS:
+            return _result(error)
+        stack.pop_all()
+    return connection
+
+
+def _result(error: int) -> Probe:
+    """A VPC drops packets to a dead host. "No route to host" may come from a live firewall."""
+    return Probe.ANSWERED if error in (0, errno.ECONNREFUSED) else Probe.FAILED

@@ -17,15 +17,20 @@ from functions.reconcile.ports import Ports
 from functions.settings import Settings
 
 
-def keep_only_target(machine: InstanceId, groups: Iterable[Group], ports: Ports) -> None:
-    """Send all requests to this machine. With no healthy target, they would go to any target."""
+def register_source(
+    machine: InstanceId, groups: Iterable[Group], ports: Ports, *, alone: bool
+) -> None:
+    """Register the machine on which etcd is restored.
+
+    `alone` sends all requests to it, because with no healthy target they would go to any target.
+    """
     for target_group in {group.api_target_group for group in groups if group.api_target_group}:
         targets = read_or_unknown(partial(ports.load_balancing.health, target_group))
         states = {} if isinstance(targets, Unknown) else targets
         registered = {target for target, state in states.items() if state != "draining"}
         if machine not in registered:
             _change_targets("register", machine, target_group, ports)
-        for other in sorted(registered - {machine}):
+        for other in sorted(registered - {machine}) if alone else ():
             _change_targets("deregister", other, target_group, ports)
 
 

@@ -42,6 +42,7 @@ from functions.domain.resources import (
     instance_id,
 )
 from functions.domain.silent_hosts import KUBELET_PORT, MOVE_PODS_TAG
+from functions.domain.size_limit import MOST_MACHINES
 from functions.errors import KUBERNETES_REFUSES
 
 DAY = timedelta(days=1)
@@ -774,6 +775,17 @@ def sweep_stopped(cluster: str, reason: str, *, unread: bool) -> AlertMessage:
     subject = f"Regrow cannot check {cluster}"
     text = f"Regrow cannot check the cluster: {sentence(reason)}{consequence}"
     return AlertMessage("sweep-stopped", subject, text, HOUR, CRITICAL)
+
+
+def sweep_slow(cluster: str, took: timedelta, timeout: timedelta) -> AlertMessage:
+    text = (
+        f"For some minutes, the sweep has needed half of its time or more. The last one took "
+        f"{took.seconds} s of {timeout.seconds} s. Regrow still heals, but a sweep that runs out "
+        "of time no longer finds lost events. Check whether the API server or AWS answers slowly, "
+        f"and whether the cluster has more than {MOST_MACHINES:,} machines."
+    )
+    subject = f"Regrow needs long to check {cluster}"
+    return AlertMessage("sweep-slow", subject, text, DAY, WARNING, Recurrence(THE_CLUSTER))
 
 
 def maintenance_events_unreadable(cluster: str, error: str) -> AlertMessage:

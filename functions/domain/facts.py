@@ -17,6 +17,7 @@ from functions.domain.circuit_breaker import ClusterHealth
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
 from functions.domain.lifecycle_hooks import LifecycleHook
 from functions.domain.notice import Notice, ScheduledEvent
+from functions.domain.pod_marks import SilentHosts
 from functions.domain.renewal import Renewal
 from functions.domain.repair_policy import FailedStatusCheck, RepairAction, RepairRecord
 from functions.domain.resources import (
@@ -261,6 +262,12 @@ class Facts:
     lease_renewed_at: datetime | Absent | Unknown = Absent()
     # When a probe last found its host silent, with no renewal of the Lease since.
     unreachable_at: datetime | Unknown | None = None
+    # What the probes of all hosts have last found. It is read only if Regrow marks pods.
+    silent_hosts: SilentHosts | None = None
+    # The owners of its pods that have a Ready pod on a host that is not silent.
+    ready_elsewhere: frozenset[str] = frozenset()
+    # A read for the marks has failed. That must not change the verdict.
+    marks_unread: bool = False
     # The claims of its pods that several Nodes can attach. They are read only to move pods.
     shared_claims: frozenset[str] = frozenset()
     # Regrow reads EC2's status checks only if the machine is unhealthy.

@@ -32,6 +32,8 @@ _RENEWED_BEFORE = timedelta(seconds=60)
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client-kubelet"
 SERVING_SIGNER = "kubernetes.io/kubelet-serving"
 
+NODE_REGISTERED = "its Node has registered"
+
 
 class JoinState(Enum):
     """The progress of the function `mint` for one launch."""

@@ -81,6 +81,7 @@ class Policy:
     limits: Limits = field(default_factory=Limits)
     mode: Mode = Mode.HEAL
     moves_pods: bool = True
+    marks_pods: bool = False
     # The operator has set REGROW_MAX_IN_FLIGHT, so even a proven death waits for a slot.
     limits_cleanups: bool = False
     # The time from the alert about a broken control plane until its replacement. None is never.

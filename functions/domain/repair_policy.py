@@ -8,7 +8,7 @@ it has ended.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from enum import Enum
@@ -376,3 +376,13 @@ class _Tags:
                 f"it must be {REPAIR_STEPS_FORMAT}"
             )
         return steps or ()
+
+
+def rebooting(records: Iterable[RepairRecord]) -> frozenset[InstanceId]:
+    """Return the machines whose silence a reboot by Regrow explains."""
+    return frozenset(
+        record.instance
+        for record in records
+        if not record.healthy_since
+        if any(attempt.action is RepairAction.REBOOT for attempt in record.attempts)
+    )

@@ -731,6 +731,12 @@ class Pod:
     # NAMESPACE/NAME of the Deployment, StatefulSet or the like that replaces it on any Node.
     workload: str | None = field(default=None, compare=False)
     ready: bool = field(default=False, compare=False)
+    # Its annotation allows a mark on probes alone; see pod_marks.py.
+    marks_quickly: bool = False
+    is_marked: bool = field(default=False, compare=False)
+    # Its containers and its readiness gates are ready.
+    containers_ready: bool = field(default=False, compare=False)
+    resource_version: str = field(default="", compare=False)
 
     def may_run_on(self, node: Node) -> bool:
         """Return False if a cordon or a lasting taint keeps the pod away from the Node."""

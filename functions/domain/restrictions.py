@@ -17,6 +17,8 @@ from functions.domain.resources import Group, Instance, InstanceId
 
 NEEDED_TO_REPLACE = ("Launch", "Terminate", "ReplaceUnhealthy")
 """Regrow replaces no machine while one of these processes of Auto Scaling is suspended."""
+NEEDED_TO_NOTICE = (*NEEDED_TO_REPLACE, "HealthCheck")
+"""Without one of these, the operator does not want the group to replace a terminated instance."""
 
 
 @dataclass(frozen=True)

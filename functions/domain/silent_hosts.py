@@ -28,6 +28,8 @@ KUBELET_PORT = 10250
 MOVE_PODS_TAG = "regrow:move-pods"
 _UNREACHABLE = Taint("node.kubernetes.io/unreachable", "NoExecute")
 _CONTROLS = 3
+# Linux repeats a lost SYN after one second, so a single lost packet is no silence.
+PROBE_TIMEOUT_S = 2.5
 
 
 class Probe(Enum):
@@ -38,6 +40,26 @@ class Probe(Enum):
     SILENT = "silent"
     # The attempt has failed in a way that says nothing about the machine.
     FAILED = "failed"
+
+
+@dataclass(frozen=True)
+class Host:
+    """A machine that runs with a Node, or that should be in service. Only the latter has `health`.
+
+    The address comes from EC2, because a machine can write any address into its Node. `is_watched`
+    means that its pods may move.
+    """
+
+    instance: InstanceId
+    zone: str
+    health: InstanceHealth | None
+    node_name: str = ""
+    address: str = ""
+    is_watched: bool = False
+
+    @property
+    def group(self) -> str:
+        return self.health.group if self.health else ""
 
 
 @dataclass(frozen=True)
@@ -123,9 +145,12 @@ def may_move(pod: Pod, policy: DrainPolicy) -> bool:
         return False
     if pod.opt_out_annotation or (pod.local_data and policy.local_data is PodRule.KEEP):
         return False
-    wants_to_stay = any(
+    return policy.selects(pod) and not wants_to_stay(pod)
+
+
+def wants_to_stay(pod: Pod) -> bool:
+    return any(
         toleration.may_match(_UNREACHABLE)
         and (toleration.seconds is None or toleration.seconds > DEFAULT_TOLERATION.total_seconds())
         for toleration in pod.tolerations
     )
-    return policy.selects(pod) and not wants_to_stay

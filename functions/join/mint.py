@@ -32,7 +32,13 @@ from typing import Any
 
 from functions.domain.ended_joins import revoked_before_expiry
 from functions.domain.facts import Absent, Unknown, read_or_unknown
-from functions.domain.join_records import TOKEN_GROUPS, Invitation, JoinRecord, JoinState
+from functions.domain.join_records import (
+    NODE_REGISTERED,
+    TOKEN_GROUPS,
+    Invitation,
+    JoinRecord,
+    JoinState,
+)
 from functions.domain.resources import Instance, InstanceId, Role, instance_id
 from functions.errors import ConfigurationError, ConflictError, PermanentError, RetryableError
 from functions.join.bootstrap_token import BootstrapToken, Choose, generate_token, redacted
@@ -59,6 +65,8 @@ from functions.settings import Settings
 # SSM needs this time between deleting a parameter and creating it again (SSM API, DeleteParameter).
 PARAMETER_REST = timedelta(seconds=30)
 RECORD_KEPT = timedelta(days=30)
+# Each sweep reads all join records. A worker that has joined has another record, which stays.
+JOINED_WORKER_KEPT = timedelta(days=1)
 # One call tries this many random tokens. The id of a token may already exist.
 _MAX_TOKENS = 3
 
@@ -374,8 +382,10 @@ class _TokenIssuer:
     ) -> None:
         """Write a join record in place of the record that was read.
 
-        If the machine is `gone`, the table keeps the record only for RECORD_KEPT. Raises
+        If the machine is `gone`, the table keeps the record only for some time. Raises
         ConflictError if another call has written the record since.
         """
-        keep_until = self.now + RECORD_KEPT if gone else None
+        has_served = record.role is Role.WORKER and record.end_reason == NODE_REGISTERED
+        kept = JOINED_WORKER_KEPT if has_served else RECORD_KEPT
+        keep_until = self.now + kept if gone else None
         self.ports.table.write_join(record, instead_of=instead_of, keep_until=keep_until)

@@ -15,7 +15,14 @@ from datetime import datetime, timedelta
 
 from functions.domain.facts import Absent, Unknown
 from functions.domain.image_versions import version_skew
-from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord, JoinState
+from functions.domain.join_records import (
+    NODE_REGISTERED,
+    Admission,
+    Approval,
+    Invitation,
+    JoinRecord,
+    JoinState,
+)
 from functions.domain.policy import Policy
 from functions.domain.resources import (
     ROLE_TAG,
@@ -456,7 +463,7 @@ def _decide_with_cluster(
                 f"kubectl delete node {node.name}"
             )
         if record:
-            return RevokeToken("its Node has registered", record, gone=False)
+            return RevokeToken(NODE_REGISTERED, record, gone=False)
         return NoAction("it has its Node")
     if record and record.state is JoinState.ISSUED and record.token_is_valid(now):
         return KeepToken(f"its token is good until {record.token_expires_at:%H:%M:%S}Z")

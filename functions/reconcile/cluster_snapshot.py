@@ -43,7 +43,7 @@ from functions.domain.node_matching import match_nodes
 from functions.domain.notice import Cause, Notice, ScheduledEvent
 from functions.domain.pause_settings import pauses_of
 from functions.domain.policy import Policy
-from functions.domain.repair_policy import FailedStatusCheck, RepairAction, RepairRecord
+from functions.domain.repair_policy import FailedStatusCheck, RepairRecord, rebooting
 from functions.domain.resources import (
     LAUNCH_PROCESS,
     PAUSE_ANNOTATION,
@@ -154,13 +154,7 @@ class ClusterSnapshot:
 
     @cached_property
     def rebooting(self) -> frozenset[InstanceId]:
-        """Return the machines whose silence a reboot by Regrow explains."""
-        return frozenset(
-            record.instance
-            for record in self.repair_records.values()
-            if not record.healthy_since
-            if any(attempt.action is RepairAction.REBOOT for attempt in record.attempts)
-        )
+        return rebooting(self.repair_records.values())
 
     def is_in_impaired_zone(self, machine: InstanceId) -> bool:
         """A zone that is only suspected counts too, because its second check comes in seconds."""

@@ -36,8 +36,10 @@ from functions.reconcile.plan import (
     ExtendJoinDeadline,
     FreeCleanupSlot,
     IssueJoinToken,
+    MarkPods,
     MoveEtcdLeader,
     MovePods,
+    NoteKubeletReturn,
     OpenCase,
     Plan,
     RebootInstance,
@@ -48,6 +50,7 @@ from functions.reconcile.plan import (
     RemoveEtcdMember,
     RemoveMarks,
     ReplaceInstance,
+    ReportTermination,
     Requeue,
     ResetFailedLaunches,
     RestartService,
@@ -58,6 +61,7 @@ from functions.reconcile.plan import (
     SuspendLaunches,
     TaintOutOfService,
     TakeSnapshot,
+    UnmarkPods,
     UploadJoinCertificates,
     WaitForDetach,
     WaitForTargets,
@@ -70,6 +74,7 @@ from functions.reconcile.steps import (
     hooks,
     joining,
     load_balancers,
+    marks,
     node,
     repair,
     volumes,
@@ -163,6 +168,8 @@ def _run_step(
             node.cordon_unreachable(step, ports.kubernetes, at=at)
         case MovePods():
             ports.kubernetes.delete_pods(step.pods, grace_s=None)
+        case MarkPods() | NoteKubeletReturn() | UnmarkPods():
+            return marks.run(step, facts.instance_id, ports, at=at)
         case RecordRebalanceNotice():
             node.record_notice(step, ports.kubernetes)
         case TaintOutOfService():
@@ -181,6 +188,8 @@ def _run_step(
             load_balancers.deregister(step, ports, at=at)
         case RegisterTargets():
             load_balancers.register(step, ports, at=at)
+        case ReportTermination():
+            return cases.report_termination(step.instance, step.group, ports)
         case WaitForTargets():
             return load_balancers.wait_for_targets(step, ports, at=at)
         case WaitForDetach():

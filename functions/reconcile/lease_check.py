@@ -3,11 +3,13 @@
 The check changes no machine. If two witnesses agree, it sets a flag in the table and requests a
 pass for that machine. `plans/unreachable.py` then moves the pods. If a whole zone is silent, the
 check requests a zone pass.
+
+If Regrow marks pods, the checks come every five seconds, and each also probes all hosts.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from datetime import datetime, timedelta
 
 from functions.domain import alert_texts
@@ -16,10 +18,13 @@ from functions.domain.circuit_breaker import InstanceHealth
 from functions.domain.leases import (
     CHECK_EVERY,
     LateLease,
+    Lease,
+    LeaseReading,
     add_reading,
     late_leases,
     unreachable_key,
 )
+from functions.domain.pod_marks import QUICK_CHECK_EVERY
 from functions.domain.policy import Mode, Policy
 from functions.domain.requests import ALL_LEASES, ALL_ZONES, QueuedRequest, ReconcileRequest
 from functions.domain.resources import InstanceId
@@ -29,17 +34,18 @@ from functions.domain.silent_hosts import (
     common_cause,
     controls_for,
     hear_probes,
-    moves_pods,
     with_late_kubelets,
 )
 from functions.domain.zones import silent_zones
 from functions.errors import ConfigurationError, RetryableError
-from functions.reconcile.cluster_snapshot import ClusterSnapshot, control_planes, read_cluster
+from functions.reconcile.host_check import check_hosts
+from functions.reconcile.hosts import Hosts, read_hosts
 from functions.reconcile.notify import notify, notify_of
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
 
 _MINUTE = timedelta(minutes=1)
+_LOGGED = 50
 # The flag outlasts the time until the next probe, and until Kubernetes calls the Node unreachable.
 _FLAG_KEPT = timedelta(minutes=2)
 
@@ -53,10 +59,13 @@ def request_lease_checks(ports: Ports, settings: Settings, clock: Callable[[], d
     if not settings.policy.moves_pods or settings.policy.mode is Mode.OBSERVE:
         return
     now_s = int(clock().timestamp())
-    first, *later = map(_check_at, range(now_s, now_s + _MINUTE.seconds, CHECK_EVERY.seconds))
+    every = QUICK_CHECK_EVERY if settings.policy.marks_pods else CHECK_EVERY
+    first, *later = map(_check_at, range(now_s, now_s + _MINUTE.seconds, every.seconds))
     try:
         ports.queues.enqueue_when_due(*later, now=clock())
-        if any(one.is_recent for one in _read_late_leases(ports, clock)):
+        if settings.policy.marks_pods or any(
+            one.is_recent for one in _read_leases(ports.store.lease_readings(), ports, clock)[1]
+        ):
             ports.queues.enqueue_now(QueuedRequest(first, f"leases-{now_s}"))
     except (RetryableError, ConfigurationError) as error:
         _report_failure(error, ports, settings, now=clock())
@@ -65,20 +74,28 @@ def request_lease_checks(ports: Ports, settings: Settings, clock: Callable[[], d
 def run_lease_check(
     request: ReconcileRequest, ports: Ports, settings: Settings, clock: Callable[[], datetime]
 ) -> None:
-    """A check that is late or fails is not repeated, because the next one comes soon."""
-    due_s = request.due_s or 0
-    if not settings.policy.moves_pods or clock().timestamp() - due_s > CHECK_EVERY.seconds:
+    """A check that fails is not repeated, because the next one comes soon."""
+    if not settings.policy.moves_pods:
         return
+    due_s = request.due_s or 0
     try:
-        late = _read_late_leases(ports, clock)
-        # Each probe needs the whole cluster. So after the first minute, one a minute is enough.
+        earlier = ports.store.lease_readings()
+        # A busy queue delivers checks late and in a row. Then one of them is enough.
+        is_late = clock().timestamp() - due_s > CHECK_EVERY.seconds
+        if is_late and earlier and clock() - earlier[-1].at < CHECK_EVERY / 2:
+            return
+        leases, late = _read_leases(earlier, ports, clock)
+        # Each probe may need the whole cluster. So after the first minute, one a minute is enough.
         begins_minute = due_s % _MINUTE.seconds < CHECK_EVERY.seconds
         silent = [one for one in late if one.is_silent and one.is_recent]
         if any(begins_minute or -one.silent_in < _MINUTE for one in silent):
-            _probe_hosts(late, ports, settings, clock)
+            hosts = read_hosts(len(leases), ports, settings, now=clock())
+            _probe_hosts(late, hosts, ports, settings.policy, clock)
         elif soon := [one.silent_in for one in late if timedelta(0) < one.silent_in < CHECK_EVERY]:
             silent_at = clock() + min(soon)
             ports.queues.enqueue_when_due(_check_at(int(silent_at.timestamp()) + 1), now=clock())
+        if settings.policy.marks_pods:
+            check_hosts(leases, late, ports, clock)
     except (RetryableError, ConfigurationError) as error:
         _report_failure(error, ports, settings, now=clock())
 
@@ -95,56 +112,58 @@ def _check_at(due_s: int) -> ReconcileRequest:
     return ReconcileRequest(ALL_LEASES, "the Leases are checked regularly", due_s=due_s)
 
 
-def _read_late_leases(ports: Ports, clock: Callable[[], datetime]) -> tuple[LateLease, ...]:
-    earlier = ports.store.lease_readings()
+def _read_leases(
+    earlier: Sequence[LeaseReading], ports: Ports, clock: Callable[[], datetime]
+) -> tuple[tuple[Lease, ...], tuple[LateLease, ...]]:
     asked_at = clock()
     leases = ports.kubernetes.leases()
     readings = add_reading(earlier, leases, clock())
     ports.store.save_lease_readings(readings)
-    return late_leases(leases, readings[:-1], asked_at)
+    return leases, late_leases(leases, readings[:-1], asked_at)
 
 
 def _probe_hosts(
-    late: Collection[LateLease], ports: Ports, settings: Settings, clock: Callable[[], datetime]
+    late: Collection[LateLease],
+    known: Hosts,
+    ports: Ports,
+    policy: Policy,
+    clock: Callable[[], datetime],
 ) -> None:
-    cluster = read_cluster(ports, settings.cluster, now=clock())
-    if cluster.read_error:
-        raise RetryableError(cluster.read_error)
-    late_of = late_machines(cluster, late)
-    if silent_zones(cluster.joined_zones, {one for one in late_of if late_of[one].is_silent}):
+    joined = {host.instance: host for host in known.hosts if host.node_name}
+    by_name = {one.lease.node_name: one for one in late}
+    late_of = {
+        one: by_name[its.node_name] for one, its in joined.items() if its.node_name in by_name
+    }
+    silent_leases = {one for one, lease in late_of.items() if lease.is_silent}
+    if silent_zones({one: host.zone for one, host in joined.items()}, silent_leases):
         request = ReconcileRequest(ALL_ZONES, "the Leases of a zone are silent")
         ports.queues.enqueue_now(QueuedRequest(request, f"zones-{clock().isoformat()}"))
-    machines = with_late_kubelets(cluster.instance_health, late_of.keys())
-    watched = watched_workers(cluster, settings.policy)
+    machines = with_late_kubelets([one.health for one in known.hosts if one.health], late_of.keys())
+    impaired = known.zones.impairment.zone if known.zones.impairment else None
     silent = [
-        machine
-        for machine in machines
-        if machine.is_unhealthy and machine.instance in watched & late_of.keys()
-        if late_of[machine.instance].is_silent and not cluster.is_in_impaired_zone(machine.instance)
+        one
+        for one in machines
+        if one.is_unhealthy and one.instance in silent_leases
+        if joined[one.instance].is_watched and one.zone != impaired
     ]
     if not silent:
         return
-    heard = _hear(silent, machines, cluster, ports, settings.policy, clock())
+    heard = _hear(silent, machines, known, ports, policy, clock())
     unreachable = [machine for machine, testimony in heard.items() if testimony.is_unreachable]
+    kept = [machine for machine, testimony in heard.items() if not testimony.is_unreachable]
     ports.log.info(
         "leases",
-        silent=list(heard),
-        unreachable=unreachable,
-        kept={machine: one.reason for machine, one in heard.items() if not one.is_unreachable},
+        silent=list(heard)[:_LOGGED],
+        unreachable=unreachable[:_LOGGED],
+        kept={machine: heard[machine].reason for machine in kept[:_LOGGED]},
     )
     now = clock()
     request_moves({one: heard[one].reason for one in unreachable}, late_of, ports, now=now)
-    for machine, testimony in heard.items():
+    for machine in kept:
+        health = joined[machine].health
         # The alert waits until Kubernetes agrees that the kubelet is silent.
-        if testimony.lacks_witness and machine in cluster.unhealthy:
-            notify(ports, alert_texts.probe_unanswered(machine, cluster.group_of[machine]), now=now)
-
-
-def late_machines(
-    cluster: ClusterSnapshot, late: Collection[LateLease]
-) -> dict[InstanceId, LateLease]:
-    by_name = {one.lease.node_name: one for one in late}
-    return {one: by_name[node.name] for one, node in cluster.nodes.items() if node.name in by_name}
+        if heard[machine].lacks_witness and health and health.is_unhealthy:
+            notify(ports, alert_texts.probe_unanswered(machine, health.group), now=now)
 
 
 def request_moves(
@@ -167,18 +186,9 @@ def request_moves(
             ports.queues.enqueue_now(*pool.map(request, reasons))
 
 
-def watched_workers(cluster: ClusterSnapshot, policy: Policy) -> set[InstanceId]:
-    """Return the workers whose pods may move."""
-    groups = [group for group in cluster.groups if policy.mode.acts_on(group) and moves_pods(group)]
-    members = {member.id for group in groups for member in group.members}
-    return members.difference(cluster.rebooting, control_planes(cluster))
-
-
 def probe_machines(
-    machines: Collection[InstanceId], cluster: ClusterSnapshot, ports: Ports
+    addresses: Mapping[InstanceId, str | None], ports: Ports
 ) -> dict[InstanceId, Probe]:
-    """The addresses come from EC2, because a machine can write any address into its Node."""
-    addresses = {machine: cluster.instances[machine].address for machine in machines}
     answers = ports.kubernetes.probe_kubelets([one for one in addresses.values() if one])
     return {one: answers.get(address or "", Probe.FAILED) for one, address in addresses.items()}
 
@@ -186,16 +196,25 @@ def probe_machines(
 def _hear(
     silent: Collection[InstanceHealth],
     machines: Collection[InstanceHealth],
-    cluster: ClusterSnapshot,
+    known: Hosts,
     ports: Ports,
     policy: Policy,
     now: datetime,
 ) -> Mapping[InstanceId, Testimony]:
     heard, controls = {}, {}
+    # Both answers need all machines, and are the same for the silent ones of a group in a zone.
+    answers = {
+        place: common_cause(one, machines, known.breakers, policy.limits, now)
+        or controls_for(one, machines)
+        for place, one in {(one.group, one.zone): one for one in silent}.items()
+    }
     for machine in silent:
-        if cause := common_cause(machine, machines, cluster.breakers, policy.limits, now):
-            heard[machine.instance] = Testimony(cause)
+        answer = answers[machine.group, machine.zone]
+        if isinstance(answer, str):
+            heard[machine.instance] = Testimony(answer)
         else:
-            controls[machine.instance] = controls_for(machine, machines)
-    probes = probe_machines(sorted(set(controls).union(*controls.values())), cluster, ports)
+            controls[machine.instance] = answer
+    probed = set(controls).union(*controls.values())
+    addresses = {host.instance: host.address for host in known.hosts if host.instance in probed}
+    probes = probe_machines(addresses, ports)
     return heard | {one: hear_probes(one, others, probes) for one, others in controls.items()}

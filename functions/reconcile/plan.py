@@ -22,6 +22,7 @@ from functions.domain.drain_policy import DrainRemedy
 from functions.domain.etcd import EtcdMember
 from functions.domain.join_records import Admission
 from functions.domain.notice import Cause, Notice
+from functions.domain.pod_marks import PodMarks
 from functions.domain.repair_policy import RepairAction, RepairRecord
 from functions.domain.resources import InstanceId, Pod, Role, Transition
 
@@ -123,6 +124,53 @@ class MovePods(_Step):
     def node_event(self) -> NodeEvent:
         note = f"Regrow has deleted {len(self.pods)} of its pods: {self.reason}"
         return NodeEvent("PodsMoved", note, is_warning=True)
+
+
+@dataclass(frozen=True)
+class MarkPods(_Step):
+    """Set the condition Ready of these pods to False, so that Services no longer use them."""
+
+    NAME = "MarkPods"
+    WORDS = "mark its pods as not Ready"
+    JSON_FIELDS = "node_name node_uid pods reason"
+
+    node_name: str
+    node_uid: str
+    pods: tuple[Pod, ...]
+    reason: str
+    marks: PodMarks
+
+    def node_event(self) -> NodeEvent:
+        note = f"Regrow has marked {len(self.pods)} of its pods as not Ready: {self.reason}"
+        return NodeEvent("PodsMarked", note, is_warning=True)
+
+
+@dataclass(frozen=True)
+class NoteKubeletReturn(_Step):
+    """Record that the kubelet is back. `was_wrong` means that its host was only briefly away."""
+
+    NAME = "NoteKubeletReturn"
+    JSON_FIELDS = "node_name node_uid reason"
+
+    node_name: str
+    node_uid: str
+    reason: str
+    marks: PodMarks
+    was_wrong: bool
+
+
+@dataclass(frozen=True)
+class UnmarkPods(_Step):
+    """Take back the marks that the kubelet has not undone, and the Node's annotation."""
+
+    NAME = "UnmarkPods"
+    WORDS = "take the marks off its pods"
+    JSON_FIELDS = "node_name node_uid pods reason"
+
+    node_name: str
+    node_uid: str
+    pods: tuple[Pod, ...]
+    reason: str
 
 
 @dataclass(frozen=True)
@@ -271,6 +319,22 @@ class RegisterTargets(_Step):
 
     instance: InstanceId
     load_balancers: tuple[str, ...]
+    reason: str
+
+
+@dataclass(frozen=True)
+class ReportTermination(_Step):
+    """Let the group replace a terminated instance now, before its health check notices the end.
+
+    If this fails, the other steps do not wait for it.
+    """
+
+    NAME = "ReportTermination"
+    WORDS = "tell its group that it is terminated"
+    JSON_FIELDS = "instance group reason"
+
+    instance: InstanceId
+    group: str
     reason: str
 
 
@@ -819,6 +883,9 @@ Step = (
     | Cordon
     | CordonUnreachable
     | MovePods
+    | MarkPods
+    | NoteKubeletReturn
+    | UnmarkPods
     | TaintOutOfService
     | AddFinalizer
     | RemoveMarks
@@ -827,6 +894,7 @@ Step = (
     | DeleteRemainingPods
     | DeregisterTargets
     | RegisterTargets
+    | ReportTermination
     | WaitForTargets
     | WaitForDetach
     | DeleteNode

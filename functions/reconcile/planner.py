@@ -44,6 +44,7 @@ from functions.reconcile.plans.joining import (
     plan_join,
 )
 from functions.reconcile.plans.leaving import plan_departure
+from functions.reconcile.plans.marks import with_marks
 from functions.reconcile.plans.unhealthy import plan_recovery, plan_repair
 from functions.reconcile.plans.unreachable import plan_move
 
@@ -77,7 +78,7 @@ def make_plan(verdict: Verdict, facts: Facts, policy: Policy) -> Plan:
             steps = (*plan_recovery(facts), *_plan_recovered(verdict, facts))
         case VerdictKind.UNMANAGED:
             steps = (CloseCase(facts.instance_id, verdict.reason),) if facts.case else ()
-    return Plan((*_revoke_token(verdict, facts), *steps))
+    return Plan((*_revoke_token(verdict, facts), *with_marks(steps, verdict, facts, policy)))
 
 
 def _plan_worker_join(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[Step, ...]:

@@ -12,7 +12,7 @@ No method retries for long.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
 from concurrent.futures import Executor, ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -43,6 +43,7 @@ from functions.domain.membership import Membership
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
 from functions.domain.outdated import Launches
+from functions.domain.pod_marks import SilentHosts, Undone
 from functions.domain.rehearsal import Rehearsal, RehearsalReport, Rehearsals
 from functions.domain.renewal import Evicted, Refresh, Renewal, RenewalRequest
 from functions.domain.repair_policy import FailedStatusCheck, RepairRecord
@@ -58,7 +59,7 @@ from functions.domain.resources import (
     Transition,
 )
 from functions.domain.restore import Action, MachineState, OldImage, Restore, RestoreRequest
-from functions.domain.silent_hosts import Probe
+from functions.domain.silent_hosts import PROBE_TIMEOUT_S, Host, Probe
 from functions.domain.upkeep import Report, Task, Upkeep
 from functions.domain.zones import ZonalShift, ZoneRecord
 
@@ -269,6 +270,9 @@ class LoadBalancing(Protocol):
     ) -> Iterator[Target]:
         """Yield where the instance is a target in this VPC. Each load balancer costs a call."""
 
+    def seconds_until_unhealthy(self) -> Mapping[str, int]:
+        """Return how long each target group in use may need to notice a dead target, by its ARN."""
+
     def tags(self, load_balancer: str) -> Mapping[str, str] | None:
         """Return the tags of the load balancer, or None if it is gone."""
 
@@ -333,8 +337,16 @@ class Kubernetes(Protocol):
     def leases(self) -> tuple[Lease, ...]:
         """Return the valid Leases of all Nodes, as they were at one moment."""
 
-    def probe_kubelets(self, addresses: Collection[str]) -> Mapping[str, Probe]:
+    def probe_kubelets(
+        self, addresses: Collection[str], timeout_s: float = PROBE_TIMEOUT_S
+    ) -> Mapping[str, Probe]:
         """Connect to the kubelet's port at all these addresses at once. This raises no error."""
+
+    def ready_elsewhere(self, pods: Collection[Pod], silent: Set[str]) -> frozenset[str]:
+        """Return those of the pods' owners that have a Ready pod on another Node than these."""
+
+    def set_pods_ready(self, pods: Iterable[Pod], *, ready: bool, at: datetime) -> None:
+        """Set the condition Ready, except on pods that have changed since they were read."""
 
     def shared_claims(self, claims: Collection[str]) -> frozenset[str]:
         """Return those PersistentVolumeClaims that several Nodes can use at once."""
@@ -357,8 +369,8 @@ class Kubernetes(Protocol):
     def cordon_for_shift(self, node: Node, *, at: datetime) -> None:
         """Cordon the Node, and record since when its group avoids its zone."""
 
-    def annotate_notice(self, node: Node, notice: Notice) -> None:
-        """Record on the Node what AWS has announced. Change nothing else."""
+    def annotate(self, node: Node, key: str, value: str | None) -> None:
+        """Set one annotation of the Node. None deletes it."""
 
     def fence(self, node: Node, *, at: datetime) -> None:
         """Cordon the Node and taint it out of service. Use this only for a dead machine."""
@@ -631,6 +643,21 @@ class Table(Protocol):
     def lease_readings(self) -> tuple[LeaseReading, ...]: ...
 
     def save_lease_readings(self, readings: Sequence[LeaseReading]) -> None: ...
+
+    def hosts(self, *, now: datetime) -> tuple[Host, ...]:
+        """Return what a sweep has last saved, or nothing if its time is over."""
+
+    def save_hosts(self, hosts: Iterable[Host], *, now: datetime, within: timedelta) -> None: ...
+
+    def silent_hosts(self, *, now: datetime) -> SilentHosts | None:
+        """Return what a check has saved within the last minute."""
+
+    def save_silent_hosts(self, found: SilentHosts) -> None: ...
+
+    def undone_marks(self, *, now: datetime) -> tuple[Undone, ...]:
+        """Return those of the last hour."""
+
+    def save_undone_mark(self, machine: InstanceId, marked_at: datetime) -> None: ...
 
     def pending_alerts(self) -> tuple[PendingAlert, ...]:
         """Return the alerts that wait for the sweep to send them."""

@@ -28,9 +28,11 @@ from functions.reconcile.cluster_snapshot import (
     suspension_key,
     with_memory,
 )
+from functions.reconcile.hosts import save_hosts
 from functions.reconcile.instance_pass import ALERT_EVERY
 from functions.reconcile.notify import (
     PASS_TIMEOUT,
+    notify_if_lasting,
     notify_of,
     notify_or_raise,
     send_pending_alerts,
@@ -57,6 +59,9 @@ from functions.sweep.sweep_rules import SweepResult, find_work
 from functions.sweep.upkeep_check import check_upkeep
 from functions.sweep.zone_check import check_zones
 
+# The next sweep starts after 60 s, so this one must end before.
+TIMEOUT = timedelta(seconds=55)
+_SLOW_AGAIN = timedelta(seconds=150)
 # If the sweep stops again within this time, the operator gets an alert. A circuit breaker that
 # opens because of the same failure is closed again by then.
 _SOON_AGAIN = timedelta(minutes=4)
@@ -99,6 +104,8 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
             for request in found.requests
         ]
         ports.queues.enqueue_now(*queued)
+    if failure := read_or_unknown(partial(save_hosts, cluster, ports, settings.policy, now=now)):
+        ports.log.info("record_failed", machine=CLUSTER_HISTORY, reason=failure.reason)
     for check in (check_snapshot, check_frequent_snapshots):
         if failure := read_or_unknown(partial(check, cluster, ports, settings, now=now)):
             ports.log.info("snapshot_unchecked", reason=failure.reason)
@@ -162,6 +169,13 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
     # operator.
     ports.log.count("Sweeps")
     return found
+
+
+def alert_if_slow(ports: Ports, settings: Settings, *, began: datetime, now: datetime) -> None:
+    """A single slow sweep may have waited for a service, so the alert waits for more."""
+    if now - began >= TIMEOUT / 2:
+        message = alert_texts.sweep_slow(settings.cluster, now - began, TIMEOUT)
+        notify_if_lasting(ports, message, now=now, lasting=_SOON_AGAIN, recurs_within=_SLOW_AGAIN)
 
 
 def _save_records(records: tuple[InstanceRecord, ...], ports: Ports) -> int:

@@ -23,6 +23,8 @@ RECOVERED_FOR = timedelta(minutes=10)
 # Without a machine, only a launch can show whether the zone works again.
 EMPTY_FOR = timedelta(minutes=30)
 _WITNESSES = 5
+# A pass probes at most so many silent machines of a zone, first those that still need its help.
+SAMPLE = 600
 # More machines than these may be silent because of their data centre, and still run.
 _FEW_HOSTS = 3
 DEAD_AFTER = timedelta(hours=1)
@@ -78,7 +80,15 @@ def machines_to_probe(
     suspicious = silent_zones(zone_of, silent)
     if not suspicious:
         return []
-    probed = [one for one, zone in zone_of.items() if zone in suspicious and one in silent]
+    in_service = {one.id for group in cluster.groups for one in group.members if one.in_service}
+
+    def urgency(one: InstanceId) -> tuple[bool, bool]:
+        return one not in in_service, cluster.nodes[one].unreachable_since is not None
+
+    probed: list[InstanceId] = []
+    for zone in suspicious:
+        there = [one for one in zone_of if zone_of[one] == zone and one in silent]
+        probed += sorted(there, key=urgency)[:SAMPLE]
     groups = {cluster.group_of.get(one) for one in probed if not cluster.nodes[one].control_plane}
     for zone in sorted(set(zone_of.values()).difference(suspicious)):
         there = [one for one in zone_of if zone_of[one] == zone]
@@ -93,7 +103,7 @@ def weigh(
 ) -> Evidence:
     """A kubelet may hang for 45 s on a lost API server. So one changed Lease a zone is enough."""
     unreachable = {one for one in silent if probes.get(one) is Probe.SILENT}
-    zones = silent_zones(zone_of, unreachable)
+    zones = silent_zones(zone_of, unreachable | _like_the_sample(zone_of, silent, probes))
     if len(zones) != 1:
         return Evidence(f"{' and '.join(zones)} are silent" if zones else "no zone is silent")
     (zone,) = zones
@@ -109,11 +119,29 @@ def weigh(
             return Evidence(f"no Lease in {other} changes either")
     machines = [one for one in zone_of if zone_of[one] == zone]
     lost = frozenset(unreachable.intersection(machines))
+    count = f"at least {len(lost)}" if len(lost) >= SAMPLE else len(lost)
     reason = (
-        f"{len(lost)} of its {len(machines)} machines have a silent Lease and answer no probe, "
+        f"{count} of its {len(machines)} machines have a silent Lease and answer no probe, "
         f"while machines in {' and '.join(others)} renew theirs and answer"
     )
     return Evidence(reason, zone, lost)
+
+
+def _like_the_sample(
+    zone_of: Mapping[InstanceId, str], silent: Set[InstanceId], probes: Mapping[InstanceId, Probe]
+) -> set[InstanceId]:
+    """Return as large a share of each zone's unprobed machines as is silent in its sample.
+
+    They count for the zone, but nothing is done to them without their own probe.
+    """
+    found: set[InstanceId] = set()
+    for zone in set(zone_of.values()):
+        there = [one for one in zone_of if zone_of[one] == zone and one in silent]
+        sample = [probes[one] is Probe.SILENT for one in there if one in probes]
+        if len(sample) >= SAMPLE:
+            others = [one for one in there if one not in probes]
+            found.update(others[: len(others) * sum(sample) // len(sample)])
+    return found
 
 
 def next_impairment(

@@ -22,12 +22,11 @@ from functions.domain.resources import (
 from functions.domain.zones import ZonalShift, ZoneRecord
 from functions.errors import ConfigurationError, ConflictError, RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, read_cluster, restrictions_of
+from functions.reconcile.hosts import watched_workers
 from functions.reconcile.instance_pass import retry
 from functions.reconcile.lease_check import (
-    late_machines,
     probe_machines,
     request_moves,
-    watched_workers,
 )
 from functions.reconcile.notify import notify_of
 from functions.reconcile.plan import LATER, SOON
@@ -53,6 +52,8 @@ _API_LOST_AFTER = timedelta(minutes=1)
 _FAILING_FOR = timedelta(minutes=2)
 # A pass that crashed after its cordon has left pods behind. So each machine gets a second one.
 _MOVED_AGAIN_AFTER = timedelta(seconds=45)
+# The passes of more machines would not begin while the probes still count.
+_MOVES_A_PASS = 500
 
 
 def run_zone_pass(
@@ -133,7 +134,8 @@ def _hear(
     cluster, earlier, asked_at = facts.cluster, ports.store.lease_readings(), clock()
     leases = ports.kubernetes.leases()
     readings = add_reading(earlier, leases, asked_at)[:-1]
-    late = late_machines(cluster, late_leases(leases, readings, asked_at))
+    by_name = {one.lease.node_name: one for one in late_leases(leases, readings, asked_at)}
+    late = {one: by_name[node.name] for one, node in cluster.nodes.items() if node.name in by_name}
     silent = {machine for machine, lease in late.items() if lease.is_silent} - cluster.rebooting
     facts = replace(facts, late=late)
     facts = replace(facts, dead_hosts=_dead_hosts(facts, ports))
@@ -142,7 +144,8 @@ def _hear(
     explained -= {one for one in explained if cluster.zone_of(one) == record.impaired_zone}
     explained |= facts.dead_hosts
     zone_of = {one: zone for one, zone in cluster.joined_zones.items() if one not in explained}
-    probes = probe_machines(machines_to_probe(zone_of, silent, cluster), cluster, ports)
+    probed = machines_to_probe(zone_of, silent, cluster)
+    probes = probe_machines({one: cluster.instances[one].address for one in probed}, ports)
     return facts, weigh(zone_of, silent, probes)
 
 
@@ -207,7 +210,7 @@ def _move_pods(
     if recent and ports.store.acquire_once("zone-pods", now=facts.now, within=_MOVED_AGAIN_AFTER):
         due += recent
     reason = f"it answers no probe, and {evidence.zone} is impaired"
-    request_moves(dict.fromkeys(due, reason), facts.late, ports, now=clock())
+    request_moves(dict.fromkeys(due[:_MOVES_A_PASS], reason), facts.late, ports, now=clock())
     return bool(due)
 
 

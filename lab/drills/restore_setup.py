@@ -21,6 +21,7 @@ SNAPSHOT = ('restore = "snapshot"', "back_up_authorities = true")
 SHORT_WAIT = 'settings.REGROW_RESTORE_WAIT_S = "10"'
 AS_INIT = (
     *SNAPSHOT,
+    'settings.REGROW_MARK_PODS = "yes"',
     'settings.REGROW_FAST_REPLACE = "yes"',
     'settings.REGROW_FREQUENT_SNAPSHOT_S = "60"',
     SHORT_WAIT,

@@ -120,6 +120,11 @@ def protect(
     help="Also keep new machines out of service until they are Ready, and replace failed ones.",
 )
 @click.option(
+    "--mark-pods",
+    is_flag=True,
+    help="Also take the pods of a silent host out of their Services within seconds, in all groups.",
+)
+@click.option(
     "--zones",
     is_flag=True,
     help="Also shift the group away from an impaired zone, and replace its workers elsewhere.",

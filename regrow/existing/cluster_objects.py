@@ -25,12 +25,13 @@ _ACCOUNTS = "tokens/accounts.yaml"
 Objects = Sequence[dict[str, Any]]
 
 
-def objects_of(cluster: ExistingCluster, *, heals: bool, joins: bool) -> Objects:
+def objects_of(cluster: ExistingCluster, *, heals: bool, joins: bool, marks: bool) -> Objects:
     """Return all objects of a stage, in the order of their creation. EKS decides who joins."""
     on_eks = bool(cluster.api.eks)
     return [
         *objects_to_observe(on_eks=on_eks),
         *(objects_to_heal(on_eks=on_eks) if heals else ()),
+        *(objects_to_mark(on_eks=on_eks) if heals and marks else ()),
         *(objects_to_join() if joins and not on_eks else ()),
     ]
 
@@ -47,6 +48,13 @@ def objects_to_heal(*, on_eks: bool) -> Objects:
     if on_eks:
         return _read("remediate.yaml")
     return [*_roles("remediate.yaml"), *_bindings_of("regrow:remediate")]
+
+
+def objects_to_mark(*, on_eks: bool) -> Objects:
+    """Return the right to mark pods as not Ready. The policy that limits it comes first."""
+    if on_eks:
+        return _read("mark-pods.yaml")
+    return [*_roles("mark-pods.yaml"), *_bindings_of("regrow:mark-pods")]
 
 
 def objects_to_join() -> Objects:

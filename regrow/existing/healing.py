@@ -24,7 +24,7 @@ from regrow.basics.changes import Change, Plan
 from regrow.deploy.configuring import settings_changes
 from regrow.deploy.hook_timeouts import Hook, reject_long_deadlines
 from regrow.deploy.previous import Origin, PreviousDeployment, read_previous
-from regrow.deploy.settings import API_SERVER, CONTROL_PLANES
+from regrow.deploy.settings import API_SERVER, CONTROL_PLANES, MARK_PODS
 from regrow.deploy.zone_rights import zone_rights_changes
 from regrow.errors import UserMustActError
 from regrow.existing.cluster import ConnectedCluster, group_named
@@ -61,6 +61,10 @@ from regrow.installation import Installation, Target
 from regrow.texts import history_text
 
 _ONLY_REPORTS = "report unhealthy machines (with --repair it also reboots and replaces them)"
+_MARKS_EVERYWHERE = (
+    "Regrow will mark the pods of a silent host as not Ready in all groups that it heals. To end "
+    f"that: regrow set {MARK_PODS} no"
+)
 _SURVIVE_A_DEATH = 3
 
 
@@ -73,6 +77,7 @@ def heal(
     hold_launches: bool,
     zones: bool = False,
     repair_flapping: bool = False,
+    mark_pods: bool = False,
 ) -> None:
     installation = target.installation()
     previous = read_previous(installation.cluster, target.account.session)
@@ -81,6 +86,10 @@ def heal(
             raise click.UsageError(
                 "--zones works only after `regrow install`. For a cluster with a file, write "
                 "survive_zones = true there."
+            )
+        if mark_pods:
+            raise click.UsageError(
+                f"--mark-pods works only after `regrow install`. Here, use the setting {MARK_PODS}."
             )
         if repair_flapping:
             raise click.UsageError(
@@ -98,6 +107,8 @@ def heal(
     if names_control_planes(cluster, name):
         if repair_flapping:
             raise click.UsageError("Regrow only reports control planes that flap.")
+        if mark_pods:
+            raise click.UsageError("Regrow marks only the pods of workers.")
         plan = _plan_to_heal_control_planes(
             cluster, repair=repair, hold_launches=hold_launches, zones=zones
         )
@@ -114,6 +125,7 @@ def heal(
         hold_launches=hold_launches,
         zones=zones,
         flapping=repair_flapping,
+        mark_pods=mark_pods,
     )
     if name not in healed_groups(cluster):
         observations = installation.read({"do": "report"}).get("observed", ())
@@ -144,6 +156,7 @@ def _healing(
     hold_launches: bool,
     zones: bool,
     flapping: bool = False,
+    mark_pods: bool = False,
 ) -> _Healing:
     account = cluster.account
     holds = hold_launches or group.role is Role.CONTROL_PLANE
@@ -160,13 +173,13 @@ def _healing(
     tags = tags_to_heal(repair=repair, hold_launches=holds)
     # Older functions know only the older names of these tags, and the newer names would win.
     outdated = list(NEWER_TAGS.values())
-    if (hold_launches or zones or flapping) and not repair:
+    if (hold_launches or zones or flapping or mark_pods) and not repair:
         tags, outdated = _without_repair_tags(tags, group), []
     if zones:
         tags = tags | {SURVIVE_ZONES_TAG: "yes"}
     if flapping:
         tags = tags | {REPAIR_FLAPPING_TAG: "yes"}
-    elif not (repair or hold_launches or zones):
+    elif not (repair or hold_launches or zones or mark_pods):
         outdated.append(REPAIR_FLAPPING_TAG)
     changes = [
         *hooks[TERMINATE_HOOK],
@@ -190,8 +203,9 @@ def _rights_to_shift(cluster: ConnectedCluster, healings: Sequence[_Healing]) ->
         yield from zone_rights_changes(cluster.name, groups, session)
 
 
-def _rights_to_heal(cluster: ConnectedCluster) -> Iterator[Change]:
-    return mode_changes(cluster, Mode.HEAL if cluster.previous.mode is Mode.HEAL else Mode.BY_GROUP)
+def _rights_to_heal(cluster: ConnectedCluster, *, mark_pods: bool = False) -> Iterator[Change]:
+    mode = Mode.HEAL if cluster.previous.mode is Mode.HEAL else Mode.BY_GROUP
+    return mode_changes(cluster, mode, mark_pods=mark_pods)
 
 
 def _plan_to_heal(
@@ -202,15 +216,22 @@ def _plan_to_heal(
     hold_launches: bool,
     zones: bool,
     flapping: bool,
+    mark_pods: bool,
 ) -> Plan:
     cluster.previous.refuse_files()
     healing = _healing(
-        cluster, group, repair=repair, hold_launches=hold_launches, zones=zones, flapping=flapping
+        cluster,
+        group,
+        repair=repair,
+        hold_launches=hold_launches,
+        zones=zones,
+        flapping=flapping,
+        mark_pods=mark_pods,
     )
     if flapping and not _repairs(healing.group, cluster.previous):
         raise click.UsageError(f"{group.name} has no repair steps. Add --repair.")
     changes = [
-        *_rights_to_heal(cluster),
+        *_rights_to_heal(cluster, mark_pods=mark_pods),
         *_rights_to_shift(cluster, [healing]),
         *healing.changes,
         *healing.launch_hook,
@@ -219,6 +240,7 @@ def _plan_to_heal(
         *_notes_on_repair(cluster, group, healing.group),
         *_notes_on_rights(cluster, group),
         *version_notes(cluster),
+        *([_MARKS_EVERYWHERE] if mark_pods else ()),
     ]
     return Plan(changes, _what_regrow_will_do(healing.group, cluster.previous), notes)
 

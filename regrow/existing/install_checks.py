@@ -13,6 +13,7 @@ from kubernetes import client
 
 from functions.control_planes.api_outage import api_address_warnings
 from functions.domain.resources import CLUSTER_TAG, OWN_HOOK_PREFIX
+from functions.domain.size_limit import size_warnings
 from regrow.advice import follow_up
 from regrow.aws.groups import groups_with
 from regrow.aws.lookups import if_allowed
@@ -92,6 +93,7 @@ def _groups(cluster: ExistingCluster) -> Iterator[Check]:
                 f"{group.name} seems to be made by code. Put the tags below into that code, too.",
             )
     yield from (Check("note", reason) for reason in cluster.left_out)
+    yield from (Check("note", text) for text in size_warnings(len(cluster.nodes)))
 
 
 def _empty_groups(cluster: ExistingCluster, autoscaling: Any) -> Iterator[Check]:

@@ -8,24 +8,28 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from functions.domain.policy import Mode
+from functions.settings import Settings
 from regrow.advice import follow_up
 from regrow.basics.changes import Action, Change
 from regrow.basics.version import is_older, other_version, own_version
 from regrow.deploy.configuring import settings_changes
 from regrow.deploy.previous import Origin
-from regrow.deploy.settings import API_CA, API_SERVER, EKS_CLUSTER, MODE
+from regrow.deploy.settings import API_CA, API_SERVER, EKS_CLUSTER, MARK_PODS, MODE
 from regrow.existing.cluster import ConnectedCluster, ExistingCluster
 from regrow.existing.cluster_objects import (
     object_changes,
     object_deletions,
     objects_of,
     objects_to_heal,
+    objects_to_mark,
 )
 from regrow.existing.eks import entry_changes
 from regrow.existing.tokens import token_changes
 
 
-def mode_changes(cluster: ConnectedCluster, mode: Mode) -> Iterator[Change]:
+def mode_changes(
+    cluster: ConnectedCluster, mode: Mode, *, mark_pods: bool = False
+) -> Iterator[Change]:
     """Yield what brings the installed functions into this mode. Their code stays as it is."""
     if mode is Mode.OBSERVE:
         if cluster.previous.origin is not Origin.FILES:
@@ -35,19 +39,27 @@ def mode_changes(cluster: ConnectedCluster, mode: Mode) -> Iterator[Change]:
         return
     # Access entries come first, because they need the longest to take effect.
     yield from access_changes(cluster, heals=True)
-    yield from rights_to_give(cluster, heals=True, joins=cluster.admits_machines)
-    yield from settings_changes(cluster.previous, {MODE: mode.value})
+    yield from rights_to_give(cluster, heals=True, joins=cluster.admits_machines, marks=mark_pods)
+    marking = {MARK_PODS: "yes"} if mark_pods else {}
+    yield from settings_changes(cluster.previous, {MODE: mode.value} | marking)
 
 
 def rights_to_give(
-    cluster: ConnectedCluster, *, heals: bool, joins: bool, replaces_code: bool = False
+    cluster: ConnectedCluster,
+    *,
+    heals: bool,
+    joins: bool,
+    marks: bool = False,
+    replaces_code: bool = False,
 ) -> Iterator[Change]:
     """Yield the changes of objects and tokens.
 
     If the functions are newer than this command, their objects stay, because they may need more.
     """
     keeps = not replaces_code and is_older(own_version(), than=cluster.previous.version)
-    for change in object_changes(cluster, objects_of(cluster, heals=heals, joins=joins)):
+    marks |= Settings.of_choices(cluster.previous.settings)[0].policy.marks_pods
+    objects = objects_of(cluster, heals=heals, joins=joins, marks=marks)
+    for change in object_changes(cluster, objects):
         if change.action is Action.CREATE or not keeps:
             yield change
     yield from token_changes(cluster, joins=joins)
@@ -55,7 +67,9 @@ def rights_to_give(
 
 def rights_to_take(cluster: ConnectedCluster) -> Iterator[Change]:
     """Yield what removes the rights to change Nodes and pods."""
-    return object_deletions(cluster, objects_to_heal(on_eks=bool(cluster.api.eks)))
+    on_eks = bool(cluster.api.eks)
+    objects = [*objects_to_heal(on_eks=on_eks), *objects_to_mark(on_eks=on_eks)]
+    return object_deletions(cluster, objects)
 
 
 def access_changes(cluster: ConnectedCluster, *, heals: bool) -> Iterator[Change]:

@@ -193,7 +193,7 @@ def _changes(cluster: ConnectedCluster) -> Iterator[Change]:
     yield from _credential_deletions(cluster.name, account)
     if eks := cluster.api.eks:
         yield from entry_deletions(cluster.name, eks.name, account.client("eks"))
-    yield from object_deletions(cluster, objects_of(cluster, heals=True, joins=True))
+    yield from object_deletions(cluster, objects_of(cluster, heals=True, joins=True, marks=True))
     for group in cluster.groups:
         yield from tag_removals(group, account)
 

@@ -24,7 +24,12 @@ from regrow.deploy.packaging.package import build_package
 from regrow.deploy.previous import read_previous
 from regrow.deploy.settings import AUTHORITIES_KEY, CONTROL_PLANES, REHEARSE
 from regrow.deploy.whole_template import CODE, whole_template
-from regrow.existing.cluster_objects import Objects, objects_to_heal, objects_to_observe
+from regrow.existing.cluster_objects import (
+    Objects,
+    objects_to_heal,
+    objects_to_mark,
+    objects_to_observe,
+)
 from regrow.existing.eks import access_entries
 from regrow.existing.group_tags import HOOK_TIMEOUT_S, TERMINATE_HOOK, tags_of, tags_to_heal
 from regrow.existing.stages import settings_of
@@ -70,6 +75,7 @@ def write_files(
     on_eks = bool(cluster.api.eks)
     _write_manifest(folder / "observe.yaml", objects_to_observe(on_eks=on_eks))
     _write_manifest(folder / "heal.yaml", objects_to_heal(on_eks=on_eks))
+    _write_manifest(folder / "mark-pods.yaml", objects_to_mark(on_eks=on_eks))
     write_module(cluster, folder, account=account_id, region=account.region_name)
     instructions = _instructions(cluster, alarm_email)
     (folder / "README.md").write_text(instructions)
@@ -170,6 +176,9 @@ To heal a group, apply `heal.yaml`, set `heal = true`, and run the commands in t
 
 {tags_for_healing}5. Put the tag `{CLUSTER_TAG}` = `{name}` on its target groups
    and classic load balancers.
+
+To take the pods of a silent host out of their Services within seconds, also apply `mark-pods.yaml`,
+and give the functions the variable `REGROW_MARK_PODS=yes`.
 
 ## Remove
 

@@ -227,7 +227,15 @@ def _status(overview: Answer, region: str, installed: bool) -> Iterator[Renderab
         yield from renewal_text.in_status(overview, installed=installed)
     yield from certificates_text.in_status(overview)
     yield from readiness_text.in_status(overview)
-    for warning in overview.get("zones", {}).get("warnings", ()):
+    for slow in overview.get("slow_health_checks") or ():
+        yield ""
+        yield (
+            f"The target group {slow['target_group'].split('/')[-2]} needs up to "
+            f"{slow['notices_after_s']} s to notice a dead worker. To shorten that to 10 s:"
+        )
+        yield indented(slow["command"])
+    zone_warnings = overview.get("zones", {}).get("warnings", ())
+    for warning in (*overview.get("size_warnings", ()), *zone_warnings):
         yield ""
         yield f"Warning: {warning}"
     for warning in overview.get("api_warnings", ()):

@@ -134,7 +134,8 @@ def test_no_path_counts_on_a_voter_that_is_terminating(path):
         # `without_loss` checks each plan. The dead launches are terminated already.
         ("complete_hooks", ["complete", "_abandon_dead_launches", "_call"]),
         # The zone pass ends only workers, and instances that EC2 has terminated.
-        ("terminate", ["_call"]),
+        # test_reported_terminations.py has the other caller.
+        ("terminate", ["_call", "report_termination"]),
     ],
 )
 def test_a_new_way_to_end_an_instance_must_join_these_tests(call, callers):

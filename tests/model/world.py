@@ -25,6 +25,7 @@ from functions.domain.lifecycle_hooks import LifecycleHook
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
 from functions.domain.outdated import Launches
+from functions.domain.pod_marks import SilentHosts, Undone
 from functions.domain.renewal import Evicted, Renewal, RenewalRequest
 from functions.domain.repair_policy import RepairAction, RepairRecord
 from functions.domain.requests import ReconcileRequest
@@ -40,6 +41,7 @@ from functions.domain.resources import (
     Transition,
 )
 from functions.domain.restore import Restore, RestoreRequest
+from functions.domain.silent_hosts import Host
 from tests.model.builders import NOW, SETTINGS
 from tests.model.disks import Disks
 from tests.model.upkeep import Upkeeps
@@ -200,6 +202,18 @@ class World:
     # Machines that answer a probe even while their status checks fail.
     reachable: set[InstanceId] = field(default_factory=set)
     lease_readings: tuple[LeaseReading, ...] = ()
+    # The hosts that the sweep has stored, and until when.
+    hosts: tuple[tuple[Host, ...], datetime] = ((), NOW)
+    silent_hosts: SilentHosts | None = None
+    undone_marks: set[Undone] = field(default_factory=set)
+    # The uids of pods that Regrow has marked as not Ready, and since when.
+    marked: dict[str, datetime] = field(default_factory=dict)
+    # If this is set, kubelets renew their Leases only every ten seconds, at this second.
+    lease_phase_s: int | None = None
+    kubelets_undo_marks: bool = True
+    # Whether a probe lets time pass while a host is silent.
+    probes_take_time: bool = False
+    health_checks_s: dict[str, int] = field(default_factory=dict)
     shared_claims: set[str] = field(default_factory=set)
     # The members in the latest answer from etcd.
     etcd_seen: tuple[EtcdMember, ...] = ()
@@ -283,6 +297,10 @@ class World:
         for one in [one for one, at in self.mends_at.items() if at <= self.now]:
             for wrong in (self.silent, self.impaired, self.mends_at):
                 wrong.pop(one, None)
+        for pod, where in self.pods.items() if self.marked and self.kubelets_undo_marks else ():
+            is_due = self.now - self.marked.get(pod.uid, self.now) >= timedelta(seconds=10)
+            if is_due and self.heard_at(self.kubelet_of(where)) == self.now:
+                del self.marked[pod.uid]
         self.upkeep.advance(self)
         if self.disks.is_active:
             self.disks.advance(self)

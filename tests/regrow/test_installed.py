@@ -29,7 +29,7 @@ from tests.regrow.installed import FUNCTIONS, answered, failure, invoked, run, s
 OBSERVING = replace(SETTINGS, policy=replace(SETTINGS.policy, mode=Mode.OBSERVE))
 OWN_RECORDS = (
     "OpenCase CloseCase AwaitReplacement Heartbeat LookAgain KeepAdmitted CountAbandoned "
-    "ForgetAbandoned NoteAdvice NoteDoubt ForgetDoubt"
+    "ForgetAbandoned NoteAdvice NoteDoubt NoteKubeletReturn ForgetDoubt"
 )
 
 

@@ -49,6 +49,11 @@ PAST_EVENTS = {
     # These two last, but need a setting. tests/faults/test_broken_control_plane.py shows them.
     "control-plane-broken",
     "control-plane-broken-again",
+    # test_pod_marks.py and test_large_clusters.py cause these four, and read the status.
+    "probe-blocked",
+    "marks-refused",
+    "marks-stopped",
+    "sweep-slow",
     "restore-cancelled",
     "restore-failed",
     "restore-finished",

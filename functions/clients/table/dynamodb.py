@@ -57,7 +57,7 @@ class Table:
             return None
         return _from_item(answer["Item"])
 
-    def query(self, pk: str, prefix: str = "") -> Iterator[Item]:
+    def query(self, pk: str, prefix: str = "", *, descending: bool = False) -> Iterator[Item]:
         """Yield the items with this `pk` whose `sk` begins with `prefix`.
 
         The pages are read during the iteration, so errors are raised only then. Expired items are
@@ -74,6 +74,7 @@ class Table:
                 KeyConditionExpression=condition,
                 ExpressionAttributeValues=to_item(values),
                 ConsistentRead=True,
+                ScanIndexForward=not descending,
                 PaginationConfig={"PageSize": _PAGE},
             )
             for page in pages:

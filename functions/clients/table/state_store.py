@@ -24,13 +24,13 @@ Its key is (`pk`, `sk`). These are the items:
     said              KEY             when something last happened, such as an alert
     said              active#KEY#FOR  an alert whose cause recurs, for `regrow status`
     said              first-seen      when the sweep first saw each problem that Nodes report now
-    said              lease-readings  the highest version of all Leases, at each recent check
     aside             KIND#MACHINE    an alert that waits to be sent together with others
     history#INSTANCE  TIME            what a pass did and why
+    history#ended     TIME#INSTANCE   a copy of `ended`, in the order of time
 
 restore_store.py has the items of a restore, rehearsal_store.py those of rehearsals,
-renewal_store.py those of renewals, snapshot_store.py those of snapshots, and zone_store.py that of
-the zones.
+renewal_store.py those of renewals, snapshot_store.py those of snapshots, host_store.py those of
+silent hosts, and zone_store.py that of the zones.
 
 Only the function `mint` writes `join`. Only `approve` writes `approval` and `key`. Only the
 remediator writes both kinds of admission.
@@ -42,7 +42,6 @@ time-to-live attribute.
 from __future__ import annotations
 
 import json
-import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from datetime import UTC, datetime, timedelta
@@ -50,6 +49,7 @@ from secrets import choice, randbits, token_hex
 from typing import Any
 
 from functions.clients.table.dynamodb import Item, Table, to_item
+from functions.clients.table.host_store import HostStore
 from functions.clients.table.items import (
     active_alert_of,
     admission_attributes,
@@ -93,7 +93,6 @@ from functions.domain.facts import (
     used_slots,
 )
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
-from functions.domain.leases import LeaseReading
 from functions.domain.observation import Observation
 from functions.domain.pause_settings import UPGRADE_PAUSE_REASON
 from functions.domain.repair_policy import RepairRecord
@@ -112,12 +111,16 @@ PENDING_ALERTS_KEPT = timedelta(days=1)
 TERMINATED_INSTANCES_KEPT = timedelta(days=400)
 _HOUR = timedelta(hours=1)
 _CONTROL_PLANE = "control-plane"
+# The function `remediate` may write every key that begins with `history#`.
+_ENDED_BY_TIME = "history#ended"
 # The slots for repairs begin with this prefix.
 _REPAIR = "repair-"
 _WAITS = "waits-"
 
 
-class StateStore(RestoreStore, RehearsalStore, RenewalStore, SnapshotStore, UpkeepStore, ZoneStore):
+class StateStore(
+    HostStore, RestoreStore, RehearsalStore, RenewalStore, SnapshotStore, UpkeepStore, ZoneStore
+):
     """Reads and writes Regrow's records. `client` is a boto3 DynamoDB client."""
 
     def __init__(self, client: Any, *, table: str) -> None:
@@ -384,10 +387,24 @@ class StateStore(RestoreStore, RehearsalStore, RenewalStore, SnapshotStore, Upke
         if record := self._record_of(instance):
             expires_at = epoch_seconds(at + TERMINATED_INSTANCES_KEPT)
             self._table.put(record | {"pk": "ended", "expires_at": expires_at})
+            key = {"pk": _ENDED_BY_TIME, "sk": f"{epoch_seconds(at)}#{instance}"}
+            self._table.put(record | key | {"expires_at": epoch_seconds(at + HISTORY_KEPT)})
         self._table.delete("machine", instance)
 
     def ended_instances(self, *, since: datetime) -> tuple[tuple[InstanceRecord, datetime], ...]:
-        """Return the archived records since this time, each with its time, oldest first."""
+        """Return the archived records since this time, each with its time, oldest first.
+
+        `ended` has 400 days and no order. It is read only if its copy does not reach back so far,
+        as in a quiet cluster or soon after an upgrade.
+        """
+        found: dict[InstanceId, tuple[InstanceRecord, datetime]] = {}
+        for item in self._table.query(_ENDED_BY_TIME, descending=True):
+            seconds, _, instance = item["sk"].partition("#")
+            at = datetime.fromtimestamp(int(seconds), UTC)
+            if at < since:
+                return tuple(reversed(found.values()))
+            record = instance_record_of(item | {"pk": "ended", "sk": instance})
+            found.setdefault(instance, (record, at))
         kept_s = round(TERMINATED_INSTANCES_KEPT.total_seconds())
         ended: list[tuple[InstanceRecord, datetime]] = []
         for item in self._table.query("ended"):
@@ -654,17 +671,6 @@ class StateStore(RestoreStore, RehearsalStore, RenewalStore, SnapshotStore, Upke
             return {}
         seconds = json.loads(item["times"])
         return {key: datetime.fromtimestamp(at, UTC) for key, at in seconds.items()}
-
-    def lease_readings(self) -> tuple[LeaseReading, ...]:
-        item = self._table.get("said", "lease-readings")
-        pairs = json.loads(item["readings"]) if item else []
-        return tuple(LeaseReading(datetime.fromtimestamp(at, UTC), high) for at, high in pairs)
-
-    def save_lease_readings(self, readings: Sequence[LeaseReading]) -> None:
-        # Each further kilobyte of the item would cost as much as the first, every ten seconds.
-        pairs = [(math.ceil(one.at.timestamp()), one.version) for one in readings]
-        text = json.dumps(pairs, separators=(",", ":"))
-        self._table.put({**flag("lease-readings", readings[-1].at, _HOUR), "readings": text})
 
     def pending_alerts(self) -> tuple[PendingAlert, ...]:
         """Return the alerts that wait for the sweep to send them."""

@@ -68,7 +68,7 @@ from functions.reconcile.plan import (
     UploadJoinCertificates,
     WaitForDetach,
 )
-from functions.reconcile.plans.dead import plan_cleanup
+from functions.reconcile.plans.dead import plan_cleanup, with_report
 from functions.reconcile.plans.drain import deregister
 from functions.reconcile.plans.hooks import heartbeats
 from functions.reconcile.plans.joining import (
@@ -108,7 +108,9 @@ def plan_control_plane(
         return Plan((*heartbeats(verdict, facts), again))
     match verdict.kind:
         case VerdictKind.DEAD:
-            return Plan(_plan_dead(verdict, facts, state, snapshot_every))
+            # Its replacement can join only after its etcd member is gone.
+            cleanup = _plan_dead(verdict, facts, state, snapshot_every)
+            return Plan(with_report(cleanup, (FreeCleanupSlot,), verdict, facts, policy))
         case VerdictKind.LEAVING:
             return Plan(_plan_leaving(verdict, facts, state, policy, snapshot_every))
         case VerdictKind.JOINING:

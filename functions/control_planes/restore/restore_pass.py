@@ -26,9 +26,12 @@ from functions.domain.restore import (
     Restore,
     Stage,
 )
+from functions.domain.restrictions import NEEDED_TO_NOTICE
 from functions.reconcile.cluster_snapshot import suspension_key
 from functions.reconcile.execute import PassResult
+from functions.reconcile.observe import read_restrictions
 from functions.reconcile.plan import LATER, SOON
+from functions.reconcile.steps.cases import report_termination
 
 _API_ANSWERS_WITHIN_S = 1.0
 # After this time in one stage, a pass every few seconds is no longer worth its commands.
@@ -58,6 +61,7 @@ def recover_if_lost(probe: ControlPlaneProbe, restorer: Restorer) -> PassResult 
             read_or_unknown(restorer.announce)
         _resume_launches(evidence, restorer)
         _abandon_dead_launches(evidence, restorer)
+        _report_terminations(evidence, restorer)
         request = ports.store.restore_request()
         evidence = replace(evidence, at=restorer.clock())
         decision = next_record(evidence, request, settings.policy, settings.snapshot_every)
@@ -164,6 +168,33 @@ def _abandon_dead_launches(evidence: Evidence, restorer: Restorer) -> None:
                 )
                 error = result.reason if isinstance(result, Unknown) else None
                 ports.log.info("dead_launch_abandoned", machine=member.id, error=error)
+
+
+def _report_terminations(evidence: Evidence, restorer: Restorer) -> None:
+    """A snapshot needs a new machine, and the group would notice the loss much later."""
+    ports, settings = restorer.ports, restorer.settings
+    if not evidence.is_initialised or settings.policy.is_protected or evidence.pause:
+        return
+    existing = {machine.id for machine in evidence.machines}
+    gone = {
+        member.id: group
+        for group in evidence.groups
+        for member in group.members
+        if member.in_service and member.id not in existing
+    }
+
+    def report() -> None:
+        listed = ports.ec2.listed(list(gone))
+        restrictions = read_restrictions(evidence.groups, listed, ports, settings, now=evidence.at)
+        for instance in listed:
+            group = gone[instance.id]
+            is_held = restrictions.on(group, instance.id, needs=NEEDED_TO_NOTICE)
+            # The call ends a live instance too. So it is not enough that EC2 does not know one.
+            if instance.state is InstanceState.TERMINATED and not is_held:
+                report_termination(instance.id, group.name, ports)
+
+    if gone and (failure := read_or_unknown(report)):
+        ports.log.info("termination_not_reported", reason=failure.reason)
 
 
 def _close_with_quorum(restorer: Restorer) -> None:

@@ -18,6 +18,7 @@ from functions.domain.assess import Verdict, missing_capacity, missing_readiness
 from functions.domain.facts import Case, Facts, Phase, StoredState, Unknown
 from functions.domain.policy import Policy
 from functions.domain.resources import Node, Pod, Transition
+from functions.domain.restrictions import NEEDED_TO_NOTICE, Restrictions
 from functions.reconcile.plan import (
     LATER,
     SOON,
@@ -31,6 +32,7 @@ from functions.reconcile.plan import (
     FreeCleanupSlot,
     OpenCase,
     Plan,
+    ReportTermination,
     Requeue,
     RevokeJoinToken,
     Step,
@@ -46,6 +48,8 @@ NODE_STAYS = timedelta(minutes=1)
 QUICK_FOR = timedelta(minutes=10)
 # With more open cases than this, only the sweep checks whether their groups are complete.
 _FEW_CASES = 10
+# The same with more machines than this, because each check lists all Nodes.
+_FEW_MACHINES = 500
 
 
 def needs_slot(facts: Facts, policy: Policy) -> bool:
@@ -60,13 +64,37 @@ def needs_slot(facts: Facts, policy: Policy) -> bool:
 def plan_worker_cleanup(verdict: Verdict, facts: Facts, policy: Policy) -> Plan:
     """Plan the clean-up of a worker, which may be one of hundreds that have died together."""
     has_many_cases = isinstance(facts.stored, StoredState) and facts.stored.case_count > _FEW_CASES
+    groups = () if isinstance(facts.fleet, Unknown) else facts.fleet.groups
+    is_large = sum(len(group.members) for group in groups) > _FEW_MACHINES
     steps: list[Step] = []
     for step in plan_cleanup(verdict, facts).steps:
         if isinstance(step, OpenCase):
             steps.append(replace(step, needs_slot=needs_slot(facts, policy)))
-        elif not (has_many_cases and isinstance(step, Requeue)):
+        elif not ((has_many_cases or is_large) and isinstance(step, Requeue)):
             steps.append(step)
-    return Plan(tuple(steps))
+    # In a burst, the calls for lifecycle hooks need Auto Scaling's rate limit.
+    if has_many_cases:
+        return Plan(tuple(steps))
+    of_node = (WaitForDetach, FreeCleanupSlot)
+    return Plan(with_report(tuple(steps), of_node, verdict, facts, policy))
+
+
+def with_report(
+    steps: tuple[Step, ...],
+    before: tuple[type, ...],
+    verdict: Verdict,
+    facts: Facts,
+    policy: Policy,
+) -> tuple[Step, ...]:
+    """Tell the group of a terminated member, before the first step of one of these kinds."""
+    machine, group, member = facts.instance_id, verdict.group, verdict.member
+    place = next((at for at, step in enumerate(steps) if isinstance(step, before)), None)
+    if place is None or not (facts.terminated and group and member and member.in_service):
+        return steps
+    if Restrictions.of_machine(facts, policy).on(group, machine, needs=NEEDED_TO_NOTICE):
+        return steps
+    report = ReportTermination(machine, group.name, "its group has not noticed its end yet")
+    return (*steps[:place], report, *steps[place:])
 
 
 def plan_cleanup(verdict: Verdict, facts: Facts) -> Plan:

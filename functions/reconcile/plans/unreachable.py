@@ -12,19 +12,25 @@ from functions.domain.assess import Verdict
 from functions.domain.facts import Facts
 from functions.domain.policy import Policy
 from functions.domain.resources import Node
-from functions.domain.silent_hosts import may_move
+from functions.domain.silent_hosts import may_move, moves_pods
 from functions.reconcile.plan import IMMEDIATELY, CordonUnreachable, MovePods, Requeue, Step
 
 # After this time, the witnesses must agree again.
 _TESTIMONY_HOLDS = timedelta(seconds=20)
 
 
+def has_two_witnesses(facts: Facts) -> bool:
+    found_at = facts.unreachable_at
+    return isinstance(found_at, datetime) and facts.observed_at - found_at <= _TESTIMONY_HOLDS
+
+
 def plan_move(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[Step, ...]:
     """Return nothing if the witnesses have not just agreed, or if all is done."""
-    node, found_at = facts.node, facts.unreachable_at
-    if not isinstance(node, Node) or not isinstance(found_at, datetime):
+    node = facts.node
+    if not isinstance(node, Node) or not has_two_witnesses(facts):
         return ()
-    if facts.observed_at - found_at > _TESTIMONY_HOLDS:
+    # In a large cluster, the check knows the tag only as the last sweep saw it.
+    if verdict.group and not moves_pods(verdict.group):
         return ()
     steps: list[Step] = []
     if node.unreachable_since is None:

@@ -6,6 +6,8 @@ from datetime import datetime
 
 from functions.domain import alert_texts
 from functions.domain.facts import Case, Phase, Unknown, read_or_unknown
+from functions.domain.resources import InstanceId
+from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.notify import notify, notify_or_raise
 from functions.reconcile.plan import STEP_WORDS, AlertNotReplaced, CloseCase, OpenCase
 from functions.reconcile.ports import Ports
@@ -78,3 +80,13 @@ def _completed_steps(case: Case, ports: Ports) -> tuple[str, ...]:
     steps = (step for entry in history for step in entry.get("steps", ()))
     names = (str(step["step"]) for step in steps if step["at"] >= opened_at)
     return tuple(STEP_WORDS[name] for name in dict.fromkeys(names) if name in STEP_WORDS)
+
+
+def report_termination(machine: InstanceId, group: str, ports: Ports) -> Unchanged | None:
+    """A failure is only logged, because the group's health check finds the instance anyway."""
+    try:
+        ports.autoscaling.terminate(machine, group, shrinks=False)
+    except (RetryableError, ConfigurationError) as error:
+        ports.log.info("termination_not_reported", machine=machine, reason=str(error))
+        return Unchanged()
+    return None

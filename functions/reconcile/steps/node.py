@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from datetime import datetime, timedelta
+from typing import Protocol
 
 from functions.domain.facts import Absent
-from functions.domain.resources import Node
+from functions.domain.resources import NOTICE_ANNOTATION, Node
 from functions.errors import ConfigurationError, ConflictError, RetryableError
 from functions.reconcile.plan import (
     AddFinalizer,
@@ -27,17 +28,25 @@ _ATTEMPTS = 3
 FINALIZER_HOLDS_FOR = timedelta(minutes=3)
 
 
+class NodeStep(Protocol):
+    @property
+    def node_name(self) -> str: ...
+
+    @property
+    def node_uid(self) -> str: ...
+
+
 def cordon(step: Cordon, kubernetes: Kubernetes, *, at: datetime) -> None:
     """Cordon the Node and record the notice on it, unless it has these marks already."""
     if step.before_reboot:
-        _change(
+        change_node(
             kubernetes,
             step,
             lambda node: node.unschedulable and node.draining_for_reboot_since(at) is not None,
             lambda node: kubernetes.cordon_for_reboot(node, at=at),
         )
         return
-    _change(
+    change_node(
         kubernetes,
         step,
         lambda node: node.is_marked_for(step.notice, drains=step.starts_drain, at=at),
@@ -46,7 +55,7 @@ def cordon(step: Cordon, kubernetes: Kubernetes, *, at: datetime) -> None:
 
 
 def cordon_unreachable(step: CordonUnreachable, kubernetes: Kubernetes, *, at: datetime) -> None:
-    _change(
+    change_node(
         kubernetes,
         step,
         lambda node: node.unreachable_since is not None,
@@ -56,17 +65,17 @@ def cordon_unreachable(step: CordonUnreachable, kubernetes: Kubernetes, *, at: d
 
 def record_notice(step: RecordRebalanceNotice, kubernetes: Kubernetes) -> None:
     """Write the notice on the Node, unless the Node has it already."""
-    _change(
+    change_node(
         kubernetes,
         step,
         lambda node: node.notice == step.notice,
-        lambda node: kubernetes.annotate_notice(node, step.notice),
+        lambda node: kubernetes.annotate(node, NOTICE_ANNOTATION, step.notice.to_json()),
     )
 
 
 def fence(step: TaintOutOfService, kubernetes: Kubernetes, *, at: datetime) -> None:
     """Cordon the Node and taint it out of service, unless both are done already."""
-    _change(
+    change_node(
         kubernetes,
         step,
         lambda node: node.unschedulable and node.out_of_service,
@@ -76,7 +85,7 @@ def fence(step: TaintOutOfService, kubernetes: Kubernetes, *, at: datetime) -> N
 
 def add_finalizer(step: AddFinalizer, ports: Ports) -> Unchanged | None:
     try:
-        _change(
+        change_node(
             ports.kubernetes,
             step,
             lambda node: node.has_volumes_finalizer or node.deleted_at is not None,
@@ -102,14 +111,14 @@ def remove_overdue_finalizers(nodes: Iterable[Node], ports: Ports, *, now: datet
 
 def restore(step: RemoveMarks, kubernetes: Kubernetes) -> None:
     """Remove Regrow's marks from the Node, if it has any."""
-    _change(kubernetes, step, lambda node: not node.has_regrow_marks, kubernetes.remove_marks)
+    change_node(kubernetes, step, lambda node: not node.has_regrow_marks, kubernetes.remove_marks)
 
 
 def delete_node(step: DeleteNode, kubernetes: Kubernetes) -> None:
     """Delete the Node. Raises ConflictError if another Node has the name by now."""
     kubernetes.delete_node(step.node_name, step.node_uid)
     if step.has_finalizer:
-        _change(
+        change_node(
             kubernetes,
             step,
             lambda node: not node.has_volumes_finalizer,
@@ -117,15 +126,9 @@ def delete_node(step: DeleteNode, kubernetes: Kubernetes) -> None:
         )
 
 
-def _change(
+def change_node(
     kubernetes: Kubernetes,
-    step: Cordon
-    | CordonUnreachable
-    | RecordRebalanceNotice
-    | TaintOutOfService
-    | AddFinalizer
-    | RemoveMarks
-    | DeleteNode,
+    step: NodeStep,
     done: Callable[[Node], bool],
     change: Callable[[Node], None],
 ) -> None:

@@ -55,6 +55,12 @@ subjects: [{kind: ServiceAccount, name: remediate, namespace: regrow}]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
+metadata: {name: "regrow:mark-pods:token"}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "regrow:mark-pods"}
+subjects: [{kind: ServiceAccount, name: remediate, namespace: regrow}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
 metadata: {name: "regrow:observe:token"}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "regrow:observe"}
 subjects: [{kind: ServiceAccount, name: read, namespace: regrow}]

@@ -11,6 +11,7 @@ from botocore.exceptions import ClientError
 
 from functions.clients.table.state_store import StateStore
 from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.size_limit import size_warnings
 from functions.domain.zones import zone_warning
 from regrow.aws import names, template_files
 from regrow.aws.lookups import if_allowed
@@ -52,11 +53,14 @@ def warnings_about(spec: ClusterSpec, checked: Checked) -> list[str]:
         )
         for name, given in spec.workers.items()
     ]
+    workers = defaults(template_files.WORKERS)
+    most = count + sum(int((workers | one)["Maximum"]) for one in spec.workers.values())
     found = (
         warning,
         lost_zone_warning(groups) if spec.cluster.get("SurviveZones") == "true" else None,
         *(volume_warnings(groups) if checked.has_volumes else ()),
-        _too_few_addresses(spec, count),
+        _too_few_addresses(spec, most),
+        *size_warnings(most),
         _no_registry(spec),
         _no_admission(spec, checked),
         *_lost_thresholds(spec),
@@ -159,11 +163,9 @@ def _no_registry(spec: ClusterSpec) -> str | None:
     )
 
 
-def _too_few_addresses(spec: ClusterSpec, control_planes: int) -> str | None:
+def _too_few_addresses(spec: ClusterSpec, most: int) -> str | None:
     if spec.pod_network is None:
         return None
-    workers = defaults(template_files.WORKERS)
-    most = control_planes + sum(int((workers | one)["Maximum"]) for one in spec.workers.values())
     nodes = nodes_in(spec.pod_network.cidr)
     if most <= nodes:
         return None

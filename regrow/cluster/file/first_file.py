@@ -58,6 +58,8 @@ url = "{metrics_url}"
 sha256 = "{metrics_sha256}"
 
 [settings]
+# Mark the pods of a host as not Ready if it answers no probe for five seconds.
+REGROW_MARK_PODS = "yes"
 # Replace a worker at once if it answers nothing and fails EC2's status checks.
 REGROW_FAST_REPLACE = "yes"
 # Also repair a worker that fails briefly, but again and again.

@@ -37,8 +37,20 @@ def rehearse(cluster: Cluster, is_on: bool) -> None:
     cluster.drive.settings = replace(settings, policy=replace(settings.policy, rehearses=is_on))
 
 
+def mark_pods(cluster: Cluster, is_on: bool) -> None:
+    settings = cluster.drive.settings
+    cluster.drive.settings = replace(settings, policy=replace(settings.policy, marks_pods=is_on))
+
+
 Switch = Callable[[Cluster, bool], None]
-SWITCHES: tuple[Switch, ...] = (survive_zones, survive_zones, fast_replace, move_pods, rehearse)
+SWITCHES: tuple[Switch, ...] = (
+    survive_zones,
+    survive_zones,
+    fast_replace,
+    move_pods,
+    rehearse,
+    mark_pods,
+)
 
 
 @dataclass(frozen=True)

@@ -115,6 +115,16 @@ def test_surviving_zones_adds_its_rights_and_leaves_the_repair_as_it_is(user: Us
     assert user.world.group_tags() == before | {"regrow:survive-zones": "yes"}
 
 
+def test_marks_get_their_policy_before_their_right_and_leave_the_repair(user: User) -> None:
+    before = user.world.group_tags()
+    assert "mark-pods" not in user.computer.run(f"{INSTALL} --dry-run").stdout
+    plan = user.runs_as_planned("heal web --mark-pods")
+    parts = ("PolicyBinding regrow-mark-pods", "may patch pods/status", "REGROW_MARK_PODS: not set")
+    assert sorted(parts, key=plan.index) == list(parts)
+    assert user.world.group_tags() == before
+    assert "delete  ClusterRole regrow:mark-pods" in user.runs_as_planned("observe web")
+
+
 def test_a_bare_heal_says_that_it_switches_repair_off(user: User) -> None:
     plan = user.runs_as_planned("heal web")
     assert "regrow:repair-silent: restart=60 -> not set" in plan

@@ -147,7 +147,7 @@ def test_a_cordon_without_a_drain_records_only_itself_and_the_notice() -> None:
 def test_a_rebalance_notice_is_recorded_without_cordoning_the_node() -> None:
     notice = Notice(Cause.REBALANCE, "rebalance", NOW, NOW + timedelta(hours=1))
     with answering(answer_json(node_json())) as server:
-        edge(server).annotate_notice(node(), notice)
+        edge(server).annotate(node(), NOTICE_ANNOTATION, notice.to_json())
         patch = only_patch(server)
     assert patch["metadata"]["annotations"] == {NOTICE_ANNOTATION: notice.to_json()}
     assert patch["metadata"]["resourceVersion"]

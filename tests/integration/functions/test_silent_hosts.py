@@ -2,16 +2,20 @@
 
 import socket
 from datetime import UTC, datetime, timedelta
+from hashlib import sha256
 
 import pytest
 
 from functions.clients.queues import QueuesClient
 from functions.clients.table.state_store import StateStore
-from functions.clients.tcp_probe import probe
+from functions.clients.tcp_probe import AT_ONCE, probe
+from functions.domain.circuit_breaker import InstanceHealth
 from functions.domain.leases import Lease, LeaseReading
+from functions.domain.pod_marks import SilentHosts
 from functions.domain.requests import ALL_LEASES, ReconcileRequest
-from functions.domain.resources import Toleration
-from functions.domain.silent_hosts import Probe
+from functions.domain.resources import InstanceId, Toleration
+from functions.domain.silent_hosts import Host, Probe
+from functions.domain.size_limit import MOST_MACHINES
 from tests.integration.functions.answering import answer_json, answering, closed_port
 from tests.integration.functions.kubernetes_answers import RENEWED, RENEWED_AT, kubernetes, leases
 from tests.integration.functions.kubernetes_objects import not_found
@@ -31,6 +35,34 @@ def test_a_program_that_hangs_answers_until_its_kernel_drops_packets():
         assert probe([HERE], port) == {HERE: Probe.ANSWERED}
         # Nobody has accepted that connection, so the backlog is full now.
         assert probe([HERE], port, timeout_s=0.3) == {HERE: Probe.SILENT}
+
+
+def test_more_hosts_than_open_files_are_probed_in_turn():
+    addresses = [f"127.1.{number // 250}.{number % 250 + 1}" for number in range(3 * AT_ONCE)]
+    assert probe(addresses, closed_port()) == dict.fromkeys(addresses, Probe.ANSWERED)
+
+
+def test_the_hosts_of_a_large_cluster_fit_into_the_table_until_they_expire(clients):
+    store, hosts = StateStore(clients("dynamodb"), table=a_table(clients)), []
+    for number in range(2 * MOST_MACHINES):
+        one = InstanceId(f"i-{sha256(str(number).encode()).hexdigest()[:17]}")
+        address = f"10.{number % 7}.{number // 250}.{number % 250}"
+        health = InstanceHealth(one, "web", "a", number == 1, number < 3) if number else None
+        hosts.append(Host(one, "a", health, f"ip-{address}.ec2.internal", address, number != 2))
+    store.save_hosts(hosts, now=NOW, within=timedelta(minutes=5))
+    assert store.hosts(now=NOW + timedelta(minutes=4)) == tuple(hosts)
+    assert store.hosts(now=NOW + timedelta(minutes=5)) == ()
+
+
+def test_silent_hosts_are_kept_for_a_minute_and_undone_marks_for_an_hour(clients):
+    store = StateStore(clients("dynamodb"), table=a_table(clients))
+    found = SilentHosts(NOW, (ONE, TWO), {ONE: RENEWED_AT})
+    store.save_silent_hosts(found)
+    for _ in range(2):
+        store.save_undone_mark(ONE, NOW)
+    assert (store.silent_hosts(now=NOW), store.undone_marks(now=NOW)) == (found, ((ONE, NOW),))
+    assert store.silent_hosts(now=NOW + timedelta(minutes=1)) is None
+    assert store.undone_marks(now=NOW + timedelta(hours=1)) == ()
 
 
 def test_a_lease_is_read_with_its_version_and_duration():
@@ -105,7 +137,7 @@ def test_each_check_waits_in_the_inbox_until_it_is_due(clients):
         ReconcileRequest(ALL_LEASES, "", due_s=int(now.timestamp()) + after_s)
         for after_s in (0, 60)
     )
-    queues.enqueue_when_due(due, later, now=now)
+    queues.enqueue_when_due(*[later] * 10, due, now=now)
     assert [ReconcileRequest.from_json(one["Body"]) for one in received(clients, inbox_url)] == [
         due
     ]

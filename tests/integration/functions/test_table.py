@@ -225,6 +225,20 @@ def test_a_terminated_machine_keeps_its_record_but_is_no_longer_listed(
     assert table.load_instance_state(TWO, now=NOW).record is None
 
 
+@pytest.mark.parametrize("hours", [0, 1, 2, 3])
+def test_ended_machines_are_listed_oldest_first_however_far_back(table, hours):
+    machines = [(ONE, NOW - timedelta(hours=2)), (TWO, NOW - timedelta(hours=1))]
+    for one, at in machines:
+        table.save_instance(replace(record(), instance=one))
+        table.archive_instance(one, at=at)
+    since = NOW - timedelta(hours=hours)
+    assert table.ended_instances(since=since) == tuple(
+        (replace(record(), instance=one, is_terminated=True), at)
+        for one, at in machines
+        if at >= since
+    )
+
+
 def test_all_pages_of_records_are_read(table: StateStore) -> None:
     # DynamoDB ends a page of results at 1 MB.
     long = "g" * 10_000

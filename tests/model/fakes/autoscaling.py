@@ -163,7 +163,8 @@ class FakeAutoScaling(FakeService):
                     world.violations.append(f"the control plane {instance} was terminated")
                 if world.instances[instance].zone == world.zones.record.impaired_zone:
                     world.violations.append(f"{instance} was terminated in an impaired zone")
-            world.did("replace", instance, machine=None)
+            has_ended = world.instances[instance].state is InstanceState.TERMINATED
+            world.did("report" if has_ended and not shrinks else "replace", instance, machine=None)
             world.hooks_end[instance, Transition.TERMINATING] = world.now + HOOK_TIMEOUT
             self._move(group, [instance], "Terminating:Wait", desired=found.desired - shrinks)
             world.passes.append(ReconcileRequest(instance, "its group terminates it"))

@@ -49,7 +49,7 @@ from functions.errors import (
 from functions.reconcile.ports import BlockedPod
 from tests.model.builders import NOW, OUT_OF_SERVICE
 from tests.model.fakes.service import FakeService
-from tests.model.world import World
+from tests.model.world import Call, World
 
 
 class FakeKubernetes(FakeService):
@@ -63,7 +63,11 @@ class FakeKubernetes(FakeService):
 
     def pods_on(self, node_name: str) -> tuple[Pod, ...]:
         with self.call("pods_on") as world:
-            return tuple(pod for pod, where in world.pods.items() if where == node_name)
+            there = (pod for pod, where in world.pods.items() if where == node_name)
+            return tuple(
+                replace(pod, ready=False, is_marked=True) if pod.uid in world.marked else pod
+                for pod in there
+            )
 
     def pods_in(self, namespace: str) -> tuple[Pod, ...]:
         with self.call("pods_in") as world:
@@ -124,14 +128,50 @@ class FakeKubernetes(FakeService):
                 leases.append(Lease(name, int(written_at.timestamp()), renewed_at))
             return tuple(leases)
 
-    def probe_kubelets(self, addresses: Collection[str]) -> dict[str, Probe]:
+    def probe_kubelets(
+        self, addresses: Collection[str], timeout_s: float = 2.5
+    ) -> dict[str, Probe]:
         world = self.world
         answering = {
             one.address
             for one in world.instances.values()
             if one.state is InstanceState.RUNNING and world.answers_probes(one.id)
         }
+        if world.probes_take_time and not answering.issuperset(addresses):
+            world.now += timedelta(seconds=timeout_s)
+            world.before(Call(len(world.calls), "network", "probe", 0))
         return {one: Probe.ANSWERED if one in answering else Probe.SILENT for one in addresses}
+
+    def ready_elsewhere(self, pods, silent):
+        with self.call("ready_elsewhere") as world:
+            return frozenset(
+                {pod.owner for pod in pods}
+                & {
+                    pod.owner
+                    for pod, where in world.pods.items()
+                    if pod.ready and not pod.is_terminating and pod.uid not in world.marked
+                    if where not in silent
+                }
+            )
+
+    def set_pods_ready(self, pods, *, ready, at):
+        for pod in pods:
+            with self.call("set_pod_ready") as world:
+                if pod not in world.pods or (pod.uid in world.marked) is not ready:
+                    continue
+                one = world.kubelet_of(world.pods[pod])
+                if ready:
+                    del world.marked[pod.uid]
+                    if one in world.silent and world.silent[one] < world.now - SILENT_AFTER:
+                        world.violations.append(f"{pod} was made Ready on a silent host")
+                    continue
+                world.marked[pod.uid] = at
+                world.effects.append(("mark pod", f"{pod.uid} at {at:%T}"))
+                if world.answers_probes(one) and one not in world.silent:
+                    world.violations.append(f"{pod} was marked, but its host answers")
+                is_quick = pod.is_replica or pod.is_daemonset or pod.marks_quickly
+                if not is_quick and world.now - world.heard_at(one) < SILENT_AFTER:
+                    world.violations.append(f"{pod} was marked with only one witness")
 
     def shared_claims(self, claims: Collection[str]) -> frozenset[str]:
         with self.call("shared_claims") as world:
@@ -147,6 +187,10 @@ class FakeKubernetes(FakeService):
             if machine and machine.state is InstanceState.RUNNING:
                 clock_off = world.clocks_off.get(machine.id, timedelta(0))
                 renewed_at = world.disks.lease_of(world, world.heard_at(machine.id))
+                if world.lease_phase_s is not None:
+                    renewed_at -= timedelta(
+                        seconds=(renewed_at.timestamp() - world.lease_phase_s) % 10
+                    )
                 world.leases[name] = renewed_at + clock_off
         return {name: world.leases.get(name, NOW - LEASE_TIMEOUT) for name in world.nodes}
 
@@ -219,9 +263,10 @@ class FakeKubernetes(FakeService):
             if self._write(node, unschedulable=True, annotations=annotations):
                 world.did("cordon", node.uid, machine=None)
 
-    def annotate_notice(self, node: Node, notice: Notice) -> None:
-        with self.call("annotate_notice"):
-            self._write(node, annotations=node.annotations | {NOTICE_ANNOTATION: notice.to_json()})
+    def annotate(self, node: Node, key: str, value: str | None) -> None:
+        with self.call("annotate"):
+            others = {name: text for name, text in node.annotations.items() if name != key}
+            self._write(node, annotations=others | ({} if value is None else {key: value}))
 
     def fence(self, node: Node, *, at: datetime) -> None:
         with self.call("fence") as world:

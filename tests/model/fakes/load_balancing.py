@@ -32,6 +32,10 @@ class FakeLoadBalancing(FakeService):
             known = {of for _, of in (*world.targets, *world.requests_end)}
         yield from self.targets(instance, sorted(known - set(besides)))
 
+    def seconds_until_unhealthy(self):
+        with self.call("seconds_until_unhealthy") as world:
+            return dict(world.health_checks_s)
+
     def tags(self, load_balancer):
         with self.call("tags") as world:
             return world.load_balancer_tags.get(load_balancer, {"regrow:cluster": CLUSTER})

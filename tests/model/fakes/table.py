@@ -34,6 +34,7 @@ from functions.domain.join_records import Admission, Invitation, JoinRecord
 from functions.domain.leases import LeaseReading
 from functions.domain.membership import Membership
 from functions.domain.observation import Observation
+from functions.domain.pod_marks import UNDONE_KEPT
 from functions.domain.renewal import Evicted, Renewal, RenewalRequest
 from functions.domain.repair_policy import (
     RepairRecord,
@@ -350,6 +351,32 @@ class FakeTable(FakeService):
     def save_lease_readings(self, readings: Sequence[LeaseReading]) -> None:
         with self.call("save_lease_readings") as world:
             world.lease_readings = tuple(readings)
+
+    def hosts(self, *, now):
+        with self.call("hosts") as world:
+            hosts, until = world.hosts
+            return hosts if now < until else ()
+
+    def save_hosts(self, hosts, *, now, within):
+        with self.call("save_hosts") as world:
+            world.hosts = (tuple(hosts), now + within)
+
+    def silent_hosts(self, *, now):
+        with self.call("silent_hosts") as world:
+            found = world.silent_hosts
+            return found if found and now - found.at < timedelta(minutes=1) else None
+
+    def save_silent_hosts(self, found):
+        with self.call("save_silent_hosts") as world:
+            world.silent_hosts = found
+
+    def undone_marks(self, *, now):
+        with self.call("undone_marks") as world:
+            return tuple(sorted(one for one in world.undone_marks if now - one[1] < UNDONE_KEPT))
+
+    def save_undone_mark(self, machine, marked_at):
+        with self.call("save_undone_mark") as world:
+            world.undone_marks.add((machine, marked_at))
 
     def pending_alerts(self) -> tuple[PendingAlert, ...]:
         with self.call("pending_alerts") as world:

@@ -35,6 +35,7 @@ def test_the_example_file_is_a_valid_cluster_description() -> None:
         "REGROW_FREQUENT_SNAPSHOT_S": "60",
         "REGROW_RESTORE_WAIT_S": "10",
         "REGROW_REHEARSE": "yes",
+        "REGROW_MARK_PODS": "yes",
         "REGROW_DRAIN_DEADLINE_S": "900",
     }
 

@@ -75,7 +75,7 @@ READS = {
     ),
     *("failed_status_checks", "is_refreshing", "history"),
     *("failed_ebs_checks", "own_hooks", "active_alerts", "first_seen"),
-    *("launches", "renewals", "renewal_requests"),
+    *("launches", "renewals", "renewal_requests", "seconds_until_unhealthy"),
     *("rehearsals", "regular_snapshots", "has_snapshot", "first_control_plane"),
 }
 

@@ -9,7 +9,7 @@ from datetime import timedelta
 import pytest
 
 from functions.domain.requests import ReconcileRequest
-from functions.domain.resources import InstanceState
+from functions.domain.resources import NOTICE_ANNOTATION, InstanceState
 from functions.errors import RetryableError
 from functions.reconcile.instance_pass import run_pass
 from functions.reconcile.last_pods import BEGINS_WITHIN, LONGEST_STAY, MAX_HELD_MACHINES
@@ -131,7 +131,7 @@ def _machine_shuts_down(world: World) -> None:
 def _no_hook_holds_it(world: World) -> None:
     listed_as(world, ONE, "InService")
     notice = interrupt(world, ONE)
-    outside_of(world).kubernetes.annotate_notice(world.nodes[ONE], notice)
+    outside_of(world).kubernetes.annotate(world.nodes[ONE], NOTICE_ANNOTATION, notice.to_json())
 
 
 def _paused(world: World) -> None:

@@ -53,8 +53,10 @@ from functions.reconcile.plan import (
     ExtendJoinDeadline,
     FreeCleanupSlot,
     IssueJoinToken,
+    MarkPods,
     MoveEtcdLeader,
     MovePods,
+    NoteKubeletReturn,
     OpenCase,
     Plan,
     RebootInstance,
@@ -65,6 +67,7 @@ from functions.reconcile.plan import (
     RemoveEtcdMember,
     RemoveMarks,
     ReplaceInstance,
+    ReportTermination,
     Requeue,
     ResetFailedLaunches,
     RestartService,
@@ -75,6 +78,7 @@ from functions.reconcile.plan import (
     SuspendLaunches,
     TaintOutOfService,
     TakeSnapshot,
+    UnmarkPods,
     WaitForDetach,
     WaitForTargets,
 )
@@ -224,6 +228,7 @@ PLANS: dict[str, tuple[Facts, list[type[Step]]]] = {
             TaintOutOfService,
             DeletePods,
             DeregisterTargets,
+            ReportTermination,
             WaitForDetach,
             DeleteNode,
             FreeCleanupSlot,
@@ -232,11 +237,19 @@ PLANS: dict[str, tuple[Facts, list[type[Step]]]] = {
     ),
     "terminated, fenced, volumes attached": (
         facts(instance=TERMINATED, node=fenced(), attachments=("csi-1",), stored=CLEANING),
-        [DeregisterTargets, WaitForDetach, DeleteNode, FreeCleanupSlot, Requeue],
+        [DeregisterTargets, ReportTermination, WaitForDetach, DeleteNode, FreeCleanupSlot, Requeue],
     ),
     "terminated, fenced but schedulable again": (
         facts(instance=TERMINATED, node=fenced(unschedulable=False), stored=CLEANING),
-        [TaintOutOfService, DeregisterTargets, WaitForDetach, DeleteNode, FreeCleanupSlot, Requeue],
+        [
+            TaintOutOfService,
+            DeregisterTargets,
+            ReportTermination,
+            WaitForDetach,
+            DeleteNode,
+            FreeCleanupSlot,
+            Requeue,
+        ],
     ),
     "terminated, Node gone, waits in its hook": (
         facts(instance=TERMINATED, node=Absent(), fleet=WAITS, stored=CLEANING),
@@ -258,7 +271,15 @@ PLANS: dict[str, tuple[Facts, list[type[Step]]]] = {
     ),
     "no target groups": (
         facts(instance=TERMINATED, fleet=fleet(group(member(ONE), member(TWO), target_groups=()))),
-        [OpenCase, TaintOutOfService, WaitForDetach, DeleteNode, FreeCleanupSlot, Requeue],
+        [
+            OpenCase,
+            TaintOutOfService,
+            ReportTermination,
+            WaitForDetach,
+            DeleteNode,
+            FreeCleanupSlot,
+            Requeue,
+        ],
     ),
     "its group is gone": (
         facts(instance=TERMINATED, fleet=fleet(group(name="other"))),
@@ -1284,7 +1305,7 @@ def test_every_step_names_only_the_machine_of_the_pass(seen: Facts) -> None:
         elif isinstance(step, DeletePods | DeleteRemainingPods | EvictPods | MovePods):
             assert not isinstance(seen.pods, Unknown)
             assert set(step.pods) <= set(seen.pods)
-        elif isinstance(step, WaitForDetach):
+        elif isinstance(step, WaitForDetach | MarkPods | NoteKubeletReturn | UnmarkPods):
             assert isinstance(seen.node, Node)
             assert step.node_name == seen.node.name
         elif isinstance(step, SuspendLaunches | ResetFailedLaunches):

@@ -217,14 +217,21 @@ def test_deleting_the_token_of_a_terminated_machine_needs_no_other_cluster_reque
     }
 
 
-def test_the_record_of_a_terminated_machine_is_kept_for_thirty_days() -> None:
+def test_the_record_of_a_terminated_worker_is_kept_for_a_day_if_it_has_joined() -> None:
     world = a_minted_world(node=node(ONE))
     assert world.did() == "revoked"
     assert world.record is not None
     assert world.kept_until == {world.record.launch: None}
     world.end_launch()
     assert world.did() == "nothing"
-    assert world.kept_until == {world.record.launch: world.now + timedelta(days=30)}
+    assert world.kept_until == {world.record.launch: world.now + timedelta(days=1)}
+
+
+def test_the_record_of_a_failed_launch_is_kept_for_thirty_days() -> None:
+    world = a_minted_world()
+    world.end_launch()
+    assert world.did() == "revoked"
+    assert list(world.kept_until.values()) == [world.now + timedelta(days=30)]
 
 
 def test_an_expiring_token_is_replaced_by_one_with_a_new_id_and_deleted() -> None:

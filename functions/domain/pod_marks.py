@@ -1,0 +1,155 @@
+"""Decide which hosts and pods are marked as not Ready before their Lease is silent. Pure.
+
+A mark takes a pod out of its Services, and a live kubelet undoes it within ten seconds. So it needs
+less proof than a deletion. Never set the Node's condition instead: Kubernetes marks the pods only
+if it makes that change itself.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping, Set
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from functions.domain.drain_policy import DrainPolicy
+from functions.domain.resources import InstanceId, Node, Pod
+from functions.domain.silent_hosts import Host, Probe, wants_to_stay
+from functions.domain.timestamps import parse_timestamp
+
+MARKS_ANNOTATION = "regrow.dev/pods-marked"
+QUICK_ANNOTATION = "regrow.dev/mark-quickly"
+# infra/kubernetes/mark-pods.yaml allows only this reason.
+MARK_REASON = "RegrowHostSilent"
+QUICK_CHECK_EVERY = timedelta(seconds=5)
+# Each probe sends its SYN twice, a second apart. So a host must lose all packets for four seconds.
+QUICK_PROBES, QUICK_TIMEOUT_S = 3, 1.5
+UNDONE_KEPT = timedelta(hours=1)
+MOST_UNDONE = 3
+_SPARED_AFTER_UNDO = timedelta(minutes=10)
+_TWO_RENEWALS = timedelta(seconds=15)
+# The passes could not mark more hosts before the next check.
+_MOST_A_CHECK = 200
+
+Undone = tuple[InstanceId, datetime]
+"""A host that returned without a reboot after its pods were marked, and when."""
+
+
+@dataclass(frozen=True)
+class SilentHosts:
+    """What the last check has found, by the names of Nodes.
+
+    `to_mark` has the time in each Lease before the probes, because a renewal stops the mark.
+    `unanswered` has the time that each Lease had when its host first missed a probe.
+    """
+
+    at: datetime
+    nodes: tuple[str, ...]
+    to_mark: Mapping[str, datetime]
+    unanswered: Mapping[str, datetime] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class PodMarks:
+    """The annotation of a Node whose pods may be marked. Regrow writes it before the first mark."""
+
+    at: datetime
+    renewed_at: datetime
+    boot_id: str
+    returned_at: datetime | None = None
+
+    def to_json(self) -> str:
+        return json.dumps(vars(self), default=datetime.isoformat)
+
+    @classmethod
+    def of(cls, node: Node, now: datetime) -> PodMarks | None:
+        """Root on the machine can write anything there. That counts as marks of long ago."""
+        if MARKS_ANNOTATION not in node.annotations:
+            return None
+        try:
+            raw = json.loads(node.annotations[MARKS_ANNOTATION])
+        except (ValueError, RecursionError):
+            raw = None
+        raw = raw if isinstance(raw, dict) else {}
+        at, renewed_at, returned_at = (
+            parse_timestamp(raw.get(name)) for name in ("at", "renewed_at", "returned_at")
+        )
+        latest = now + timedelta(minutes=1)
+        if not at or not renewed_at or max(at, returned_at or at) > latest:
+            long_ago = now - timedelta(days=1)
+            return cls(long_ago, long_ago, "", long_ago)
+        return cls(at, renewed_at, str(raw.get("boot_id")), returned_at)
+
+
+def blocked_nodes(
+    unanswered: Mapping[str, datetime], renewed_at: Mapping[str, datetime]
+) -> set[str]:
+    """Return the Nodes that have renewed their Lease twice since they last answered a probe."""
+    return {
+        name
+        for name, first in unanswered.items()
+        if renewed_at.get(name, first) - first >= _TWO_RENEWALS
+    }
+
+
+def witnesses(
+    silent: Collection[Host], hosts: Collection[Host], probes: Mapping[str, Probe]
+) -> list[Host]:
+    """Return up to three answering hosts of each group that has a silent one."""
+    found: dict[str, list[Host]] = {host.group: [] for host in silent}
+    for host in hosts:
+        alike = found.get(host.group)
+        if alike is not None and len(alike) < 3 and probes.get(host.address) is Probe.ANSWERED:
+            alike.append(host)
+    return [host for alike in found.values() for host in alike]
+
+
+def still_silent(
+    suspects: Collection[Host], others: Collection[Host], probes: Mapping[str, Probe]
+) -> list[Host]:
+    """Silence counts only if a host with the same security groups answers at the same time."""
+    answering = {host.group for host in others if probes.get(host.address) is Probe.ANSWERED}
+    return [
+        host
+        for host in suspects
+        if probes[host.address] is Probe.SILENT and host.group in answering
+    ]
+
+
+def may_be_marked(
+    suspects: Collection[Host],
+    silent: Collection[Host],
+    late: Set[str],
+    undone: Collection[Undone],
+    *,
+    size: int,
+    now: datetime,
+) -> list[Host]:
+    """Return those suspects for which probes are proof enough.
+
+    `silent` also has the hosts that are known to be silent, and `late` the Nodes that have missed a
+    renewal. For example, of 100 hosts, any 10 may be marked. 11 must all be in one zone, and each
+    must have missed a renewal.
+    """
+    if len(undone) >= MOST_UNDONE:
+        return []
+    spared = {machine for machine, at in undone if now - at < _SPARED_AFTER_UNDO}
+    chosen = [host for host in suspects if host.instance not in spared]
+    if len(silent) > max(1, size // 10):
+        is_one_zone = len({host.zone for host in silent}) == 1
+        chosen = [host for host in chosen if is_one_zone and host.node_name in late]
+    turn = int(now.timestamp()) // QUICK_CHECK_EVERY.seconds
+    first = turn * _MOST_A_CHECK % (len(chosen) or 1)
+    return [*chosen[first:], *chosen[:first]][:_MOST_A_CHECK]
+
+
+def may_mark(pod: Pod, policy: DrainPolicy, *, has_two_witnesses: bool) -> bool:
+    """An operator of a database may start a failover as soon as its primary is not Ready."""
+    if not pod.ready or pod.owner is None or pod.is_static or pod.is_terminating:
+        return False
+    if pod.opt_out_annotation or not policy.selects(pod):
+        return False
+    # Kubernetes lets each pod of a DaemonSet tolerate an unreachable Node.
+    if pod.is_daemonset:
+        return True
+    return not wants_to_stay(pod) and (pod.is_replica or pod.marks_quickly or has_two_witnesses)

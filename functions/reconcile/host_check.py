@@ -1,0 +1,102 @@
+"""Probe all workers, and request a pass for those that are silent for some seconds.
+
+`plans/marks.py` then marks their pods as not Ready. This is a part of each check of the Leases.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from datetime import datetime
+
+from functions.domain.alert_texts import DAY
+from functions.domain.alerts import FAILING_FOR, THE_CLUSTER, WARNING, AlertMessage, Recurrence
+from functions.domain.leases import LateLease, Lease
+from functions.domain.pod_marks import (
+    QUICK_PROBES,
+    QUICK_TIMEOUT_S,
+    SilentHosts,
+    blocked_nodes,
+    may_be_marked,
+    still_silent,
+    witnesses,
+)
+from functions.domain.printable import names
+from functions.domain.requests import QueuedRequest, ReconcileRequest
+from functions.domain.resources import InstanceId
+from functions.domain.silent_hosts import KUBELET_PORT, Host, Probe
+from functions.reconcile.notify import notify_if_lasting
+from functions.reconcile.ports import Ports
+
+_RETRY_S = 30
+
+
+def check_hosts(
+    leases: Collection[Lease],
+    late: Collection[LateLease],
+    ports: Ports,
+    clock: Callable[[], datetime],
+) -> None:
+    def probe(*hosts: Host) -> Mapping[str, Probe]:
+        return ports.kubernetes.probe_kubelets([one.address for one in hosts], QUICK_TIMEOUT_S)
+
+    renewed_at = {lease.node_name: lease.renewed_at for lease in leases}
+    missed = {one.lease.node_name for one in late}
+    known = {one.lease.node_name for one in late if one.is_silent}
+    recent = {one.lease.node_name for one in late if one.is_silent and one.is_recent}
+    workers = [
+        host
+        for host in ports.store.hosts(now=clock())
+        if host.is_watched and host.health and host.address and host.node_name in renewed_at
+    ]
+    last = ports.store.silent_hosts(now=clock())
+    earlier = last.unanswered if last else {}
+    blocked = blocked_nodes(earlier, renewed_at) - missed
+    # A host with a silent Lease gets the slower probes, which also move its pods.
+    left_out = known | blocked
+    probed = [host for host in workers if host.node_name not in left_out]
+    # Each probe of a blocked host would cost its timeout, so that gets only two a minute.
+    is_due = last is None or last.at.timestamp() // _RETRY_S != clock().timestamp() // _RETRY_S
+    retried = [host for host in workers if is_due and host.node_name in blocked]
+    probes = probe(*probed, *retried)
+    unanswered = {
+        host.node_name: earlier.get(host.node_name, renewed_at[host.node_name])
+        for host in workers
+        if probes.get(host.address) is not Probe.ANSWERED and host.node_name not in known
+    }
+    if machines := [host.instance for host in retried if host.node_name in unanswered]:
+        notify_if_lasting(ports, _blocked(machines), now=clock(), lasting=FAILING_FOR)
+    suspects = still_silent(probed, probed, probes)
+    silent = [*suspects, *(host for host in workers if host.node_name in recent)]
+    if suspects:
+        undone = ports.store.undone_marks(now=clock())
+        suspects = may_be_marked(suspects, silent, missed, undone, size=len(workers), now=clock())
+    others = witnesses(suspects, probed, probes)
+    for _ in range(QUICK_PROBES - 1):
+        if suspects:
+            suspects = still_silent(suspects, others, probe(*suspects, *others))
+    if not (suspects or recent or retried or unanswered != earlier):
+        return
+    now = clock()
+    to_mark = {host.node_name: renewed_at[host.node_name] for host in suspects}
+    nodes = tuple(sorted(unanswered.keys() - blocked | missed))
+    ports.store.save_silent_hosts(SilentHosts(now, nodes, to_mark, unanswered))
+    if suspects:
+        reason = "it answers no probe, but others of its group do"
+        ports.queues.enqueue_now(
+            *(
+                QueuedRequest(
+                    ReconcileRequest(host.instance, reason), f"mark-{host.instance}-{now:%FT%T.%f}"
+                )
+                for host in suspects
+            )
+        )
+
+
+def _blocked(machines: Sequence[InstanceId]) -> AlertMessage:
+    text = (
+        f"The kubelets of {len(machines)} workers report, but their hosts answer no probe, such as "
+        f"{names(machines[:5])}. So Regrow cannot tell whether they crash, and does not mark their "
+        f"pods quickly. Let their security groups admit the functions to TCP port {KUBELET_PORT}."
+    )
+    subject = "Regrow cannot probe some workers"
+    return AlertMessage("probe-blocked", subject, text, DAY, WARNING, Recurrence(THE_CLUSTER))

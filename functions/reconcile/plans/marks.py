@@ -1,0 +1,92 @@
+"""Plan to mark the pods of a silent host as not Ready, and to take the marks back."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from datetime import datetime, timedelta
+
+from functions.domain.assess import Verdict
+from functions.domain.facts import Facts, Unknown
+from functions.domain.pod_marks import PodMarks, may_mark
+from functions.domain.policy import Policy
+from functions.domain.resources import Node, Pod
+from functions.domain.restrictions import Restrictions
+from functions.domain.silent_hosts import moves_pods
+from functions.reconcile.plan import (
+    SOON,
+    MarkPods,
+    NoteKubeletReturn,
+    Requeue,
+    Step,
+    UnmarkPods,
+)
+from functions.reconcile.plans.unreachable import has_two_witnesses
+
+_PROBES_HOLD = timedelta(seconds=10)
+# A kubelet compares the status of its pods with the API's every ten seconds. After a reboot, only
+# its own report is true.
+_KUBELET_UNDOES_WITHIN = timedelta(seconds=12)
+# Kubernetes itself marks the pods of a host that is silent for longer. Then the sweep watches it.
+_WATCHED_FOR = timedelta(seconds=50)
+
+
+def with_marks(
+    steps: tuple[Step, ...], verdict: Verdict, facts: Facts, policy: Policy
+) -> tuple[Step, ...]:
+    """Put the marks before the other steps of a running worker, because requests fail meanwhile.
+
+    A pause leaves the marks out instead of refusing them, so that a short silence sends no alert.
+    """
+    node, renewed_at, now = facts.node, facts.lease_renewed_at, facts.observed_at
+    if not isinstance(node, Node) or not isinstance(renewed_at, datetime) or not verdict.group:
+        return steps
+    marks = PodMarks.of(node, now)
+    # The probes may have begun before Regrow saw that the last marks were wrong.
+    is_spared = marks and marks.returned_at and not has_two_witnesses(facts)
+    pods = () if is_spared else _pods_to_mark(verdict, facts, policy)
+    if not (marks or pods):
+        return steps
+    if Restrictions.of_machine(facts, policy).paused(facts.instance_id, verdict.group.name):
+        return steps
+    again = Requeue(SOON, "its pods are marked as not Ready until its kubelet is back")
+    if marks and marks.returned_at is None and marks.renewed_at != renewed_at:
+        noted = replace(marks, renewed_at=renewed_at, returned_at=now)
+        was_wrong = marks.boot_id == node.boot_id and now - marks.at < _WATCHED_FOR
+        reason = "its Lease has changed"
+        return (NoteKubeletReturn(node.name, node.uid, reason, noted, was_wrong), *steps, again)
+    if pods or marks is None:
+        if marks is None or marks.returned_at:
+            marks = PodMarks(now, renewed_at, node.boot_id)
+        reason = "its host answers no probe, and its Lease has not changed"
+        return (MarkPods(node.name, node.uid, pods, reason, marks), *steps, again)
+    # A dying host may get one more renewal through. So only a second one shows that it is back.
+    waited = now - (marks.returned_at or marks.at)
+    if marks.renewed_at == renewed_at or waited < _KUBELET_UNDOES_WITHIN:
+        return (*steps, again) if waited < _WATCHED_FOR else steps
+    if not node.ready or facts.marks_unread or isinstance(facts.pods, Unknown):
+        return steps
+    marked = tuple(pod for pod in facts.known_pods if pod.is_marked and pod.containers_ready)
+    return (UnmarkPods(node.name, node.uid, marked, "its kubelet is back"), *steps)
+
+
+def is_silent_by_probes(facts: Facts) -> bool:
+    found, node = facts.silent_hosts, facts.node
+    if found is None or not isinstance(node, Node) or facts.observed_at - found.at > _PROBES_HOLD:
+        return False
+    return node.name in found.to_mark and found.to_mark[node.name] == facts.lease_renewed_at
+
+
+def markable_pods(facts: Facts, policy: Policy) -> tuple[Pod, ...]:
+    """Return the pods that may be marked if their workload has a Ready pod elsewhere."""
+    is_certain = has_two_witnesses(facts)
+    if not policy.marks_pods or not (is_certain or is_silent_by_probes(facts)):
+        return ()
+    return tuple(
+        pod for pod in facts.known_pods if may_mark(pod, policy.drain, has_two_witnesses=is_certain)
+    )
+
+
+def _pods_to_mark(verdict: Verdict, facts: Facts, policy: Policy) -> tuple[Pod, ...]:
+    if verdict.is_control_plane or not (verdict.group and moves_pods(verdict.group)):
+        return ()
+    return tuple(pod for pod in markable_pods(facts, policy) if pod.owner in facts.ready_elsewhere)

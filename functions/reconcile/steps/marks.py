@@ -1,0 +1,95 @@
+"""Mark pods as not Ready, and take the marks back. A failure here delays no other step."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+
+from functions.domain.alert_texts import HOUR, sentence
+from functions.domain.alerts import THE_CLUSTER, WARNING, AlertMessage, Recurrence
+from functions.domain.pod_marks import MARKS_ANNOTATION, MOST_UNDONE, PodMarks
+from functions.domain.printable import names
+from functions.domain.resources import InstanceId
+from functions.errors import KUBERNETES_REFUSES, ConfigurationError, RetryableError
+from functions.reconcile.notify import notify
+from functions.reconcile.plan import MarkPods, NoteKubeletReturn, UnmarkPods
+from functions.reconcile.ports import Ports
+from functions.reconcile.steps.node import change_node
+from functions.reconcile.steps.results import Unchanged
+
+MarkStep = MarkPods | NoteKubeletReturn | UnmarkPods
+_AS_BEFORE = "It still moves the pods of a host whose Lease is silent."
+
+
+def run(step: MarkStep, machine: InstanceId, ports: Ports, *, at: datetime) -> Unchanged | None:
+    try:
+        match step:
+            case MarkPods():
+                _mark(step, ports, at=at)
+            case NoteKubeletReturn():
+                if step.was_wrong:
+                    _count_undone(machine, step.marks.at, ports, now=at)
+                _annotate(step, step.marks, ports)
+            case UnmarkPods():
+                ports.kubernetes.set_pods_ready(step.pods, ready=True, at=at)
+                _annotate(step, None, ports)
+    except (RetryableError, ConfigurationError) as error:
+        ports.log.info("mark_failed", machine=machine, step=step.NAME, reason=str(error))
+        if str(error).startswith(KUBERNETES_REFUSES):
+            notify(ports, _refused(str(error)), now=at)
+        return Unchanged()
+    return None
+
+
+def _mark(step: MarkPods, ports: Ports, *, at: datetime) -> None:
+    _annotate(step, step.marks, ports)
+    try:
+        ports.kubernetes.set_pods_ready(step.pods, ready=False, at=at)
+    except RetryableError as error:
+        # No pod is marked then, so the host's return must not count as a wrong mark.
+        if str(error).startswith(KUBERNETES_REFUSES):
+            _annotate(step, None, ports)
+        raise
+
+
+def _annotate(step: MarkStep, marks: PodMarks | None, ports: Ports) -> None:
+    text = marks.to_json() if marks else None
+    change_node(
+        ports.kubernetes,
+        step,
+        lambda node: node.annotations.get(MARKS_ANNOTATION) == text,
+        lambda node: ports.kubernetes.annotate(node, MARKS_ANNOTATION, text),
+    )
+
+
+def _count_undone(machine: InstanceId, marked_at: datetime, ports: Ports, *, now: datetime) -> None:
+    ports.store.save_undone_mark(machine, marked_at)
+    undone = ports.store.undone_marks(now=now)
+    if len(undone) >= MOST_UNDONE:
+        last = sorted(at for _, at in undone)[-MOST_UNDONE]
+        machines = sorted({one for one, _ in undone})[:10]
+        notify(ports, _stopped(machines, last + HOUR - now), now=now)
+
+
+def _stopped(machines: list[InstanceId], lasting: timedelta) -> AlertMessage:
+    text = (
+        f"{MOST_UNDONE} times or more within an hour, Regrow has marked pods as not Ready, and "
+        f"their kubelet was back soon without a reboot: {names(machines)}. So Regrow marks no pods "
+        f"on probes alone for up to an hour. {_AS_BEFORE} Check why these hosts lose packets from "
+        "the functions to port 10250."
+    )
+    subject = "Regrow has stopped marking pods quickly"
+    return AlertMessage(
+        "marks-stopped", subject, text, HOUR, WARNING, Recurrence(THE_CLUSTER, lasting)
+    )
+
+
+def _refused(error: str) -> AlertMessage:
+    text = (
+        f"Regrow cannot change the readiness of pods on a silent host: {sentence(error)}"
+        f"{_AS_BEFORE} To give it the right, run `regrow heal GROUP --mark-pods`, or "
+        "`regrow create FILE` if Regrow has created the cluster."
+    )
+    subject = "Regrow may not mark pods"
+    return AlertMessage(
+        "marks-refused", subject, text, HOUR, WARNING, Recurrence(THE_CLUSTER, HOUR)
+    )
