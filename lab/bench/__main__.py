@@ -19,6 +19,7 @@ from lab.bench.comparing.rows import COMMIT, LEAST_RUNS, ROWS
 from lab.bench.control_plane import lose_some
 from lab.bench.drain import drain
 from lab.bench.publish import publish
+from lab.bench.scale import measure as scale
 from lab.bench.simulations import search_for_trouble, simulate
 from lab.bench.stored import about_run, load, store
 from lab.bench.unhealthy import repairs
@@ -50,6 +51,7 @@ def main() -> int:
     least_runs = 1 if arguments.restore else LEAST_RUNS
     if arguments.runs < least_runs:
         parser.error(f"--runs must be at least {least_runs}")
+    arguments.outages |= bool(arguments.outage)
     if arguments.peer:
         return compare(arguments.peer, arguments.row or list(ROWS), arguments.runs)
     if arguments.publish:
@@ -63,7 +65,7 @@ def main() -> int:
                 print(f"error: {error}", file=sys.stderr)
                 return 1
             write(part, figures)
-            missed = list(restores.misses(figures)) if part == "restore" else []
+            missed = list(LIMITS[part](figures)) if part in LIMITS else []
             sys.stderr.writelines(f"missed: {row}\n" for row in missed)
             return 1 if missed else 0
     if arguments.preset is None:
@@ -107,6 +109,11 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--megabytes", action="append", type=int, help="with --restore: only this size of etcd"
     )
+    parser.add_argument(
+        "--scale",
+        action="store_true",
+        help="time each handler with up to 5,000 Nodes; it has limits",
+    )
     parser.add_argument("--drain", action="store_true", help="take the drain's figures only")
     parser.add_argument("--volume", action="store_true", help="take the volume's figures only")
     parser.add_argument(
@@ -118,7 +125,7 @@ def _parser() -> argparse.ArgumentParser:
         "--outages", action="store_true", help="measure how long pods are down, with all defaults"
     )
     parser.add_argument(
-        "--outage", action="append", choices=outages.NAMES, help="with --outages: only this one"
+        "--outage", action="append", choices=outages.NAMES, help="measure only this outage"
     )
     parser.add_argument(
         "--calls", action="store_true", help="count calls, price a month, and write docs/calls.md"
@@ -306,11 +313,13 @@ PARTS: dict[str, Callable[[argparse.Namespace], Figures]] = {
     "simulations": take_simulations,
     "state_machine": take_state_machine,
     "restore": take_restore,
+    "scale": lambda _: about_run() | scale.measure(Progress().say),
 }
 """The parts that have a command-line flag of the same name.
 
 Each part uses its own world, or none if it needs no cluster.
 """
+LIMITS = {"restore": restores.misses, "scale": scale.misses}
 
 
 @contextmanager

@@ -13,6 +13,7 @@ from pathlib import Path
 from lab.bench import Figures, restores
 from lab.bench.chart import REGROW, chart, seconds
 from lab.bench.comparing.rows import ROWS, Contender
+from lab.bench.scale.scenes import SCENES, SIZES
 from lab.paths import CHECKOUT
 
 _PAGES = (CHECKOUT / "README.md", CHECKOUT / "lab/bench/README.md")
@@ -54,6 +55,7 @@ def files(figures: Figures) -> dict[Path, str]:
         "peer-is-faster": _where_peer_is_faster(table),
         "model": _of_regrow(rows, ("zone-tainted", "zone-cleaned", "zone-cordoned", "zone-calls")),
         "restore": _restores(figures.get("restore", {})),
+        "scale": _scale(figures.get("scale", {}).get("scenes", {})),
         "taint": _of_regrow(rows, ("taint",)),
         "functions": _of_regrow(rows, ("cold-start", "first-sweep", "first-sweep-memory")),
     }
@@ -112,6 +114,16 @@ def _restores(figures: Figures) -> list[str]:
         )
     rows.append(["runs", *(str(len(figures[size]["runs"])) for size in sizes)])
     return [f"| {' | '.join(row)} |" for row in rows] if sizes else []
+
+
+def _scale(scenes: Figures) -> list[str]:
+    rows = [["seconds", *(f"{size:,} Nodes" for size in SIZES), "of the timeout"], ["---"] * 5]
+    for name, scene in SCENES.items():
+        if name in scenes:
+            found = [scenes[name][str(size)] for size in SIZES]
+            times = [str(one["seconds"]) for one in found]
+            rows.append([scene.what, *times, f"{100 * found[-1]['of_timeout']:.0f} %"])
+    return [f"| {' | '.join(row)} |" for row in rows]
 
 
 def _markdown(table: _Table, columns: tuple[str, ...]) -> list[str]:

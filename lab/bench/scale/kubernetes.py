@@ -1,0 +1,171 @@
+"""The answers of an API server whose Nodes each have 30 pods and a volume, all of real size."""
+
+from __future__ import annotations
+
+import base64
+import json
+from collections.abc import Callable
+from datetime import datetime, timedelta
+from functools import cache
+from hashlib import sha256
+from pathlib import Path
+from urllib.parse import parse_qsl, urlsplit
+
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+from cryptography.x509.oid import ExtendedKeyUsageOID
+
+from lab.bench.scale.scenes import (
+    BORN,
+    NOW,
+    SCENES,
+    SUBJECT,
+    ZONES,
+    address,
+    group_of,
+    machine,
+    number_of,
+    uid,
+)
+
+_PODS_EACH = 30
+
+
+@cache
+def _template(name: str) -> str:
+    return (Path(__file__).with_name("objects") / name).read_text()
+
+
+def filled(name: str, number: int, **more: str) -> str:
+    """Return a file of objects/ for this machine. `@ID` there stands for the value `ID`."""
+    text, zone = _template(name), ZONES[number % len(ZONES)]
+    usual = {"ID": machine(number), "IP": address(number), "ZONE": zone, "UID": uid(1, number)}
+    for key, value in (usual | {"GROUP": group_of(number)} | more).items():
+        text = text.replace(f"@{key}", value)
+    return text
+
+
+def version_at(seconds_ago: int) -> int:
+    return 900_000_000 - 1000 * seconds_ago
+
+
+def stamp(at: datetime) -> str:
+    return f"{at:%FT%TZ}"
+
+
+@cache
+def client_certificate(number: int) -> tuple[str, str, str, str]:
+    """Return a kubelet's request and its certificate, and the hashes of the key and the latter."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    name = x509.Name.from_rfc4514_string(f"CN=system:node:{machine(number)},O=system:nodes")
+    use = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])
+    begins = BORN.replace(tzinfo=None)
+    issued = x509.CertificateBuilder(
+        name, name, key.public_key(), 1, begins, begins + timedelta(365)
+    )
+    certificate = issued.add_extension(use, critical=False).sign(key, SHA256())
+    request = x509.CertificateSigningRequestBuilder(name).sign(key, SHA256())
+    public = key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    return (
+        base64.b64encode(request.public_bytes(Encoding.PEM)).decode(),
+        base64.b64encode(certificate.public_bytes(Encoding.PEM)).decode(),
+        sha256(public).hexdigest(),
+        certificate.fingerprint(SHA256()).hex(),
+    )
+
+
+def _object(name: str, its_uid: str, version: int, **parts: dict[str, object]) -> str:
+    fields: dict[str, object] = {
+        f"f:{key}": {f"f:{one}": {} for one in part} for key, part in parts.items()
+    }
+    managed = {"manager": "kubelet", "operation": "Update", "time": stamp(NOW), "fieldsV1": fields}
+    metadata = {
+        "name": name,
+        "uid": its_uid,
+        "resourceVersion": str(version),
+        "creationTimestamp": stamp(NOW),
+        "managedFields": [managed],
+    }
+    return json.dumps({"metadata": metadata, **parts})
+
+
+class ApiServer:
+    def __init__(self, scene: str, size: int) -> None:
+        self._scene, self._size = scene, size
+        self._silent, self._silent_s = SCENES[scene].silent(size), SCENES[scene].silent_s
+
+    def answer(self, method: str, url: str) -> tuple[str, str]:
+        """Return the name of the call, and its answer."""
+        query = dict(parse_qsl(urlsplit(url).query))
+        *_, kind, name = urlsplit(url).path.rstrip("/").split("/")
+        lists: dict[str, tuple[int, Callable[[int], str]]] = {
+            "nodes": (self._size, self._node),
+            "leases": (self._size, self._lease),
+            "volumeattachments": (self._size, self._attachment),
+            "certificatesigningrequests": (self._size // 10, self._request),
+        }
+        if method != "GET":
+            return f"{method} {name if name in ('events', 'status') else kind}", '{"metadata":{}}'
+        if kind in lists:
+            if self._scene == "waiting" and name == machine(SUBJECT):
+                return "not found", json.dumps(
+                    {"kind": "Status", "reason": "NotFound", "details": {"name": name}}
+                )
+            return f"get {kind}", lists[kind][1](number_of(name))
+        count, make = lists.get(name, (0, str))
+        if (selector := query.get("fieldSelector", "")).startswith("spec.nodeName="):
+            host = number_of(selector.partition("=")[2])
+            count, make = _PODS_EACH, lambda owner: _pod(host, owner)
+        elif name == "pods" and kind == "shop":
+            owner = int(query["labelSelector"].partition("=")[2])
+            count, make = self._size, lambda host: _pod(host, owner)
+        first = int(query.get("continue", 0))
+        end = min(count, first + int(query.get("limit", count)))
+        metadata = json.dumps({"continue": str(end)} if end < count else {})
+        items = ",".join(map(make, range(first, end)))
+        return f"list {name}", f'{{"metadata":{metadata},"items":[{items}]}}'
+
+    def _node(self, number: int) -> str:
+        if number in self._silent and self._silent_s > 50:
+            since = NOW - timedelta(seconds=self._silent_s - 50)
+            return filled("node.json", number, READY="Unknown", SINCE=stamp(since))
+        return filled("node.json", number, READY="True", SINCE=stamp(BORN))
+
+    def _lease(self, number: int) -> str:
+        age_s = self._silent_s if number in self._silent else 0
+        spec: dict[str, object] = {
+            "holderIdentity": machine(number),
+            "leaseDurationSeconds": 40,
+            "renewTime": (NOW - timedelta(seconds=age_s)).isoformat(),
+        }
+        return _object(machine(number), uid(5, number), version_at(age_s), spec=spec)
+
+    def _attachment(self, number: int) -> str:
+        spec: dict[str, object] = {
+            "attacher": "ebs.csi.aws.com",
+            "nodeName": machine(number + (number == SUBJECT)),
+            "source": {"persistentVolumeName": f"pvc-{uid(6, number)}"},
+        }
+        return _object(
+            f"csi-{number:064x}", uid(6, number), 1, spec=spec, status={"attached": True}
+        )
+
+    def _request(self, number: int) -> str:
+        request, certificate, _, _ = client_certificate(number)
+        spec: dict[str, object] = {
+            "request": request,
+            "usages": ["digital signature", "client auth"],
+            "signerName": "kubernetes.io/kube-apiserver-client-kubelet",
+            "username": f"system:bootstrap:{number:06x}",
+            "groups": ["system:bootstrappers", "system:bootstrappers:regrow:worker"],
+        }
+        approved = {"type": "Approved", "status": "True", "reason": "RegrowInstanceVerified"}
+        status: dict[str, object] = {"conditions": [approved], "certificate": certificate}
+        return _object(f"csr-{number}", uid(3, number), 1, spec=spec, status=status)
+
+
+def _pod(host: int, owner: int) -> str:
+    """Each pod of a Node belongs to another ReplicaSet."""
+    return filled("pod.json", host, UID=uid(16 + owner, host), OWNER=str(owner))
