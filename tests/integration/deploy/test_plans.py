@@ -122,7 +122,8 @@ def test_marks_get_their_policy_before_their_right_and_leave_the_repair(user: Us
     parts = ("PolicyBinding regrow-mark-pods", "may patch pods/status", "REGROW_MARK_PODS: not set")
     assert sorted(parts, key=plan.index) == list(parts)
     assert user.world.group_tags() == before
-    assert "delete  ClusterRole regrow:mark-pods" in user.runs_as_planned("observe web")
+    back = user.computer.run("observe web --dry-run").stdout
+    assert "delete  ClusterRole regrow:mark-pods" in back
 
 
 def test_a_bare_heal_says_that_it_switches_repair_off(user: User) -> None:
@@ -373,8 +374,12 @@ def test_diff_shows_what_create_takes_back_outside_the_stacks(owner):
     owner.user.computer.run("settings set REGROW_ALERT_LEVEL all -c mine --yes")
     assert "REGROW_ALERT_LEVEL: all -> not set" in owner.applies()
     autoscaling, group = boto3.client("autoscaling"), "regrow-mine-worker"
-    autoscaling.update_auto_scaling_group(AutoScalingGroupName=group, MinSize=0)
-    assert "MinSize: 0 -> 1" in owner.applies()
+    (found,) = autoscaling.describe_auto_scaling_groups(AutoScalingGroupNames=[group])[
+        "AutoScalingGroups"
+    ]
+    usual = found["MinSize"]
+    autoscaling.update_auto_scaling_group(AutoScalingGroupName=group, MinSize=usual + 1)
+    assert f"MinSize: {usual + 1} -> {usual}" in owner.applies()
     AutoScalingClient(autoscaling).suspend_launch(group, "", until=datetime(2040, 1, 1, tzinfo=UTC))
     assert "it launches machines again" in owner.applies()
 
