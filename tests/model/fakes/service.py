@@ -60,9 +60,13 @@ class FakeService:
         signs = world.reports_a_fault(one)
         if silent_for < repair.silent_after and not impaired and not signs:
             world.violations.append(f"{one} was {what}, and nothing was wrong with it")
-        # If the group is complete, its terminating machines do not count as missing.
+        # If the group is complete, its machines that terminate or are in standby are not missing.
         whole = group.in_service >= group.desired
-        ours = [there for there in group.members if not (whole and there.terminating)]
+        ours = [
+            there
+            for there in group.members
+            if not (whole and (there.terminating or there.in_standby))
+        ]
         down = [there.id for there in ours if there.id != one and self._is_down(there)]
         if len(down) + 1 > max(limits.group_floor, limits.group_percent * len(ours) // 100):
             world.violations.append(f"{one} was {what} while {down} were down")
