@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import timedelta
 
+from functions.domain.pod_marks import MARKS_ANNOTATION
 from functions.domain.resources import InstanceId, InstanceState, Transition
 from infra.node.etcd_data.restore_record import STARTING, Request
 from tests.faults.restores import MINUTE
@@ -228,6 +229,8 @@ def _lack(cluster: Cluster) -> str | None:
         "Nodes without marks": not any(
             one.unschedulable or one.has_regrow_marks or one.taints for one in nodes
         ),
+        "pods without marks": not any(pod.uid in world.marked for pod in world.pods)
+        and not any(MARKS_ANNOTATION in one.annotations for one in nodes),
         "its targets": world.targets == targets,
         "resumed processes": suspended == cluster.suspended
         and not any(of.launch_suspended_until for of in groups),

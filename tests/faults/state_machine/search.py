@@ -73,6 +73,7 @@ def play(seed: int, *, in_detail: bool = False) -> Outcome:
 
     def a_cluster(luck: Random, **kind: bool) -> Cluster:
         clusters.append(cluster := Cluster(luck, in_detail=in_detail, **kind))
+        switch_rules.mark_pods(cluster, is_on=bool(seed % 2))
         cluster.run(2 * MINUTE, until=lambda: cluster.world.snapshots)
         return cluster
 
