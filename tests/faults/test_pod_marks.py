@@ -11,7 +11,7 @@ from functions.domain.resources import MODE_TAG, Pod, Toleration
 from functions.domain.silent_hosts import MOVE_PODS_TAG
 from functions.errors import KUBERNETES_REFUSES, RetryableError
 from tests.faults.driving import Drive
-from tests.faults.unhealthy_workers import MINUTE, NO_REPAIR, SECOND, cut_off
+from tests.faults.unhealthy_workers import MINUTE, NO_REPAIR, SECOND, cut_off, cut_off_with_tag
 from tests.model.builders import CLUSTER, ONE, SETTINGS, TWO, WORKERS, machine, pause
 from tests.model.fakes import desk_of
 from tests.model.world import Crash
@@ -159,14 +159,6 @@ def paused(world):
     cut_off_for(world, 12 * SECOND)
 
 
-def tagged(key, value):
-    def cause(world):
-        world.groups[WORKERS] = replace(world.groups[WORKERS], tags=NO_REPAIR | {key: value})
-        cut_off(world, ONE)
-
-    return cause
-
-
 @pytest.mark.parametrize(
     "cause",
     [
@@ -174,8 +166,8 @@ def tagged(key, value):
         functions_are_offline,
         two_of_three_are_cut_off,
         paused,
-        tagged(MODE_TAG, "observe"),
-        tagged(MOVE_PODS_TAG, "no"),
+        cut_off_with_tag(MODE_TAG, "observe"),
+        cut_off_with_tag(MOVE_PODS_TAG, "no"),
     ],
 )
 def test_no_pod_is_marked_after_a_false_alarm_or_without_permission(cause):

@@ -14,8 +14,15 @@ from functions.domain.silent_hosts import MOVE_PODS_TAG
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.decision import decide
 from tests.faults.driving import at, one_pass
-from tests.faults.unhealthy_workers import MINUTE, NO_REPAIR, SECOND, WEB, cut_off, started
-from tests.model.builders import CLUSTER, ONE, SETTINGS, TWO, WORKERS, machine, pause
+from tests.faults.unhealthy_workers import (
+    MINUTE,
+    SECOND,
+    WEB,
+    cut_off,
+    cut_off_with_tag,
+    started,
+)
+from tests.model.builders import CLUSTER, ONE, SETTINGS, TWO, machine, pause
 from tests.model.fakes import outside_of
 from tests.model.world import Crash
 from tests.model.worlds import CONTROL_PLANE, add_group, add_worker
@@ -138,14 +145,6 @@ def paused(world):
     cut_off(world, ONE)
 
 
-def tagged(key, value):
-    def cause(world):
-        world.groups[WORKERS] = replace(world.groups[WORKERS], tags=NO_REPAIR | {key: value})
-        cut_off(world, ONE)
-
-    return cause
-
-
 @pytest.mark.parametrize(
     "cause",
     [
@@ -155,9 +154,9 @@ def tagged(key, value):
         half_is_cut_off,
         no_kubelet_reaches_the_api,
         paused,
-        tagged(MODE_TAG, "observe"),
-        tagged(MOVE_PODS_TAG, "no"),
-        tagged(MOVE_PODS_TAG, "off"),
+        cut_off_with_tag(MODE_TAG, "observe"),
+        cut_off_with_tag(MOVE_PODS_TAG, "no"),
+        cut_off_with_tag(MOVE_PODS_TAG, "off"),
     ],
 )
 def test_no_pod_moves_after_a_false_alarm_or_without_permission(cause):

@@ -235,3 +235,11 @@ STORIES: dict[str, Callable[[World], None]] = {
     "its host dies": its_host_dies,
     "it comes back by itself": it_comes_back_by_itself,
 }
+
+
+def cut_off_with_tag(key, value):
+    def cause(world):
+        world.groups[WORKERS] = replace(world.groups[WORKERS], tags=NO_REPAIR | {key: value})
+        cut_off(world, ONE)
+
+    return cause
