@@ -114,14 +114,18 @@ def age_snapshot(cluster: Cluster, age: timedelta) -> None:
 
 
 def await_regular_snapshot(cluster: Cluster) -> None:
-    asked_at = datetime.now(UTC)
-    age_snapshot(cluster, timedelta(hours=1))
+    """A snapshot that has begun earlier may end after the request. Then this asks again."""
+    asked_at, age = datetime.now(UTC), timedelta(hours=1)
     request_control_plane_pass(cluster)
 
     def is_saved() -> bool:
-        item = stored_snapshot(cluster)
-        is_new = bool(item) and datetime.fromisoformat(item["at"]["S"]) > asked_at
-        return is_new and "authorities_saved" in item
+        if not (item := stored_snapshot(cluster)):
+            return False
+        began_at = datetime.fromisoformat(item["at"]["S"])
+        if datetime.now(UTC) - age < began_at <= asked_at:
+            age_snapshot(cluster, age)
+            request_control_plane_pass(cluster)
+        return began_at > asked_at and "authorities_saved" in item
 
     wait_for("a new snapshot with saved authorities", is_saved, every_s=1.0)
 
