@@ -9,6 +9,10 @@ from moto.awslambda import urls
 from moto.core.responses import ActionResult
 from moto.ec2.responses.elastic_block_store import ElasticBlockStore
 from moto.kms.models import kms_backends
+from moto.servicequotas.resources.default_quotas.vpc import VPC_DEFAULT_QUOTAS
+
+VPCS: dict[str, Any] = next(one for one in VPC_DEFAULT_QUOTAS if one["QuotaCode"] == "L-F678F1CE")
+"""An account that many clusters share needs a higher `Value` than AWS's five."""
 
 
 def _account_settings(*_: Any) -> tuple[int, dict[str, str], str]:

@@ -23,6 +23,7 @@ from moto.server import main
 loop_detection.install()
 policies.install()
 quotas.install()
+quotas.VPCS["Value"] = 1000.0
 main()
 """
 

@@ -6,7 +6,7 @@ import sys
 from functions.domain.resources import VERSION_TAG
 from lab.building.checkouts import checkout_of
 from regrow.aws.image_features import TAGS
-from regrow.cluster.create.creating import make_stacks
+from regrow.cluster.create.creating import allow_scaling, make_stacks
 from regrow.cluster.file.cluster_spec import parse_spec
 from regrow.upgrade.launch_templates import LaunchTemplates
 from tests.integration.deploy.created import tag_as_new
@@ -46,6 +46,7 @@ def test_an_upgrade_of_kubernetes_changes_the_images_and_keeps_the_options(world
         "workers": {"worker": {"count": 0, "kubelet": {"maxPods": 50}}},
     }
     make_stacks(parse_spec(file), site.session, print)
+    allow_scaling(parse_spec(file), site.session, print)
     ec2 = site.client("ec2")
     new = ec2.register_image(Name="next")["ImageId"]
     tags = [{"Key": key, "Value": one} for key, one in {**TAGS, VERSION_TAG: "v1.37.3"}.items()]

@@ -6,6 +6,7 @@ import boto3
 import pytest
 from joserfc import jwt
 
+from lab.cloud import quotas
 from lab.drills.recipes import blocks
 from regrow.aws import image_features
 from regrow.aws.stack import outputs, standing
@@ -31,6 +32,11 @@ def described(name="pods", policy=ADMIN, **more):
 
 def made(account, part, cluster="pods"):
     return outputs(standing(f"regrow-{cluster}-{part}", account.client("cloudformation")) or {})
+
+
+@pytest.fixture(autouse=True)
+def room_for_vpcs(monkeypatch):
+    monkeypatch.setitem(quotas.VPCS, "Value", 1000.0)
 
 
 @pytest.fixture(scope="module")
