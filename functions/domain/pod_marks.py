@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
 from functions.domain.drain_policy import DrainPolicy
+from functions.domain.leases import LateLease
 from functions.domain.resources import InstanceId, Node, Pod
 from functions.domain.silent_hosts import Host, Probe, wants_to_stay
 from functions.domain.timestamps import parse_timestamp
@@ -28,6 +29,7 @@ UNDONE_KEPT = timedelta(hours=1)
 MOST_UNDONE = 3
 _SPARED_AFTER_UNDO = timedelta(minutes=10)
 _TWO_RENEWALS = timedelta(seconds=15)
+_RETRY_S = 30
 # The passes could not mark more hosts before the next check.
 _MOST_A_CHECK = 200
 
@@ -81,15 +83,43 @@ class PodMarks:
         return cls(at, renewed_at, str(raw.get("boot_id")), returned_at)
 
 
-def blocked_nodes(
-    unanswered: Mapping[str, datetime], renewed_at: Mapping[str, datetime]
-) -> set[str]:
-    """Return the Nodes that have renewed their Lease twice since they last answered a probe."""
-    return {
-        name
-        for name, first in unanswered.items()
-        if renewed_at.get(name, first) - first >= _TWO_RENEWALS
-    }
+@dataclass(frozen=True)
+class ProbeChoice:
+    """Which workers a check probes.
+
+    The `blocked` ones have renewed their Lease twice since they last answered a probe. A probe of
+    those costs its timeout, so they are `retried` only twice a minute. A host with a silent Lease
+    is not `watched`: it gets the slower probes, which also move its pods.
+    """
+
+    watched: tuple[Host, ...]
+    probed: tuple[Host, ...]
+    blocked: frozenset[str]
+    retried: tuple[Host, ...]
+
+    @classmethod
+    def of(
+        cls,
+        workers: Collection[Host],
+        renewed_at: Mapping[str, datetime],
+        late: Collection[LateLease],
+        last: SilentHosts | None,
+        now: datetime,
+    ) -> ProbeChoice:
+        blocked = frozenset(
+            name
+            for name, first in (last.unanswered if last else {}).items()
+            if renewed_at.get(name, first) - first >= _TWO_RENEWALS
+        ).difference(one.lease.node_name for one in late)
+        with_silent_lease = {one.lease.node_name for one in late if one.is_silent}
+        watched = tuple(host for host in workers if host.node_name not in with_silent_lease)
+        is_due = last is None or last.at.timestamp() // _RETRY_S != now.timestamp() // _RETRY_S
+        return cls(
+            watched,
+            tuple(host for host in watched if host.node_name not in blocked),
+            blocked,
+            tuple(host for host in watched if is_due and host.node_name in blocked),
+        )
 
 
 def witnesses(

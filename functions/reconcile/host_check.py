@@ -14,8 +14,8 @@ from functions.domain.leases import LateLease, Lease
 from functions.domain.pod_marks import (
     QUICK_PROBES,
     QUICK_TIMEOUT_S,
+    ProbeChoice,
     SilentHosts,
-    blocked_nodes,
     may_be_marked,
     still_silent,
     witnesses,
@@ -26,8 +26,6 @@ from functions.domain.resources import InstanceId
 from functions.domain.silent_hosts import KUBELET_PORT, Host, Probe
 from functions.reconcile.notify import notify_if_lasting
 from functions.reconcile.ports import Ports
-
-_RETRY_S = 30
 
 
 def check_hosts(
@@ -40,9 +38,6 @@ def check_hosts(
         return ports.kubernetes.probe_kubelets([one.address for one in hosts], QUICK_TIMEOUT_S)
 
     renewed_at = {lease.node_name: lease.renewed_at for lease in leases}
-    missed = {one.lease.node_name for one in late}
-    known = {one.lease.node_name for one in late if one.is_silent}
-    recent = {one.lease.node_name for one in late if one.is_silent and one.is_recent}
     workers = [
         host
         for host in ports.store.hosts(now=clock())
@@ -50,35 +45,32 @@ def check_hosts(
     ]
     last = ports.store.silent_hosts(now=clock())
     earlier = last.unanswered if last else {}
-    blocked = blocked_nodes(earlier, renewed_at) - missed
-    # A host with a silent Lease gets the slower probes, which also move its pods.
-    left_out = known | blocked
-    probed = [host for host in workers if host.node_name not in left_out]
-    # Each probe of a blocked host would cost its timeout, so that gets only two a minute.
-    is_due = last is None or last.at.timestamp() // _RETRY_S != clock().timestamp() // _RETRY_S
-    retried = [host for host in workers if is_due and host.node_name in blocked]
-    probes = probe(*probed, *retried)
+    choice = ProbeChoice.of(workers, renewed_at, late, last, clock())
+    probes = probe(*choice.probed, *choice.retried)
     unanswered = {
         host.node_name: earlier.get(host.node_name, renewed_at[host.node_name])
-        for host in workers
-        if probes.get(host.address) is not Probe.ANSWERED and host.node_name not in known
+        for host in choice.watched
+        if probes.get(host.address) is not Probe.ANSWERED
     }
-    if machines := [host.instance for host in retried if host.node_name in unanswered]:
+    if machines := [host.instance for host in choice.retried if host.node_name in unanswered]:
         notify_if_lasting(ports, _blocked(machines), now=clock(), lasting=FAILING_FOR)
-    suspects = still_silent(probed, probed, probes)
-    silent = [*suspects, *(host for host in workers if host.node_name in recent)]
-    if suspects:
+    late_nodes = {one.lease.node_name for one in late}
+    lately_silent = {one.lease.node_name for one in late if one.is_silent and one.is_recent}
+    if suspects := still_silent(choice.probed, choice.probed, probes):
+        silent = [*suspects, *(host for host in workers if host.node_name in lately_silent)]
         undone = ports.store.undone_marks(now=clock())
-        suspects = may_be_marked(suspects, silent, missed, undone, size=len(workers), now=clock())
-    others = witnesses(suspects, probed, probes)
+        suspects = may_be_marked(
+            suspects, silent, late_nodes, undone, size=len(workers), now=clock()
+        )
+    others = witnesses(suspects, choice.probed, probes)
     for _ in range(QUICK_PROBES - 1):
         if suspects:
             suspects = still_silent(suspects, others, probe(*suspects, *others))
-    if not (suspects or recent or retried or unanswered != earlier):
+    if not (suspects or lately_silent or choice.retried or unanswered != earlier):
         return
     now = clock()
     to_mark = {host.node_name: renewed_at[host.node_name] for host in suspects}
-    nodes = tuple(sorted(unanswered.keys() - blocked | missed))
+    nodes = tuple(sorted(unanswered.keys() - choice.blocked | late_nodes))
     ports.store.save_silent_hosts(SilentHosts(now, nodes, to_mark, unanswered))
     if suspects:
         reason = "it answers no probe, but others of its group do"

@@ -18,6 +18,7 @@ from functions.clients.kubernetes import KubernetesClient
 from functions.clients.load_balancing import LoadBalancingClient
 from functions.clients.table.state_store import StateStore
 from functions.domain.facts import Unknown, read_or_unknown
+from functions.domain.pod_marks import MARKS_ANNOTATION
 from functions.domain.policy import Mode
 from functions.domain.resources import (
     CLUSTER_TAG,
@@ -33,6 +34,7 @@ from functions.domain.resources import (
 )
 from functions.reconcile.plan import RemoveMarks
 from functions.reconcile.ports import Kubernetes, LoadBalancing
+from functions.reconcile.steps.marks import note_marks
 from functions.reconcile.steps.node import restore
 from regrow.advice import follow_up
 from regrow.aws import names
@@ -205,7 +207,7 @@ def stop_changes(
             AutoScalingClient(autoscaling).resume_launch(group.name)
 
     yield from tag_changes(group, {MODE_TAG: Mode.OBSERVE.value}, account)
-    marked = [node for node in cluster.nodes if node.has_regrow_marks]
+    marked = [node for node in cluster.nodes if has_marks(node)]
     known = recorded() if marked else set()
     members = [instance for instance in cluster.instances if group.member(instance.id)]
     details = [
@@ -244,7 +246,7 @@ def restore_machines(
     for node in kubernetes.nodes():
         machine = machine_of(node, instances)
         is_of_group = machine is not None or node.name in recorded_nodes
-        if not node.has_regrow_marks or not is_of_group:
+        if not has_marks(node) or not is_of_group:
             continue
         if machine and _was_deregistered(machine, node, group):
             for load_balancer in group.load_balancers:
@@ -255,14 +257,23 @@ def restore_machines(
 def restore_all_nodes(kubernetes: Kubernetes) -> None:
     """Remove Regrow's marks from every Node, because no function will do it."""
     for node in kubernetes.nodes():
-        if node.has_regrow_marks:
+        if has_marks(node):
             _remove_marks(node, kubernetes)
 
 
+def has_marks(node: Node) -> bool:
+    return node.has_regrow_marks or MARKS_ANNOTATION in node.annotations
+
+
 def _remove_marks(node: Node, kubernetes: Kubernetes) -> None:
-    """Remove Regrow's marks from the Node, with the same step that the functions use."""
+    """Remove Regrow's marks from the Node, with the same step that the functions use.
+
+    A kubelet makes its marked pods Ready again by itself.
+    """
     step = RemoveMarks(node.name, node.uid, "Regrow no longer acts here")
     restore(step, kubernetes)
+    if MARKS_ANNOTATION in node.annotations:
+        note_marks(step, None, kubernetes)
 
 
 def _was_deregistered(machine: Instance, node: Node, group: Group) -> bool:

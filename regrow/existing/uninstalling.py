@@ -53,6 +53,7 @@ from regrow.existing.protecting import (
 from regrow.existing.stopping import (
     as_user,
     await_cleanups,
+    has_marks,
     healed_groups,
     refuse_if_machines_need_regrow,
     refuse_if_renewing,
@@ -179,7 +180,7 @@ def _changes(cluster: ConnectedCluster) -> Iterator[Change]:
     for group in protected_groups(cluster.control_plane_groups):
         yield from stop_changes(cluster.control_planes, group)
     yield from _function_deletions(cluster.previous)
-    marked = [node.name for node in cluster.nodes if node.has_regrow_marks]
+    marked = [node.name for node in cluster.nodes if has_marks(node)]
     if marked or cluster.previous.functions:
         yield Change(
             Action.UPDATE if marked else Action.CHECK,

@@ -7,6 +7,7 @@ from datetime import timedelta
 
 import pytest
 
+from functions.domain.pod_marks import MARKS_ANNOTATION
 from functions.domain.resources import OUTDATED_TAINT, Taint
 from regrow.errors import UserMustActError
 from regrow.existing import stopping
@@ -76,6 +77,14 @@ def test_a_drained_machine_gets_pods_and_requests_again():
     assert not world.nodes[ONE].unschedulable
     assert not world.nodes[ONE].has_regrow_marks
     assert (ONE, TARGET_GROUP) in world.targets
+
+
+def test_a_node_whose_pods_were_marked_loses_only_that_annotation():
+    world = a_cluster(volumes=False)
+    annotations = {MARKS_ANNOTATION: "{}", "example.org/own": "kept"}
+    world.nodes[ONE] = replace(world.nodes[ONE], annotations=annotations)
+    observe(world)
+    assert world.nodes[ONE].annotations == {"example.org/own": "kept"}
 
 
 def test_a_drained_machine_keeps_its_marks_until_it_gets_requests_again():

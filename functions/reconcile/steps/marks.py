@@ -12,8 +12,8 @@ from functions.domain.resources import InstanceId
 from functions.errors import KUBERNETES_REFUSES, ConfigurationError, RetryableError
 from functions.reconcile.notify import notify
 from functions.reconcile.plan import MarkPods, NoteKubeletReturn, UnmarkPods
-from functions.reconcile.ports import Ports
-from functions.reconcile.steps.node import change_node
+from functions.reconcile.ports import Kubernetes, Ports
+from functions.reconcile.steps.node import NodeStep, change_node
 from functions.reconcile.steps.results import Unchanged
 
 MarkStep = MarkPods | NoteKubeletReturn | UnmarkPods
@@ -28,10 +28,10 @@ def run(step: MarkStep, machine: InstanceId, ports: Ports, *, at: datetime) -> U
             case NoteKubeletReturn():
                 if step.was_wrong:
                     _count_undone(machine, step.marks.at, ports, now=at)
-                _annotate(step, step.marks, ports)
+                note_marks(step, step.marks, ports.kubernetes)
             case UnmarkPods():
                 ports.kubernetes.set_pods_ready(step.pods, ready=True, at=at)
-                _annotate(step, None, ports)
+                note_marks(step, None, ports.kubernetes)
     except (RetryableError, ConfigurationError) as error:
         ports.log.info("mark_failed", machine=machine, step=step.NAME, reason=str(error))
         if str(error).startswith(KUBERNETES_REFUSES):
@@ -41,23 +41,23 @@ def run(step: MarkStep, machine: InstanceId, ports: Ports, *, at: datetime) -> U
 
 
 def _mark(step: MarkPods, ports: Ports, *, at: datetime) -> None:
-    _annotate(step, step.marks, ports)
+    note_marks(step, step.marks, ports.kubernetes)
     try:
         ports.kubernetes.set_pods_ready(step.pods, ready=False, at=at)
     except RetryableError as error:
         # No pod is marked then, so the host's return must not count as a wrong mark.
         if str(error).startswith(KUBERNETES_REFUSES):
-            _annotate(step, None, ports)
+            note_marks(step, None, ports.kubernetes)
         raise
 
 
-def _annotate(step: MarkStep, marks: PodMarks | None, ports: Ports) -> None:
+def note_marks(step: NodeStep, marks: PodMarks | None, kubernetes: Kubernetes) -> None:
     text = marks.to_json() if marks else None
     change_node(
-        ports.kubernetes,
+        kubernetes,
         step,
         lambda node: node.annotations.get(MARKS_ANNOTATION) == text,
-        lambda node: ports.kubernetes.annotate(node, MARKS_ANNOTATION, text),
+        lambda node: kubernetes.annotate(node, MARKS_ANNOTATION, text),
     )
 
 
