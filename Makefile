@@ -186,7 +186,7 @@ stopping = trap '$(LOCAL) down --world $(1) 2>&1 | grep -v "is not up"' EXIT; tr
 IN_TURN := --no-print-directory --jobs=1
 
 large_clusters:
-	@$(MAKE) $(IN_TURN) drill-storm drill-two-at-once drill-two-groups drill-scale-in-requests drill-spot-requests
+	@$(MAKE) $(IN_TURN) drill-storm drill-two-at-once drill-leader-marks drill-two-groups drill-scale-in-requests drill-spot-requests
 
 existing_clusters:
 	@$(MAKE) $(IN_TURN) drill-observed drill-own-join drill-same-address drill-secure-joins drill-terraform \

@@ -67,7 +67,7 @@ class Harm:
         )
 
 
-def _false_alarm(
+def false_alarm(
     cause: Callable[[DrillContext, str], Findings],
 ) -> Callable[[DrillContext], DrillResult]:
     """Make a drill of a function that causes a fault of one worker, and undoes it."""
@@ -87,6 +87,13 @@ def _false_alarm(
         findings += drill.until(
             lambda: judge_complete(drill.state()), within_s=drill.healed_within_s
         )
+        findings += (
+            drill.expect(
+                "all pods are Ready",
+                lambda: all(pod.ready for pod in drill.witness.pods.values()),
+                within_s=_LOOKS_WITHIN_S,
+            ),
+        )
         close_breakers(cluster)
         for member in before:
             forget_tries(cluster, member)
@@ -95,7 +102,7 @@ def _false_alarm(
     return play
 
 
-@_false_alarm
+@false_alarm
 def take_the_api_away(drill: DrillContext, machine: str) -> Findings:
     """Freeze all control planes. No Lease changes then, and one worker answers no probe either."""
     cluster = drill.cluster
@@ -114,13 +121,13 @@ def take_the_api_away(drill: DrillContext, machine: str) -> Findings:
         return (was_blind, _checks_run(drill, 3))
 
 
-@_false_alarm
+@false_alarm
 def hang_a_kubelet(drill: DrillContext, machine: str) -> Findings:
     with _kubelet_stopped(drill, machine):
         return (_kept(drill, machine, "its kernel answers"),)
 
 
-@_false_alarm
+@false_alarm
 def cut_the_way_to_the_api(drill: DrillContext, machine: str) -> Findings:
     (instance,) = instances(drill.cluster, [machine])
     address = IPv4Address(instance["PrivateIpAddress"])
@@ -130,7 +137,7 @@ def cut_the_way_to_the_api(drill: DrillContext, machine: str) -> Findings:
         return (_kept(drill, machine, "its kernel answers"),)
 
 
-@_false_alarm
+@false_alarm
 def set_a_clock_back(drill: DrillContext, machine: str) -> Findings:
     """Renew the Lease in the kubelet's place, because a machine shares the clock of the host.
 
@@ -154,7 +161,7 @@ def set_a_clock_back(drill: DrillContext, machine: str) -> Findings:
         return (drill.expect(promise, renew_and_count, within_s=_LOOKS_WITHIN_S),)
 
 
-@_false_alarm
+@false_alarm
 def block_the_probe(drill: DrillContext, machine: str) -> Findings:
     cluster = drill.cluster
     with _without_the_rule(cluster, machine), _kubelet_stopped(drill, machine):
@@ -167,7 +174,7 @@ def block_the_probe(drill: DrillContext, machine: str) -> Findings:
         return (kept, named)
 
 
-@_false_alarm
+@false_alarm
 def cut_off_half(drill: DrillContext, _machine: str) -> Findings:
     """Cut off two of three workers. The third answers the probe, and is a witness against both."""
     cluster = drill.cluster
@@ -184,7 +191,7 @@ def cut_off_half(drill: DrillContext, _machine: str) -> Findings:
         return (_kept(drill, cut[0], "machines"),)
 
 
-@_false_alarm
+@false_alarm
 def cut_off_the_functions(drill: DrillContext, machine: str) -> Findings:
     """First the functions reach no machine, and then nothing at all. A kubelet hangs meanwhile."""
     cluster = drill.cluster

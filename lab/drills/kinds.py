@@ -15,6 +15,7 @@ from lab.drills import (
     member_dead,
     renewing,
     restoring,
+    wrong_marks,
     zones,
 )
 from lab.drills.by_hand import restore_by_hand
@@ -44,6 +45,7 @@ from lab.drills.unhealthy import cut_off_a_worker, freeze_a_kubelet, lose_a_host
 from lab.drills.upgrading import upgrade, upgrade_released_cluster
 from lab.drills.upgrading_kubernetes import upgrade_kubernetes
 from lab.drills.volume import lose_a_volumes_machine
+from lab.drills.wrong_marks import marking, unmarked
 from lab.versions import UPGRADED_FROM, UPGRADED_TO
 from regrow.checks.witness import Witness
 
@@ -230,43 +232,70 @@ _ALL = (
         "the API server is away for two minutes, so that no Lease changes",
         f"{_NO_HARM}, also after its return",
         false_alarms.take_the_api_away,
+        marking(),
     ),
     Kind(
         "kubelet-hangs",
         "the kubelet of a live worker hangs",
         f"{_NO_HARM}, because the worker answers the probe",
-        false_alarms.hang_a_kubelet,
+        unmarked(false_alarms.hang_a_kubelet),
+        marking(),
     ),
     Kind(
         "no-way-to-api",
         "a worker loses only its way to the API",
         f"{_NO_HARM}, because the worker answers the probe",
-        false_alarms.cut_the_way_to_the_api,
+        unmarked(false_alarms.cut_the_way_to_the_api),
+        marking(),
     ),
     Kind(
         "wrong-clock",
         "a worker that answers no probe renews its Lease with a time that is an hour behind",
         f"{_NO_HARM}, because the Lease changes",
         false_alarms.set_a_clock_back,
+        marking(),
     ),
     Kind(
         "probe-blocked",
         "a kubelet hangs while the security group blocks the probe",
         f"{_NO_HARM}, and `regrow status` names the missing rule",
-        false_alarms.block_the_probe,
+        unmarked(false_alarms.block_the_probe),
+        marking(),
     ),
     Kind(
         "half-cut-off",
         "two of four machines lose their network",
         f"{_NO_HARM}, because too many are silent",
         false_alarms.cut_off_half,
-        one_more_worker,
+        marking(one_more_worker),
     ),
     Kind(
         "functions-offline",
         "the functions lose their own network while a kubelet hangs",
         f"{_NO_HARM}, also after the network's return",
-        false_alarms.cut_off_the_functions,
+        unmarked(false_alarms.cut_off_the_functions),
+        marking(),
+    ),
+    Kind(
+        "blink",
+        "a worker is cut off for three seconds, five times, and then its kubelet restarts",
+        f"{_NO_HARM}, and marks no pod as not Ready",
+        unmarked(wrong_marks.blink),
+        marking(),
+    ),
+    Kind(
+        "wrong-mark",
+        "a worker is cut off for twelve seconds",
+        f"{_NO_HARM}; it marks only a Deployment's pods, and they are Ready again within 15 s",
+        wrong_marks.cut_off_for_a_moment,
+        marking(wrong_marks.with_a_stateful_set),
+    ),
+    Kind(
+        "mark-left",
+        "a worker is cut off, and returns when the functions have marked its pods and gone offline",
+        "its kubelet alone makes all pods Ready again within 15 s",
+        wrong_marks.lose_regrow_after_a_mark,
+        marking(wrong_marks.with_a_stateful_set),
     ),
     Kind(
         "frozen",
@@ -410,6 +439,14 @@ _ALL = (
         lose_the_leader,
         control_planes=3,
         workers=1,
+    ),
+    Kind(
+        "leader-marks",
+        "the drill leader, while Regrow may mark pods as not Ready",
+        "no pod of a worker is marked",
+        unmarked(lose_the_leader),
+        marking(),
+        control_planes=3,
     ),
     Kind(
         "two-at-once",

@@ -19,9 +19,10 @@ from regrow.checks.witness import Witness
 SURVIVOR = ('restore = "survivor"',)
 SNAPSHOT = ('restore = "snapshot"', "back_up_authorities = true")
 SHORT_WAIT = 'settings.REGROW_RESTORE_WAIT_S = "10"'
+MARKS = 'settings.REGROW_MARK_PODS = "yes"'
 AS_INIT = (
     *SNAPSHOT,
-    'settings.REGROW_MARK_PODS = "yes"',
+    MARKS,
     'settings.REGROW_FAST_REPLACE = "yes"',
     'settings.REGROW_FREQUENT_SNAPSHOT_S = "60"',
     SHORT_WAIT,
@@ -40,11 +41,13 @@ def with_lines(*lines: str) -> Callable[[Cluster, Witness], AbstractContextManag
         silent = Progress(io.StringIO())
         before = description_file(cluster).read_text()
         forget_outages(cluster)
-        create(cluster, "\n".join([*lines, before]), silent)
+        if added := [line for line in lines if line not in before.splitlines()]:
+            create(cluster, "\n".join([*added, before]), silent)
         try:
             yield
         finally:
-            create(cluster, before, silent)
+            if added:
+                create(cluster, before, silent)
             forget_outages(cluster)
 
     return groundwork

@@ -107,6 +107,8 @@ class SeenPod:
     ending: bool = False
     finished: bool = False
     """Whether all of its containers have ended for good. Its object may stay longer."""
+    marked: bool = False
+    """Whether Regrow has set its condition Ready to False."""
 
 
 @dataclass(frozen=True)
@@ -390,6 +392,7 @@ def _pod(raw: dict[str, Any]) -> SeenPod:
         evicted=was_evicted,
         ending=ending,
         finished=phase in ("Succeeded", "Failed"),
+        marked=_conditions(raw).get("Ready", {}).get("reason") == "RegrowHostSilent",
     )
 
 

@@ -186,6 +186,9 @@ def test_a_host_that_returns_takes_pods_again(scene: Scene) -> None:
         "functions-offline",
         "half-cut-off",
         "api-away",
+        "blink",
+        "wrong-mark",
+        "mark-left",
     ],
 )
 def test_a_false_alarm_moves_no_pod_and_ends_no_machine(scene: Scene, name: str) -> None:
