@@ -65,15 +65,19 @@ def main() -> int:
                 print(f"error: {error}", file=sys.stderr)
                 return 1
             write(part, figures)
-            missed = list(LIMITS[part](figures)) if part in LIMITS else []
-            sys.stderr.writelines(f"missed: {row}\n" for row in missed)
-            return 1 if missed else 0
+            return _exit_code(part, figures)
     if arguments.preset is None:
         take_all(arguments)
-    else:
-        figures = take(arguments.preset, arguments.drills, alone=arguments.alone)
-        write(arguments.preset, figures)
-    return 0
+        return 0
+    figures = take(arguments.preset, arguments.drills, alone=arguments.alone)
+    write(arguments.preset, figures)
+    return _exit_code(arguments.preset, figures)
+
+
+def _exit_code(part: str, figures: Figures) -> int:
+    missed = list(LIMITS[part](figures)) if part in LIMITS else []
+    sys.stderr.writelines(f"missed: {row}\n" for row in missed)
+    return 1 if missed else 0
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -319,7 +323,12 @@ PARTS: dict[str, Callable[[argparse.Namespace], Figures]] = {
 
 Each part uses its own world, or none if it needs no cluster.
 """
-LIMITS = {"restore": restores.misses, "scale": scale.misses}
+LIMITS = {
+    "aws": measure.misses,
+    "outages": outages.misses,
+    "restore": restores.misses,
+    "scale": scale.misses,
+}
 
 
 @contextmanager

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import statistics
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from lab.bench import Figures, Say
@@ -44,6 +44,7 @@ BETWEEN = (
     "requested_to_approved_serving",
 )
 """Times between two events of a drill. The drill's record has each name with the ending `_s`."""
+REPLACED_WITHIN_S = 25
 ALONE_WITHIN_S = 600.0
 """The longest wait for Kubernetes to move the pods of a dead worker without Regrow."""
 
@@ -64,6 +65,11 @@ def drills(cluster: Cluster, count: int, say: Say) -> Figures:
         intervals = {name: record[f"{name}_s"] for name in BETWEEN}
         runs.append(milestones | intervals)
     return {"median_s": medians(runs, common_names(runs)), "runs_s": runs}
+
+
+def misses(figures: Figures) -> Iterator[str]:
+    if (ready_s := figures["drills"]["median_s"]["ready"]) > REPLACED_WITHIN_S:
+        yield f"a worker's replacement is Ready: {ready_s} s; the limit is {REPLACED_WITHIN_S}"
 
 
 def common_names(runs: Sequence[Mapping[str, Any]]) -> list[str]:

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import multiprocessing
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass
 
 from lab import plain
-from lab.bench import Figures, Say, request_outage, volume_outage, zone_outage
+from lab.bench import Figures, Say, request_outage, volume_outage, zone_outage, zone_requests
 from lab.bench.measure import medians
 from lab.cluster import WORKERS, Cluster, wait_for
 from lab.drills.existing import ExistingDrill, install
@@ -49,7 +49,13 @@ OUTAGES = {
     "dead-host-repair": Outage(host_dies, (*_HEAL, "--repair")),
     "dead-host-alone": Outage(host_dies, ("observe", plain.GROUP)),
 }
-NAMES = (*OUTAGES, *volume_outage.NAMES, *request_outage.NAMES, *zone_outage.NAMES)
+NAMES = (
+    *OUTAGES,
+    *volume_outage.NAMES,
+    *request_outage.NAMES,
+    *zone_outage.NAMES,
+    *zone_requests.NAMES,
+)
 
 
 def take(names: Sequence[str], *, delays: str = "aws", rounds: int = 1) -> Figures:
@@ -60,11 +66,17 @@ def take(names: Sequence[str], *, delays: str = "aws", rounds: int = 1) -> Figur
         (volume_outage.take, volume_outage.NAMES),
         (request_outage.take, request_outage.NAMES),
         (zone_outage.take, zone_outage.NAMES),
+        (zone_requests.take, zone_requests.NAMES),
     ):
         if wanted := [name for name in known if name in names]:
             with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
                 figures |= process.submit(in_new_world, wanted, delays, rounds).result()
     return figures
+
+
+def misses(figures: Figures) -> Iterator[str]:
+    yield from request_outage.misses(figures)
+    yield from zone_requests.misses(figures)
 
 
 def _in_new_world(names: Sequence[str], delays: str, rounds: int) -> Figures:

@@ -9,8 +9,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from pathlib import Path
+from statistics import median
 
-from lab.bench import Figures, restores
+from lab.bench import Figures, request_outage, restores
 from lab.bench.chart import REGROW, chart, seconds
 from lab.bench.comparing.rows import ROWS, Contender
 from lab.bench.scale.scenes import SCENES, SIZES
@@ -25,7 +26,9 @@ _PEER = "Node Termination Handler"
 _TERMINATED = "an instance is terminated: its pods are Ready elsewhere"
 _ZONE = "a zone goes dark: its pods are Ready elsewhere"
 _COMPARED = ("silent-host", "volume", "burst", "scale-in", "scale-in-quiet", "hook")
+_CRASH = "a silent crash: requests fail"
 _IN_CHART = (
+    *(f"{_CRASH} {request_outage.ROWS[name][0]}" for name in ("deployment_s", "failing_s")),
     _TERMINATED,
     *(ROWS[name].title for name in ("silent-host", "burst", "scale-in")),
     _ZONE,
@@ -42,16 +45,18 @@ def publish(figures: Figures) -> None:
 
 def files(figures: Figures) -> dict[Path, str]:
     """Return the text that each file must have for these figures."""
-    table = _compared(figures)
+    table, requests = _compared(figures), _requests(figures.get("outages", {}))
+    every = table | {f"{_CRASH} {title}": row for title, row in requests.items()}
     drawn = {
-        _sentence(title): {who: of["median"] for who, of in table[title].items()}
+        _sentence(title): {who: of["median"] for who, of in every[title].items()}
         for title in _IN_CHART
-        if title in table
+        if title in every
     }
     rows = figures.get("peer", {})
     parts = {
         "chart": [f"![{_described(drawn)}]({_CHART.relative_to(CHECKOUT)})"],
         "compared": _markdown(table, (REGROW, _ALONE, _PEER)),
+        "requests": _markdown(requests, (REGROW, _ALONE)),
         "peer-is-faster": _where_peer_is_faster(table),
         "model": _of_regrow(rows, ("zone-tainted", "zone-cleaned", "zone-cordoned", "zone-calls")),
         "restore": _restores(figures.get("restore", {})),
@@ -81,6 +86,16 @@ def _compared(figures: Figures) -> _Table:
     for title, alone_s in _alone_s(figures).items():
         if title in table and alone_s is not None:
             table[title][_ALONE] = {"median": alone_s}
+    return table
+
+
+def _requests(outages: Figures) -> _Table:
+    table: _Table = {}
+    for who, outage in ((REGROW, "dead-host-requests"), (_ALONE, "dead-host-requests-alone")):
+        for name, (title, *_) in request_outage.ROWS.items():
+            if values := [run[name] for run in outages.get(outage, {}).get("runs", ())]:
+                spread = {"median": median(values), "min": min(values), "max": max(values)}
+                table.setdefault(title, {})[who] = spread
     return table
 
 

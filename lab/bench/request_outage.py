@@ -1,49 +1,65 @@
-"""Measure how long requests to a Service fail after a worker has died, with Regrow and without.
+"""Measure how long requests to Services fail after a worker has died, with Regrow and without.
 
-The cluster comes from plain kubeadm. Every setting of Regrow, Kubernetes and the load balancer has
-its default. "Without" means that Regrow only observes.
+The cluster comes from plain kubeadm. "Alone" means that Regrow only observes.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from time import sleep
 
 from lab import plain
-from lab.bench import Figures
+from lab.bench import Figures, inside
 from lab.bench.measure import medians
 from lab.bench.volume_outage import await_normal_service
 from lab.cluster import WORKERS, Cluster, wait_for
 from lab.drills import served
 from lab.drills.existing import ExistingDrill
-from lab.drills.operating import host_dies
-from lab.drills.requests import Requests, sending
-from lab.drills.targets import DEFAULT_CHECKS
+from lab.drills.operating import host_dies, host_is_mended
+from lab.drills.requests import TIMEOUT_S, Requests, sending
+from lab.drills.targets import DEFAULT_CHECKS, SHORT_CHECKS
 from lab.drills.unhealthy import forget_tries
-from lab.paths import WorldError
 from lab.progress import Progress
 from regrow.checks.timeline import Timeline
 
 _WITHIN_S = 900.0
-_QUIET = timedelta(seconds=30)
+_LEASE_EVERY_S = 10
+_CALM = timedelta(seconds=2 * TIMEOUT_S)
+QUIET = timedelta(seconds=30)
 """The outage is over when no request has failed for this long."""
+
+ROWS = {
+    "deployment_s": ("inside the cluster, to a Deployment", 10, 15),
+    "dns_s": ("inside the cluster, to CoreDNS", 10, 15),
+    "statefulset_s": ("inside the cluster, to a StatefulSet that asks for quick marks", 10, 15),
+    "failing_s": ("through a load balancer with short health checks", 18, None),
+}
+"""The requests that fail after a silent crash, with the limits of the median and the worst run."""
 
 
 def _terminate(cluster: Cluster, machine: str) -> None:
     cluster.client("ec2").terminate_instances(InstanceIds=[machine], SkipOsShutdown=True)
 
 
-_Fault = Callable[[Cluster, str], None]
-_OUTAGES: dict[str, tuple[_Fault, tuple[str, ...]]] = {
-    f"{name}-requests{suffix}": (fault, command)
-    for name, fault in (("terminated", _terminate), ("dead-host", host_dies))
-    for suffix, command in (
-        ("", ("heal", plain.GROUP, "--yes")),
-        ("-alone", ("observe", plain.GROUP)),
-    )
+@dataclass(frozen=True)
+class _Outage:
+    """`command` is that of `regrow` for the workers' group before the fault."""
+
+    fault: Callable[[Cluster, str], None]
+    command: tuple[str, ...]
+    health_checks: Mapping[str, int]
+    runs: int
+
+
+_HEAL, _OBSERVE = ("heal", plain.GROUP, "--yes"), ("observe", plain.GROUP)
+_OUTAGES = {
+    "terminated-requests": _Outage(_terminate, _HEAL, DEFAULT_CHECKS, 1),
+    "terminated-requests-alone": _Outage(_terminate, _OBSERVE, DEFAULT_CHECKS, 1),
+    "dead-host-requests": _Outage(host_dies, (*_HEAL, "--mark-pods"), SHORT_CHECKS, 5),
+    "dead-host-requests-alone": _Outage(host_dies, _OBSERVE, SHORT_CHECKS, 5),
 }
-"""Each fault, with the command of `regrow` for the workers' group before it."""
 NAMES = tuple(_OUTAGES)
 
 
@@ -54,54 +70,114 @@ def take(names: Sequence[str], delays: str, rounds: int) -> Figures:
         "bench-outages", delays=delays, workers=WORKERS, services=True, progress=progress
     )
     try:
+        # No registration is timed.
+        cluster.world.place.registers_at_once.touch()
         drill = ExistingDrill(cluster, Timeline(progress.say))
         drill.timeline.begin()
+        inside.start_backends(cluster)
         drill.regrow("install", "--yes")
-        figures = {}
-        for name in names:
-            runs = [_measure(drill, name) for _ in range(rounds)]
-            figures[name] = {**medians(runs, ["failing_s", "failed"]), "runs": runs}
-        return figures
+        with served.service(cluster):
+            return {name: _repeat(drill, name, rounds * _OUTAGES[name].runs) for name in names}
     finally:
         cluster.world.down()
 
 
-def _measure(drill: ExistingDrill, name: str) -> Figures:
-    """Cause one outage, with a new Service and a new load balancer."""
+def misses(figures: Figures) -> Iterator[str]:
+    if crash := figures.get("dead-host-requests"):
+        for name, (title, limit_s, worst_limit_s) in ROWS.items():
+            worst_s = max(run[name] for run in crash["runs"])
+            if crash[name] > limit_s:
+                yield f"requests fail {title}: {crash[name]} s; the limit is {limit_s}"
+            if worst_limit_s and worst_s > worst_limit_s:
+                yield f"requests fail {title}: {worst_s} s in one run; the limit is {worst_limit_s}"
+
+
+def _repeat(drill: ExistingDrill, name: str, count: int) -> Figures:
+    """The faults are spread evenly over the time between two health checks or two renewals."""
+    cluster, outage = drill.cluster, _OUTAGES[name]
+    period_s = max(outage.health_checks["HealthCheckIntervalSeconds"], _LEASE_EVERY_S)
+    drill.regrow(*outage.command)
+    runs = []
+    with served.load_balancer(cluster, plain.GROUP, outage.health_checks) as (address, targets):
+        checked_at_s = time.monotonic()
+        # Regrow has long been running when a real host dies. A further sweep would add checks.
+        time.sleep(60)
+        for number in range(count):
+            wait_for("a whole cluster", drill.is_whole, within_s=_WITHIN_S, every_s=2)
+            workers = sorted(drill.workers(), key=lambda one: drill.instance(one)["LaunchTime"])
+            victim, other = workers[number % 2], workers[1 - number % 2]
+            node = drill.node_of(victim)
+            await_normal_service(cluster, victim)
+            drill.timeline.note(f"spreading the pods before {victim} dies")
+            inside.spread_backends(cluster)
+            drill.timeline.note("starting the clients")
+            served.await_healthy(cluster, plain.GROUP, targets)
+            with (
+                inside.calling(cluster, drill.node_of(other)),
+                sending(address, served.PORT) as sent,
+            ):
+                _await_calm(cluster, sent, node)
+                time.sleep(
+                    (checked_at_s + (number + 0.5) / count * period_s - time.monotonic()) % period_s
+                )
+                runs.append(_measure(cluster, outage, victim, sent))
+            drill.timeline.note(f"{name}, run {number + 1} of {count}: {runs[-1]}")
+            _recover(drill, victim, node)
+    return {**medians(runs, runs[0]), "runs": runs}
+
+
+def _requests(cluster: Cluster, outside: Requests) -> dict[str, Requests]:
+    return {"failing": outside, **inside.requests_of(cluster)}
+
+
+def _await_calm(cluster: Cluster, outside: Requests, node: str) -> None:
+    """An answer of DNS does not name its Node."""
+    began_at = datetime.now(UTC)
+
+    def is_calm() -> bool:
+        return all(
+            datetime.now(UTC) - requests.last_failure(began_at) > _CALM
+            and (name == "dns" or node in {request.node for request in requests.sent})
+            for name, requests in _requests(cluster, outside).items()
+        )
+
+    wait_for(f"answers from {node}, and no failure", is_calm, every_s=2)
+
+
+def _measure(cluster: Cluster, outage: _Outage, victim: str, outside: Requests) -> Figures:
+    died_at = datetime.now(UTC)
+    outage.fault(cluster, victim)
+
+    def last_failures() -> dict[str, datetime]:
+        found = _requests(cluster, outside)
+        return {name: requests.last_failure(died_at) for name, requests in found.items()}
+
+    wait_for(
+        "the end of the failures",
+        lambda: datetime.now(UTC) - max(last_failures().values()) > QUIET,
+        within_s=_WITHIN_S,
+        every_s=5,
+    )
+    seconds = {
+        f"{name}_s": round((at - died_at).total_seconds(), 1)
+        for name, at in last_failures().items()
+    }
+    return {**seconds, "failed": sum(one.sent_at >= died_at for one in outside.failed)}
+
+
+def _recover(drill: ExistingDrill, victim: str, node: str) -> None:
+    """A dead host boots again. The Node of an ended one would stay while Regrow only observes."""
     cluster = drill.cluster
-    fault, command = _OUTAGES[name]
-    drill.regrow(*command)
-    # Regrow has long been running when a real host dies.
-    cluster.sweep()
-    wait_for("a whole cluster", drill.is_whole, within_s=_WITHIN_S, every_s=2)
-    victim = min(drill.workers(), key=lambda machine: drill.instance(machine)["LaunchTime"])
-    node = drill.node_of(victim)
-    await_normal_service(cluster, victim)
-    with (
-        served.service(cluster),
-        served.load_balancer(cluster, plain.GROUP) as (address, _),
-        sending(address, served.PORT) as requests,
-    ):
-        # A health check has just passed. On average, a worker dies halfway to the next one.
-        sleep(DEFAULT_CHECKS["HealthCheckIntervalSeconds"] / 2)
-        if requests.failed or node not in {request.node for request in requests.sent}:
-            raise WorldError(f"The Service was not whole before {name}: {requests.finding().seen}.")
-        died_at = datetime.now(UTC)
-        fault(cluster, victim)
+    if drill.instance(victim)["State"]["Name"] == "running":
+        boot_id = ("get", "node", node, "--output=jsonpath={.status.nodeInfo.bootID}")
+        before = cluster.kubectl(*boot_id)
+        host_is_mended(cluster, victim)
         wait_for(
-            "the end of the failures",
-            lambda: datetime.now(UTC) - _last_failure(requests, died_at) > _QUIET,
-            within_s=_WITHIN_S,
+            "its kubelet, or its replacement",
+            lambda: cluster.kubectl(*boot_id) != before or victim not in drill.workers(),
             every_s=1,
         )
-    failing_s = round((_last_failure(requests, died_at) - died_at).total_seconds(), 1)
-    drill.timeline.note(f"{name}: requests fail for {failing_s} s; {requests.finding().seen}")
-    _terminate(cluster, victim)
-    cluster.kubectl("delete", "node", node, "--ignore-not-found", "--wait=false")
+    if drill.instance(victim)["State"]["Name"] != "running":
+        cluster.kubectl("delete", "node", node, "--ignore-not-found", "--wait=false")
+        wait_for("a replacement", lambda: victim not in drill.workers(), within_s=_WITHIN_S)
     forget_tries(cluster, victim)
-    wait_for("a replacement", lambda: victim not in drill.workers(), within_s=_WITHIN_S, every_s=2)
-    return {"failing_s": failing_s, "failed": len(requests.failed)}
-
-
-def _last_failure(requests: Requests, died_at: datetime) -> datetime:
-    return max([died_at, *(request.sent_at for request in requests.failed)])

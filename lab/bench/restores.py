@@ -7,6 +7,7 @@ import multiprocessing
 import statistics
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
+from contextlib import contextmanager
 
 from lab import cluster as local_cluster
 from lab.bench import Figures, Say, restore_scenes
@@ -32,7 +33,7 @@ ROWS: dict[str, tuple[str, str, dict[str, float]]] = {
         "s",
         {"50": 60, "500": 90},
     ),
-    "all_lost_s": ("all three are lost: until the API accepts writes", "s", {}),
+    "all_lost_s": ("all three are lost: until the API accepts writes", "s", {"50": 115}),
     "boot_to_writes_s": (
         "of these, from a replacement's boot until its own API server does",
         "s",
@@ -114,23 +115,32 @@ def rehearsal_usd(took_s: float) -> float:
     return each * _MONTH_S / 86_400 + check * _MONTH_S / 300
 
 
-def _in_new_world(size_mb: int, count: int) -> Figures:
-    progress = Progress()
-    world = local_cluster.empty_world("bench-restore", delays="aws", progress=progress)
+@contextmanager
+def cluster_as_init(
+    name: str, delays: str, progress: Progress, *, workers: int, services: bool = False
+) -> Iterator[Cluster]:
+    """Create three control planes in three zones. Load balancers use a new target at once."""
+    world = local_cluster.empty_world(name, delays=delays, services=services, progress=progress)
     try:
         world.place.registers_at_once.touch()
         cluster = local_cluster.enter(world)
         file = local_cluster.describe(
-            cluster, workers=1, worker_groups=1, control_planes=3, zones=3
+            cluster, workers=workers, worker_groups=1, control_planes=3, zones=3
         )
         # A rehearsal runs only in its own scene.
         lines = [line for line in AS_INIT if "REHEARSE" not in line]
         local_cluster.create(cluster, "\n".join([*lines, file]), progress)
-        local_cluster.wait_until_ready(cluster, machines=4, progress=progress)
-        fill(cluster, size_mb, progress.say)
-        return measure(cluster, count, progress.say)
+        local_cluster.wait_until_ready(cluster, machines=3 + workers, progress=progress)
+        yield cluster
     finally:
         world.down()
+
+
+def _in_new_world(size_mb: int, count: int) -> Figures:
+    progress = Progress()
+    with cluster_as_init("bench-restore", "aws", progress, workers=1) as cluster:
+        fill(cluster, size_mb, progress.say)
+        return measure(cluster, count, progress.say)
 
 
 def measure(cluster: Cluster, count: int, say: Say) -> Figures:

@@ -48,6 +48,9 @@ class Requests:
         failed = (request for request in self.sent if request.error)
         return sorted(failed, key=lambda request: request.sent_at)
 
+    def last_failure(self, since: datetime) -> datetime:
+        return max([since, *(request.sent_at for request in self.failed)])
+
     def finding(self) -> Finding:
         """Return a finding that the client ran from start to end, and that no request failed."""
         promise = "no request through the load balancer failed"

@@ -5,7 +5,7 @@ The cluster must have real Services (`lab.cluster.up` with `services`).
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
@@ -53,16 +53,18 @@ def call_by_name(cluster: Cluster) -> Finding:
 
 
 @contextmanager
-def load_balancer(cluster: Cluster, group: str) -> Iterator[tuple[str, Targets]]:
+def load_balancer(
+    cluster: Cluster, group: str, checks: Mapping[str, int] = DEFAULT_CHECKS
+) -> Iterator[tuple[str, Targets]]:
     """Put a load balancer in front of the Service's node port, and yield its address and targets.
 
-    Its targets are the machines of the Auto Scaling group `group`, with AWS's default health
-    checks. The block begins when all of them are healthy.
+    Its targets are the machines of the Auto Scaling group `group`. The block begins when all of
+    them are healthy.
     """
     elb = cluster.client("elbv2")
     with ExitStack() as made:
         targets = made.enter_context(target_group(cluster, _NAME, group))
-        elb.modify_target_group(TargetGroupArn=targets.arn, **DEFAULT_CHECKS)
+        elb.modify_target_group(TargetGroupArn=targets.arn, **checks)
         (balancer,) = elb.create_load_balancer(
             Name=f"{cluster.name}-{_NAME}",
             Type="network",
@@ -75,8 +77,14 @@ def load_balancer(cluster: Cluster, group: str) -> Iterator[tuple[str, Targets]]
         elb.create_listener(
             LoadBalancerArn=arn, Protocol="TCP", Port=PORT, DefaultActions=[forward]
         )
-        members, _ = cluster.members(group)
-        all_healthy = dict.fromkeys(members, "healthy")
-        wait_for("healthy targets", lambda: targets.states() == all_healthy, every_s=1)
+        await_healthy(cluster, group, targets)
         (address,) = balancer["AvailabilityZones"][0]["LoadBalancerAddresses"]
         yield address["PrivateIPv4Address"], targets
+
+
+def await_healthy(cluster: Cluster, group: str, targets: Targets) -> None:
+    def are_healthy() -> bool:
+        states = targets.states()
+        return all(states.get(member) == "healthy" for member in cluster.members(group)[0])
+
+    wait_for("healthy targets", are_healthy, every_s=1)

@@ -21,6 +21,13 @@ DEFAULT_CHECKS = {
     "UnhealthyThresholdCount": 2,
 }
 """The default health checks in the user guide for Network Load Balancers."""
+SHORT_CHECKS = {
+    "HealthCheckIntervalSeconds": 5,
+    "HealthCheckTimeoutSeconds": 2,
+    "HealthyThresholdCount": 2,
+    "UnhealthyThresholdCount": 2,
+}
+"""Those that `regrow status` advises."""
 _CHECK_EVERY_S = 0.1
 """The pause between two checks of `deregistrations`. It limits how exact the recorded times are."""
 

@@ -71,7 +71,7 @@ def _zones(drill: DrillContext, group: str) -> dict[str, str]:
 
 
 @contextmanager
-def _darkness(drill: DrillContext, leader: str | None, *, spared: int = 0) -> Iterator[_Outage]:
+def darkness(drill: DrillContext, leader: str | None, *, spared: int = 0) -> Iterator[_Outage]:
     cluster = drill.cluster
     planes = _zones(drill, cluster.control_plane_group)
     workers = _zones(drill, cluster.worker_group)
@@ -98,7 +98,7 @@ def lose_a_zone(drill: DrillContext, *, spared: int = 0, returns: bool = False) 
     """`spared` workers of the zone stay well."""
     with control_planes(drill, check_every_s=10.0, keeps_writes=True) as planes:
         leader = planes.etcd.states[-1].leader_name
-        with counting(drill) as requests, _darkness(drill, leader, spared=spared) as outage:
+        with counting(drill) as requests, darkness(drill, leader, spared=spared) as outage:
             findings = [
                 outage.measure(name, promise, has_happened, LIMITS_S[name])
                 for name, promise, has_happened in (
@@ -137,7 +137,7 @@ def lose_two_hosts_with_a_zone(drill: DrillContext) -> DrillResult:
     """The zone returns with only one of its two workers, and without its control plane."""
     cluster = drill.cluster
     with control_planes(drill, check_every_s=10.0, keeps_writes=True) as planes:
-        with _darkness(drill, planes.etcd.states[-1].leader_name) as outage:
+        with darkness(drill, planes.etcd.states[-1].leader_name) as outage:
             name, promise = "workers_complete_s", "other zones have all workers"
             findings = [outage.measure(name, promise, outage.is_complete, LIMITS_S[name])]
             living, *outage.dead = outage.dark
@@ -176,7 +176,7 @@ def lose_a_zone_alone(drill: DrillContext) -> DrillResult:
         )
     with control_planes(drill, check_every_s=10.0, keeps_writes=True) as planes:
         leader = planes.etcd.states[-1].leader_name
-        with counting(drill) as requests, _darkness(drill, leader) as outage:
+        with counting(drill) as requests, darkness(drill, leader) as outage:
             promise, moved = "its pods are Ready elsewhere", outage.have_pods_moved
             findings.append(outage.measure("pods_ready_s", promise, moved, _ALONE_WITHIN_S))
             outage.figures |= requests.figures()

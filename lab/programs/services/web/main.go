@@ -1,7 +1,8 @@
 // The workload of the drills that count requests.
 //
-//	web serve    answers each request on port 8080 with the name of its Node
-//	web get URL  prints the answer to one request
+//	web serve            answers each request on port 8080 with the name of its Node
+//	web get URL          prints the answer to one request
+//	web call SERVICE...  calls each Service ten times a second, and prints a line for each request
 package main
 
 import (
@@ -9,9 +10,11 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -48,6 +51,52 @@ func get(url string) error {
 	return err
 }
 
+// call never retries, and keeps its pace while earlier requests still wait. Each name is resolved
+// once, so that a failure of DNS counts only for the Service kube-dns, which gets queries.
+func call(services []string) error {
+	const timeout = 5 * time.Second
+	client := http.Client{Timeout: timeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	requests := map[string]func() (string, error){}
+	for _, service := range services {
+		if service == "kube-dns" {
+			requests[service] = func() (string, error) {
+				limited, cancel := context.WithTimeout(context.Background(), timeout)
+				defer cancel()
+				// A shared resolver would merge a query with one that still waits.
+				_, err := new(net.Resolver).LookupIP(limited, "ip4", "kubernetes.default.svc.cluster.local.")
+				return "-", err
+			}
+			continue
+		}
+		addresses, err := net.LookupHost(service)
+		if err != nil {
+			return err
+		}
+		requests[service] = func() (string, error) {
+			response, err := client.Get("http://" + addresses[0])
+			if err != nil {
+				return "", err
+			}
+			defer response.Body.Close()
+			node, err := io.ReadAll(response.Body)
+			return strings.TrimSpace(string(node)), err
+		}
+	}
+	for range time.Tick(100 * time.Millisecond) {
+		for service, request := range requests {
+			go func() {
+				sent := time.Now().UnixMilli()
+				if node, err := request(); err != nil {
+					fmt.Println(service, sent, "failed", err)
+				} else {
+					fmt.Println(service, sent, "answered", node)
+				}
+			}()
+		}
+	}
+	return nil
+}
+
 func main() {
 	var err error
 	switch arguments := os.Args[1:]; {
@@ -55,8 +104,10 @@ func main() {
 		err = serve()
 	case len(arguments) == 2 && arguments[0] == "get":
 		err = get(arguments[1])
+	case len(arguments) > 1 && arguments[0] == "call":
+		err = call(arguments[1:])
 	default:
-		log.Fatal("usage: web serve | web get URL")
+		log.Fatal("usage: web serve | web get URL | web call SERVICE...")
 	}
 	if err != nil {
 		log.Fatal(err)

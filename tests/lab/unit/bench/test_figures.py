@@ -38,7 +38,7 @@ ON_PAGE_OF_FIGURES = [
     ),
     "had the volume <slow_shutdown/terminated_to_attached_elsewhere_s> s after `terminated`,"
     " and <slow_shutdown/slowest_s> s at the latest",
-    "Auto Scaling needs <aws/drills/median_s/launched> s",
+    "the launch begins after <aws/drills/median_s/launched> s",
     *(
         f"| Regrow {does} | <outages/{name}/failing_s> s | <outages/{name}/failed> |"
         for does, name in (

@@ -1,0 +1,101 @@
+"""Count the requests that fail in a dark zone, with Kubernetes alone and then with Regrow."""
+
+from __future__ import annotations
+
+import multiprocessing
+import time
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ProcessPoolExecutor
+from datetime import UTC, datetime
+
+from lab.bench import Figures
+from lab.bench.calls import schedules
+from lab.bench.measure import medians
+from lab.bench.request_outage import QUIET
+from lab.bench.restores import cluster_as_init
+from lab.cluster import Cluster, wait_for
+from lab.drills import served, zones
+from lab.drills.actions import event_rules, rules_disabled
+from lab.drills.context import DrillContext, DrillResult
+from lab.drills.control_plane import control_planes
+from lab.drills.kinds import Kind
+from lab.drills.requests import sending
+from lab.drills.run import run
+from lab.drills.targets import SHORT_CHECKS
+from lab.paths import WorldError
+from lab.progress import Progress
+
+NAMES = ("zone-requests",)
+LIMIT = 0.5
+_RUNS = 3
+
+
+def take(_names: Sequence[str], delays: str, rounds: int) -> Figures:
+    """Each run gets a new world, because Regrow avoids a zone for minutes after its return."""
+    runs = []
+    for _ in range(rounds * _RUNS):
+        with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
+            runs.append(process.submit(in_new_world, delays).result())
+    found = medians(runs, runs[0])
+    ratio = round(found["failed"] / found["failed_alone"], 2)
+    return {"zone-requests": {**found, "ratio": ratio, "runs": runs}}
+
+
+def misses(figures: Figures) -> Iterator[str]:
+    if (ratio := figures.get("zone-requests", {}).get("ratio", 0)) > LIMIT:
+        yield f"failed requests in a dark zone: {ratio} x Kubernetes alone; the limit is {LIMIT}"
+
+
+def in_new_world(delays: str) -> Figures:
+    progress = Progress()
+    with cluster_as_init("bench-zones", delays, progress, workers=3, services=True) as cluster:
+        groups = (cluster.worker_group, cluster.control_plane_group)
+        autoscaling = cluster.client("autoscaling")
+        for group in groups:
+            autoscaling.suspend_processes(
+                AutoScalingGroupName=group, ScalingProcesses=["HealthCheck"]
+            )
+        with rules_disabled(cluster, [*event_rules(cluster), *schedules(cluster)]):
+            alone = _play(cluster, progress)
+        for group in groups:
+            autoscaling.resume_processes(
+                AutoScalingGroupName=group, ScalingProcesses=["HealthCheck"]
+            )
+        figures = _play(cluster, progress) | {f"{name}_alone": one for name, one in alone.items()}
+        progress.say(str(figures))
+        return figures
+
+
+def _play(cluster: Cluster, progress: Progress) -> Figures:
+    record = run(cluster, Kind("zone-requests", "", "", _darken), progress.say)
+    return {name: record[name] for name in ("failed", "failing_s")}
+
+
+def _darken(drill: DrillContext) -> DrillResult:
+    """The zone has etcd's leader."""
+    cluster, settled_at_s = drill.cluster, time.monotonic() + 70
+    with (
+        control_planes(drill, check_every_s=10.0) as planes,
+        served.service(cluster),
+        served.load_balancer(cluster, cluster.worker_group, SHORT_CHECKS) as (address, _),
+    ):
+        # By then, the checks of the last sweep have ended, or those of the first have begun.
+        drill.wait(settled_at_s - time.monotonic())
+        with sending(address, served.PORT) as requests:
+            drill.wait(3)
+            if requests.failed:
+                raise WorldError(f"The Service was not whole: {requests.finding().seen}.")
+            with zones.darkness(drill, planes.etcd.states[-1].leader_name) as outage:
+                began_at = outage.began_at
+                wait_for(
+                    "the end of the failures",
+                    lambda: datetime.now(UTC) - requests.last_failure(began_at) > QUIET,
+                    every_s=1,
+                )
+                failing = requests.last_failure(began_at) - began_at
+                figures = {
+                    "failed": len(requests.failed),
+                    "failing_s": round(failing.total_seconds(), 1),
+                }
+        drill.until(planes.judge_whole, within_s=90, every_s=3)
+    return DrillResult(outage.zone, (), {**figures})
