@@ -153,18 +153,24 @@ class TrialCluster:
 
     def denials(self, since: datetime) -> list[str]:
         """Return the refusals of AWS that the functions have logged."""
-        logs, found = self.client("logs"), set[str]()
-        for function in FUNCTIONS:
-            group = names.log_group(names.function(self.name, function))
-            pages = logs.get_paginator("filter_log_events").paginate(
-                logGroupName=group, startTime=int(since.timestamp() * 1000)
-            )
-            # A function has no log before its first call.
-            with suppress(logs.exceptions.ResourceNotFoundException):
-                for line in pages.search("events[].message"):
-                    if "AccessDenied" in line or "authorized" in line.lower():
-                        found.update(f"{function}: {one}" for one in _DENIAL.findall(line[:4000]))
+        found = {
+            f"{function}: {one}"
+            for function in FUNCTIONS
+            for line in self.logged(function, since)
+            if "AccessDenied" in line or "authorized" in line.lower()
+            for one in _DENIAL.findall(line[:4000])
+        }
         return sorted(found)[:5]
+
+    def logged(self, function: str, since: datetime) -> Iterator[str]:
+        logs = self.client("logs")
+        pages = logs.get_paginator("filter_log_events").paginate(
+            logGroupName=names.log_group(names.function(self.name, function)),
+            startTime=int(since.timestamp() * 1000),
+        )
+        # A function has no log before its first call.
+        with suppress(logs.exceptions.ResourceNotFoundException):
+            yield from pages.search("events[].message")
 
     def regrow(self, *arguments: str, show: Callable[[str], None], within_s: float) -> int:
         """Run the command as a user would, show each of its lines, and return its exit code."""

@@ -11,6 +11,8 @@ QUESTIONS = {
     "flannel": "Do the security groups carry flannel's packets between machines?",
     "console": "Does EC2's console show a boot by the time that the machine is in service?",
     "status-checks": "Do EC2's status checks notice a network interface that is down?",
+    "termination": "Does Auto Scaling accept the report of an instance that EC2 has terminated?",
+    "requests": "Do requests to the pods of a silent host fail for at most 15 seconds?",
     "issuer": "Does STS accept the cluster's issuer?",
     "ebs": "Does an EBS volume mount?",
     "shift": "Does a zonal shift of a group apply within two minutes?",

@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 from datetime import UTC, datetime
 
 from botocore.exceptions import ClientError
 from kubernetes import client
 
+from functions.domain.printable import excerpt
 from regrow.aws.reports import failed_launch
 from regrow.basics.errors import DeploymentError
 from regrow.checks.findings import Before, Finding, judge_gone, judge_pods
 from regrow.checks.observer import WATCHED_LATE_S, in_order, judge_evictions, watch
 from regrow.trial.cluster import NotTriedError
+from regrow.trial.queries import counting_queries
 from regrow.trial.scene import HEALS_WITHIN_S, Scene
 from regrow.trial.stacks import make_experiment
 
@@ -30,13 +33,26 @@ _REPAIRED_WITHIN_S = 1500.0
 
 
 def lose_a_worker(scene: Scene) -> None:
+    since = datetime.now(UTC)
     before = scene.begin(scene.busiest_worker(), "`regrow drill` terminates")
     scene.require([scene.run("drill", *scene.cluster.own(before.victim), "--yes")])
     _await_replacement(scene, before)
     scene.findings.extend(scene.until(scene.judge_join))
+    _answer_report(scene, before.victim, since)
     for machine in scene.news.launched[-1:]:
         console = scene.cluster.client("ec2").get_console_output(InstanceId=machine, Latest=True)
         scene.answers.give("console", "kubeadm join" in console.get("Output", ""))
+
+
+def _answer_report(scene: Scene, machine: str, since: datetime) -> None:
+    """If the group has noticed the end first, Regrow has reported nothing."""
+    steps = (step for entry in scene.news.histories[machine] for step in entry.get("steps", ()))
+    if any(step["step"] == "ReportTermination" for step in steps):
+        scene.answers.give("termination", True)
+        return
+    for line in scene.cluster.logged("remediate", since):
+        if '"termination_not_reported"' in line:
+            scene.answers.give("termination", False, excerpt(json.loads(line)["reason"], 300))
 
 
 def stop_a_worker(scene: Scene) -> None:
@@ -48,13 +64,11 @@ def stop_a_worker(scene: Scene) -> None:
 
 def silence_a_worker(scene: Scene) -> None:
     """Regrow replaces the machine if EC2's status checks fail, and otherwise reboots it."""
-    before = scene.begin(scene.busiest_worker(), "taking down the network interface of")
+    victim, ec2, seen = scene.busiest_worker(), scene.cluster.client("ec2"), set[str]()
     script = f"setsid -f python3 -c {shlex.quote(_INTERFACE_DOWN)} < /dev/null > /dev/null 2>&1"
-    scene.shell(before.victim, script)
-    ec2, seen = scene.cluster.client("ec2"), set[str]()
 
     def read_status() -> None:
-        for one in ec2.describe_instance_status(InstanceIds=[before.victim])["InstanceStatuses"]:
+        for one in ec2.describe_instance_status(InstanceIds=[victim])["InstanceStatuses"]:
             seen.add(one["InstanceStatus"]["Status"])
 
     def judge_move() -> tuple[Finding]:
@@ -65,7 +79,10 @@ def silence_a_worker(scene: Scene) -> None:
         read_status()
         return before.victim not in scene.witness.nodes or "booted" in scene.timeline.milestones
 
-    scene.require(scene.until(judge_move, within_s=_STATELESS_MOVE_WITHIN_S))
+    with counting_queries(scene, victim):
+        before = scene.begin(victim, "taking down the network interface of")
+        scene.shell(victim, script)
+        scene.require(scene.until(judge_move, within_s=_STATELESS_MOVE_WITHIN_S))
     repaired = scene.expect("it is replaced or rebooted", is_repaired, within_s=_REPAIRED_WITHIN_S)
     # A replacement may come between two reads, and then says nothing about the checks.
     if "impaired" in seen or before.victim in scene.witness.nodes:
