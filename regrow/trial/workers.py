@@ -38,13 +38,13 @@ def lose_a_worker(scene: Scene) -> None:
     scene.require([scene.run("drill", *scene.cluster.own(before.victim), "--yes")])
     _await_replacement(scene, before)
     scene.findings.extend(scene.until(scene.judge_join))
-    _answer_report(scene, before.victim, since)
+    answer_report(scene, before.victim, since)
     for machine in scene.news.launched[-1:]:
         console = scene.cluster.client("ec2").get_console_output(InstanceId=machine, Latest=True)
         scene.answers.give("console", "kubeadm join" in console.get("Output", ""))
 
 
-def _answer_report(scene: Scene, machine: str, since: datetime) -> None:
+def answer_report(scene: Scene, machine: str, since: datetime) -> None:
     """If the group has noticed the end first, Regrow has reported nothing."""
     steps = (step for entry in scene.news.histories[machine] for step in entry.get("steps", ()))
     if any(step["step"] == "ReportTermination" for step in steps):
