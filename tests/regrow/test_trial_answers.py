@@ -3,6 +3,7 @@
 import json
 from datetime import UTC, datetime
 from types import SimpleNamespace
+from typing import Any
 
 import pytest
 
@@ -23,7 +24,7 @@ REFUSAL = json.dumps({"message": "termination_not_reported", "reason": "Validati
 def test_only_a_report_that_was_sent_gives_an_answer(step, lines, answer, seen):
     news = SimpleNamespace(histories={"i-1": [{"verdict": "dead"}, {"steps": [{"step": step}]}]})
     cluster = SimpleNamespace(logged=lambda *_: lines)
-    scene = SimpleNamespace(news=news, cluster=cluster, answers=Answers())
+    scene: Any = SimpleNamespace(news=news, cluster=cluster, answers=Answers())
     answer_report(scene, "i-1", datetime.now(UTC))
     (row,) = (one for one in scene.answers.to_data() if one["id"] == "termination")
     assert (row["answer"], row["seen"]) == (answer, seen)
