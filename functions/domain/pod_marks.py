@@ -87,12 +87,12 @@ class PodMarks:
 class ProbeChoice:
     """Which workers a check probes.
 
-    The `blocked` ones have renewed their Lease twice since they last answered a probe. A probe of
-    those costs its timeout, so they are `retried` only twice a minute. A host with a silent Lease
-    is not `watched`: it gets the slower probes, which also move its pods.
+    `candidates` has no host with a silent Lease, because that gets the slower probes, which also
+    move its pods. The `blocked` ones have renewed their Lease twice since they last answered a
+    probe. A probe of those costs its timeout, so they are `retried` only twice a minute.
     """
 
-    watched: tuple[Host, ...]
+    candidates: tuple[Host, ...]
     probed: tuple[Host, ...]
     blocked: frozenset[str]
     retried: tuple[Host, ...]
@@ -112,13 +112,13 @@ class ProbeChoice:
             if renewed_at.get(name, first) - first >= _TWO_RENEWALS
         ).difference(one.lease.node_name for one in late)
         with_silent_lease = {one.lease.node_name for one in late if one.is_silent}
-        watched = tuple(host for host in workers if host.node_name not in with_silent_lease)
+        candidates = tuple(host for host in workers if host.node_name not in with_silent_lease)
         is_due = last is None or last.at.timestamp() // _RETRY_S != now.timestamp() // _RETRY_S
         return cls(
-            watched,
-            tuple(host for host in watched if host.node_name not in blocked),
+            candidates,
+            tuple(host for host in candidates if host.node_name not in blocked),
             blocked,
-            tuple(host for host in watched if is_due and host.node_name in blocked),
+            tuple(host for host in candidates if is_due and host.node_name in blocked),
         )
 
 

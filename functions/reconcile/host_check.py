@@ -49,7 +49,7 @@ def check_hosts(
     probes = probe(*choice.probed, *choice.retried)
     unanswered = {
         host.node_name: earlier.get(host.node_name, renewed_at[host.node_name])
-        for host in choice.watched
+        for host in choice.candidates
         if probes.get(host.address) is not Probe.ANSWERED
     }
     if machines := [host.instance for host in choice.retried if host.node_name in unanswered]:

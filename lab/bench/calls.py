@@ -11,7 +11,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from itertools import islice
@@ -26,7 +26,7 @@ from lab.cluster import Cluster, wait_for
 from lab.drills.actions import event_rules, prepare_workload, rules_disabled, set_capacity
 from lab.drills.announcing import interrupt
 from lab.drills.many_nodes import crowd
-from lab.drills.setup import as_it_is, one_spot_worker, spot_members
+from lab.drills.setup import Groundwork, as_it_is, one_spot_worker, spot_members
 from lab.machines.fake_machines import ON_PAPER_TAG
 from regrow.checks.witness import Witness
 
@@ -43,8 +43,6 @@ _SWEPT = ("case", "machine", "join")
 
 Play = Callable[[Cluster], None]
 """A function that causes a case in the cluster."""
-Groundwork = Callable[[Cluster, Witness], AbstractContextManager[None]]
-"""A context manager that prepares the cluster for a case, and restores it afterwards."""
 
 
 @dataclass(frozen=True)

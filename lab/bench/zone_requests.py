@@ -35,7 +35,7 @@ def take(_names: Sequence[str], delays: str, rounds: int) -> Figures:
     runs = []
     for _ in range(rounds * _RUNS):
         with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
-            runs.append(process.submit(in_new_world, delays).result())
+            runs.append(process.submit(_in_new_world, delays).result())
     found = medians(runs, runs[0])
     ratio = round(found["failed"] / found["failed_alone"], 2)
     return {"zone-requests": {**found, "ratio": ratio, "runs": runs}}
@@ -46,7 +46,7 @@ def misses(figures: Figures) -> Iterator[str]:
         yield f"failed requests in a dark zone: {ratio} x Kubernetes alone; the limit is {LIMIT}"
 
 
-def in_new_world(delays: str) -> Figures:
+def _in_new_world(delays: str) -> Figures:
     progress = Progress()
     with cluster_as_init("bench-zones", delays, progress, workers=3, services=True) as cluster:
         groups = (cluster.worker_group, cluster.control_plane_group)

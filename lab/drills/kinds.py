@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from functools import partial
 
-from lab.cluster import CONTROL_PLANES, WORKERS, ZONES, Cluster
+from lab.cluster import CONTROL_PLANES, WORKERS, ZONES
 from lab.drills import (
     bad_snapshots,
     expiring,
@@ -37,7 +36,13 @@ from lab.drills.rehearsing import rehearse
 from lab.drills.renewing_control_planes import renew_control_planes
 from lab.drills.requests import counted
 from lab.drills.restore_setup import AS_INIT, SHORT_WAIT, SNAPSHOT, SURVIVOR, with_lines
-from lab.drills.setup import as_it_is, one_more_worker, one_spot_worker, two_more_workers
+from lab.drills.setup import (
+    Groundwork,
+    as_it_is,
+    one_more_worker,
+    one_spot_worker,
+    two_more_workers,
+)
 from lab.drills.silent_host import cut_off_and_return, lose_a_silent_host
 from lab.drills.stopping import stop_and_start
 from lab.drills.storm import interrupt_many
@@ -47,7 +52,6 @@ from lab.drills.upgrading_kubernetes import upgrade_kubernetes
 from lab.drills.volume import lose_a_volumes_machine
 from lab.drills.wrong_marks import marking, unmarked
 from lab.versions import UPGRADED_FROM, UPGRADED_TO
-from regrow.checks.witness import Witness
 
 
 @dataclass(frozen=True)
@@ -69,7 +73,7 @@ class Kind:
     about: str
     proves: str
     play: Callable[[DrillContext], DrillResult]
-    groundwork: Callable[[Cluster, Witness], AbstractContextManager[None]] = as_it_is
+    groundwork: Groundwork = as_it_is
     control_planes: int = CONTROL_PLANES
     workers: int = WORKERS
     storage: bool = False

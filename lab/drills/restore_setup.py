@@ -5,14 +5,15 @@ from __future__ import annotations
 import io
 import json
 import time
-from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from collections.abc import Iterator
+from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from typing import Any
 from uuid import uuid4
 
 from lab.cluster import Cluster, create, description_file, wait_for
 from lab.drills.lease_checks import close_breakers
+from lab.drills.setup import Groundwork
 from lab.progress import Progress
 from regrow.checks.witness import Witness
 
@@ -33,7 +34,7 @@ AS_INIT = (
 """What the file of `regrow init` says about restores, and all its settings."""
 
 
-def with_lines(*lines: str) -> Callable[[Cluster, Witness], AbstractContextManager[None]]:
+def with_lines(*lines: str) -> Groundwork:
     """Add lines to the cluster's file for one drill, and apply it as an operator does."""
 
     @contextmanager

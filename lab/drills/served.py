@@ -84,7 +84,6 @@ def load_balancer(
 
 def await_healthy(cluster: Cluster, group: str, targets: Targets) -> None:
     def are_healthy() -> bool:
-        states = targets.states()
-        return all(states.get(member) == "healthy" for member in cluster.members(group)[0])
+        return targets.states() == dict.fromkeys(cluster.members(group)[0], "healthy")
 
     wait_for("healthy targets", are_healthy, every_s=1)

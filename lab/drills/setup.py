@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager
 
 from lab.cluster import Cluster
@@ -17,6 +17,9 @@ _DEFAULT_ATTRIBUTES = {
     "deregistration_delay.connection_termination.enabled": "false",
     "target_health_state.unhealthy.connection_termination.enabled": "true",
 }
+
+Groundwork = Callable[[Cluster, Witness], AbstractContextManager[None]]
+"""Prepares the cluster, and restores it afterwards."""
 
 
 @contextmanager

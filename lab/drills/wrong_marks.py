@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -12,7 +12,7 @@ from lab.drills.context import DrillContext, DrillResult
 from lab.drills.false_alarms import Findings, false_alarm
 from lab.drills.operating import host_is_mended, network_fails
 from lab.drills.restore_setup import MARKS, with_lines
-from lab.drills.setup import as_it_is
+from lab.drills.setup import Groundwork, as_it_is
 from lab.drills.stolen_token import run_in
 from lab.network import firewall
 from lab.network.plan import VPC
@@ -24,7 +24,6 @@ _BLINK_S, _CUT_S, _READY_WITHIN_S = 3, 12, 15
 # A drill begins right after a check. A cut at that moment would leave little time for the mark.
 _UNTIL_NEXT_CHECK_S = 3
 
-Groundwork = Callable[[Cluster, Witness], AbstractContextManager[None]]
 Play = Callable[[DrillContext], DrillResult]
 
 

@@ -34,7 +34,7 @@ from functions.domain.resources import (
 )
 from functions.reconcile.plan import RemoveMarks
 from functions.reconcile.ports import Kubernetes, LoadBalancing
-from functions.reconcile.steps.marks import note_marks
+from functions.reconcile.steps.marks import set_marks_annotation
 from functions.reconcile.steps.node import restore
 from regrow.advice import follow_up
 from regrow.aws import names
@@ -273,7 +273,7 @@ def _remove_marks(node: Node, kubernetes: Kubernetes) -> None:
     step = RemoveMarks(node.name, node.uid, "Regrow no longer acts here")
     restore(step, kubernetes)
     if MARKS_ANNOTATION in node.annotations:
-        note_marks(step, None, kubernetes)
+        set_marks_annotation(step, None, kubernetes)
 
 
 def _was_deregistered(machine: Instance, node: Node, group: Group) -> bool:

@@ -28,10 +28,10 @@ def run(step: MarkStep, machine: InstanceId, ports: Ports, *, at: datetime) -> U
             case NoteKubeletReturn():
                 if step.was_wrong:
                     _count_undone(machine, step.marks.at, ports, now=at)
-                note_marks(step, step.marks, ports.kubernetes)
+                set_marks_annotation(step, step.marks, ports.kubernetes)
             case UnmarkPods():
                 ports.kubernetes.set_pods_ready(step.pods, ready=True, at=at)
-                note_marks(step, None, ports.kubernetes)
+                set_marks_annotation(step, None, ports.kubernetes)
     except (RetryableError, ConfigurationError) as error:
         ports.log.info("mark_failed", machine=machine, step=step.NAME, reason=str(error))
         if str(error).startswith(KUBERNETES_REFUSES):
@@ -41,17 +41,17 @@ def run(step: MarkStep, machine: InstanceId, ports: Ports, *, at: datetime) -> U
 
 
 def _mark(step: MarkPods, ports: Ports, *, at: datetime) -> None:
-    note_marks(step, step.marks, ports.kubernetes)
+    set_marks_annotation(step, step.marks, ports.kubernetes)
     try:
         ports.kubernetes.set_pods_ready(step.pods, ready=False, at=at)
     except RetryableError as error:
         # No pod is marked then, so the host's return must not count as a wrong mark.
         if str(error).startswith(KUBERNETES_REFUSES):
-            note_marks(step, None, ports.kubernetes)
+            set_marks_annotation(step, None, ports.kubernetes)
         raise
 
 
-def note_marks(step: NodeStep, marks: PodMarks | None, kubernetes: Kubernetes) -> None:
+def set_marks_annotation(step: NodeStep, marks: PodMarks | None, kubernetes: Kubernetes) -> None:
     text = marks.to_json() if marks else None
     change_node(
         kubernetes,
