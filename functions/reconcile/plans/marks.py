@@ -28,6 +28,7 @@ _PROBES_HOLD = timedelta(seconds=10)
 _KUBELET_UNDOES_WITHIN = timedelta(seconds=12)
 # Kubernetes itself marks the pods of a host that is silent for longer. Then the sweep watches it.
 _WATCHED_FOR = timedelta(seconds=50)
+_AGAIN = Requeue(SOON, "its pods are marked as not Ready until its kubelet is back")
 
 
 def with_marks(
@@ -48,21 +49,29 @@ def with_marks(
         return steps
     if Restrictions.of_machine(facts, policy).paused(facts.instance_id, verdict.group.name):
         return steps
-    again = Requeue(SOON, "its pods are marked as not Ready until its kubelet is back")
     if marks and marks.returned_at is None and marks.renewed_at != renewed_at:
         noted = replace(marks, renewed_at=renewed_at, returned_at=now)
         was_wrong = marks.boot_id == node.boot_id and now - marks.at < _WATCHED_FOR
         reason = "its Lease has changed"
-        return (NoteKubeletReturn(node.name, node.uid, reason, noted, was_wrong), *steps, again)
-    if pods or marks is None:
-        if marks is None or marks.returned_at:
-            marks = PodMarks(now, renewed_at, node.boot_id)
-        reason = "its host answers no probe, and its Lease has not changed"
-        return (MarkPods(node.name, node.uid, pods, reason, marks), *steps, again)
-    # A dying host may get one more renewal through. So only a second one shows that it is back.
-    waited = now - (marks.returned_at or marks.at)
-    if marks.renewed_at == renewed_at or waited < _KUBELET_UNDOES_WITHIN:
-        return (*steps, again) if waited < _WATCHED_FOR else steps
+        return (NoteKubeletReturn(node.name, node.uid, reason, noted, was_wrong), *steps, _AGAIN)
+    if marks and not pods:
+        return _after_marking(steps, marks, node, facts)
+    if marks is None or marks.returned_at:
+        marks = PodMarks(now, renewed_at, node.boot_id)
+    reason = "its host answers no probe, and its Lease has not changed"
+    return (MarkPods(node.name, node.uid, pods, reason, marks), *steps, _AGAIN)
+
+
+def _after_marking(
+    steps: tuple[Step, ...], marks: PodMarks, node: Node, facts: Facts
+) -> tuple[Step, ...]:
+    """Remove the marks that a kubelet has not undone after its return.
+
+    A dying host may get one more renewal through. So only a second one shows that it is back.
+    """
+    waited = facts.observed_at - (marks.returned_at or marks.at)
+    if marks.renewed_at == facts.lease_renewed_at or waited < _KUBELET_UNDOES_WITHIN:
+        return (*steps, _AGAIN) if waited < _WATCHED_FOR else steps
     if not node.ready or facts.marks_unread or isinstance(facts.pods, Unknown):
         return steps
     marked = tuple(pod for pod in facts.known_pods if pod.is_marked and pod.containers_ready)
