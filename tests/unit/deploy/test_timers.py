@@ -12,8 +12,11 @@ from moto import mock_aws
 
 from functions.domain.policy import Policy
 from functions.domain.resources import CLUSTER_TAG, Transition
+from functions.reconcile.notify import PASS_TIMEOUT
+from functions.sweep import sweep
 from regrow.basics.errors import DeploymentError
 from regrow.deploy.hook_timeouts import LONGEST, SLACK, Hook, reject_long_deadlines, too_long
+from regrow.deploy.packaging.chalice_project import FUNCTIONS
 from tests.model.builders import CLUSTER, SETTINGS
 
 
@@ -104,3 +107,8 @@ def test_an_invalid_value_is_refused_with_its_name() -> None:
         DeploymentError, match="REGROW_DRAIN_OVERDUE is 'perhaps'; it must be release, delete or"
     ):
         reject_long_deadlines(CLUSTER, {"REGROW_DRAIN_OVERDUE": "perhaps"}, boto3.Session())
+
+
+def test_the_functions_know_the_timeouts_with_which_they_are_deployed() -> None:
+    deployed = {one.name: timedelta(seconds=one.timeout_s) for one in FUNCTIONS}
+    assert (deployed["sweep"], deployed["remediate"]) == (sweep.TIMEOUT, PASS_TIMEOUT)
