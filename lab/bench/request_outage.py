@@ -27,7 +27,7 @@ from regrow.checks.timeline import Timeline
 _WITHIN_S = 900.0
 _LEASE_EVERY_S = 10
 _CALM = timedelta(seconds=2 * TIMEOUT_S)
-QUIET = timedelta(seconds=30)
+_QUIET = timedelta(seconds=30)
 """The outage is over when no request has failed for this long."""
 
 ROWS = {
@@ -148,21 +148,24 @@ def _measure(cluster: Cluster, outage: _Outage, victim: str, outside: Requests) 
     died_at = datetime.now(UTC)
     outage.fault(cluster, victim)
 
+    lasted = await_quiet(lambda: _requests(cluster, outside), since=died_at)
+    seconds = {f"{name}_s": lasted_s for name, lasted_s in lasted.items()}
+    return {**seconds, "failed": sum(one.sent_at >= died_at for one in outside.failed)}
+
+
+def await_quiet(read: Callable[[], Mapping[str, Requests]], *, since: datetime) -> dict[str, float]:
+    """Wait for the end of an outage, and return the seconds for which each client has failed."""
+
     def last_failures() -> dict[str, datetime]:
-        found = _requests(cluster, outside)
-        return {name: requests.last_failure(died_at) for name, requests in found.items()}
+        return {name: requests.last_failure(since) for name, requests in read().items()}
 
     wait_for(
         "the end of the failures",
-        lambda: datetime.now(UTC) - max(last_failures().values()) > QUIET,
+        lambda: datetime.now(UTC) - max(last_failures().values()) > _QUIET,
         within_s=_WITHIN_S,
         every_s=5,
     )
-    seconds = {
-        f"{name}_s": round((at - died_at).total_seconds(), 1)
-        for name, at in last_failures().items()
-    }
-    return {**seconds, "failed": sum(one.sent_at >= died_at for one in outside.failed)}
+    return {name: round((at - since).total_seconds(), 1) for name, at in last_failures().items()}
 
 
 def _recover(drill: ExistingDrill, victim: str, node: str) -> None:

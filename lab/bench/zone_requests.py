@@ -6,14 +6,13 @@ import multiprocessing
 import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
-from datetime import UTC, datetime
 
 from lab.bench import Figures
 from lab.bench.calls import schedules
 from lab.bench.measure import medians
-from lab.bench.request_outage import QUIET
+from lab.bench.request_outage import await_quiet
 from lab.bench.restores import cluster_as_init
-from lab.cluster import Cluster, wait_for
+from lab.cluster import Cluster
 from lab.drills import served, zones
 from lab.drills.actions import event_rules, rules_disabled
 from lab.drills.context import DrillContext, DrillResult
@@ -86,16 +85,7 @@ def _darken(drill: DrillContext) -> DrillResult:
             if requests.failed:
                 raise WorldError(f"The Service was not whole: {requests.finding().seen}.")
             with zones.darkness(drill, planes.etcd.states[-1].leader_name) as outage:
-                began_at = outage.began_at
-                wait_for(
-                    "the end of the failures",
-                    lambda: datetime.now(UTC) - requests.last_failure(began_at) > QUIET,
-                    every_s=1,
-                )
-                failing = requests.last_failure(began_at) - began_at
-                figures = {
-                    "failed": len(requests.failed),
-                    "failing_s": round(failing.total_seconds(), 1),
-                }
+                lasted = await_quiet(lambda: {"failing_s": requests}, since=outage.began_at)
+                figures = {"failed": len(requests.failed), **lasted}
         drill.until(planes.judge_whole, within_s=90, every_s=3)
     return DrillResult(outage.zone, (), {**figures})
