@@ -150,6 +150,8 @@ def lose_all(drill: DrillContext) -> DrillResult:
         return restore.get("number", 0) > lost.number_before and bool(restore["source"])
 
     with outage(drill) as lost:
+        # The snapshot must have the workload, the writer's ConfigMap and all control planes.
+        await_frequent_snapshot(cluster)
         with _registration_delay(cluster):
             lost.fail(victims, lost.planes.kill)
             wait_for("a replacement", has_booted, every_s=0.5)

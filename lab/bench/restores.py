@@ -162,8 +162,6 @@ def measure(cluster: Cluster, count: int, say: Say) -> Figures:
         one.update(play(restore_scenes.watch_busy_machines))
     for one in runs:
         one.update(play(restore_scenes.lose_two))
-        # Otherwise the snapshot would be of a cluster whose control planes still join.
-        await_frequent_snapshot(cluster)
         one.update(play(restore_scenes.lose_all))
     for one, by_hand_s in zip(runs, restore_scenes.restore_by_hand(cluster, count), strict=True):
         one.update(
