@@ -550,6 +550,8 @@ def _connect(credentials: Credentials) -> Any:
     from kubernetes import client
     from urllib3 import Retry
 
+    from functions.clients.tls_connections import TlsConnections
+
     configuration = client.Configuration()
     configuration.host = credentials.server
     if new_token := credentials.new_token:
@@ -571,7 +573,9 @@ def _connect(credentials: Credentials) -> Any:
     if urlsplit(credentials.server).scheme == "https":
         # The library has no setting for a TLS context, and would add the public authorities to it.
         tls = {"ssl_context": _tls_of(credentials), "ca_certs": None}
-        api.rest_client.pool_manager.connection_pool_kw |= tls
+        pools = api.rest_client.pool_manager
+        pools.connection_pool_kw |= tls
+        pools.pool_classes_by_scheme = {**pools.pool_classes_by_scheme, "https": TlsConnections}
     return api
 
 

@@ -248,6 +248,19 @@ def test_an_idle_or_failed_connection_is_not_used_again() -> None:
         assert isinstance(api.node(ONE), Node)
 
 
+def test_a_tls_handshake_that_gets_no_answer_is_tried_once_more() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as proxy:
+        url = f"https://127.0.0.1:{proxy.getsockname()[1]}"
+        api = KubernetesApi(lambda: Credentials(url, b"", b"", b""), timeout_s=(0.2, 20.0))
+        with pytest.raises(RetryableError, match="the connection timed out"):
+            api.node(ONE)
+        proxy.setblocking(False)
+        for _ in range(2):
+            proxy.accept()[0].close()
+        with pytest.raises(BlockingIOError):
+            proxy.accept()
+
+
 def test_a_connection_that_gets_no_answer_is_tried_once_more() -> None:
     with socket.socket() as listening:
         listening.bind(("127.0.0.1", 0))
