@@ -28,7 +28,7 @@ from .image.packages import EtcdTools, Package, Packages
 from .image.prepare_image import System, Versions
 from .image.requirements import COMMAND_S, Requirement
 from .image.rpm import RpmPackages
-from .joining.init_cluster import KUBECTL
+from .joining.init_cluster import KUBECTL, shorten_kube_proxy_pings
 
 API_MANIFEST = ETCD_MANIFEST.with_name("kube-apiserver.yaml")
 OWN_API = [*KUBECTL, "--server=https://127.0.0.1:6443", "--tls-server-name=kubernetes"]
@@ -126,6 +126,7 @@ class Upgrade:
         needed = prepare_image.decided_by(prepare_image.this_kubeadm(), self.wanted, self.system)
         _meet(one for one in needed if isinstance(one, EtcdTools))
         retry_until(self._require_new_api, self.within_s)
+        shorten_kube_proxy_pings(OWN_API)
         self.unfinished.unlink()
 
     def _install_kubeadm(self) -> None:

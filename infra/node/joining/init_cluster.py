@@ -70,6 +70,7 @@ def init_cluster(machine: Machine, api: Api, target_group_arn: str, group: str |
     try:
         initialise(machine, configuration)
         apply_manifests()
+        shorten_kube_proxy_pings()
         refuse_unseen_approval()
         wait_until_minting_is_confined()
         if group:
@@ -241,6 +242,20 @@ def apply_manifests() -> None:
     command = [*KUBECTL, "apply", "-f", str(MANIFESTS)]
     retry_until(lambda: run(command, timeout_s=60))
     log("the rights of functions and of joining machines are in the cluster")
+
+
+def shorten_kube_proxy_pings(kubectl: list[str] = KUBECTL) -> None:
+    """Let kube-proxy leave a dead API server after 7 s, instead of client-go's 45 s.
+
+    Until then, it sends requests to pods that are not Ready. kubeadm has no option for this, and
+    its upgrade removes the variables. A cluster may also have no kube-proxy.
+    """
+    kube_proxy = ["daemonsets", "--namespace=kube-system", "--selector=k8s-app=kube-proxy"]
+    pings = ["HTTP2_READ_IDLE_TIMEOUT_SECONDS=3", "HTTP2_PING_TIMEOUT_SECONDS=4"]
+    try:
+        run([*kubectl, "set", "env", *kube_proxy, *pings], timeout_s=60)
+    except NodeError as problem:
+        log(f"kube-proxy keeps its slower pings: {problem}")
 
 
 def refuse_unseen_approval() -> None:

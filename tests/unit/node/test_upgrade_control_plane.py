@@ -33,6 +33,7 @@ esac""",
     "kubectl": """case "$*" in
 *kubeadm-config*) echo "kubernetesVersion: v$(cat configured)" ;;
 */readyz) [ "$(cat fails)" != readyz ] || [ ! -s calls ] || { echo "readyz is broken"; exit 1; } ;;
+*"set env"*) [ "$(cat fails)" != env ] && cp calls pinged-after ;;
 */version) printf '{"gitVersion": "%s"}' "$(sed 's/.*://' manifest)" ;;
 esac""",
     "etcdctl": "echo etcdctl version: 3.7.0",
@@ -77,6 +78,14 @@ def test_the_first_control_plane_applies_without_the_approval_binding(upgrade, t
     assert call.startswith(f"upgrade apply v{NEW} --yes --skip-phases=")
     assert "bootstrap-token" in call
     assert "--ignore-preflight-errors=SystemVerification" in (tmp_path / "checks").read_text()
+
+
+@pytest.mark.parametrize("fails", ["", "env"])
+def test_kube_proxy_gets_its_pings_back_but_cannot_stop_an_upgrade(upgrade, tmp_path, fails):
+    (tmp_path / "fails").write_text(fails)
+    upgrade.carry_out()
+    after = [file.read_text().split()[1] for file in tmp_path.glob("pinged-after")]
+    assert (after, upgrade.unfinished.exists()) == ([] if fails else ["apply"], False)
 
 
 def test_the_api_servers_clients_leave_before_etcd_restarts(upgrade, tmp_path):
