@@ -20,7 +20,7 @@ from functions.settings import Settings
 def register_source(
     machine: InstanceId, groups: Iterable[Group], ports: Ports, *, alone: bool
 ) -> None:
-    """Register the machine on which etcd is restored.
+    """Register the machine on which etcd is restored, or may be.
 
     `alone` sends all requests to it, because with no healthy target they would go to any target.
     """

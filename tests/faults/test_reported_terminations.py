@@ -6,9 +6,11 @@ import pytest
 
 from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.resources import InstanceState
+from functions.domain.restore import Stage
 from functions.errors import RetryableError
 from tests.faults.control_planes import FIRST, SECOND, THIRD, a_plane, member_of
 from tests.faults.driving import one_pass
+from tests.faults.restores import ASK, MINUTE, SNAPSHOT, Cluster
 from tests.model.builders import CLUSTER, ONE, WORKERS, pause
 from tests.model.worlds import CONTROL_PLANES, a_cluster, kill, listed_as
 
@@ -93,3 +95,18 @@ def test_a_lost_control_plane_with_its_own_pause_is_not_reported():
     end_unnoticed(world, FIRST, SECOND, THIRD)
     one_pass(world, ReconcileRequest(ALL_CONTROL_PLANES, "an event"))
     assert reported(world) == [FIRST, THIRD]
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_paused", "count"), [(SNAPSHOT, False, 3), (SNAPSHOT, True, 0), (ASK, False, 0)]
+)
+def test_replacements_are_registered_early_only_if_regrow_will_restore(settings, is_paused, count):
+    cluster = Cluster.of(3, settings)
+    if is_paused:
+        cluster.world.pauses[CLUSTER] = replace(
+            pause(CLUSTER), until=cluster.world.now + 9 * MINUTE
+        )
+    cluster.lose(FIRST, SECOND, THIRD)
+    cluster.run(1.8 * MINUTE)
+    assert cluster.stage in (None, Stage.WAITING)
+    assert len(cluster.done("register")) == count

@@ -7,6 +7,7 @@ from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 
+from functions.control_planes.api_targets import register_source
 from functions.control_planes.control_plane_alerts import alert_quorum_lost
 from functions.control_planes.observe_etcd import ControlPlaneProbe
 from functions.control_planes.restore.observe_restore import LOST_SINCE, evidence_of
@@ -15,7 +16,7 @@ from functions.control_planes.restore.restore_steps import Restorer
 from functions.domain import quorum
 from functions.domain.etcd import Etcd
 from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.policy import Policy
+from functions.domain.policy import Policy, RestoreMode
 from functions.domain.resources import LAUNCH_PROCESS, Group, InstanceState, Transition
 from functions.domain.restore import (
     AUTOMATIC_WAIT,
@@ -62,6 +63,7 @@ def recover_if_lost(probe: ControlPlaneProbe, restorer: Restorer) -> PassResult 
         _resume_launches(evidence, restorer)
         _abandon_dead_launches(evidence, restorer)
         _report_terminations(evidence, restorer)
+        _register_replacements(evidence, restorer)
         request = ports.store.restore_request()
         evidence = replace(evidence, at=restorer.clock())
         decision = next_record(evidence, request, settings.policy, settings.snapshot_every)
@@ -195,6 +197,20 @@ def _report_terminations(evidence: Evidence, restorer: Restorer) -> None:
 
     if gone and (failure := read_or_unknown(report)):
         ports.log.info("termination_not_reported", reason=failure.reason)
+
+
+def _register_replacements(evidence: Evidence, restorer: Restorer) -> None:
+    """Let the load balancer's 90 s pass while the machines boot, if one of them will restore.
+
+    The start of its API server deregisters the others.
+    """
+    policy = restorer.settings.policy
+    will_restore = policy.restore is RestoreMode.SNAPSHOT and not evidence.pause
+    if will_restore and evidence.is_initialised and _are_all_gone(evidence):
+        healed = [group for group in evidence.groups if policy.heals(group, evidence.groups)]
+        for machine in evidence.machines:
+            if machine.is_in(InstanceState.RUNNING):
+                register_source(machine.id, healed, restorer.ports, alone=False)
 
 
 def _close_with_quorum(restorer: Restorer) -> None:
