@@ -325,6 +325,7 @@ Each part uses its own world, or none if it needs no cluster.
 """
 LIMITS = {
     "aws": measure.misses,
+    "calls": month.misses,
     "outages": outages.misses,
     "restore": restores.misses,
     "scale": scale.misses,

@@ -21,13 +21,20 @@ from typing import Any
 from functions.domain.leases import CHECK_EVERY
 from lab.bench import Say
 from lab.bench.audit import AuditLog
-from lab.bench.counting import CHECKS, IDLE, Count, Tally, read_units
+from lab.bench.counting import CHECKS, IDLE, MARKING, Count, Tally, read_units
 from lab.cluster import Cluster, wait_for
-from lab.drills.actions import event_rules, prepare_workload, rules_disabled, set_capacity
+from lab.drills.actions import (
+    configured,
+    event_rules,
+    prepare_workload,
+    rules_disabled,
+    set_capacity,
+)
 from lab.drills.announcing import interrupt
-from lab.drills.many_nodes import crowd
+from lab.drills.many_nodes import SUBNETS, crowd, instances
 from lab.drills.setup import Groundwork, as_it_is, one_spot_worker, spot_members
 from lab.machines.fake_machines import ON_PAPER_TAG
+from lab.network.bridge import answering_for
 from regrow.checks.witness import Witness
 
 OVER_WITHIN_S = 400.0
@@ -63,8 +70,8 @@ class Case:
 def count_cases(cluster: Cluster, cases: tuple[Case, ...], say: Say) -> dict[str, Tally]:
     """Run each case in the cluster, and return the counted calls by name.
 
-    The result also has a minute with nothing to do, under `IDLE` and `CHECKS`. Scheduled rules are
-    off, so that no sweep adds to the counts.
+    The result also has a minute with nothing to do, under `IDLE`, `CHECKS` and `MARKING`.
+    Scheduled rules are off, so that no sweep adds to the counts.
     """
     audit = AuditLog(cluster)
     witness = Witness(cluster.kubeconfig)
@@ -114,7 +121,8 @@ def count_idle_minute(cluster: Cluster, audit: AuditLog, say: Say) -> dict[str, 
     """Count a sweep over 100 healthy machines, and the checks of the Leases that it requests.
 
     The functions are warm, because this happens every minute. Fake machines fill the cluster up.
-    The result is the median of several minutes, by the duration of the sweep.
+    The result is the median of several minutes, by the duration of the sweep. Further minutes are
+    counted with marks, in which each check also probes all hosts.
 
     `Count` takes each query for one read unit, which is too little for 100 machines. So the units
     of the sweep's three large queries are calculated from the sizes of their items.
@@ -124,19 +132,37 @@ def count_idle_minute(cluster: Cluster, audit: AuditLog, say: Say) -> dict[str, 
         present += len(group["Instances"])
     missing = MACHINES - present
     rules = [*event_rules(cluster), *schedules(cluster)]
-    with rules_disabled(cluster, rules), crowd(cluster, "idle", missing) as fake_machines:
+    (worker,) = instances(cluster, [min(cluster.members()[0])])
+    admitting_probes = {"SecurityGroupIds": [one["GroupId"] for one in worker["SecurityGroups"]]}
+    with (
+        rules_disabled(cluster, rules),
+        crowd(cluster, "idle", missing, template=admitting_probes) as fake_machines,
+    ):
         fake_machines.make_nodes()
         with _alarms_muted(cluster), fake_machines.beating():
-            for _ in range(2):
-                # The first sweeps also write a record for each new machine.
-                invoke_sweep(cluster)
-            _until_still(cluster, _is_busy)
-            minutes = list(islice(_idle_minutes(cluster, audit, say), _IDLE_MINUTES))
+            plain = _median_minute(cluster, audit, say)
+            with (
+                configured(cluster, ("sweep", "remediate"), {"REGROW_MARK_PODS": "yes"}),
+                answering_for(SUBNETS["a"]),
+                answering_for(SUBNETS["b"]),
+            ):
+                marking = _median_minute(cluster, audit, say)
+            if any(item["sk"]["S"] == "silent-hosts" for item in cluster.query("said")):
+                raise RuntimeError("some hosts have not answered, so these minutes were not idle")
+    return dict(zip((IDLE, CHECKS, *MARKING), (*plain, *marking), strict=True))
+
+
+def _median_minute(cluster: Cluster, audit: AuditLog, say: Say) -> tuple[Tally, Tally]:
+    for _ in range(2):
+        # The first sweeps also write a record for each new machine.
+        invoke_sweep(cluster)
+    _until_still(cluster, _is_busy)
+    minutes = list(islice(_idle_minutes(cluster, audit, say), _IDLE_MINUTES))
     minutes.sort(key=lambda minute: minute[0].runs["sweep"].billed_ms)
     sweep, checks = minutes[_IDLE_MINUTES // 2]
     other_units = sweep.read_units - len(_SWEPT)
     swept_units = sum(_units_of(cluster, partition) for partition in _SWEPT)
-    return {IDLE: replace(sweep, read_units=other_units + swept_units), CHECKS: checks}
+    return replace(sweep, read_units=other_units + swept_units), checks
 
 
 def _idle_minutes(cluster: Cluster, audit: AuditLog, say: Say) -> Iterator[tuple[Tally, Tally]]:

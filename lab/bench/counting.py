@@ -21,6 +21,8 @@ IDLE = "idle sweep"
 """The name under which the sweep's counts stand beside those of the cases."""
 CHECKS = "Lease checks"
 """The same for all checks of the Leases that one sweep requests."""
+MARKING = ("idle sweep with marks", "Lease checks with marks")
+"""The same two, if Regrow marks pods."""
 
 _READS = frozenset({"BatchGetItem", "GetItem", "Query"})
 """Each of these calls costs one read unit if there are few machines.

@@ -25,7 +25,7 @@ from lab.bench.cost import (
     prices,
     unit_prices,
 )
-from lab.bench.counting import CHECKS, IDLE, Metric, Tallies, Tally
+from lab.bench.counting import CHECKS, IDLE, MARKING, Metric, Tallies, Tally
 from lab.bench.reasons import reason_of
 from lab.paths import CHECKOUT
 from regrow.aws.template_files import NETWORK
@@ -36,6 +36,7 @@ EVENTS_A_MONTH = 10 * 30
 """The priced month has 30 days with ten cases each."""
 GROUPS = 2
 """The priced cluster has its control planes and one group of workers."""
+MARKS_LIMIT_USD = 10
 _USUAL_VARIANT = "2 pollers, x86"
 _NETWORK_PRICES = ("nat_gateway", "interface_endpoint")
 """The fixed prices of the two ways from a cluster's network to AWS, as prices.json names them."""
@@ -56,10 +57,13 @@ def figures(counted: Tallies, delays: str) -> Figures:
     - `delays` names the preset with which the calls were counted.
     - `cases` has the calls, invocations and DynamoDB units of each case, and of the idle sweep.
     - `case_usd` is what each of them costs once, on x86.
-    - `month` has the assumptions and the costs of the month.
+    - `month` has the assumptions and the costs of the month. `marks_usd` is what marking pods adds.
     """
     listed = prices()
     case_usd = _case_usd(counted, listed)
+    with_marks_usd = sum(case_usd.pop(name) for name in MARKING)
+    marks_usd = MINUTES * (with_marks_usd - case_usd[IDLE] - case_usd[CHECKS])
+    counted = {name: counted[name] for name in case_usd}
     case_names = [name for name in counted if name not in (IDLE, CHECKS)]
     most_expensive = max(case_names, key=case_usd.__getitem__)
     cases = {name: _as_data(name, tally) for name, tally in counted.items()}
@@ -72,10 +76,16 @@ def figures(counted: Tallies, delays: str) -> Figures:
         "sweeps": MINUTES,
         "usd": _month_usd(most_expensive, counted, listed),
         "fixed_usd": _fixed_usd(counted, listed),
+        "marks_usd": round(marks_usd, 2),
         "network_usd": network_usd,
         "prices_as_of": listed["as_of"],
     }
     return {"delays": delays, "cases": cases, "case_usd": rounded_usd, "month": month}
+
+
+def misses(results: Figures) -> Iterator[str]:
+    if (usd := results["month"]["marks_usd"]) > MARKS_LIMIT_USD:
+        yield f"marking pods adds {usd} USD a month; the limit is {MARKS_LIMIT_USD}"
 
 
 def _case_usd(counted: Tallies, listed: PriceList) -> Costs:
@@ -109,7 +119,7 @@ def _fixed_usd(counted: Tallies, listed: PriceList) -> Costs:
 
     A metric that the idle sweep sends counts as always sent, even if a case sends it too.
     """
-    sweep_metrics = counted[IDLE].metrics | counted.get(CHECKS, Tally()).metrics
+    sweep_metrics = counted[IDLE].metrics | counted[CHECKS].metrics
     all_metrics: set[Metric] = set()
     for tally in counted.values():
         all_metrics |= tally.metrics
@@ -195,8 +205,7 @@ def _introduction(delays: str, cases: _Cases) -> Iterator[str]:
     yield (
         f"- **{IDLE}**: a minute in which nothing is wrong with 100 machines, in a warm environment"
     )
-    if CHECKS in cases:
-        yield f"- **{CHECKS}**: the further checks that this sweep requests, one every ten seconds"
+    yield f"- **{CHECKS}**: the further checks that this sweep requests, one every ten seconds"
     for case in CASES:
         if case.name in cases:
             yield f"- **{case.name}**: {case.about}"
@@ -290,7 +299,9 @@ def _cost(results: Mapping[str, Any]) -> Iterator[str]:
     by_use = round(variants[_USUAL_VARIANT]["in all"], 2)
     functions = {"functions, queues, table and logs": by_use, **month["fixed_usd"]}
     agents = agents_usd(machines=month["machines"], groups=GROUPS, listed=listed)
-    parts = functions | agents
+    parts = (
+        functions | {"[marking pods](how-it-works/marking-pods.md)": month["marks_usd"]} | agents
+    )
     total = sum(parts.values())
     larger = agents_usd(machines=month["machines"], groups=GROUPS + 1, listed=listed)
     group_usd = sum(larger.values()) - sum(agents.values())
@@ -301,16 +312,19 @@ def _cost(results: Mapping[str, Any]) -> Iterator[str]:
     yield f"""## What a month costs
 
 Regrow costs about **{total:.0f} USD a month** for {month["machines"]} machines in {GROUPS} groups,
-with the default alarms and metrics.
+with the default alarms and metrics, and with the marks that `regrow init` switches on.
 The month has ten events a day, each of the most expensive kind (*{month["each_event"]}*).
 These are list prices of us-east-1 of {month["prices_as_of"]}, without free tiers.
 """
     yield from _table(["part", "USD a month"], [*rows, ["**total**", f"**{total:.2f}**"]])
     yield f"""
-Each further group adds {group_usd:.2f} USD. Without [agents](monitoring.md), as after \
+Each further group adds {group_usd:.2f} USD. Without marks and [agents](monitoring.md), as after \
 `regrow install`, the total is {sum(functions.values()):.2f} USD.
 
-The total leaves out the cluster itself and its snapshots in S3, and these:
+The cost of marks is the difference between idle minutes with them and without them.
+The benchmark fails if it exceeds {MARKS_LIMIT_USD} USD.
+
+The total leaves out the cluster itself, its snapshots in S3, the functions' traffic, and these:
 
 - The dashboard costs {dashboard_usd:.2f} USD if your account has more than three.
 - A network that `regrow create` makes needs a way out. NAT gateways in three zones cost \

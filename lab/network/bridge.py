@@ -9,7 +9,8 @@ from __future__ import annotations
 import errno
 import socket
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
@@ -30,6 +31,7 @@ from lab.network.plan import (
 
 BRIDGE = "rg0"
 _BRIDGE_MAC = "02:00:0a:4d:00:01"
+_LOCAL_TABLE = 255
 
 
 class NetworkError(Exception):
@@ -129,6 +131,18 @@ def set_cable(instance_id: str, *, up: bool) -> None:
         cable_index = _index(ip, cable(instance_id))
         state = "up" if up else "down"
         ip.link("set", index=cable_index, state=state)
+
+
+@contextmanager
+def answering_for(block: str) -> Iterator[None]:
+    """Refuse connections to these addresses, as a live host does, instead of staying silent."""
+    with IPRoute() as ip:
+        route = {"dst": block, "oif": _index(ip, "lo"), "type": "local", "scope": "host"}
+        ip.route("add", table=_LOCAL_TABLE, **route)
+        try:
+            yield
+        finally:
+            ip.route("del", table=_LOCAL_TABLE, **route)
 
 
 def cables_with_carrier() -> set[str]:

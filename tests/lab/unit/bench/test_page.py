@@ -8,7 +8,7 @@ import pytest
 
 from lab.bench.audit import Asked, read, with_audit
 from lab.bench.counting import Called, Tally, metrics_in, to_kubernetes
-from lab.bench.month import figures, page
+from lab.bench.month import figures, misses, page
 from lab.drills.invocations import Invocations
 
 SWEEP = Tally(
@@ -18,19 +18,30 @@ SWEEP = Tally(
 DEAD = Tally(
     Counter({Called("remediate", "Kubernetes", "patch nodes"): 2}), {"remediate": Invocations(1, 1)}
 )
+IDLE = {"idle sweep": SWEEP, "Lease checks": Tally(read_units=5)}
+MARKING = {"idle sweep with marks": SWEEP, "Lease checks with marks": Tally(read_units=1005)}
 
 
 def test_the_page_shows_each_call_with_its_counts_and_its_reason() -> None:
-    lines = list(page(figures({"idle sweep": SWEEP, "dead": DEAD}, "aws")))
+    lines = list(page(figures({**IDLE, **MARKING, "dead": DEAD}, "aws")))
     (row,) = [line for line in lines if line.startswith("| remediate | `patch nodes`")]
-    assert row.split(" | ")[2:4] == ["", "2"]
+    assert row.split(" | ")[2:5] == ["", "", "2"]
     assert "cordon" in row
+
+
+def test_marks_cost_the_difference_between_idle_minutes_and_have_a_limit() -> None:
+    cheap = figures({**IDLE, **MARKING, "dead": DEAD}, "aws")
+    assert cheap["month"]["marks_usd"] == 5.4  # 1,000 read units in each of 43,200 minutes
+    assert not list(misses(cheap))
+    dear = {"Lease checks with marks": Tally(read_units=2005)}
+    (missed,) = misses(figures({**IDLE, **MARKING, **dear, "dead": DEAD}, "aws"))
+    assert "10.8 USD" in missed
 
 
 def test_a_call_without_a_reason_stops_the_bench() -> None:
     odd = Tally(Counter({Called("mint", "AWS", "iam:CreateUser"): 1}))
     with pytest.raises(RuntimeError, match="iam:CreateUser"):
-        figures({"idle sweep": SWEEP, "dead": odd}, "aws")
+        figures({**IDLE, **MARKING, "dead": odd}, "aws")
 
 
 def test_an_audit_event_is_read_as_an_rbac_verb_and_resource() -> None:
