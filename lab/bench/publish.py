@@ -57,6 +57,7 @@ def files(figures: Figures) -> dict[Path, str]:
         "chart": [f"![{_described(drawn)}]({_CHART.relative_to(CHECKOUT)})"],
         "compared": _markdown(table, (REGROW, _ALONE, _PEER)),
         "requests": _markdown(requests, (REGROW, _ALONE)),
+        "zone-requests": _zone_requests(figures.get("outages", {}).get("zone-requests", {})),
         "peer-is-faster": _where_peer_is_faster(table),
         "model": _of_regrow(rows, ("zone-tainted", "zone-cleaned", "zone-cordoned", "zone-calls")),
         "restore": _restores(figures.get("restore", {})),
@@ -94,9 +95,21 @@ def _requests(outages: Figures) -> _Table:
     for who, outage in ((REGROW, "dead-host-requests"), (_ALONE, "dead-host-requests-alone")):
         for name, (title, *_) in request_outage.ROWS.items():
             if values := [run[name] for run in outages.get(outage, {}).get("runs", ())]:
-                spread = {"median": median(values), "min": min(values), "max": max(values)}
-                table.setdefault(title, {})[who] = spread
+                table.setdefault(title, {})[who] = _spread(values)
     return table
+
+
+def _zone_requests(figures: Figures) -> list[str]:
+    rows = [["", REGROW, _ALONE], ["---"] * 3]
+    for name, title in (("failed", "failed requests"), ("failing_s", "seconds until the last one")):
+        if runs := figures.get("runs"):
+            both = ([run[key] for run in runs] for key in (name, f"{name}_alone"))
+            rows.append([title, *(_cell(_spread(values), "") for values in both)])
+    return [f"| {' | '.join(row)} |" for row in rows]
+
+
+def _spread(values: list[float]) -> Figures:
+    return {"median": median(values), "min": min(values), "max": max(values)}
 
 
 def _alone_s(figures: Figures) -> dict[str, float | None]:
@@ -150,7 +163,7 @@ def _markdown(table: _Table, columns: tuple[str, ...]) -> list[str]:
 
 
 def _cell(of: Figures, unit: str) -> str:
-    median = f"**{seconds(of['median'])} {unit}**"
+    median = f"**{seconds(of['median'])} {unit}".rstrip() + "**"
     if "min" not in of or seconds(of["min"]) == seconds(of["max"]):
         return median
     return f"{median} ({seconds(of['min'])} to {seconds(of['max'])})"

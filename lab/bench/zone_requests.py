@@ -4,15 +4,17 @@ from __future__ import annotations
 
 import multiprocessing
 import time
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
+from datetime import timedelta
 
 from lab.bench import Figures
 from lab.bench.calls import schedules
 from lab.bench.measure import medians
 from lab.bench.request_outage import await_quiet
 from lab.bench.restores import cluster_as_init
-from lab.cluster import Cluster
+from lab.cluster import Cluster, wait_for
 from lab.drills import served, zones
 from lab.drills.actions import event_rules, rules_disabled
 from lab.drills.context import DrillContext, DrillResult
@@ -27,6 +29,7 @@ from lab.progress import Progress
 NAMES = ("zone-requests",)
 LIMIT = 0.5
 _RUNS = 3
+_PERIOD = timedelta(seconds=5)
 
 
 def take(_names: Sequence[str], delays: str, rounds: int) -> Figures:
@@ -70,6 +73,19 @@ def _play(cluster: Cluster, progress: Progress) -> Figures:
     return {name: record[name] for name in ("failed", "failing_s")}
 
 
+def _give_each_worker_two_pods(cluster: Cluster) -> None:
+    """Otherwise, chance would decide whether the dark zone has a quarter of the pods or half."""
+    workers, _ = cluster.members()
+    cluster.kubectl("scale", "deployment/shop", f"--replicas={2 * len(workers)}")
+    listing = ("get", "endpointslices", "--selector=kubernetes.io/service-name=shop")
+    nodes = "--output=jsonpath={.items[*].endpoints[?(@.conditions.ready==true)].nodeName}"
+    wait_for(
+        "two Ready pods on each worker",
+        lambda: Counter(cluster.kubectl(*listing, nodes).split()) == dict.fromkeys(workers, 2),
+        every_s=1,
+    )
+
+
 def _darken(drill: DrillContext) -> DrillResult:
     """The zone has etcd's leader."""
     cluster, settled_at_s = drill.cluster, time.monotonic() + 70
@@ -78,6 +94,7 @@ def _darken(drill: DrillContext) -> DrillResult:
         served.service(cluster),
         served.load_balancer(cluster, cluster.worker_group, SHORT_CHECKS) as (address, _),
     ):
+        _give_each_worker_two_pods(cluster)
         # By then, the checks of the last sweep have ended, or those of the first have begun.
         drill.wait(settled_at_s - time.monotonic())
         with sending(address, served.PORT) as requests:
@@ -87,5 +104,10 @@ def _darken(drill: DrillContext) -> DrillResult:
             with zones.darkness(drill, planes.etcd.states[-1].leader_name) as outage:
                 lasted = await_quiet(lambda: {"failing_s": requests}, since=outage.began_at)
                 figures = {"failed": len(requests.failed), **lasted}
+                periods = Counter(
+                    (one.sent_at - outage.began_at) // _PERIOD for one in requests.failed
+                )
+                counts = [periods[one] for one in range(max(periods, default=0) + 1)]
+                drill.timeline.note(f"failed requests in each {_PERIOD.seconds} s: {counts}")
         drill.until(planes.judge_whole, within_s=90, every_s=3)
     return DrillResult(outage.zone, (), {**figures})

@@ -46,10 +46,8 @@ ON_PAGE_OF_FIGURES = [
             ("only observes", "terminated-requests-alone"),
         )
     ),
-    "all workers | <outages/zone-returns/workers_complete_s> s |",
-    "failed requests | <outages/zone-returns/requests_failed>"
-    " | <outages/zone-dark-alone/requests_failed> |",
-    "serve again <outages/zone-returns/spread_again_s> s",
+    "all workers after <outages/zone-returns/workers_complete_s> s",
+    "served again <outages/zone-returns/spread_again_s> s",
     "| with Regrow | <volume/with_regrow/dead_to_attached_elsewhere_s> |",
     "by hand | <volume/alone/node_deleted_first/dead_to_attached_elsewhere_s> |",
     "deletes the Node | <volume/alone/left_to_kubernetes/dead_to_attached_elsewhere_s> |",
