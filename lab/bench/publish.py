@@ -100,12 +100,13 @@ def _requests(outages: Figures) -> _Table:
 
 
 def _zone_requests(figures: Figures) -> list[str]:
+    if not (runs := figures.get("runs")):
+        return []
     rows = [["", REGROW, _ALONE], ["---"] * 3]
     for name, title in (("failed", "failed requests"), ("failing_s", "seconds until the last one")):
-        if runs := figures.get("runs"):
-            both = ([run[key] for run in runs] for key in (name, f"{name}_alone"))
-            rows.append([title, *(_cell(_spread(values), "") for values in both)])
-    return [f"| {' | '.join(row)} |" for row in rows]
+        both = ([run[key] for run in runs] for key in (name, f"{name}_alone"))
+        rows.append([title, *(_cell(_spread(values), "") for values in both)])
+    return _lines(rows)
 
 
 def _spread(values: list[float]) -> Figures:
@@ -141,7 +142,7 @@ def _restores(figures: Figures) -> list[str]:
             [title, *("" if one is None else _cell({"median": one}, unit) for one in values)]
         )
     rows.append(["runs", *(str(len(figures[size]["runs"])) for size in sizes)])
-    return [f"| {' | '.join(row)} |" for row in rows] if sizes else []
+    return _lines(rows) if sizes else []
 
 
 def _scale(scenes: Figures) -> list[str]:
@@ -151,6 +152,10 @@ def _scale(scenes: Figures) -> list[str]:
             found = [scenes[name][str(size)] for size in SIZES]
             times = [str(one["seconds"]) for one in found]
             rows.append([scene.what, *times, f"{100 * found[-1]['of_timeout']:.0f} %"])
+    return _lines(rows)
+
+
+def _lines(rows: list[list[str]]) -> list[str]:
     return [f"| {' | '.join(row)} |" for row in rows]
 
 
