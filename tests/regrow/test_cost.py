@@ -81,8 +81,8 @@ def test_each_part_has_the_price_of_its_region(pricing):
         "109.50 3 NAT gateways",
         "21.90 their 3 public addresses",
         "1.00 the KMS key for backups",
-        "20.75 Regrow: functions, alarms and metrics, estimated for us-east-1",
-        "698.75 total",
+        "22.17 Regrow: functions, alarms and metrics, estimated for us-east-1",
+        "700.17 total",
     ]
     assert all("/us-east-1/pricing/" in request.authorization for request in pricing.requests)
 

@@ -32,7 +32,7 @@ class Item:
 
 def regrow_usd(*, machines: int, groups: int) -> float:
     """Return what the functions, alarms and agents cost. docs/calls.md has the method."""
-    return 10.93 + 3.10 * groups + 0.0864 * machines
+    return 12.35 + 3.10 * groups + 0.0864 * machines
 
 
 def monthly_cost(spec: ClusterSpec, listed: PriceList, checked: Checked | None = None) -> str:
