@@ -17,20 +17,20 @@ from functions.reconcile.ports import Ports
 from functions.settings import Settings
 
 
-def register_source(
-    machine: InstanceId, groups: Iterable[Group], ports: Ports, *, alone: bool
+def register_for_restore(
+    machines: set[InstanceId], groups: Iterable[Group], ports: Ports, *, alone: bool
 ) -> None:
-    """Register the machine on which etcd is restored, or may be.
+    """Register the machines on which etcd is restored, or may be.
 
-    `alone` sends all requests to it, because with no healthy target they would go to any target.
+    `alone` deregisters all others, because with no healthy target, requests go to any target.
     """
     for target_group in {group.api_target_group for group in groups if group.api_target_group}:
         targets = read_or_unknown(partial(ports.load_balancing.health, target_group))
         states = {} if isinstance(targets, Unknown) else targets
         registered = {target for target, state in states.items() if state != "draining"}
-        if machine not in registered:
+        for machine in sorted(machines - registered):
             _change_targets("register", machine, target_group, ports)
-        for other in sorted(registered - {machine}) if alone else ():
+        for other in sorted(registered - machines) if alone else ():
             _change_targets("deregister", other, target_group, ports)
 
 

@@ -110,3 +110,25 @@ def test_replacements_are_registered_early_only_if_regrow_will_restore(settings,
     cluster.run(1.8 * MINUTE)
     assert cluster.stage in (None, Stage.WAITING)
     assert len(cluster.done("register")) == count
+
+
+def test_a_replacement_that_begins_to_run_during_a_pass_is_registered_in_that_pass():
+    cluster = Cluster.of(3, SNAPSHOT)
+    world = cluster.world
+    cluster.lose(FIRST, SECOND, THIRD)
+    cluster.run_until(lambda: cluster.done("register"))
+    late, never, _ = cluster.done("register")
+    running = world.instances[late]
+    world.targets.clear()
+    world.effects.clear()
+    for one in (late, never):
+        world.instances[one] = replace(world.instances[one], state=InstanceState.PENDING)
+
+    def begin_to_run(call):
+        if call.method == "inspect":
+            world.instances[late] = running
+
+    world.before = begin_to_run
+    one_pass(world, ReconcileRequest(ALL_CONTROL_PLANES, "an event"), SNAPSHOT)
+    assert late in cluster.done("register")
+    assert never not in cluster.done("register")

@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import timedelta
 from functools import partial
 
-from functions.control_planes.api_targets import register_source
+from functions.control_planes.api_targets import register_for_restore
 from functions.control_planes.control_plane_alerts import alert_quorum_lost
 from functions.control_planes.observe_etcd import ControlPlaneProbe
 from functions.control_planes.restore.observe_restore import LOST_SINCE, evidence_of
@@ -204,13 +204,19 @@ def _register_replacements(evidence: Evidence, restorer: Restorer) -> None:
 
     The start of its API server deregisters the others.
     """
-    policy = restorer.settings.policy
+    ports, policy = restorer.ports, restorer.settings.policy
     will_restore = policy.restore is RestoreMode.SNAPSHOT and not evidence.pause
-    if will_restore and evidence.is_initialised and _are_all_gone(evidence):
+    if not (will_restore and evidence.is_initialised and _are_all_gone(evidence)):
+        return
+    running = {one.id for one in evidence.machines if one.is_in(InstanceState.RUNNING)}
+    if pending := [one.id for one in evidence.machines if one.is_in(InstanceState.PENDING)]:
+        # Booting machines answer late, so the evidence is seconds old.
+        listed = read_or_unknown(partial(ports.ec2.listed, pending))
+        if not isinstance(listed, Unknown):
+            running |= {one.id for one in listed if one.state is InstanceState.RUNNING}
+    if running:
         healed = [group for group in evidence.groups if policy.heals(group, evidence.groups)]
-        for machine in evidence.machines:
-            if machine.is_in(InstanceState.RUNNING):
-                register_source(machine.id, healed, restorer.ports, alone=False)
+        register_for_restore(running, healed, ports, alone=False)
 
 
 def _close_with_quorum(restorer: Restorer) -> None:

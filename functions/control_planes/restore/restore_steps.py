@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from functools import partial
 
-from functions.control_planes.api_targets import register_source
+from functions.control_planes.api_targets import register_for_restore
 from functions.control_planes.restore.observe_restore import (
     LOST_SINCE,
     first_control_plane,
@@ -170,12 +170,12 @@ class Restorer:
         if source and source.snapshot and send.action is Action.RESTORE_SNAPSHOT:
             snapshot = source.snapshot
             # A load balancer needs 90 s or more to use a new target. The restore runs meanwhile.
-            register_source(source.machine, self.groups, self.ports, alone=False)
+            register_for_restore({source.machine}, self.groups, self.ports, alone=False)
             self.ports.backups.grant(snapshot, source.machine, authorities=source.is_new_machine)
             self._revoke_if_overtaken(restore)
             run = partial(run, bucket=self.settings.snapshot_bucket, key=snapshot.key)
         if source and send.action is Action.START:
-            register_source(source.machine, self.groups, self.ports, alone=True)
+            register_for_restore({source.machine}, self.groups, self.ports, alone=True)
 
         def answered(machine: ControlPlane) -> ControlPlane:
             if machine.id not in send.machines:
