@@ -6,7 +6,7 @@ import pytest
 
 from functions.domain.requests import ALL_CONTROL_PLANES, ReconcileRequest
 from functions.domain.resources import InstanceState
-from functions.domain.restore import Stage
+from functions.domain.restore import Obstacle, Stage
 from functions.errors import RetryableError
 from tests.faults.control_planes import FIRST, SECOND, THIRD, a_plane, member_of
 from tests.faults.driving import one_pass
@@ -132,3 +132,14 @@ def test_a_replacement_that_begins_to_run_during_a_pass_is_registered_in_that_pa
     one_pass(world, ReconcileRequest(ALL_CONTROL_PLANES, "an event"), SNAPSHOT)
     assert late in cluster.done("register")
     assert never not in cluster.done("register")
+
+
+def test_no_replacement_is_registered_without_a_snapshot():
+    cluster = Cluster.of(3, SNAPSHOT)
+    cluster.world.snapshots.clear()
+    cluster.world.disks.bucket.clear()
+    cluster.world.lasting_snapshot = None
+    cluster.lose(FIRST, SECOND, THIRD)
+    cluster.run(5 * MINUTE)
+    assert cluster.obstacle is Obstacle.NO_SNAPSHOT
+    assert cluster.done("register") == []

@@ -37,6 +37,7 @@ from functions.reconcile.steps.cases import report_termination
 _API_ANSWERS_WITHIN_S = 1.0
 # After this time in one stage, a pass every few seconds is no longer worth its commands.
 _QUICK_FOR = timedelta(minutes=3)
+_OF_BOOTING_MACHINES = (Obstacle.UNKNOWN, Obstacle.SILENT, Obstacle.NO_HOST)
 
 
 def continue_restore(restorer: Restorer) -> PassResult:
@@ -63,10 +64,11 @@ def recover_if_lost(probe: ControlPlaneProbe, restorer: Restorer) -> PassResult 
         _resume_launches(evidence, restorer)
         _abandon_dead_launches(evidence, restorer)
         _report_terminations(evidence, restorer)
-        _register_replacements(evidence, restorer)
         request = ports.store.restore_request()
         evidence = replace(evidence, at=restorer.clock())
         decision = next_record(evidence, request, settings.policy, settings.snapshot_every)
+        if isinstance(decision, Restore) or decision.obstacle in _OF_BOOTING_MACHINES:
+            _register_replacements(evidence, restorer)
     if isinstance(decision, Restore):
         decision = restorer.save(decision)
     alert_quorum_lost(probe.etcd, evidence, decision, ports, settings, now=restorer.clock())
@@ -91,7 +93,7 @@ def _may_begin_soon(
         return False
     return (
         policy.restore_wait < AUTOMATIC_WAIT
-        and decision.obstacle in (Obstacle.UNKNOWN, Obstacle.SILENT, Obstacle.NO_HOST)
+        and decision.obstacle in _OF_BOOTING_MACHINES
         and evidence.at - evidence.lost_since < REPLACED_WITHIN
     )
 
