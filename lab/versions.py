@@ -13,7 +13,7 @@ from lab.paths import WorldError
 
 VARIABLE = "KUBERNETES"
 ETCD_VARIABLE = "ETCD"
-ETCD = {"3.6": "3.6.8", "3.7": "3.7.4"}
+ETCD = {"3.6": "3.6.8", "3.7": "3.7.0"}
 """The full version of each etcd that is compiled here, by its minor version."""
 OLD_ETCD = "3.5"
 """The etcd of kubeadm up to 1.33. It runs only in the etcd pods of a cluster by plain kubeadm."""

@@ -37,7 +37,7 @@ from lab.progress import Progress
 from lab.versions import UPGRADED_TO, Kubernetes
 
 SOURCES = Path(__file__).parents[1] / "programs"
-CONTAINERD_VERSION = "v2.2.9"
+CONTAINERD_VERSION = "v2.3.5"
 ATTACHER_VERSION = "v4.13.0"
 
 _CONTAINERD = "github.com/containerd/containerd/v2"

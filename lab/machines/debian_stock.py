@@ -104,7 +104,7 @@ def _packages(programs: Path, version: str) -> Iterator[stock.Package]:
     runtime = into("usr/bin", "containerd", "containerd-shim-runc-v2", "ctr", "runc")
     runtime["DEBIAN/postinst"] = "systemctl enable --now containerd"
     plugins = into("opt/cni/bin", "bridge", "host-local", "loopback", "portmap")
-    yield "containerd.io", "2.2.9-1", runtime | unit("containerd")
+    yield "containerd.io", "2.3.5-1", runtime | unit("containerd")
     yield "kubelet", version, into("usr/bin", "kubelet") | unit("kubelet") | plugins
     yield "kubeadm", version, into("usr/bin", "kubeadm")
     yield "kubectl", version, into("usr/bin", "kubectl")

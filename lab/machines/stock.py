@@ -148,7 +148,7 @@ def _packages() -> Iterator[Package]:
         "usr/bin/containerd": _CONTAINERD,
         "usr/bin/ctr": f"[ ! -e {_PULLED} ] || cat {_PULLED}",
     }
-    yield "containerd.io", "2.2.9-1", runtime
+    yield "containerd.io", "2.3.5-1", runtime
     yield (
         "cri-tools",
         "1.34.0-1.1",
