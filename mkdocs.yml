@@ -53,6 +53,7 @@ nav:
       - docs/connecting.md
       - docs/workloads.md
       - docs/images.md
+      - docs/evidence.md
   - Reference:
       - CHANGELOG.md
       - docs/settings.md

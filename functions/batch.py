@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Sequence
 from concurrent.futures import Executor, Future, wait
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import partial
 from threading import Lock
 
@@ -39,6 +39,7 @@ Pass = Callable[[ReconcileRequest, Ports, Settings, Clock], object]
 Task = Callable[[], "Task | None"]
 
 _CHECK_EVERY_S = 1.0
+_LEAST_EVIDENCE_WAIT = timedelta(seconds=0.2)
 # Evictions wait for at most so many checks until the other machines are cordoned.
 _CHECKS_FOR_CORDONS = 3
 
@@ -126,6 +127,7 @@ class _Workers:
         self._settings = settings
         self._clock = clock
         self._repairing = Lock()
+        self._evidence_until: datetime | None = None
 
     def begin(self, requests: Sequence[ReconcileRequest]) -> Task | None:
         """Run the passes of one machine, or return what must wait for the others' cordons."""
@@ -152,7 +154,12 @@ class _Workers:
     def _repair(self, requests: Sequence[ReconcileRequest]) -> None:
         """Decide again, one machine after another, because the limits count the others' repairs."""
         with self._repairing:
-            _run_each(run_pass, requests, self._ports, self._settings, self._clock)
+            # They share one wait for their evidence, so that the last one is not delayed by all.
+            now = self._clock()
+            self._evidence_until = self._evidence_until or now + self._settings.evidence_wait
+            left = max(self._evidence_until - now, _LEAST_EVIDENCE_WAIT)
+            settings = replace(self._settings, evidence_wait=left)
+            _run_each(run_pass, requests, self._ports, settings, self._clock)
 
 
 class _Tasks:

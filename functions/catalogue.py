@@ -68,6 +68,7 @@ SETTINGS = (
     _setting("DRAIN_STUCK_S", "", "the longest wait for a pod after its grace period"),
     _setting("REBALANCE", "cordon", "after a rebalance recommendation: ignore, cordon or drain"),
     _setting("MARK_PODS", "no", "yes marks the pods of a silent host as not Ready within seconds"),
+    _setting("SAVE_JOURNALS", "no", "yes saves a machine's journals before a repair, as evidence"),
     _setting("MOVE_PODS", "yes", "whether Regrow moves stateless pods off silent hosts"),
     _setting("IMPAIRED_AFTER_S", "120", "the wait before repair, if EC2's status checks fail too"),
     _setting("SILENT_AFTER_S", "180", "the wait before repair, if a kubelet is silent"),

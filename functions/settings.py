@@ -39,6 +39,7 @@ OLDER_NAMES = {
 """Both names of each pair work. If both are set, their values must agree."""
 
 FREQUENT_SNAPSHOTS = "REGROW_FREQUENT_SNAPSHOT_S"
+SAVE_JOURNALS = "REGROW_SAVE_JOURNALS"
 
 _LABEL = "[A-Za-z0-9](?:[-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?"
 _DOMAIN = r"[a-z0-9](?:[-a-z0-9]*[a-z0-9])?(?:\.[a-z0-9](?:[-a-z0-9]*[a-z0-9])?)*"
@@ -95,6 +96,7 @@ class Settings:
     - `authorities_key`: the KMS key for the saved certificate authorities. Without it, none are
       saved.
     - `broken_wait`: the chosen value for `Policy.replaces_broken_after`, also if that is off.
+    - `evidence_wait`: how long a repair waits for the evidence of its machine.
     - `custom_limits`: the limits of machines that the operator has changed. Only CloudWatch alarms
       use the changed values, because Nodes report by the default ones.
     - `api_server`, `api_ca`: set if Regrow did not create the cluster. The functions then renew
@@ -120,6 +122,8 @@ class Settings:
     authorities_key: str = ""
     broken_wait: timedelta = timedelta(minutes=15)
     alert_level: AlertLevel = AlertLevel.TROUBLE
+    saves_journals: bool = False
+    evidence_wait: timedelta = timedelta(seconds=4)
     custom_limits: frozenset[str] = frozenset()
     version: str = ""
     policy: Policy = field(default_factory=Policy)
@@ -256,6 +260,7 @@ class Settings:
             alert_level=reader.either(
                 "REGROW_ALERT_LEVEL", lambda name: reader.choice(name, AlertLevel.TROUBLE)
             ),
+            saves_journals=_saves_journals(reader),
             issuer_bucket=reader.deployed("REGROW_ISSUER_BUCKET"),
             custom_limits=reader.words("REGROW_LIMITS_CHANGED"),
             policy=Policy(
@@ -292,9 +297,21 @@ class Settings:
 
 def _frequent_snapshot_every(reader: _Reader) -> timedelta | None:
     every_s = reader.optional_number(FREQUENT_SNAPSHOTS, 60, 1800)
-    if every_s and reader.environment.get("REGROW_API_SERVER", "").strip():
-        reader.errors.append(f"{FREQUENT_SNAPSHOTS} works only in a cluster from `regrow create`")
+    if every_s:
+        _require_created_cluster(FREQUENT_SNAPSHOTS, reader)
     return timedelta(seconds=every_s) if every_s else None
+
+
+def _saves_journals(reader: _Reader) -> bool:
+    is_on = reader.choice(SAVE_JOURNALS, _Switch.NO) is _Switch.YES
+    if is_on:
+        _require_created_cluster(SAVE_JOURNALS, reader)
+    return is_on
+
+
+def _require_created_cluster(name: str, reader: _Reader) -> None:
+    if reader.environment.get("REGROW_API_SERVER", "").strip():
+        reader.errors.append(f"{name} works only in a cluster from `regrow create`")
 
 
 def _repair_policy(reader: _Reader) -> RepairPolicy:

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property
+from threading import Lock
 from typing import Any
 
 import click
@@ -28,15 +29,21 @@ _OTHER_LOGINS = (
     "AWS_SECRET_ACCESS_KEY",
     "AWS_SESSION_TOKEN",
 )
+# Threads may share a client of boto3, but must not make clients from one session at once.
+_MAKING_A_CLIENT = Lock()
 _HOW_TO_READ = "`regrow status --context NAME` reads a cluster without an installation."
 
 
 @dataclass(frozen=True)
 class Account:
-    """The AWS account and region of a command. Empty names leave the choice to boto3."""
+    """The AWS account and region of a command. Empty names leave the choice to boto3.
+
+    With `login`, it uses the session of that account, so that a profile asks for its MFA code once.
+    """
 
     region: str | None = None
     profile: str | None = None
+    login: Account | None = None
 
     def client(self, service: str, *, attempts: int = 2) -> Any:
         """Return a boto3 client with timeouts. `attempts` counts the first call too."""
@@ -46,13 +53,20 @@ class Account:
             connect_timeout=5,
             read_timeout=_LONGEST_ANSWER_S,
             retries={"mode": "standard", "total_max_attempts": attempts},
+            max_pool_connections=50,
         )
-        return self.session.client(service, config=config)
+        with _MAKING_A_CLIENT:
+            return self.session.client(service, region_name=self.region, config=config)
+
+    @cached_property
+    def reader(self) -> Any:
+        """One client of Lambda for all reads. Python ignores Ctrl-C while it cleans one up."""
+        return self.client("lambda")
 
     @property
     def region_name(self) -> str:
         """Return the region that boto3 has chosen, where the command names none."""
-        return str(self.client("lambda").meta.region_name)
+        return str(self.reader.meta.region_name)
 
     def identify(self) -> str:
         """Return the account's id for a plan, with the profile that leads to it."""
@@ -85,6 +99,8 @@ class Account:
         """One session for all clients, so that a role is assumed only once."""
         import boto3
 
+        if self.login:
+            return self.login.session
         return boto3.Session(region_name=self.region, profile_name=self.profile)
 
     def regional_session(self) -> Any:
@@ -119,10 +135,11 @@ class Installation:
     version: str | None = None
     topic_arn: str | None = None
 
-    @cached_property
-    def _reader(self) -> Any:
-        """One client for all reads. Python ignores Ctrl-C while it cleans up a discarded client."""
-        return self.account.client("lambda")
+    @property
+    def incompleteness(self) -> dict[str, str]:
+        """The field `incomplete` of an overview. A removal deletes the function `drill` first."""
+        is_incomplete = "drill" not in self.functions
+        return {"incomplete": "some of Regrow's functions are missing"} if is_incomplete else {}
 
     def read(self, request: dict[str, Any]) -> dict[str, Any]:
         """Send a request that only reads, if possible to the function that can change nothing.
@@ -166,7 +183,7 @@ class Installation:
         """
         function = names.function(self.cluster, name)
         with aws_errors():
-            client = self.account.client("lambda", attempts=1) if only_once else self._reader
+            client = self.account.client("lambda", attempts=1) if only_once else self.account.reader
             payload = json.dumps(request).encode()
             response = client.invoke(FunctionName=function, Payload=payload)
             body = response["Payload"].read()
@@ -240,7 +257,7 @@ def installed_clusters(account: Account) -> dict[str, Installation]:
     `regrow-prod-drill` shows that Regrow is installed for `prod`.
     """
     with aws_errors():
-        paginator = account.client("lambda").get_paginator("list_functions")
+        paginator = account.reader.get_paginator("list_functions")
         pages = paginator.paginate()
         functions = [function for page in pages for function in page["Functions"]]
     names_by_cluster: defaultdict[str, set[str]] = defaultdict(set)

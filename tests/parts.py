@@ -88,6 +88,7 @@ PAGES_OF_DRILLS = {
     "drill-by-hand": "docs/runbooks/etcd.md",
     "drill-own-no-survivor": "docs/runbooks/etcd.md",
     "drill-recipes": "docs/workloads.md",
+    "drill-real-boot": "docs/images.md",
 }
 
 

@@ -8,6 +8,7 @@ The functions `drill` and `read` get these requests. They are the same in AWS an
 {"do": "replace", "machine": "i-0…"}               drain a machine, and have its group replace it
 {"do": "report"} or {"do": "report", "machine": …} open cases, or what happened to one machine
 {"do": "report", "incidents": true}                also recent incidents, with cause and result
+{"do": "report", "machine": …, "evidence": true}   also what was saved when the machine failed
 {"do": "explain", "machine": "i-0…"}               facts, verdict, plan and refusal, without acting
 {"do": "explain"}                                  a summary of each machine, and the whole cluster
 {"do": "dead-letters"}                             messages that failed, and why
@@ -57,7 +58,9 @@ from functions.admin.restoring import (
     restore_progress,
     stop_restore,
 )
+from functions.admin.shown import to_json_data
 from functions.admin.terminating import replace_machine, start_drill
+from functions.admin.versions_report import versions_report
 from functions.domain.facts import Absent, Pause, Unknown, read_or_unknown
 from functions.domain.join_records import Invitation, launch_key
 from functions.domain.pause_settings import LONGEST_PAUSE, pauses_from_tags
@@ -86,7 +89,7 @@ _Verb = Literal[
 _FIELDS: Mapping[_Verb, set[str]] = {
     "drill": {"dry_run", "machine"},
     "replace": {"dry_run", "machine"},
-    "report": {"machine", "incidents"},
+    "report": {"machine", "incidents", "evidence"},
     "explain": {"machine"},
     "dead-letters": set(),
     "put-back": set(),
@@ -143,7 +146,11 @@ def handle(
             return replace_machine(_required(machine), admin, settings, dry_run=dry_run, now=now)
         case "report":
             listed = _flag(request, "incidents")
-            return _report(machine, admin, settings.cluster, now, with_incidents=listed)
+            report = _report(machine, admin, settings.cluster, now, with_incidents=listed)
+            if _flag(request, "evidence"):
+                saved = admin.table.evidence(_required(machine), now=now)
+                report["evidence"] = [to_json_data(one) for one in saved]
+            return report
         case "explain":
             return _explain(machine, admin, settings, now)
         case "dead-letters":
@@ -251,6 +258,7 @@ def _explain(
     )
     groups = overview.cluster.groups
     return report | {
+        **versions_report(overview.cluster, admin.ports, settings, now=now),
         "readiness": readiness_in_overview(groups, admin.ports, settings, now=now),
         "slow_health_checks": slow_health_checks(groups, admin.ports),
         "size_warnings": size_warnings(len(overview.cluster.joined_zones)),

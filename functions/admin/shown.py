@@ -27,6 +27,7 @@ from functions.domain.facts import (
     Unknown,
 )
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
+from functions.domain.machine_evidence import MachineEvidence
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
 from functions.domain.repair_policy import FailedStatusCheck, RepairAttempt, RepairRecord
@@ -60,6 +61,7 @@ FACTS: Mapping[type, str] = {
         "ipv6_addresses public_address private_dns_name public_dns_name profile vpc subnet "
         "metadata_tokens metadata_hops instance_type"
     ),
+    MachineEvidence: "at occasion cause cause_in parts unread journals",
     Observation: "instance group verdict reason steps since until",
     Absent: "",
     Unknown: "reason",

@@ -16,7 +16,7 @@ from botocore.utils import parse_timestamp
 _SMALL_MODELS = Path(__file__).with_name("small_models")
 _USED_STRUCTURES = frozenset({
     "IamInstanceProfile", "Ipv6Addresses", "MetadataOptions", "NetworkInterfaces", "Placement",
-    "PrivateIpAddresses", "State", "Tags",
+    "PrivateIpAddresses", "State", "StateReason", "Tags",
 })  # fmt: skip
 
 

@@ -12,6 +12,7 @@ from datetime import datetime
 from typing import Any
 
 from functions.domain.etcd import Etcd, EtcdMember, Snapshot, Versions
+from functions.domain.known_lines import CAUSES
 from functions.domain.membership import Member
 from functions.domain.printable import printable
 from functions.domain.rehearsal import RehearsalReport, Result
@@ -360,3 +361,9 @@ def _flag(answer: Answer, name: str) -> bool:
     if not isinstance(value, bool):
         raise ValueError(f"its {name} is neither true nor false")
     return value
+
+
+def read_cause(answer: Answer) -> str:
+    """Return nothing for a name that is not in the list, so that no text of the machine passes."""
+    cause = answer.get("cause")
+    return cause if isinstance(cause, str) and cause in CAUSES else ""

@@ -228,6 +228,13 @@ class Ec2Client:
         images = answer["Images"]
         return read_tags(images[0]) if images else Absent()
 
+    def image_dates(self, images: Sequence[str]) -> Mapping[str, datetime]:
+        """Return when each of the first _MOST_VALUES images was made, if EC2 still has it."""
+        filters = [{"Name": "image-id", "Values": list(images[:_MOST_VALUES])}]
+        with translate_errors("EC2", "DescribeImages"):
+            found = self._client.describe_images(Filters=filters, IncludeDeprecated=True)["Images"]
+        return {one["ImageId"]: datetime.fromisoformat(one["CreationDate"]) for one in found}
+
     def terminate_without_shutdown(self, instance: InstanceId) -> None:
         """Terminate the instance without a shutdown of its system."""
         with translate_errors("EC2", "TerminateInstances"):
@@ -315,6 +322,7 @@ def _instance(raw: dict[str, Any]) -> Instance:
         zone=placement.get("AvailabilityZone", ""),
         image=raw.get("ImageId", ""),
         instance_type=raw.get("InstanceType", ""),
+        state_reason=raw.get("StateReason", {}).get("Message", ""),
         private_addresses=tuple(
             address["PrivateIpAddress"]
             for interface in interfaces

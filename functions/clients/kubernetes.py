@@ -57,6 +57,7 @@ from functions.reconcile.ports import BlockedPod
 # A Node has about 15 KB, so a page of Nodes has fewer items.
 _NODES_A_PAGE = 100
 _MAX_PENDING = 500
+_MOST_EVENTS = 500
 # Kubernetes accepts grace periods that are too long for a timedelta. No drain lasts a week.
 _LONGEST_GRACE_S = 7 * 86_400
 _NODE_LEASES = "kube-node-lease"
@@ -369,6 +370,17 @@ class KubernetesClient:
             self._api, tuple(pods), lambda: evictions.RateLimit(within_s), grace_s=grace_s
         )
 
+    def node_events(self, node_name: str) -> list[str]:
+        """Return a line for each Event about the Node, oldest first."""
+        events = self._api.list(
+            "list Events",
+            "EventsV1Api",
+            "list_namespaced_event",
+            namespace="default",
+            field_selector=f"regarding.kind=Node,regarding.name={node_name}",
+        )
+        return sorted(map(_event_line, islice(events, _MOST_EVENTS)))
+
     def create_event(self, node: Node, event: NodeEvent, *, at: datetime) -> None:
         """Create an Event about the Node, in the namespace that has all Events about Nodes."""
         note_bytes = event.note.encode()[:_LONGEST_NOTE]
@@ -558,3 +570,10 @@ def _pod(raw: dict[str, Any]) -> Pod:
 
 def _ready(raw: dict[str, Any]) -> bool:
     return pod_readiness.condition(raw, "Ready").get("status") == "True"
+
+
+def _event_line(raw: dict[str, Any]) -> str:
+    """The kubelet still writes the deprecated times."""
+    last_seen = (raw.get("series") or {}).get("lastObservedTime")
+    at = last_seen or raw.get("deprecatedLastTimestamp") or raw.get("eventTime") or ""
+    return f"{at[:19].replace('T', ' ')} {raw.get('type')} {raw.get('reason')}: {raw.get('note')}"

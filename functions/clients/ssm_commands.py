@@ -24,6 +24,7 @@ from functions.clients.command_answers import (
     LONGEST_REASON,
     Answer,
     read_authorities,
+    read_cause,
     read_deletion,
     read_error,
     read_etcd,
@@ -59,6 +60,7 @@ WITHIN_S = {
     "restart-runtime": 12.0,
     "back-up-authorities": 6.0,
     "inspect": 6.0,
+    "save-journals": 4.0,
     **dict.fromkeys((*_UPKEEP, *_REHEARSAL), 6.0),
     # These go on in a unit of their own. A later pass asks for their result.
     **{action.value: 8.0 for action in Action},
@@ -71,6 +73,7 @@ _DOCUMENTS = {
     "members": "etcd-members",
     "inspect": "inspect",
     "programs": "programs",
+    "save-journals": "journals",
     **dict.fromkeys(_UPKEEP, "upkeep"),
     "restart-kubelet": "machine",
     "restart-runtime": "machine",
@@ -152,6 +155,12 @@ class SsmCommandsClient:
                 return ()
         half = min(len(instances) // 2, _MOST_INSTANCES)
         return self.restart_kubelets(instances[:half]) + self.restart_kubelets(instances[half:])
+
+    def journals_key(self, instance: InstanceId, name: str) -> str:
+        return f"journals/{self._instances_arn}{instance}/{name}"
+
+    def save_journals(self, instance: InstanceId, bucket: str, key: str) -> str:
+        return self._run(read_cause, instance, "save-journals", bucket, key)
 
     def deliver_programs(self, instance: InstanceId) -> None:
         """Send the command without waiting."""

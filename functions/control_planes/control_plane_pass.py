@@ -85,7 +85,7 @@ from functions.reconcile.decision import Decision, apply_guards, is_outdated_fai
 from functions.reconcile.execute import PassResult, execute
 from functions.reconcile.instance_pass import carry_out, retry
 from functions.reconcile.observe import read_facts
-from functions.reconcile.pass_record import record_pass
+from functions.reconcile.pass_record import record_death, record_pass
 from functions.reconcile.plan import (
     IMMEDIATELY,
     SOON,
@@ -246,6 +246,7 @@ def _run_in_order(
             ports,
             now=clock(),
         )
+        record_death(decision, outcome, ports, settings, now=clock())
         was_refused = outcome.refused or decision.refusal is not None
         yield replace(outcome, refused=was_refused)
         if outcome.failed:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from enum import Enum
 
@@ -100,6 +100,9 @@ class AlertMessage:
     def alert(self) -> str:
         """Return the alert's name, such as `stuck` for the key `stuck#GROUP#STATE`."""
         return self.key.partition("#")[0]
+
+    def followed_by(self, lines: str) -> AlertMessage:
+        return replace(self, text=f"{self.text}\n{lines}") if lines else self
 
 
 @dataclass(frozen=True)

@@ -175,6 +175,8 @@ class Instance:
     # EC2's setting HttpPutResponseHopLimit. With 1, answers do not reach pods, which need 2 hops.
     metadata_hops: int = 1
     instance_type: str = ""
+    # Why it has stopped or ended, such as "Server.SpotInstanceTermination: …".
+    state_reason: str = ""
 
     @property
     def is_metal(self) -> bool:

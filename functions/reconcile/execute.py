@@ -258,9 +258,9 @@ def _run_step(
         case RestartService():
             repair.restart(step, ports, at=at)
         case RebootInstance():
-            repair.reboot(step, ports, at=at, max_in_flight=settings.max_in_flight)
+            repair.reboot(step, facts, ports, settings, at=at)
         case ReplaceInstance():
-            return repair.replace(step, ports, at=at, max_in_flight=settings.max_in_flight)
+            return repair.replace(step, facts, ports, settings, at=at)
         case AlertUnrepairable():
             return repair.alert_unrepairable(step, ports, at=at)
         case Requeue():

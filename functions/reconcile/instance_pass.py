@@ -15,7 +15,7 @@ from functions.domain.resources import Node
 from functions.reconcile.decision import Decision, decide
 from functions.reconcile.execute import PassResult, execute
 from functions.reconcile.last_pods import is_worth_staying, stay_for_last_pods
-from functions.reconcile.pass_record import record_pass
+from functions.reconcile.pass_record import record_death, record_pass
 from functions.reconcile.plan import IMMEDIATELY, SOON, CloseCase, Plan
 from functions.reconcile.planner import plan_heartbeats
 from functions.reconcile.plans.drain import is_drain_young
@@ -77,6 +77,7 @@ def finish_pass(
         _requeue(request, decision, outcome, ports, now=clock())
     _wake_renewal(decision, outcome, ports)
     record_pass(request, decision, outcome, ports, now=clock())
+    record_death(decision, outcome, ports, settings, now=clock())
     if stays:
         stay_for_last_pods(decision, ports, settings, clock)
 

@@ -9,6 +9,7 @@ from datetime import datetime, timedelta
 from functions.domain import alert_texts
 from functions.domain.assess import VerdictKind
 from functions.domain.facts import Unknown
+from functions.domain.machine_evidence import Occasion
 from functions.domain.pause_settings import (
     ANNOTATION_PAUSE_KEPT,
     annotation_pause_key,
@@ -27,8 +28,10 @@ from functions.reconcile.notify import (
     notify_or_raise,
 )
 from functions.reconcile.observing import is_trouble, record_observation
-from functions.reconcile.plan import STEP_WORDS
+from functions.reconcile.plan import STEP_WORDS, TaintOutOfService
 from functions.reconcile.ports import Ports
+from functions.reconcile.steps.evidence import EvidenceSaver
+from functions.settings import Settings
 
 _WAIT_WRITTEN_EVERY = timedelta(hours=1)
 
@@ -69,6 +72,21 @@ def record_pass(
     except (RetryableError, ConfigurationError) as error:
         ports.log.info("record_failed", machine=request.instance, reason=str(error))
     _create_node_events(decision, outcome, ports, refused=refusal_reported, now=now)
+
+
+def record_death(
+    decision: Decision, outcome: PassResult, ports: Ports, settings: Settings, *, now: datetime
+) -> None:
+    """Save the evidence after the pass that has tainted the Node, so that no pod waits for it.
+
+    A machine that its group has ended after a drain has not failed.
+    """
+    facts, member = decision.facts, decision.verdict.member
+    was_planned = facts.draining_since is not None and not (member and member.in_service)
+    if not was_planned and any(
+        isinstance(one.step, TaintOutOfService) for one in outcome.completed
+    ):
+        EvidenceSaver(Occasion.DEATH, facts, ports, settings, at=now).finish()
 
 
 def _create_node_events(

@@ -39,6 +39,7 @@ from functions.domain.facts import Absent, Case, FailedLaunch, InstanceRecord, P
 from functions.domain.join_records import Admission, Invitation, JoinRecord
 from functions.domain.leases import Lease, LeaseReading
 from functions.domain.lifecycle_hooks import LifecycleHook
+from functions.domain.machine_evidence import MachineEvidence
 from functions.domain.membership import Membership
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
@@ -141,6 +142,9 @@ class Ec2(Protocol):
 
     def image_tags(self, image: str) -> dict[str, str] | Absent:
         """Return the tags of an image, or Absent if EC2 does not have the image."""
+
+    def image_dates(self, images: Sequence[str]) -> Mapping[str, datetime]:
+        """Return when each image was made, if EC2 still has it. `images` must not be empty."""
 
 
 class LaunchTemplates(Protocol):
@@ -313,6 +317,9 @@ class Kubernetes(Protocol):
 
     def pods_in(self, namespace: str) -> tuple[Pod, ...]: ...
 
+    def node_events(self, node_name: str) -> list[str]:
+        """Return a line for each Event about the Node, oldest first."""
+
     def exhausted_budgets(self) -> Mapping[str, frozenset[str]]:
         """Return each disruption budget that allows no eviction, with the Nodes of its pods."""
 
@@ -427,6 +434,12 @@ class Commands(Protocol):
 
     def restart_kubelets(self, on: Sequence[InstanceId]) -> tuple[InstanceId, ...]:
         """Send the command without waiting. Return the machines that SSM cannot reach."""
+
+    def journals_key(self, on: InstanceId, name: str) -> str:
+        """Return a key to which this machine may write, and no other."""
+
+    def save_journals(self, on: InstanceId, bucket: str, key: str) -> str:
+        """Return the key of CAUSES that the machine has found in them, or nothing."""
 
     def deliver_programs(self, on: InstanceId) -> None:
         """Send Regrow's programs to a control plane whose image lacks them, without waiting."""
@@ -815,6 +828,11 @@ class Table(Protocol):
 
         In each entry, `then` is what the pass waited for at its end.
         """
+
+    def save_evidence(self, machine: InstanceId, evidence: MachineEvidence) -> None: ...
+
+    def evidence(self, machine: InstanceId, *, now: datetime) -> tuple[MachineEvidence, ...]:
+        """Return the latest that have not expired, oldest first."""
 
     def write_history(self, instance: InstanceId, at: datetime, entry: dict[str, object]) -> None:
         """Add an entry to the machine's history. It must be data that JSON can hold."""

@@ -52,6 +52,7 @@ from functions.sweep.findings import (
 )
 from functions.sweep.group_checks import check_group
 from functions.sweep.group_setup import groups_to_check
+from functions.sweep.image_check import check_images
 from functions.sweep.metrics import publish_metrics
 from functions.sweep.restore_check import check_restore
 from functions.sweep.snapshot_check import check_frequent_snapshots, check_snapshot
@@ -147,6 +148,8 @@ def run_sweep(ports: Ports, settings: Settings, *, now: datetime) -> SweepResult
         ports.log.info("zones_unchecked", reason=failure.reason)
     if failure := read_or_unknown(partial(check_restore, cluster, ports, settings, now=now)):
         ports.log.info("restore_unchecked", reason=failure.reason)
+    if failure := read_or_unknown(partial(check_images, cluster, ports, settings, now=now)):
+        ports.log.info("images_unchecked", reason=failure.reason)
     _check_groups(healed, ports, settings, now=now)
     send_pending_alerts(ports, now=now)
     ports.log.info(

@@ -490,7 +490,7 @@ Resources:
             Action: ecr:GetAuthorizationToken
             Resource: "*"
           - Effect: Allow
-            Action: [ecr:BatchCheckLayerAvailability, ecr:BatchGetImage, ecr:GetDownloadUrlForLayer]
+            Action: [ecr:BatchCheckLayerAvailability, ecr:BatchGetImage, ecr:BatchImportUpstreamImage, ecr:GetDownloadUrlForLayer]
             Resource: !Ref EcrRepositories
 
   # Regrow may run only these actions on a control plane. The program checks each argument again,
@@ -710,7 +710,8 @@ Resources:
         schemaVersion: "2.2"
         description: A certificate for an administrator of the cluster, valid for one hour
         parameters:
-          request: {type: String, description: "PKCS 10, DER, base64", allowedPattern: "^[A-Za-z0-9+/=]{1,400}$"}
+          request: {type: String, description: "PKCS 10, DER, base64", allowedPattern: "^[A-Za-z0-9+/=]{1,700}$"}
+          caller: {type: String, description: "for the audit log", default: "", allowedPattern: "^[A-Za-z0-9+=,.@/:_-]{0,140}$"}
         mainSteps:
           - action: aws:runShellScript
             name: certify
@@ -718,11 +719,13 @@ Resources:
               timeoutSeconds: "55"
               runCommand:
                 - |
-                  exec python3 - '{{ request }}' <<'END'
+                  exec python3 - '{{ request }}' '{{ caller }}' <<'END'
                   import base64, json, subprocess, sys, time
 
                   def der(tag, content):
-                      return bytes([tag, len(content)]) + content
+                      high, low = divmod(len(content), 256)
+                      size = [130, high, low] if high else [129, low] if low > 127 else [low]
+                      return bytes([tag, *size]) + content
 
                   def name(kind, text):
                       return der(49, der(48, der(6, bytes([85, 4, kind])) + der(12, text)))
@@ -734,11 +737,13 @@ Resources:
                           sys.exit(done.stderr or "kubectl has failed")
                       return done.stdout.strip()
 
-                  subject = der(48, name(10, b"kubeadm:cluster-admins") + name(3, b"regrow:connect"))
+                  caller = name(10, b"regrow:iam:" + sys.argv[2].encode()) if sys.argv[2] else b""
+                  subject = der(48, name(10, b"kubeadm:cluster-admins") + caller + name(3, b"regrow:connect"))
                   p256 = bytes.fromhex("3059301306072a8648ce3d020106082a8648ce3d03010703420004")
-                  before_key = bytes.fromhex("30819c020100") + subject + p256
                   request = base64.b64decode(sys.argv[1])
-                  if request[:2] + request[3:96] + request[160:162] != b"\x30\x81" + before_key + b"\xa0\x00":
+                  signed = der(48, b"\2\1\0" + subject + p256 + request.partition(p256)[2][:64] + b"\xa0\0")
+                  start = {b"\x30\x81": 3, b"\x30\x82": 4}.get(request[:2])
+                  if not start or not request.startswith(signed, start):
                       sys.exit("the request must have a P-256 key, no extensions and the subject of regrow connect")
                   label = b" CERTIFICATE REQUEST-----\n"
                   pem = b"-----BEGIN" + label + base64.encodebytes(request) + b"-----END" + label

@@ -1,5 +1,6 @@
 # These are all rights of the functions `remediate` and `sweep` in the cluster. They can read no
 # Secret. They create only evictions and events about Nodes, and they write one ConfigMap.
+# They list the events of the namespace default, to save those of a failed Node.
 #
 # They read the leases of Nodes, which show when each kubelet last reported, and no other leases.
 # Their group comes from their client certificate.
@@ -73,7 +74,7 @@ metadata:
 rules:
   - apiGroups: [events.k8s.io]
     resources: [events]
-    verbs: [create]
+    verbs: [create, list]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -20,6 +20,15 @@ from .base.metadata import Metadata
 NAME = "regrow-ecr"
 _PROTOCOL = "credentialprovider.kubelet.k8s.io/v1"
 _DOMAINS = ("amazonaws.com", "amazonaws.com.cn", "amazonaws.eu")
+_REGISTRIES = (
+    *(f"*.dkr.ecr.*.{domain}" for domain in _DOMAINS),
+    "*.dkr.ecr-fips.*.amazonaws.com",
+    # These are the dual-stack addresses.
+    "*.dkr-ecr.*.on.aws",
+    "*.dkr-ecr-fips.*.on.aws",
+    "*.dkr-ecr.*.on.amazonwebservices.com.cn",
+)
+"""The first star is the account, and the second the region."""
 CONFIGURATION = {
     "apiVersion": "kubelet.config.k8s.io/v1",
     "kind": "CredentialProviderConfig",
@@ -27,7 +36,7 @@ CONFIGURATION = {
         {
             "name": NAME,
             "apiVersion": _PROTOCOL,
-            "matchImages": [f"*.dkr.ecr.*.{domain}" for domain in _DOMAINS],
+            "matchImages": list(_REGISTRIES),
             "defaultCacheDuration": "1h",
         }
     ],
@@ -37,10 +46,12 @@ CONFIGURATION = {
 def answer(image: str, api_in: Callable[[str], Api], now_s: float) -> dict[str, Any]:
     """A token works only in its own region. The kubelet keeps it for half of its lifetime."""
     registry = image.partition("/")[0]
-    found = re.fullmatch(r"[0-9]{12}\.dkr\.ecr\.([a-z0-9-]+)\.(.+)", registry)
-    if not found or found[2] not in _DOMAINS:
+    forms = (one.replace(".", r"\.").split("*") for one in _REGISTRIES)
+    pattern = "|".join(f"[0-9]{{12}}{before}([a-z0-9-]+){after}" for _, before, after in forms)
+    found = re.fullmatch(pattern, registry)
+    if not found:
         raise NodeError(f"{registry!r} is not a registry of ECR")
-    user, password, expires_s = api_in(found[1]).registry_login()
+    user, password, expires_s = api_in("".join(found.groups(""))).registry_login()
     return {
         "apiVersion": _PROTOCOL,
         "kind": "CredentialProviderResponse",

@@ -336,7 +336,7 @@ Resources:
       Statement:
       # These calls show whether a hook holds a machine, and whether a renewal can launch one.
       - Effect: Allow
-        Action: [autoscaling:DescribeAutoScalingInstances, autoscaling:DescribeScalingActivities, ec2:DescribeImages]
+        Action: [autoscaling:DescribeAutoScalingInstances, autoscaling:DescribeScalingActivities]
         Resource: "*"
       # A pass for all control planes has no single event, so it asks EC2 for Spot interruptions.
       - {Effect: Allow, Action: "ec2:DescribeSpotInstanceRequests", Resource: "*"}
@@ -415,6 +415,7 @@ Resources:
         Resource:
         - !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:document/regrow-${ClusterName}-control-plane
         - !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:document/regrow-${ClusterName}-etcd-members
+        - !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:document/regrow-${ClusterName}-journals
         - !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:document/regrow-${ClusterName}-machine
         - !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:document/regrow-${ClusterName}-upkeep
       - Effect: Allow
@@ -962,6 +963,7 @@ Resources:
       Action:
       - ec2:DescribeInstances
       - ec2:DescribeInstanceStatus
+      - ec2:DescribeImages
       - autoscaling:DescribeAutoScalingGroups
       - autoscaling:DescribeWarmPool
       - autoscaling:DescribeLifecycleHooks
@@ -1115,7 +1117,7 @@ Resources:
     Version: "2012-10-17"
     Statement:
     - Effect: Allow
-      Action: [ec2:DescribeImages, ec2:DescribeLaunchTemplateVersions, ssm:DescribeParameters]
+      Action: [ec2:DescribeLaunchTemplateVersions, ssm:DescribeParameters]
       Resource: "*"
     - {Effect: Allow, Action: "kms:DescribeKey", Resource: !Sub "arn:${AWS::Partition}:kms:${AWS::Region}:*:key/*"}
     - Effect: Allow

@@ -81,6 +81,11 @@ Resources:
             Prefix: etcd/frequent/
             ExpirationInDays: 1
             NoncurrentVersionExpiration: {NoncurrentDays: 1}
+          - Id: journals
+            Status: Enabled
+            Prefix: journals/
+            ExpirationInDays: 30
+            NoncurrentVersionExpiration: {NoncurrentDays: 1}
           - Id: manifests
             Status: Enabled
             Prefix: manifests/
@@ -109,7 +114,7 @@ Resources:
             - Effect: Deny
               Principal: "*"
               Action: [s3:GetObject, s3:GetObjectVersion]
-              NotResource: !Sub "${SnapshotBucket.Arn}/etcd/*.json"
+              NotResource: [!Sub "${SnapshotBucket.Arn}/etcd/*.json", !Sub "${SnapshotBucket.Arn}/journals/*"]
               Condition:
                 StringNotEquals:
                   s3:ExistingObjectTag/InstanceArn: "${ec2:SourceInstanceARN, 'none'}"

@@ -110,14 +110,14 @@ def report_a_condition(drill: DrillContext, tags: Mapping[str, str] = RULE) -> D
         drill.show(f"{machine} runs {len(before.pods)} of the pods, and reports {CONDITION}")
         drill.timeline.begin()
         try:
-            _report(drill, machine, "True", REASON)
+            report_condition(drill, machine, "True", REASON)
             findings = drill.until(
                 lambda: (drill.reached("booted", "its Node has a new boot id"),),
                 within_s=drill.healed_within_s,
             )
         finally:
             if machine in drill.witness.nodes:
-                _report(drill, machine, "False", f"No{CONDITION}")
+                report_condition(drill, machine, "False", f"No{CONDITION}")
         findings += drill.until(judge_all, within_s=BACK_WITHIN_S)
     # The drill's own restart of the pods is no longer part of the repair.
     cluster.kubectl("rollout", "restart", "deployment/web")
@@ -134,7 +134,7 @@ def report_a_condition(drill: DrillContext, tags: Mapping[str, str] = RULE) -> D
     return DrillResult(machine, findings, figures)
 
 
-def _report(drill: DrillContext, machine: str, status: str, reason: str) -> None:
+def report_condition(drill: DrillContext, machine: str, status: str, reason: str) -> None:
     now = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
     condition = {
         "type": CONDITION,

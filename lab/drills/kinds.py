@@ -23,6 +23,7 @@ from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import let_two_go, lose_one, lose_the_leader, lose_two_at_once
 from lab.drills.control_plane_joins import keep_a_voter_from_its_node, kill_the_joining
 from lab.drills.etcd_full import fill_etcd
+from lab.drills.evidence import fail_two_workers
 from lab.drills.foreign import meet_a_stranger
 from lab.drills.going_back import go_back
 from lab.drills.hostile_join import join_as_another
@@ -35,7 +36,7 @@ from lab.drills.quorum_lost import lose_the_quorum
 from lab.drills.rehearsing import rehearse
 from lab.drills.renewing_control_planes import renew_control_planes
 from lab.drills.requests import counted
-from lab.drills.restore_setup import AS_INIT, SHORT_WAIT, SNAPSHOT, SURVIVOR, with_lines
+from lab.drills.restore_setup import AS_INIT, JOURNALS, SHORT_WAIT, SNAPSHOT, SURVIVOR, with_lines
 from lab.drills.setup import (
     Groundwork,
     as_it_is,
@@ -321,6 +322,13 @@ _ALL = (
         "its pods leave within their budget before Regrow reboots it, an alert and an event report "
         "the reboot, and it takes pods again afterwards",
         report_a_condition,
+    ),
+    Kind(
+        "evidence",
+        "a worker fails with a known line in its journal, and then the host of another one dies",
+        "the alert names the cause, the command and the page show the line, and no repair is late",
+        fail_two_workers,
+        with_lines(JOURNALS),
     ),
     Kind(
         "storm",

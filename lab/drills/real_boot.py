@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 from botocore.exceptions import WaiterError
@@ -25,17 +26,20 @@ from lab.drills import served
 from lab.drills.existing import ExistingDrill
 from lab.drills.restore_setup import frequent_snapshot
 from lab.machines import debian_stock
-from lab.paths import SYSTEM_TAG, WorldError
+from lab.paths import CHECKOUT, SYSTEM_TAG, WorldError
 from lab.progress import Progress
 from regrow.checks.findings import Finding, judge_none
 
 _POD = Path(__file__).with_name("real_boot.yaml")
+_LAYER = "images/debian"
+_PACKAGE, _FIXED = "debian-archive-keyring", "9999.1"
+"""Nothing needs its files here, because the mirror is not signed."""
 _FILE = """name = "{name}"
 kubernetes = "{kubernetes}"
 builder = {{ system = "{image}" }}
 control_planes = {{ count = 1 }}
 workers.worker = {{ count = 1, kubelet = {{ maxPods = 60 }} }}
-settings = {{ REGROW_FREQUENT_SNAPSHOT_S = 60 }}
+settings = {{ REGROW_FREQUENT_SNAPSHOT_S = 60, REGROW_SAVE_JOURNALS = "yes" }}
 pod_network = {{ name = "flannel", cidr = "{cidr}", path = {manifest} }}
 """
 _UPGRADE = """for file in /usr/lib/*/libc.so.6 /usr/bin/containerd /usr/bin/kubelet; do
@@ -50,7 +54,7 @@ def account_with_debian(name: str, *, delays: str, progress: Progress) -> Cluste
     world = empty_world(name, delays=delays, services=True, progress=progress)
     try:
         cluster = enter(world)
-        layer = world.place.directory / "images/debian"
+        layer = world.place.directory / _LAYER
         with progress.watching(lambda: "packing the programs for apt"):
             debian_stock.write(layer, cluster.programs, cluster.kubernetes)
         ec2 = cluster.client("ec2")
@@ -89,6 +93,8 @@ def create_and_strain(drill: ExistingDrill) -> None:
     drill.findings.append(Finding("the kubelet has its option", pods == "60", f"{pods} pods"))
     _check_systems(drill)
     _upgrade_a_library(drill, worker)
+    _save_journals(drill, worker)
+    _patch(drill, worker)
 
 
 def _run_a_pod(drill: ExistingDrill) -> None:
@@ -199,6 +205,44 @@ def _upgrade_a_library(drill: ExistingDrill, worker: str) -> None:
     new = [unit for unit in units if _property(drill, worker, unit, "MainPID") != before[unit]]
     promise = "needrestart spares containerd, the kubelet and the agent"
     drill.findings.append(Finding(promise, new == ["ssh"], f"restarted: {', '.join(new)}"))
+
+
+def _save_journals(drill: ExistingDrill, worker: str) -> None:
+    cluster = drill.cluster
+    account = cluster.client("sts").get_caller_identity()["Account"]
+    bucket, region = cluster.snapshot_bucket(), cluster.client("ec2").meta.region_name
+    key = f"journals/arn:aws:ec2:{region}:{account}:instance/{worker}/now.json"
+    _send(drill, "journals", worker, action="save-journals", first=bucket, second=key)
+    journals = json.load(cluster.client("s3").get_object(Bucket=bucket, Key=key)["Body"])
+    has_both = all(any(f" {unit}[" in one for one in journals[unit]) for unit in UNITS.values())
+    counts = {name: len(lines) for name, lines in journals.items()}
+    drill.findings.append(Finding("the machine saves its real journals", has_both, f"{counts}"))
+
+
+def _patch(drill: ExistingDrill, first: str) -> None:
+    """Run the scheduled job of the manual after an update has reached the mirror."""
+    cluster = drill.cluster
+    ask_version = f"dpkg-query --show --showformat='${{Version}}' {_PACKAGE}"
+    before = _shell(drill, first, ask_version)
+    debian_stock.offer_update(cluster.world.place.directory / _LAYER, _PACKAGE, _FIXED)
+    old = cluster.members()[0].keys()
+    file = description_file(cluster)
+    file.write_text(file.read_text().replace("kubelet = {", 'renew_window = "always", kubelet = {'))
+    (job,) = re.findall(r"```sh\n *regrow (.+)\n", (CHECKOUT / "docs/images.md").read_text())
+    drill.regrow(*job.replace("cluster.toml", " ".join(create_arguments(cluster))).split())
+    drill.check("the window renews the workers", lambda: old.isdisjoint(cluster.members()[0]))
+    workers = list(cluster.members()[0])
+    after = {_shell(drill, one, ask_version) for one in workers}
+    settings = _shell(drill, workers[0], "/usr/lib/systemd/systemd-sysctl --cat-config")
+    images = json.JSONDecoder().raw_decode(drill.regrow("status", "-o", "json"))[0]["images"]
+    drill.findings += [
+        Finding("they have the update", after == {_FIXED} != {before}, f"{before}, then {after}"),
+        # The machines share the host's kernel, so they may not set this.
+        Finding("their boot raises the limit of inotify", "instances = 8192" in settings, "8192"),
+        Finding(
+            "status has both images", [one["age_days"] for one in images] == [0, 0], f"{images}"
+        ),
+    ]
 
 
 def _pod(drill: ExistingDrill, template: str) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import http.client
+import json
 import re
 from collections.abc import Mapping
 from contextlib import closing
@@ -76,9 +77,7 @@ def use_the_recipes(drill: ExistingDrill) -> None:
     drill.check(
         "`kubectl top` shows the pod", lambda: "shop" in kubectl("top", "pods", check=False)
     )
-    audit = kubectl("logs", "-n", "kube-system", "-l", "component=kube-apiserver", "--tail=-1")
-    events = [line for line in audit.splitlines() if "audit.k8s.io" in line and '"orders"' in line]
-    drill.findings.append(Finding("the audit log has the claim", bool(events), f"{len(events)}"))
+    drill.findings += _judge_audit_log(cluster)
 
     stacks = cluster.client("cloudformation").describe_stacks
     before = stacks()["Stacks"]
@@ -90,6 +89,27 @@ def use_the_recipes(drill: ExistingDrill) -> None:
     of_pods = [line for line in log.lines() if "-pod-" in line and "IopsLimitDryRun" not in line]
     drill.findings.append(judge_denials(of_pods))
     destroy(drill)
+
+
+def _judge_audit_log(cluster: Cluster) -> list[Finding]:
+    kubectl = cluster.kubectl
+    kubectl("create", "secret", "generic", "keys")
+    kubectl("get", "secret", "keys")
+    kubectl("exec", "shop", "--", "true", check=False)
+    log = kubectl("logs", "-n", "kube-system", "-l", "component=kube-apiserver", "--tail=-1")
+    events = [json.loads(line) for line in log.splitlines() if line.startswith('{"kind":"Event"')]
+    findings = []
+    for what, verbs, path in (
+        ("the claim", ("create",), "/default/persistentvolumeclaims"),
+        ("the read of a Secret", ("get",), "/secrets/keys"),
+        ("the exec", ("get", "create"), "/pods/shop/exec"),
+    ):
+        users = [
+            one["user"] for one in events if one["verb"] in verbs and path in one["requestURI"]
+        ]
+        callers = [one for user in users for one in user["groups"] if one.startswith("regrow:iam:")]
+        findings.append(Finding(f"the audit log has {what}, and who", bool(callers), f"{callers}"))
+    return findings
 
 
 def _answer(cluster: Cluster) -> str:

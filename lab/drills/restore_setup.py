@@ -21,9 +21,11 @@ SURVIVOR = ('restore = "survivor"',)
 SNAPSHOT = ('restore = "snapshot"', "back_up_authorities = true")
 SHORT_WAIT = 'settings.REGROW_RESTORE_WAIT_S = "10"'
 MARKS = 'settings.REGROW_MARK_PODS = "yes"'
+JOURNALS = 'settings.REGROW_SAVE_JOURNALS = "yes"'
 AS_INIT = (
     *SNAPSHOT,
     MARKS,
+    JOURNALS,
     'settings.REGROW_FAST_REPLACE = "yes"',
     'settings.REGROW_FREQUENT_SNAPSHOT_S = "60"',
     SHORT_WAIT,

@@ -71,6 +71,14 @@ def write(layer: Path, programs: Path, kubernetes: str) -> None:
     stock.write_etcd_release(mirror, etcd.rpartition(":")[2].partition("-")[0].lstrip("v"))
 
 
+def offer_update(layer: Path, name: str, version: str) -> None:
+    """Add a newer version of an installed package to the mirror. It has no files."""
+    index = layer / stock.MIRROR.lstrip("/") / "Packages"
+    before = index.read_text()
+    stock.write_repository(index.parent, [(name, version, {})])
+    index.write_text(f"{before}\n{index.read_text()}")
+
+
 def _files(kubernetes: str) -> dict[str, str]:
     settings = image_settings(kubernetes, services=True)
     kubelet = settings["kubelet_config"]

@@ -37,7 +37,8 @@ _START = """set -e
 cd {folder}
 if mkdir started 2>/dev/null; then
     : > output
-    systemd-run --no-block --collect sh {folder}/start.sh || {{ rmdir started; exit 1; }}
+    systemd-run --no-block --collect --unit=regrow-job-$$ sh {folder}/start.sh ||
+        {{ rmdir started; exit 1; }}
 fi"""
 _UNPACK_AND_RUN = """cd {folder}
 {{ cat part-* | base64 -d | tar xzm --no-same-owner && sh job.sh; }} > output 2>&1

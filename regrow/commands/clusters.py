@@ -58,7 +58,7 @@ _build_dir = click.option(
 @click.option(
     "--new-image",
     is_flag=True,
-    help="Build the image again, from the newest stock image and with this version of Regrow.",
+    help="Build the image again, with the latest security updates and this version of Regrow.",
 )
 @click.option("--remove", is_flag=True, hidden=True)
 @allow_downgrade

@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from regrow.commands.options import minutes_of, of_a_cluster, with_html
-from regrow.errors import NotReadError
+from regrow.errors import NotReadError, OlderFunctionsError
 from regrow.installation import Installation, Target, refuse_unknown_machine
 
 
@@ -17,10 +17,21 @@ from regrow.installation import Installation, Target, refuse_unknown_machine
 @click.argument("machine", required=False)
 @click.option("--wait", is_flag=True, help="Show each step until nothing is left to do.")
 @click.option("--since", metavar="TIME", help="Leave out what ended earlier, such as 2h or 7d.")
+@click.option(
+    "--evidence",
+    is_flag=True,
+    help="Show what was saved when the machine failed, such as its logs.",
+)
 @with_html
 @of_a_cluster
 def history(
-    target: Target, machine: str | None, since: str | None, *, wait: bool, html: Path | None
+    target: Target,
+    machine: str | None,
+    since: str | None,
+    *,
+    wait: bool,
+    evidence: bool,
+    html: Path | None,
 ) -> None:
     """Show what Regrow did about a machine and why.
 
@@ -30,10 +41,13 @@ def history(
     from regrow.following import follow, read_patiently
     from regrow.texts import history_text
     from regrow.texts.case_page import write_page
+    from regrow.texts.evidence_text import evidence_text
     from regrow.texts.output import show
 
     if since and (wait or html):
         raise click.UsageError("--wait and --html show the whole case. Leave out --since.")
+    if evidence and (machine is None or wait):
+        raise click.UsageError("--evidence needs a machine, and does not go with --wait.")
     start = _start_of_period(since)
     installation = target.installation()
     if machine is None:
@@ -51,8 +65,13 @@ def history(
         refuse_unknown_machine(read(installation, {"do": "explain", "machine": machine}))
     if wait:
         report = follow(installation, machine)
+    if evidence or html:
+        report |= _read_evidence(installation, machine, is_needed=evidence)
+    if evidence:
+        recent = _since(start, report)
+        show(recent, evidence_text(machine, recent["evidence"]), target.output)
     # `follow` has already shown each step as text.
-    if not wait or target.output == "json":
+    elif not wait or target.output == "json":
         period = f" in the last {since}" if since else ""
         lines = history_text.history(report["history"], start)
         text = (
@@ -60,6 +79,22 @@ def history(
         )
         show(_since(start, report), text, target.output)
     write_page(report, html)
+
+
+def _read_evidence(installation: Installation, machine: str, *, is_needed: bool) -> dict[str, Any]:
+    from regrow.aws.journals import with_journals
+
+    try:
+        answer = installation.read({"do": "report", "machine": machine, "evidence": True})
+    except OlderFunctionsError:
+        if is_needed:
+            raise
+        return {}
+    saved = [
+        with_journals(one, installation.account.client("s3")) if one["journals"] else one
+        for one in answer["evidence"]
+    ]
+    return {"evidence": saved}
 
 
 def _read_overview(installation: Installation) -> dict[str, Any]:
@@ -101,6 +136,7 @@ def _since(start: datetime | None, report: dict[str, Any]) -> dict[str, Any]:
     # Each list of the report has its own field for the time at which an entry ended.
     end_fields = {
         "history": "at",
+        "evidence": "at",
         "ended": "ended_at",
         "incidents": "ended_at",
         "observed": "until",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import UTC, datetime
 
 import click
 
@@ -27,6 +28,7 @@ _MIRROR = "A mirror: a line of sources.list without `deb`, or a baseurl of dnf."
 )
 @click.option("--instance-type", help="Of the builder. Default: t3.small or t4g.small")
 @click.option("--subnet", help="Where the builder runs. Default: in a VPC of its own")
+@click.option("--containerd", metavar="VERSION", help="Such as 2.3 or 2.3.5. Default: 2.3")
 @click.option("--kubernetes-source", metavar="SOURCE", help=_MIRROR)
 @click.option("--containerd-source", metavar="SOURCE", help=_MIRROR)
 @click.option("--etcd-source", metavar="URL", help="A mirror of etcd's releases.")
@@ -37,6 +39,7 @@ _MIRROR = "A mirror: a line of sources.list without `deb`, or a baseurl of dnf."
     metavar="NAME",
     help="A further container image to include, such as one of the pod network.",
 )
+@click.option("--new-image", is_flag=True, help="Build even if the image exists, for its updates.")
 @click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table")
 @account_rules
 @ask_first
@@ -47,6 +50,7 @@ def image(
     *,
     kubernetes: str,
     architecture: str,
+    new_image: bool,
     output: str,
     boundary: str | None,
     role_path: str | None,
@@ -67,7 +71,7 @@ def image(
         rules = AccountRules.of_options(boundary, role_path, tags)
         spec = ImageSpec(kubernetes.removeprefix("v"), architecture, read_builder(given, ""), rules)
         session = account.regional_session()
-        plan = plan_image(spec, session)
+        plan = plan_image(spec, session, datetime.now(UTC).isoformat() if new_image else "")
         if confirmation.dry_run or not plan.image_id:
             confirmation.about(account).ask_at_terminal(str(plan))
         image_id = carry_out(plan, session, Progress().say)

@@ -60,11 +60,11 @@ _local = click.option(
     help="Use the local cluster, which `regrow demo --keep` or `regrow local up` starts.",
 )
 # boto3 reads only AWS_DEFAULT_REGION. So it wins over AWS_REGION if a script sets both.
-_region = click.option(
-    "--region", envvar=["AWS_DEFAULT_REGION", "AWS_REGION"], help="The AWS region."
+_regions = functools.partial(
+    click.option, "--region", envvar=["AWS_DEFAULT_REGION", "AWS_REGION"], help="The AWS region."
 )
 # boto3 reads AWS_PROFILE itself. As with the AWS CLI, keys in the environment then win over it.
-_profile = click.option("--profile", help="The AWS profile.")
+_profiles = functools.partial(click.option, "--profile", help="The AWS profile.")
 
 
 def in_an_account(command: Callable[..., None]) -> Callable[..., None]:
@@ -78,24 +78,28 @@ def in_an_account(command: Callable[..., None]) -> Callable[..., None]:
         with account.exported():
             command(account, **others)
 
-    return _region(_profile(_local(with_account)))
+    return _regions()(_profiles()(_local(with_account)))
 
 
-def of_a_cluster(command: Callable[..., None]) -> Callable[..., None]:
+def of_a_cluster(command: Callable[..., None], *, repeats: bool = False) -> Callable[..., None]:
     """Add the options that choose a cluster, and hand them to the command as one `Target`.
 
-    A command that also has `with_context` gets that option in the same `Target`.
+    A command that also has `with_context` gets that option in the same `Target`. With `repeats`,
+    it also gets all `regions` and `profiles`, and the `Target` has the last of each.
     """
 
     @functools.wraps(command)
     def with_target(
         cluster: str | None,
-        region: str | None,
-        profile: str | None,
+        region: Any,
+        profile: Any,
         output: str,
         context: str | None = None,
         **others: Any,
     ) -> None:
+        if repeats:
+            others |= {"regions": region, "profiles": profile}
+            region, profile = (given[-1] if given else None for given in (region, profile))
         account_options = {"region": region, "profile": profile}
         _refuse_empty({"cluster": cluster, "context": context, **account_options, **others})
         account = Account(region, profile)
@@ -105,8 +109,8 @@ def of_a_cluster(command: Callable[..., None]) -> Callable[..., None]:
     options = (
         _local,
         click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table"),
-        _profile,
-        _region,
+        _profiles(multiple=repeats),
+        _regions(multiple=repeats),
         click.option(
             "-c",
             "--cluster",

@@ -10,7 +10,10 @@ from __future__ import annotations
 
 import sys
 import time
+from collections.abc import Sequence
+from dataclasses import asdict
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 import click
@@ -34,13 +37,27 @@ _READ_EVERY_S = 10
 
 
 @click.command()
-@of_a_cluster
+@partial(of_a_cluster, repeats=True)
 @with_context
+@click.option(
+    "--all",
+    "every_cluster",
+    is_flag=True,
+    help="Show one line for each cluster. Repeat --region and --profile to search several.",
+)
 @click.option(
     "--wait", is_flag=True, help="Wait until the cluster is healthy and no machine joins or leaves."
 )
 @click.option("--watch", is_flag=True, help=f"Read again every {_READ_EVERY_S} seconds.")
-def status(target: Target, *, wait: bool, watch: bool) -> None:
+def status(
+    target: Target,
+    regions: Sequence[str],
+    profiles: Sequence[str],
+    *,
+    every_cluster: bool,
+    wait: bool,
+    watch: bool,
+) -> None:
     """Show whether the cluster is healthy, each machine that is not, and each active alert.
 
     Without an installation of Regrow, the cluster is read with your own kubeconfig and AWS login.
@@ -55,6 +72,13 @@ def status(target: Target, *, wait: bool, watch: bool) -> None:
 
     if wait and watch:
         raise click.UsageError("Use --wait or --watch, not both.")
+    if every_cluster:
+        source = click.get_current_context().get_parameter_source("cluster")
+        if wait or watch or target.context or source is click.core.ParameterSource.COMMANDLINE:
+            raise click.UsageError(
+                "--all does not go with --cluster, --context, --wait or --watch."
+            )
+        sys.exit(_status_of_all(_listed(profiles), _listed(regions), target.output))
     while True:
         try:
             overview, region, installation = _read(target)
@@ -87,6 +111,27 @@ def status(target: Target, *, wait: bool, watch: bool) -> None:
         if is_last_read:
             sys.exit(status_text.exit_code(overview))
         time.sleep(_READ_EVERY_S)
+
+
+def _status_of_all(profiles: Sequence[str], regions: Sequence[str], output: str) -> int:
+    from regrow.all_clusters import read_all
+    from regrow.texts import clusters_text
+    from regrow.texts.output import show
+
+    lines = read_all(profiles, regions)
+    if not lines:
+        where = ", ".join(regions) or "your default region"
+        raise UserMustActError(printable(f"Regrow is not installed in {where}. Name a --region."))
+    show(list(map(asdict, lines)), clusters_text.clusters(lines), output)
+    return clusters_text.exit_code(lines)
+
+
+def _listed(values: Sequence[str]) -> list[str]:
+    """People also write several with commas."""
+    found = [part.strip() for value in values for part in value.split(",")]
+    if "" in found:
+        raise click.UsageError("A value of --region or --profile is empty.")
+    return found
 
 
 @click.command()
@@ -222,11 +267,10 @@ def _incomplete(
 ) -> dict[str, str]:
     """Return the field `incomplete` if an installation or a removal has not come to its end.
 
-    A removal deletes the function `drill` first, and the tags of the groups last.
+    A removal deletes the tags of the groups last.
     """
     if installation:
-        is_incomplete = "drill" not in installation.functions
-        return {"incomplete": "some of Regrow's functions are missing"} if is_incomplete else {}
+        return installation.incompleteness
     if target.context:
         return {}
     from functions.domain.resources import CLUSTER_TAG

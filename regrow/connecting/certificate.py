@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 from typing import Any
 
-from botocore.exceptions import ClientError
+from botocore.exceptions import BotoCoreError, ClientError
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives import serialization as forms
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.oid import NameOID
 
 from regrow.aws import names
 from regrow.aws.run_command import failure_of, run
@@ -18,15 +20,35 @@ from regrow.connecting.control_planes import ControlPlanes
 from regrow.connecting.credential import Credential
 from regrow.errors import NotReadError, UserMustActError, aws_errors
 
-SUBJECT = x509.Name.from_rfc4514_string("CN=regrow:connect,O=kubeadm:cluster-admins")
-"""The document `regrow-CLUSTER-connect` refuses every other subject."""
+_LONGEST_CALLER = 140
 
 
-def issue(control_planes: ControlPlanes, ssm: Any) -> Credential:
+def subject(caller: str) -> x509.Name:
+    """The document `regrow-CLUSTER-connect` refuses every other subject.
+
+    The caller is a further group, which the audit log shows. So rules that name the user still fit.
+    """
+    groups = ["kubeadm:cluster-admins", *[f"regrow:iam:{caller}"] * bool(caller)]
+    organisations = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, group) for group in groups]
+    return x509.Name([*organisations, x509.NameAttribute(NameOID.COMMON_NAME, "regrow:connect")])
+
+
+def caller_of(sts: Any) -> str:
+    """Return a text such as assumed-role/Admin/ada. Connecting does not depend on STS."""
+    try:
+        arn: str = sts.get_caller_identity()["Arn"]
+    except (BotoCoreError, ClientError):
+        return "unknown"
+    return re.sub("[^A-Za-z0-9+=,.@/_-]", "_", arn.split(":", 5)[-1])[-_LONGEST_CALLER:]
+
+
+def issue(control_planes: ControlPlanes, ssm: Any, caller: str) -> Credential:
     """Make a new key, and ask one control plane after the other to have it certified."""
     key = ec.generate_private_key(ec.SECP256R1())
-    request = x509.CertificateSigningRequestBuilder(SUBJECT).sign(key, hashes.SHA256())
+    request = x509.CertificateSigningRequestBuilder(subject(caller)).sign(key, hashes.SHA256())
     values = {"request": base64.b64encode(request.public_bytes(forms.Encoding.DER)).decode()}
+    if caller:
+        values["caller"] = caller
     cluster = control_planes.cluster
     failures = []
     for machine in control_planes.machines:
@@ -34,6 +56,9 @@ def issue(control_planes: ControlPlanes, ssm: Any) -> Credential:
             try:
                 invocation = run(ssm, names.resource(cluster, "connect"), machine, values)
             except ClientError as error:
+                if caller and error.response["Error"]["Code"] == "InvalidParameters":
+                    # The document of an older version knows no caller.
+                    return issue(control_planes, ssm, "")
                 refuse_for_all_machines(error, cluster)
                 failures.append(f"{machine}: {error}")
                 continue

@@ -74,9 +74,10 @@ class Connection:
         return kept if kept and not kept.is_due(now_s) else self.renew()
 
     def renew(self) -> Credential:
-        from regrow.connecting.certificate import issue
+        from regrow.connecting.certificate import caller_of, issue
 
-        credential = issue(self._control_planes, self.account.client("ssm"))
+        caller = caller_of(self.account.client("sts", attempts=1))
+        credential = issue(self._control_planes, self.account.client("ssm"), caller)
         credential.save(self.folder / "credential.json")
         return credential
 

@@ -13,6 +13,7 @@ from functions.domain.policy import Protection
 from functions.domain.upkeep import Task
 from regrow.aws import names
 from regrow.aws.template_files import CLUSTER, Template, with_long_names
+from regrow.deploy.journal_resources import journals_document, journals_policy
 from regrow.deploy.packaging import machine_programs
 
 STAGE = "Stage"
@@ -61,10 +62,14 @@ def programs_template(cluster: str) -> str:
     return json.dumps({"Resources": {"ProgramsDocument": document}})
 
 
-def upkeep_template(cluster: str) -> str:
-    """Return the stack for a created cluster, whose own template has no room for the program."""
-    document = _upkeep_document(cluster, _UPKEEP)
-    return json.dumps({"Resources": {"UpkeepDocument": document}})
+def upkeep_template(cluster: str, *, saves_journals: bool) -> str:
+    """Return the stack for a created cluster, whose own template has no room for the programs."""
+    resources = {"UpkeepDocument": _upkeep_document(cluster, _UPKEEP)}
+    if saves_journals:
+        name = names.resource(cluster, "journals")
+        resources["JournalsDocument"] = _resource(cluster, name, journals_document())
+        resources["JournalsPolicy"] = journals_policy(cluster)
+    return json.dumps({"Resources": resources})
 
 
 def _upkeep_document(cluster: str, actions: object) -> dict[str, Any]:

@@ -14,6 +14,7 @@ from botocore.exceptions import ClientError
 
 from functions.clients.autoscaling import AutoScalingClient
 from functions.domain.printable import command_line
+from functions.settings import Settings
 from regrow.aws import names
 from regrow.aws.account_rules import AccountRules
 from regrow.aws.az_rebalance import rebalancing_changes
@@ -244,7 +245,9 @@ class Deployer:
 
     def _upkeep_changes(self, formation: Any) -> Iterator[Change]:
         cluster = self._previous.cluster
-        name, template = names.stack(cluster, "upkeep"), upkeep_template(cluster)
+        settings, _ = Settings.of_choices(self._settings)
+        name = names.stack(cluster, "upkeep")
+        template = upkeep_template(cluster, saves_journals=settings.saves_journals)
         stack = standing(name, formation)
         return stack_changes(name, stack, template, {}, formation, self._rules.tags)
 

@@ -187,9 +187,9 @@ def remove(
             progress.say(f"deleting function {drill}")
             chalice_run.delete_function(drill, session.client("lambda"))
         remove_stack(formation, names.stack(cluster, "monitoring"), progress.say)
-        remove_stack(formation, names.stack(cluster, "upkeep"), progress.say)
         iam = session.client("iam")
-        remove_stack(formation, names.stack(cluster, "zones"), progress.say, iam=iam)
+        for part in ("upkeep", "zones"):
+            remove_stack(formation, names.stack(cluster, part), progress.say, iam=iam)
         chalice_run.remove(project, session, progress.say)
         if build is None:
             forget_stage(cluster, source)

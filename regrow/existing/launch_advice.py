@@ -79,7 +79,9 @@ class Wanted:
     def user_data(self, group: str) -> str:
         options = ["--cluster", self.cluster, "--role", "worker", "--endpoint", self.endpoint]
         boot = shlex.join([BOOT, *options, "--group", group, *self.node_options])
-        return f"#!/bin/sh\nexec systemd-run --no-block --collect python3 {boot}\n"
+        return (
+            f"#!/bin/sh\nexec systemd-run --no-block --collect --unit=regrow-boot python3 {boot}\n"
+        )
 
 
 def _check_label(label: str) -> None:

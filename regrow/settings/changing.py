@@ -18,7 +18,7 @@ from functions.domain.renewal_tags import WINDOW_TAG, read_renewal_tags, usual_s
 from functions.domain.repair_policy import RepairPolicy, repair_policy_of
 from functions.domain.resources import JOINS_TAG, MODE_TAG, Group
 from functions.domain.silent_hosts import MOVE_PODS_TAG
-from functions.settings import FREQUENT_SNAPSHOTS
+from functions.settings import FREQUENT_SNAPSHOTS, SAVE_JOURNALS
 from regrow.advice import in_code
 from regrow.basics.changes import Plan
 from regrow.deploy.configuring import limits_changes, settings_changes
@@ -37,7 +37,7 @@ _SET_ELSEWHERE = {
     **SET_BY_COMMAND,
     AUTHORITIES_KEY: "back_up_authorities in the cluster's file, or `regrow protect`",
     # That command also checks the way to S3, and adds the machines' rights and the bucket's rule.
-    FREQUENT_SNAPSHOTS: "the cluster's file and `regrow create`",
+    **dict.fromkeys((FREQUENT_SNAPSHOTS, SAVE_JOURNALS), "the cluster's file and `regrow create`"),
     MODE_TAG: _HEAL_OR_OBSERVE,
     JOINS_TAG: "`regrow secure-joins`",
     HOLD_LAUNCHES_TAG: "`regrow heal --hold-launches`",

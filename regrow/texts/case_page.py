@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from datetime import datetime
+from datetime import datetime, timedelta
 from pathlib import Path
 
 import click
 
 from functions.admin.incidents import Incident, incidents, step_names, time_of
 from functions.domain.printable import printable
+from regrow.texts.evidence_text import sections, summary
 from regrow.texts.page import Event, Page, Phase, render
 from regrow.texts.timeline import outcome, timeline
 from regrow.texts.words import VERDICTS, Answer
 
+_BEFORE_FIRST_STEP = timedelta(minutes=1)
+"""Evidence has the time at which its step began, and a history the time at which it ended."""
 _DRAINING = "Draining the Node"
 _FIRST_PHASES = {
     "dead": "Waiting before the clean-up",
@@ -79,6 +82,11 @@ def case_page(report: Answer) -> Page:
         # The last line of a closed incident is its result.
         events=tuple(events[:-1] if incident.is_closed else events),
         result=result,
+        evidence=tuple(
+            (summary(saved), *sections(saved))
+            for saved in report.get("evidence", ())
+            if time_of(saved) >= incident.began_at - _BEFORE_FIRST_STEP
+        ),
     )
 
 

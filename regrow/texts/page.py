@@ -1,7 +1,7 @@
 """One HTML page about one case or one drill, for a post-mortem.
 
 The caller fills a `Page`, and `render` turns it into HTML. Below the summary come the timeline, the
-checks, the events, the alerts and the result.
+checks, the events, the alerts, the result and the evidence.
 
 The page needs no other file and runs no script. Everything that comes from a cluster is escaped.
 """
@@ -47,6 +47,7 @@ class Page:
     - `began_at` is a text, and is shown as it is.
     - Each of the `checks` is a statement, whether it holds, and the evidence.
     - Each of the `alerts` is a subject and a text.
+    - Each of the `evidence` is such a pair with further ones, which are folded.
     """
 
     title: str
@@ -57,6 +58,7 @@ class Page:
     checks: tuple[_Check, ...] = ()
     alerts: tuple[_Alert, ...] = ()
     result: str = ""
+    evidence: tuple[tuple[_Alert, ...], ...] = ()
 
 
 def render(page: Page) -> str:
@@ -70,10 +72,11 @@ def sections(page: Page) -> list[str]:
     parts += _timeline(page)
     parts += _section("What was checked", _checks(page.checks))
     parts += _section("What happened", _events(page.events))
-    parts += _section("Alerts", _alerts(page.alerts))
+    parts += _section("Alerts", map(_block, page.alerts))
     if page.result:
         parts += _section("Result", [f'<p class="summary">{escape(page.result)}</p>'])
-    return parts
+    blocks = (_block(one, is_open=one is saved[0]) for saved in page.evidence for one in saved)
+    return [*parts, *_section("Evidence", blocks)]
 
 
 def document(title: str, parts: Iterable[str]) -> str:
@@ -185,11 +188,11 @@ def _events(events: Iterable[Event]) -> Iterator[str]:
         yield f"<table>{''.join(rows)}</table>"
 
 
-def _alerts(alerts: Iterable[_Alert]) -> Iterator[str]:
-    """Yield each alert as an open block that the reader can fold."""
-    for subject, text in alerts:
-        content = f"<summary>{escape(subject)}</summary><pre>{escape(text)}</pre>"
-        yield f"<details open>{content}</details>"
+def _block(titled: _Alert, *, is_open: bool = True) -> str:
+    """Return a block that the reader can fold."""
+    title, text = titled
+    content = f"<summary>{escape(title)}</summary><pre>{escape(text)}</pre>"
+    return f"<details{' open' * is_open}>{content}</details>"
 
 
 def _seconds(seconds: float) -> str:

@@ -33,6 +33,7 @@ from regrow.texts import (
     readiness_text,
     renewal_text,
     restore_text,
+    versions_text,
 )
 from regrow.texts.output import NOT_INSTALLED, indented, state_of, table, waits
 from regrow.texts.words import (
@@ -66,7 +67,7 @@ def exit_code(overview: Answer) -> int:
         return IN_TROUBLE
     if overview["held"]:
         return NOT_READ
-    if _count_in_trouble(overview) or _alerts(overview):
+    if count_in_trouble(overview) or _alerts(overview):
         return IN_TROUBLE
     if _unread(overview):
         return NOT_READ
@@ -93,7 +94,7 @@ def summary(overview: Answer) -> str:
     is_etcd_away = overview.get("restore") or overview.get("quorum_lost_since")
     if (zone := _impaired_zone(overview)) and not is_etcd_away:
         return str(zone["subject"])
-    in_trouble = 0 if overview["held"] or is_etcd_away else _count_in_trouble(overview)
+    in_trouble = 0 if overview["held"] or is_etcd_away else count_in_trouble(overview)
     if in_trouble == 1:
         return "1 machine needs something"
     if in_trouble:
@@ -225,6 +226,7 @@ def _status(overview: Answer, region: str, installed: bool) -> Iterator[Renderab
     if knows_machines:
         yield from _machines_and_nodes(overview, installed)
         yield from renewal_text.in_status(overview, installed=installed)
+    yield from versions_text.in_status(overview)
     yield from certificates_text.in_status(overview)
     yield from readiness_text.in_status(overview)
     for slow in overview.get("slow_health_checks") or ():
@@ -470,7 +472,7 @@ def _next_step(machine: Answer, *, installed: bool) -> str:
     return plan or machine["then"] or ""
 
 
-def _count_in_trouble(overview: Answer) -> int:
+def count_in_trouble(overview: Answer) -> int:
     """Count the machines in trouble, and the Nodes that are not Ready and left to the operator."""
     count = len(_nodes_without_machine(overview)) + len(_control_planes_in_trouble(overview))
     for machine in _machines_to_show(overview):

@@ -214,6 +214,13 @@ def test_a_ready_node_with_a_listed_condition_is_drained_before_its_reboot(scene
 
 
 @pytest.mark.before_release
+def test_the_evidence_of_a_replaced_worker_names_the_cause(scene: Scene) -> None:
+    workers = scene.workers()
+    drill(scene, "evidence")
+    assert len(set(workers) - set(scene.workers())) == 2
+
+
+@pytest.mark.before_release
 def test_launches_that_never_join_are_given_up_until_the_fault_is_corrected(scene: Scene) -> None:
     before = settings_of(scene.cluster)
     record = drill(scene, "never-joins")

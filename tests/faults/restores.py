@@ -43,6 +43,7 @@ OF_INIT = {
     "REGROW_DRAIN_OVERDUE": "delete-in-time",
     "REGROW_REPAIR_FLAPPING": "yes",
     "REGROW_REHEARSE": "yes",
+    "REGROW_SAVE_JOURNALS": "yes",
 }
 
 

@@ -22,6 +22,7 @@ from functions.domain.health import problem_conditions
 from functions.domain.join_records import Admission, Approval, Invitation, JoinRecord
 from functions.domain.leases import LeaseReading
 from functions.domain.lifecycle_hooks import LifecycleHook
+from functions.domain.machine_evidence import MachineEvidence
 from functions.domain.notice import Notice, ScheduledEvent
 from functions.domain.observation import Observation
 from functions.domain.outdated import Launches
@@ -176,6 +177,9 @@ class World:
     heartbeats: list[tuple[InstanceId, Transition]] = field(default_factory=list)
     # The time at which each lifecycle hook times out with its default result.
     hooks_end: dict[tuple[InstanceId, Transition], datetime] = field(default_factory=dict)
+    evidence: list[tuple[InstanceId, MachineEvidence]] = field(default_factory=list)
+    journal_causes: dict[InstanceId, str] = field(default_factory=dict)
+    image_dates: dict[str, datetime] = field(default_factory=dict)
     consoles: dict[InstanceId, str] = field(default_factory=dict)
     cases: dict[InstanceId, Case] = field(default_factory=dict)
     places: dict[int, InstanceId] = field(default_factory=dict)

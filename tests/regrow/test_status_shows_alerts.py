@@ -38,6 +38,7 @@ PAST_EVENTS = {
     "launches-shifted",
     "not-replaced",
     # These last, but must not change the exit code of the status. test_rehearsals.py reads it.
+    "image-old",
     "part-missing",
     "rehearsal-failed",
     "rehearsal-overdue",

@@ -30,7 +30,7 @@ Its key is (`pk`, `sk`). These are the items:
 
 restore_store.py has the items of a restore, rehearsal_store.py those of rehearsals,
 renewal_store.py those of renewals, snapshot_store.py those of snapshots, host_store.py those of
-silent hosts, and zone_store.py that of the zones.
+silent hosts, evidence_store.py those of failed machines, and zone_store.py that of the zones.
 
 Only the function `mint` writes `join`. Only `approve` writes `approval` and `key`. Only the
 remediator writes both kinds of admission.
@@ -49,6 +49,7 @@ from secrets import choice, randbits, token_hex
 from typing import Any
 
 from functions.clients.table.dynamodb import Item, Table, to_item
+from functions.clients.table.evidence_store import EvidenceStore
 from functions.clients.table.host_store import HostStore
 from functions.clients.table.items import (
     active_alert_of,
@@ -119,7 +120,14 @@ _WAITS = "waits-"
 
 
 class StateStore(
-    HostStore, RestoreStore, RehearsalStore, RenewalStore, SnapshotStore, UpkeepStore, ZoneStore
+    EvidenceStore,
+    HostStore,
+    RestoreStore,
+    RehearsalStore,
+    RenewalStore,
+    SnapshotStore,
+    UpkeepStore,
+    ZoneStore,
 ):
     """Reads and writes Regrow's records. `client` is a boto3 DynamoDB client."""
 

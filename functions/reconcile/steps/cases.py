@@ -11,6 +11,7 @@ from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.notify import notify, notify_or_raise
 from functions.reconcile.plan import STEP_WORDS, AlertNotReplaced, CloseCase, OpenCase
 from functions.reconcile.ports import Ports
+from functions.reconcile.steps.evidence import death_in_alert
 from functions.reconcile.steps.results import Unchanged
 from functions.settings import AlertLevel, Settings
 
@@ -54,7 +55,7 @@ def close_case(
             opened_at=case.opened_at,
             closed_at=at,
         )
-        notify(ports, message, now=at)
+        notify(ports, message.followed_by(death_in_alert(case, ports, now=at)), now=at)
 
 
 def alert_not_replaced(step: AlertNotReplaced, ports: Ports, *, at: datetime) -> Unchanged | None:

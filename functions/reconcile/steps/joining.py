@@ -7,6 +7,7 @@ from functools import partial
 
 from functions.domain import alert_texts
 from functions.domain.facts import FailedLaunch, Unknown, read_or_unknown
+from functions.domain.known_lines import without_secrets
 from functions.domain.resources import STANDALONE, InstanceId, Role, Transition
 from functions.domain.zones import ShiftKind, ZonalShift
 from functions.errors import ConfigurationError, RetryableError
@@ -156,9 +157,8 @@ def report_failed_launch(
 def _boot_log(instance: InstanceId, ports: Ports) -> str:
     """Return the instance's console output, or a text that says why there is none."""
     try:
-        return (
-            ports.ec2.console_output(instance) or "(EC2 has no console output for this instance.)"
-        )
+        console = without_secrets(ports.ec2.console_output(instance))
+        return console or "(EC2 has no console output for this instance.)"
     except (RetryableError, ConfigurationError) as error:
         return f"(Its console output could not be read: {error})"
 

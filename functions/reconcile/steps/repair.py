@@ -7,8 +7,11 @@ recorded first, so that each one counts.
 from __future__ import annotations
 
 from datetime import datetime, timedelta
+from functools import partial
 
 from functions.domain import alert_texts
+from functions.domain.facts import Facts
+from functions.domain.machine_evidence import Occasion
 from functions.domain.repair_policy import RepairAction, RepairRecord
 from functions.domain.resources import Instance, InstanceId
 from functions.domain.silent_hosts import Probe
@@ -22,7 +25,9 @@ from functions.reconcile.plan import (
     RestartService,
 )
 from functions.reconcile.ports import Ports
+from functions.reconcile.steps.evidence import EvidenceSaver
 from functions.reconcile.steps.results import MustWait, Unchanged
+from functions.settings import Settings
 
 # Within this time, a rebooted or replaced machine runs again or counts as dead. So its slot is free
 # afterwards.
@@ -48,39 +53,46 @@ def restart(step: RestartService, ports: Ports, *, at: datetime) -> None:
     _record_attempt(step.record, RepairAction.RESTART, ports, at)
 
 
-def reboot(step: RebootInstance, ports: Ports, *, at: datetime, max_in_flight: int) -> None:
-    """Take a slot, send an alert, reboot the instance and record the attempt.
+def reboot(
+    step: RebootInstance, facts: Facts, ports: Ports, settings: Settings, *, at: datetime
+) -> None:
+    """Take a slot, save the evidence, send an alert, reboot the instance and record the attempt.
 
     Raises RefusedError before the reboot if every slot is in use.
     """
     record = step.record
     machine = record.instance
-    reserve_slot(machine, ports, at, max_in_flight)
+    reserve_slot(machine, ports, at, settings.max_in_flight)
+    evidence = EvidenceSaver(Occasion.REBOOT, facts, ports, settings, at=at).finish()
     message = alert_texts.rebooting(
         machine, record.group, step.reason, record.since, is_drained=bool(record.reboot)
     )
-    notify(ports, message, now=at)
+    notify(ports, message.followed_by(evidence), now=at)
     ports.ec2.reboot(machine)
     _record_attempt(record, RepairAction.REBOOT, ports, at)
 
 
 def replace(
-    step: ReplaceInstance, ports: Ports, *, at: datetime, max_in_flight: int
+    step: ReplaceInstance, facts: Facts, ports: Ports, settings: Settings, *, at: datetime
 ) -> MustWait | Unchanged | None:
-    """Take a slot, record the attempt, send an alert, and let the group terminate the machine.
+    """Take a slot, save the evidence, record the attempt, alert, and let the group end the machine.
 
     Raises RefusedError first if every slot is in use. Returns Unchanged if the instance is no
     longer in service. The attempt counts then too.
     """
     machine = step.record.instance
     group = step.record.group
+    begin_saving = partial(EvidenceSaver, Occasion.REPLACEMENT, facts, ports, settings, at=at)
+    # The probe of a dead host takes longer than the reads, so they delay nothing beside it.
+    saver = begin_saving() if step.skips_shutdown else None
     if step.skips_shutdown and not _is_still_silent(machine, ports):
         return MustWait("the last probe did not find its host silent, so it may be booting", LATER)
-    reserve_slot(machine, ports, at, max_in_flight)
+    reserve_slot(machine, ports, at, settings.max_in_flight)
+    evidence = (saver or begin_saving()).finish()
     _record_attempt(step.record, RepairAction.REPLACE, ports, at)
     tried = [attempt.action.value for attempt in step.record.attempts]
     message = alert_texts.replacing(machine, group, step.reason, tried)
-    notify(ports, message, now=at)
+    notify(ports, message.followed_by(evidence), now=at)
     is_terminated = ports.autoscaling.terminate_for_replacement(machine, group)
     if is_terminated and step.skips_shutdown:
         _skip_shutdown(machine, group, ports)

@@ -24,6 +24,7 @@ class ProgramError(NodeError):
 
     def __init__(self, name: str, exit_code: int, output: str) -> None:
         super().__init__(f"{name} ended with {exit_code}: {output[-2000:]}")
+        self.exit_code = exit_code
         self.output = output
         lines = output.splitlines() or [""]
         causes = [line for line in lines if line.startswith(("Error:", "panic:", "fatal error:"))]

@@ -385,6 +385,20 @@ def run(
     return done.stdout
 
 
+def new_unit(job: str) -> list[str]:
+    """Return options of systemd-run. needrestart spares only units whose name has this prefix.
+
+    The name differs each time, because a second unit may have to wait for the first.
+    """
+    name = f"regrow-{job}"
+    return [
+        "--no-block",
+        "--collect",
+        f"--unit={name}-{time.time_ns()}",
+        f"--property=SyslogIdentifier={name}",
+    ]
+
+
 def run_loudly(command: list[str], *, timeout_s: float) -> None:
     """Run a long program and copy its output to the log.
 

@@ -21,7 +21,15 @@ from typing import Any
 
 from ..base import processes
 from ..base.failures import NodeError, UnfinishedError, UnreachableError
-from ..base.machine import available_memory_mib, is_locked, locked, remove_folder, replace_file, run
+from ..base.machine import (
+    available_memory_mib,
+    is_locked,
+    locked,
+    new_unit,
+    remove_folder,
+    replace_file,
+    run,
+)
 from . import restored_etcd, scratch_etcd
 from .etcd_members import SPARE_BYTES, Etcd, require_space
 from .member_data import EtcdData
@@ -165,11 +173,10 @@ class Rehearsal:
         percent = max(_LEAST_CPU_PERCENT, self._database_bytes // _BYTES_PER_CPU_PERCENT)
         properties = (
             f"CPUQuota={percent}%",
-            "SyslogIdentifier=regrow-rehearsal",
             "OOMScoreAdjust=1000",
             f"ExecStopPost=/usr/bin/flock --nonblock {self._work_lock} rm -rf {self.folder}",
         )
-        unit = ["--no-block", "--collect", *LOW_PRIORITY, *(f"--property={p}" for p in properties)]
+        unit = [*new_unit("rehearsal"), *LOW_PRIORITY, *(f"--property={p}" for p in properties)]
         program = self.restore.services.program()
         run(["systemd-run", *unit, *program, "continue-rehearsal"], timeout_s=SYSTEMD_S)
 

@@ -18,7 +18,7 @@ from typing import Any, Protocol
 
 from ..base.aws import Api
 from ..base.failures import NodeError
-from ..base.machine import Machine, log, remove_folder, run, search_path
+from ..base.machine import Machine, log, new_unit, remove_folder, run, search_path
 from ..base.retrying import retry_until
 from ..base.static_pods import API_SERVER, ETCD, StaticPods
 from . import restored_etcd
@@ -77,9 +77,7 @@ class Joining(Protocol):
 
 
 def start_unit(*program: str) -> None:
-    """The unit has no fixed name, because a second one may have to wait for the first."""
-    unit = ["systemd-run", "--no-block", "--collect", "--property=SyslogIdentifier=regrow-restore"]
-    run([*unit, *program, "continue-restore"], timeout_s=SYSTEMD_S)
+    run(["systemd-run", *new_unit("restore"), *program, "continue-restore"], timeout_s=SYSTEMD_S)
 
 
 @dataclass(frozen=True)

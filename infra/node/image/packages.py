@@ -36,7 +36,9 @@ LOCKED_PAUSE_S = 2.0
 FIXED_BY_PREPARE = "prepare.py does it without --check"
 """The advice for the operator about a requirement that prepare.py can correct."""
 APT = ["apt-get", "--quiet", "--yes", "--option=DPkg::Lock::Timeout=300"]
-APT_VARIABLES = {"LC_ALL": "C", "DEBIAN_FRONTEND": "noninteractive"}
+_UPGRADE = [*APT, "upgrade", "--with-new-pkgs"]
+# needrestart could restart the SSM Agent or cloud-init, which run this program.
+APT_VARIABLES = {"LC_ALL": "C", "DEBIAN_FRONTEND": "noninteractive", "NEEDRESTART_SUSPEND": "1"}
 LOCKED = re.compile("Could not get lock|locked by another process")
 """How apt and dpkg say in English that another program holds a lock."""
 
@@ -120,10 +122,14 @@ class Download:
 
 @dataclass(frozen=True)
 class Package:
-    """A package. The `version` 1.36 means any 1.36.x, and an empty one means any version."""
+    """A package. The `version` 1.36 means any 1.36.x, and an empty one means any version.
+
+    apt installs the `preferred` series if its sources have it, and if it is right.
+    """
 
     name: str
     version: str = ""
+    preferred: str = ""
 
     def is_right(self, version: str) -> bool:
         """Return whether this version is the wanted one, or more specific.
@@ -195,6 +201,24 @@ class Packages:
         ]
         run_unlocked([*APT, "install", *options, *versions])
         run_unlocked(["apt-mark", "hold", *names])
+
+
+@dataclass(frozen=True)
+class Updates:
+    """All pending updates of apt, including a new kernel. Held packages stay as they are."""
+
+    name: str = "updates"
+    fix: str = FIXED_BY_PREPARE
+
+    def problem(self) -> str | None:
+        # Without this option, a source that cannot be reached would seem to have no updates.
+        run_unlocked([*APT, "--option=APT::Update::Error-Mode=any", "update"])
+        lines = run_unlocked([*_UPGRADE, "--simulate"]).splitlines()
+        names = [line.split()[1] for line in lines if line.startswith("Inst ")]
+        return f"{len(names)} are pending, such as {', '.join(names[:5])}" if names else None
+
+    def fix_it(self) -> None:
+        run_unlocked([*_UPGRADE, "--option=Dpkg::Options::=--force-confold"])
 
 
 def update_lists(keys: tuple[Download, ...]) -> None:
@@ -281,9 +305,8 @@ def _newest(package: Package) -> str:
     output = run(["apt-cache", "madison", package.name], timeout_s=COMMAND_S)
     rows = [line.split("|") for line in output.splitlines()]
     versions = [row[1].strip() for row in rows]
-    for version in versions:
-        if package.is_right(version):
-            return version
+    if right := list(filter(package.is_right, versions)):
+        return next(filter(Package(package.name, package.preferred).is_right, right), right[0])
     available = "there is none"
     if versions:
         newest_versions = ", ".join(versions[:5])

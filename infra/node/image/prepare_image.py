@@ -34,9 +34,10 @@ from .packages import (
     OwnFiles,
     Package,
     Packages,
+    Updates,
 )
 from .requirements import COMMAND_S, IP_FORWARD, Given, KernelSetting, Requirement, of_the_kernel
-from .rpm import RpmPackages, repository
+from .rpm import RpmPackages, RpmUpdates, repository
 
 SYSTEM_FILE = Path("/etc/os-release")
 SOURCES_FILE = Path("/etc/regrow/sources.json")
@@ -87,6 +88,15 @@ NEEDRESTART = """# Written by Regrow's prepare.py: after an unattended upgrade o
 # would restart these services on all machines in the same hour, without a drain.
 $nrconf{override_rc}{qr(^(containerd|kubelet|regrow-))} = 0;
 """
+LIMITS = """# Written by Regrow's prepare.py: with the kernel's own limits of inotify,
+# `kubectl logs -f` fails from about 50 pods. A file with a later name overrides these values.
+fs.inotify.max_user_instances = 8192
+fs.inotify.max_user_watches = 524288
+vm.max_map_count = 524288
+kernel.pid_max = 4194304
+"""
+CONTAINERD_SERIES = "2.3"
+"""The series that the tests run. It has long-term support (containerd, RELEASES.md)."""
 
 OLDEST = (1, 31)
 """The first version whose kubeadm reads the configuration of `configuration.py`.
@@ -111,6 +121,7 @@ class Versions:
     kubernetes_source: str = ""
     containerd_source: str = ""
     etcd_source: str = "https://github.com/etcd-io/etcd/releases/download"
+    updates: bool = False
 
 
 @dataclass(frozen=True)
@@ -161,9 +172,10 @@ def packages(wanted: Versions, system: System) -> tuple[Requirement, ...]:
     url = f"https://pkgs.k8s.io/core:/stable:/v{minor}"
     if system.distribution == AMAZON_LINUX:
         installed = by_dnf(wanted, url)
+        updates: Requirement = RpmUpdates(("containerd",) if "." in wanted.containerd else ())
     else:
-        installed = by_apt(wanted, system, url)
-    return (*installed, Enabled("containerd"), Enabled("kubelet"))
+        installed, updates = by_apt(wanted, system, url), Updates()
+    return (*installed, *[updates] * wanted.updates, Enabled("containerd"), Enabled("kubelet"))
 
 
 def by_dnf(wanted: Versions, kubernetes: str) -> tuple[Requirement, ...]:
@@ -198,7 +210,7 @@ def by_apt(wanted: Versions, system: System, kubernetes: str) -> tuple[Requireme
     )
     keys = tuple(part for part in sources if isinstance(part, Download))
     kubernetes_packages = [Package(name, wanted.kubernetes) for name in KUBERNETES_PACKAGES]
-    containerd = Package("containerd.io", wanted.containerd)
+    containerd = Package("containerd.io", wanted.containerd, CONTAINERD_SERIES)
     to_install = (containerd, *kubernetes_packages, *TOOLS, Package("conntrack"))
     return (*sources, Packages(to_install, keys=keys))
 
@@ -244,6 +256,7 @@ def of_the_machine(image: Image) -> tuple[Requirement, ...]:
         *of_the_kernel(image),
         File(Path("/etc/modules-load.d/regrow.conf"), modules),
         File(Path("/etc/sysctl.d/90-regrow.conf"), settings),
+        File(Path("/etc/sysctl.d/05-regrow-limits.conf"), LIMITS),
         File(Path("/etc/systemd/networkd.conf.d/regrow.conf"), NETWORKD),
         File(Path("/etc/needrestart/conf.d/regrow.conf"), NEEDRESTART),
         *BRIDGED,
@@ -407,7 +420,7 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
         "--containerd",
         metavar="VERSION",
         default=defaults.containerd,
-        help="default: %(default)s, its newest",
+        help=f"default: %(default)s, for which apt takes {CONTAINERD_SERIES} if it can",
     )
     add(
         "--kubernetes-source",
@@ -427,6 +440,7 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
         default="",
         help=f"with etcd's releases; default: {defaults.etcd_source}",
     )
+    add("--update", action="store_true", help="also install the system's pending security updates")
     add(
         "--check",
         action="store_true",
@@ -449,7 +463,8 @@ def parse(arguments: list[str] | None = None) -> argparse.Namespace:
 def wanted_by(options: argparse.Namespace) -> Versions:
     """Return the versions and sources that the command line asks for."""
     given = {name: getattr(options, name) for name in SOURCES if getattr(options, name)}
-    return Versions(options.kubernetes, options.containerd, **{**own_sources(), **given})
+    sources = {**own_sources(), **given}
+    return Versions(options.kubernetes, options.containerd, **sources, updates=options.update)
 
 
 def own_sources(path: Path = SOURCES_FILE) -> dict[str, str]:

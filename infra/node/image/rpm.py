@@ -5,13 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from ..base.failures import NodeError
+from ..base.failures import NodeError, ProgramError
 from ..base.machine import run
 from .packages import FIXED_BY_PREPARE, INSTALL_S, File, Package
 from .requirements import COMMAND_S
 
 DNF = ["dnf", "--assumeyes", "--enablerepo=regrow-*", "--setopt=install_weak_deps=False"]
 """The start of a dnf command. It enables the sources that `repository` writes as disabled."""
+_HAS_UPDATES = 100
 
 
 def repository(name: str, url: str) -> File:
@@ -47,6 +48,35 @@ class RpmPackages:
         """Install the packages. An exact version is installed even if a newer one is there."""
         names = map(_dnf_name, self.packages)
         run([*DNF, "install", *names], timeout_s=INSTALL_S)
+
+
+@dataclass(frozen=True)
+class RpmUpdates:
+    """The pending security updates, except those of the packages in `kept`.
+
+    Amazon Linux 2023 stays on the repositories of its own release unless it is told otherwise.
+    """
+
+    kept: tuple[str, ...] = ()
+    name: str = "updates"
+    fix: str = FIXED_BY_PREPARE
+
+    @property
+    def _dnf(self) -> list[str]:
+        kept = [f"--exclude={name}" for name in self.kept]
+        return ["dnf", "--assumeyes", "--quiet", "--releasever=latest", "--security", *kept]
+
+    def problem(self) -> str | None:
+        try:
+            run([*self._dnf, "check-update"], timeout_s=INSTALL_S)
+        except ProgramError as ended:
+            if ended.exit_code != _HAS_UPDATES:
+                raise
+            return "are pending"
+        return None
+
+    def fix_it(self) -> None:
+        run([*self._dnf, "upgrade"], timeout_s=INSTALL_S)
 
 
 def _problem_with(package: Package) -> str | None:

@@ -24,6 +24,7 @@ from ..base.machine import (
     KUBELET_CLIENT,
     SECRETS_FOLDER,
     STATE_FOLDER,
+    new_unit,
     replace_file,
     run,
 )
@@ -164,8 +165,7 @@ class MachineUpkeep:
         return [sys.executable, "-I", str(self.programs), "work"]
 
     def _start_worker(self) -> None:
-        options = ["--no-block", "--collect", "--property=SyslogIdentifier=regrow-upkeep"]
-        run(["systemd-run", *options, *self._worker], timeout_s=SYSTEMD_S)
+        run(["systemd-run", *new_unit("upkeep"), *self._worker], timeout_s=SYSTEMD_S)
 
     def _has_worker(self) -> bool:
         try:

@@ -35,6 +35,7 @@ _FORMS = {
     ),
     "instance_type": (r"[a-z0-9-]{1,30}\.[a-z0-9-]{1,30}", "an instance type such as t3.small"),
     "subnet": (f"{OWN_NETWORK}|subnet-[0-9a-f]{{8,17}}", f"the id of a subnet, or {OWN_NETWORK}"),
+    "containerd": (r"2(\.[0-9]{1,3}){0,2}", 'a version of containerd 2 in quotes, such as "2.3"'),
     "kubernetes_source": _SOURCE,
     "containerd_source": _SOURCE,
     "etcd_source": (r"(https?|file)://[!-~]{1,490}", "a URL"),
@@ -63,12 +64,17 @@ class BuilderSpec:
     containerd_source: str = ""
     etcd_source: str = ""
     container_images: tuple[str, ...] | None = None
+    containerd: str = ""
 
     @property
     def digest(self) -> str:
         """A digest of the fields that decide an image's content."""
-        content = [self.system, self.source_options, self.container_images or ()]
+        content = [self.system, self.image_options, self.container_images or ()]
         return hashlib.sha256(json.dumps(content).encode()).hexdigest()[:16]
+
+    @property
+    def image_options(self) -> list[str]:
+        return [*self.source_options, *[f"--containerd={self.containerd}"] * bool(self.containerd)]
 
     @property
     def source_options(self) -> list[str]:

@@ -44,6 +44,7 @@ instance_type = "t3.medium"
 count = {workers}
 instance_types = ["t3.medium"]
 
+# flannel ignores every NetworkPolicy. docs/workloads.md has an add-on that enforces them.
 [pod_network]
 name = "flannel"
 # The addresses of pods. They cannot change later, and flannel's manifest has the same.
@@ -64,6 +65,8 @@ REGROW_MARK_PODS = "yes"
 REGROW_FAST_REPLACE = "yes"
 # Also repair a worker that fails briefly, but again and again.
 REGROW_REPAIR_FLAPPING = "yes"
+# Before a reboot or a replacement, save the end of the machine's journals in the cluster's bucket.
+REGROW_SAVE_JOURNALS = "yes"
 # If a machine must end and a PodDisruptionBudget still holds a pod, delete the pod in time for its
 # grace period.
 REGROW_DRAIN_OVERDUE = "delete-in-time"

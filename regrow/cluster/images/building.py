@@ -61,13 +61,16 @@ class PlannedImage:
         return system if system in SYSTEMS else printable(self.stock.get("Name", ""))
 
 
-def plan_image(spec: ImageSpec, session: Any) -> PlannedImage:
-    """Change nothing. Raise DeploymentError if there is no stock image to start from."""
+def plan_image(spec: ImageSpec, session: Any, occasion: str = "") -> PlannedImage:
+    """Change nothing. Raise DeploymentError if there is no stock image to start from.
+
+    An `occasion` that no image has had yet causes a build, which gets the latest updates.
+    """
     ec2 = session.client("ec2")
     stock = _stock_image(spec, ec2, session.client("ssm"))
     job = Job.with_own_files(scripts.preparing(spec))
-    ingredients = "\0".join([stock["ImageId"], spec.builder.digest, job.digest, scripts.POWER_OFF])
-    fingerprint = hashlib.sha256(ingredients.encode()).hexdigest()[:16]
+    ingredients = [stock["ImageId"], spec.builder.digest, job.digest, scripts.POWER_OFF, occasion]
+    fingerprint = hashlib.sha256("\0".join(ingredients).encode()).hexdigest()[:16]
     if trial := spec.rules.tags.get(trial_names.TAG):
         fingerprint = trial_names.image_fingerprint(trial)
     return PlannedImage(spec, stock, job, fingerprint, _own_image(fingerprint, ec2))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from datetime import UTC, datetime
 from typing import Any
 
 from botocore.exceptions import ClientError
@@ -112,12 +113,17 @@ def _plans(
     of_given_type = None
     if builder.instance_type:
         of_given_type = _architecture("builder", [builder.instance_type], session)
+    occasion = ""
+    if choice is ImageChoice.REBUILD:
+        # A killed run goes on with its builder. After a complete one, the cluster has other images.
+        today = datetime.now(UTC).date().isoformat()
+        occasion = " ".join([description.name, today, *(one.image_id for one in deployed)])
     plans = {}
     for architecture in sorted(set(architectures.values())):
         fitting = builder if architecture == of_given_type else replace(builder, instance_type="")
         spec = ImageSpec(version, architecture, fitting, rules)
         kept = (one for one in deployed if choice is ImageChoice.KEEP and one.fits(spec))
-        plans[architecture] = next(kept, None) or plan_image(spec, session)
+        plans[architecture] = next(kept, None) or plan_image(spec, session, occasion)
     return plans
 
 

@@ -30,7 +30,7 @@ done"""
 
 # The agent cannot delete its own state while it runs, so this outlives its command. An empty
 # machine-id gives each machine a new one (machine-id(5)).
-POWER_OFF = """systemd-run --no-block --collect sh -ec '
+POWER_OFF = """systemd-run --no-block --collect --unit=regrow-power-off sh -ec '
 systemctl stop amazon-ssm-agent || systemctl stop snap.amazon-ssm-agent.amazon-ssm-agent
 rm -rf /var/lib/amazon/ssm/* /var/log/amazon/ssm/* /var/log/journal/*
 rm -f /var/lib/dbus/machine-id
@@ -41,7 +41,7 @@ INSTALLED_VERSION = "kubeadm version --output short"
 
 
 def preparing(spec: ImageSpec) -> str:
-    options = [f"--kubernetes={spec.kubernetes}", *spec.builder.source_options]
+    options = [f"--kubernetes={spec.kubernetes}", "--update", *spec.builder.image_options]
     return _PREPARE.format(options=shlex.join(options), pulls=pulling(spec))
 
 

@@ -90,6 +90,13 @@ class FakeCommands(FakeService):
         with self._reach("start_upkeep", on) as world:
             world.upkeep.start(world, on, task)
 
+    def journals_key(self, on: InstanceId, name: str) -> str:
+        return f"journals/{on}/{name}"
+
+    def save_journals(self, on: InstanceId, bucket: str, key: str) -> str:
+        with self._reach("save_journals", on) as world:
+            return world.journal_causes.get(on, "")
+
     def inspect(self, on: InstanceId) -> MachineState | OldImage:
         with self._reach("inspect", on) as world:
             if world.disks.disk(world, on).is_old:

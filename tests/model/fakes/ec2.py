@@ -93,6 +93,10 @@ class FakeEc2(FakeService):
         with self.call("console_output") as world:
             return world.consoles.get(instance, "")
 
+    def image_dates(self, images: Sequence[str]) -> dict[str, datetime]:
+        with self.call("image_dates") as world:
+            return {one: world.image_dates[one] for one in images if one in world.image_dates}
+
     def image_tags(self, image: str) -> dict[str, str] | Absent:
         with self.call("image_tags") as world:
             return world.image_tags.get(image, {VERSION_TAG: world.version})

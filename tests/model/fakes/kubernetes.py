@@ -333,6 +333,10 @@ class FakeKubernetes(FakeService):
                         self._judge("emptied", where)
         return tuple(blocked)
 
+    def node_events(self, node_name: str) -> list[str]:
+        with self.call("node_events") as world:
+            return [reason for name, reason in world.events if name == node_name]
+
     def create_event(self, node: Node, event: NodeEvent, *, at: datetime) -> None:
         with self.call("create_event") as world:
             world.events.append((node.name, event.reason))

@@ -32,6 +32,7 @@ from functions.domain.facts import (
 )
 from functions.domain.join_records import Admission, Invitation, JoinRecord
 from functions.domain.leases import LeaseReading
+from functions.domain.machine_evidence import KEPT, MachineEvidence
 from functions.domain.membership import Membership
 from functions.domain.observation import Observation
 from functions.domain.pod_marks import UNDONE_KEPT
@@ -390,6 +391,14 @@ class FakeTable(FakeService):
         with self.call("history") as world:
             own = (entry for machine, entry in world.history if machine == instance)
             return tuple(sorted(own, key=lambda entry: entry.get("at", "")))
+
+    def save_evidence(self, machine: InstanceId, evidence: MachineEvidence) -> None:
+        with self.call("save_evidence") as world:
+            world.evidence.append((machine, evidence))
+
+    def evidence(self, machine: InstanceId, *, now: datetime) -> tuple[MachineEvidence, ...]:
+        with self.call("evidence") as world:
+            return tuple(one for of, one in world.evidence if of == machine and now < one.at + KEPT)
 
     def save_worker_admission(self, admission: Admission) -> None:
         with self.call("save_worker_admission") as world:

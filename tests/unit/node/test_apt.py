@@ -81,3 +81,22 @@ def test_packages_are_installed_with_the_keys_of_today(system: Path) -> None:
         "regrow-kubernetes.asc",
         "regrow-containerd.asc",
     ]
+
+
+@pytest.mark.parametrize(
+    ("offered", "wanted", "installed"),
+    [
+        ("2.4.2 2.3.5 2.3.4", "2", "2.3.5"),
+        ("2.2.9 1.7.2", "2", "2.2.9"),
+        ("2.4.2 2.3.5", "2.4", "2.4.2"),
+    ],
+)
+def test_containerd_has_the_tested_series_unless_the_user_or_the_mirror_differs(
+    system, offered, wanted, installed
+):
+    (system / "bin/apt-cache").write_text(f"#!/bin/sh\nprintf 'c | %s-1 | x\\n' {offered}")
+    (system / "bin/apt-get").write_text(f'#!/bin/sh\necho "$*" >> {system}/asked')
+    found = prepare_image.packages(prepare_image.Versions("1.36.3", wanted), UBUNTU)
+    containerd = next(one for one in found if isinstance(one, Packages)).packages[0]
+    Packages((containerd,)).fix_it()
+    assert f"containerd.io={installed}-1" in (system / "asked").read_text()

@@ -39,8 +39,12 @@ class Regional(Api):
         return "AWS", self.url("ecr"), 43_200.0
 
 
-def test_only_ecr_gets_a_login_and_from_its_own_region():
-    registry = "123456789012.dkr.ecr.eu-west-1.amazonaws.com"
+@pytest.mark.parametrize(
+    "form",
+    ["ecr.{}.amazonaws.com", "ecr-fips.{}.amazonaws.com", "ecr.{}.on.aws", "ecr-fips.{}.on.aws"],
+)
+def test_only_ecr_gets_a_login_and_from_its_own_region(form):
+    registry = f"123456789012.dkr{'-' if 'on.aws' in form else '.'}{form.format('eu-west-1')}"
     answer = ecr.answer(f"{registry}/shop:1", Regional, 0)
     assert answer["auth"][registry]["password"] == "https://api.ecr.eu-west-1.amazonaws.com"
     assert answer["cacheDuration"] == "21600s"

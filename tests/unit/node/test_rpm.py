@@ -1,6 +1,7 @@
 """Tests of packages on Amazon Linux 2023.
 
-The commands were tried with the real dnf and rpm. The test system has neither program.
+The commands, except those for updates, were tried with the real dnf and rpm.
+The test system has neither program.
 """
 
 from __future__ import annotations
@@ -61,3 +62,18 @@ def test_services_that_rpm_packages_leave_disabled_start_with_the_machine() -> N
         one.name for one in prepare_image.packages(prepare_image.Versions("1.36.3"), AMAZON_LINUX)
     ]
     assert {"containerd at each start", "kubelet at each start"} <= set(names)
+
+
+def test_security_updates_come_from_the_latest_release_and_spare_a_chosen_containerd(
+    tmp_path, monkeypatch
+):
+    script = f'case "$*" in *upgrade) echo "$*" > {tmp_path}/asked ;; esac'
+    (tmp_path / "dnf").write_text(f"#!/bin/sh\n{script}\n[ -e {tmp_path}/asked ] || exit 100")
+    (tmp_path / "dnf").chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")
+    wanted = prepare_image.Versions("1.36.3", "2.3", updates=True)
+    (updates,) = [
+        one for one in prepare_image.packages(wanted, AMAZON_LINUX) if one.name == "updates"
+    ]
+    assert prepare_image.check(updates, fix=True).state == prepare_image.MENDED
+    assert "--releasever=latest --security --exclude=containerd" in (tmp_path / "asked").read_text()

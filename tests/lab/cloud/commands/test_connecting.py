@@ -34,7 +34,7 @@ from lab.cloud.access.authority import Authority
 from lab.cloud.access.policies import Decision
 from regrow.aws.run_command import run
 from regrow.cli import main
-from regrow.connecting.certificate import SUBJECT
+from regrow.connecting.certificate import subject as subject_of
 from regrow.connecting.credential import Credential
 from regrow.connecting.tunnel import Tunnel
 from tests.integration.functions.answering import closed_port
@@ -217,7 +217,8 @@ def test_the_key_stays_here_and_kubectl_renews_it_when_it_is_due(computer, contr
     request = x509.load_der_x509_csr(base64.b64decode(sent.pop("request")))
     key = serialization.load_pem_private_key(first["clientKeyData"].encode(), None)
     issued = x509.load_pem_x509_certificate(first["clientCertificateData"].encode())
-    assert (sent, issued.subject) == ({}, SUBJECT)
+    assert issued.subject == subject_of(sent["caller"])
+    assert sent.keys() == {"caller"} and sent["caller"].startswith("assumed-role/connect/")
     assert request.public_key() == issued.public_key() == key.public_key()
     assert (issued.not_valid_after_utc - issued.not_valid_before_utc).total_seconds() == 3600
     file = computer.state / "credential.json"
@@ -230,15 +231,21 @@ def test_the_key_stays_here_and_kubectl_renews_it_when_it_is_due(computer, contr
 
 
 @pytest.mark.parametrize(
-    ("subject", "extension", "status"),
+    ("subject", "caller", "extension", "status"),
     [
-        (SUBJECT.rfc4514_string(), None, "Success"),
-        ("CN=regrow:connecT,O=kubeadm:cluster-admins", None, "Failed"),
-        ("CN=regrow:connect,O=system:masters", None, "Failed"),
-        (SUBJECT.rfc4514_string(), x509.BasicConstraints(ca=True, path_length=None), "Failed"),
+        ("CN=regrow:connect,O=kubeadm:cluster-admins", "", None, "Success"),
+        (subject_of("root").rfc4514_string(), "root", None, "Success"),
+        (subject_of("a" * 140).rfc4514_string(), "a" * 140, None, "Success"),
+        (subject_of("ada").rfc4514_string(), "bob", None, "Failed"),
+        ("CN=regrow:connect,O=system:masters,O=kubeadm:cluster-admins", "ada", None, "Failed"),
+        ("CN=regrow:connecT,O=kubeadm:cluster-admins", "", None, "Failed"),
+        ("CN=regrow:connect,O=system:masters", "", None, "Failed"),
+        (subject_of("").rfc4514_string(), "", x509.BasicConstraints(True, None), "Failed"),
     ],
 )
-def test_the_machine_decides_the_subject(account, control_plane, subject, extension, status):
+def test_the_machine_decides_the_subject(
+    account, control_plane, subject, caller, extension, status
+):
     control_plane.name_server("https://api")
     builder = x509.CertificateSigningRequestBuilder(x509.Name.from_rfc4514_string(subject))
     if extension:
@@ -246,7 +253,7 @@ def test_the_machine_decides_the_subject(account, control_plane, subject, extens
     request = builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
     text = base64.b64encode(request.public_bytes(serialization.Encoding.DER)).decode()
     machine = control_plane.agent.instance_id
-    invocation = run(account.client("ssm"), CONNECT, machine, {"request": text})
+    invocation = run(account.client("ssm"), CONNECT, machine, {"request": text, "caller": caller})
     assert invocation["Status"] == status
     assert ("the request must have" in invocation["StandardErrorContent"]) == (status == "Failed")
 

@@ -130,6 +130,21 @@ def test_a_cluster_keeps_its_image_and_only_an_upgrade_changes_its_patch(aws: Aw
     assert planned(file) == [f"{build} 1.36 on x86_64"]
 
 
+def test_new_image_builds_again_after_each_complete_run_and_resumes_a_killed_one(aws):
+    def fingerprint():
+        (plan,) = planned_images(with_new_image(cluster()), aws)
+        assert isinstance(plan, PlannedImage) and plan.image_id is None
+        assert " --update" in plan.job.script
+        return plan.fingerprint
+
+    leave_prepared(aws)
+    image_id = ensure_image(SPEC, aws, print)
+    before = fingerprint()
+    assert fingerprint() == before
+    deploy(aws, image_id)
+    assert fingerprint() != before
+
+
 def test_the_builder_pulls_the_networks_images_unless_the_file_lists_others(aws, tmp_path):
     (tmp_path / "network.yaml").write_text(workload("containers: [{image: example.org/net:1}]"))
     network = {"name": "other", "path": str(tmp_path / "network.yaml")}

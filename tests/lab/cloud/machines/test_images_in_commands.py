@@ -40,4 +40,4 @@ def test_the_image_is_planned_used_again_and_named_as_staying(aws, tmp_path, mon
 
     deploy(aws, image)
     assert f"keep the image {image}" in regrow("create", "--dry-run")
-    assert f"use the image {image} again" in regrow("create", "--dry-run", "--new-image")
+    assert "build an image" in regrow("create", "--dry-run", "--new-image")

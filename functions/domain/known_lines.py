@@ -1,0 +1,65 @@
+"""What Regrow looks for in a machine's text: the known causes of a failure, and secrets.
+
+Machines get the same patterns in the document `journals`. Each pattern needs only linear time,
+because the text is hostile.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import NamedTuple
+
+
+class Cause(NamedTuple):
+    words: str
+    pattern: str
+
+
+CAUSES = {
+    "kernel-panic": Cause("a kernel panic", "Kernel panic - not syncing"),
+    "hardware-error": Cause("a hardware error", r"\[Hardware Error\]"),
+    "gpu-xid": Cause("a GPU's Xid error", "NVRM: Xid"),
+    # A container that reaches its own limit has "Memory cgroup out of memory".
+    "oom-kill": Cause("an OOM kill", "Out of memory: Kill|System OOM encountered"),
+    "disk-error": Cause(
+        "a failing disk", "I/O error, dev |EXT4-fs error|Remounting filesystem read-only"
+    ),
+    # The limit of inotify watches has the same error as a full disk.
+    "disk-full": Cause("a full disk", "(?i)^(?!.*(inotify|watch)).*no space left on device"),
+    "lockup": Cause("a hanging kernel", r"soft lockup|hard LOCKUP|blocked for more than \d"),
+}
+"""The first that matches counts, because the later ones often follow from it."""
+
+_BASE64 = "[A-Za-z0-9+/]"
+_NAME = "(?:token|passw(?:or)?d|secret|signature|credentials?|key)"
+SECRETS = (
+    r"(?s)()-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----.*?(?:PRIVATE KEY-----|\Z)",
+    r"(?i)(\b(?:bearer|basic) )\S{8,}",
+    rf"""(?i)({_NAME}[\w-]{{0,20}}\\?["']? ?[=:] ?)(?:\\?"[^"\n]{{0,500}}"|\S+)""",
+    rf"(?i)(--[a-z-]{{0,30}}{_NAME} )\S+",
+    r"(://[^/\s:@]{0,100}:)[^/\s@]{1,200}(?=@)",
+    # A JWT, and the tokens of EKS, GitHub and Slack.
+    r"(?<![\w-])()(?:eyJ|k8s-aws-v1\.|gh[pousr]_|xox[a-z]-)[\w.-]{16,}",
+    # A bootstrap token, and the id of an access key.
+    r"()\b(?:[a-z0-9]{6}\.[a-z0-9]{16}|A[KS]IA[A-Z0-9]{16})\b",
+    # A secret access key, or a line of a private key whose beginning is cut off.
+    rf"(?<!{_BASE64})()(?={_BASE64}*?[A-Z])(?={_BASE64}*?[a-z]){_BASE64}{{40,}}=*",
+)
+"""A match is replaced by its first group and by REMOVED."""
+REMOVED = "[removed]"
+
+
+def without_secrets(text: str) -> str:
+    for pattern in SECRETS:
+        text = re.sub(pattern, rf"\1{REMOVED}", text)
+    return text
+
+
+def likely_cause(lines: Sequence[str]) -> tuple[str, str] | None:
+    """Return the name of a cause, and the last line that shows it."""
+    for name, cause in CAUSES.items():
+        for line in reversed(lines):
+            if re.search(cause.pattern, line):
+                return name, line
+    return None

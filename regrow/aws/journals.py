@@ -1,0 +1,40 @@
+"""Reads the journals that a machine has stored. This needs the user's own right to the bucket."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+from botocore.exceptions import BotoCoreError, ClientError
+
+from functions.domain.known_lines import without_secrets
+from functions.domain.printable import printable
+from infra.node.journals import MATCHES
+
+# JSON may need 12 bytes for each of 150,000 characters.
+_MOST_BYTES = 2_000_000
+
+
+def with_journals(evidence: dict[str, Any], s3: Any) -> dict[str, Any]:
+    """Add each journal to `parts`, or the reason to `unread`."""
+    bucket, _, key = evidence["journals"].removeprefix("s3://").partition("/")
+    unread = dict(evidence["unread"])
+    try:
+        with s3.get_object(Bucket=bucket, Key=key)["Body"] as body:
+            journals = _journals(body.read(_MOST_BYTES))
+    except (ClientError, BotoCoreError, ValueError, RecursionError) as error:
+        reasons = [unread.get("journals"), f"{evidence['journals']} cannot be read: {error}"]
+        unread["journals"] = printable("; ".join(filter(None, reasons)))
+        return evidence | {"unread": unread}
+    # The machine may have stored them after the repair has stopped waiting.
+    unread.pop("journals", None)
+    return evidence | {"parts": evidence["parts"] | journals, "unread": unread}
+
+
+def _journals(content: bytes) -> dict[str, list[str]]:
+    """Root on the machine can store anything."""
+    stored = json.loads(content)
+    if not isinstance(stored, dict) or not all(isinstance(stored.get(n), list) for n in MATCHES):
+        raise ValueError("it does not have the journals")
+    texts = {name: without_secrets("\n".join(map(str, stored[name]))) for name in MATCHES}
+    return {name: list(map(printable, text.splitlines())) for name, text in texts.items()}

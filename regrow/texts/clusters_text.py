@@ -1,0 +1,88 @@
+"""The lines of `regrow status --all`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Literal
+
+from rich.console import Group, RenderableType
+from rich.text import Text
+
+from regrow.errors import IN_TROUBLE, NOT_READ
+from regrow.texts import status_text
+from regrow.texts.output import table
+from regrow.texts.versions_text import support_ends
+from regrow.texts.words import Answer
+
+Health = Literal["healthy", "in trouble", "not read"]
+_HEALTH: dict[int, Health] = {0: "healthy", IN_TROUBLE: "in trouble", NOT_READ: "not read"}
+_COLOURS = {"healthy": "green", "in trouble": "red", "not read": "yellow"}
+
+
+@dataclass(frozen=True)
+class ClusterLine:
+    """The fields are those of `-o json`. None means that Regrow does not know."""
+
+    cluster: str | None
+    region: str | None
+    profile: str | None
+    health: Health = "not read"
+    summary: str = ""
+    machines_in_trouble: int | None = None
+    alerts: tuple[str, ...] | None = None
+    regrow: str | None = None
+    kubernetes: str | None = None
+    support_ends: str | None = None
+    oldest_image_days: int | None = None
+    restore_proven_at: str | None = None
+    last_rehearsal_failed: bool = False
+    next_expiry: str | None = None
+
+
+def line_of(overview: Answer, known: ClusterLine) -> ClusterLine:
+    rehearsals = (overview.get("readiness") or {}).get("rehearsals") or {}
+    verdict = rehearsals.get("verdict") or {}
+    expires = (overview.get("upkeep") or {}).get("expires")
+    images, version = overview.get("images"), overview.get("kubernetes")
+    end = support_ends(version)
+    return replace(
+        known,
+        health=_HEALTH[status_text.exit_code(overview)],
+        summary=status_text.summary(overview),
+        machines_in_trouble=None if overview["held"] else status_text.count_in_trouble(overview),
+        alerts=tuple(one["alert"] for one in overview["alerts"]) if "alerts" in overview else None,
+        kubernetes=version,
+        support_ends=end.isoformat() if end else None,
+        oldest_image_days=images[0]["age_days"] if images else None,
+        restore_proven_at=verdict["at"] if verdict.get("result") == "passed" else None,
+        last_rehearsal_failed=verdict.get("result") == "failed",
+        next_expiry=expires[0]["at"] if expires else None,
+    )
+
+
+def exit_code(lines: Sequence[ClusterLine]) -> int:
+    found = {line.health for line in lines}
+    return next((code for code in (IN_TROUBLE, NOT_READ) if _HEALTH[code] in found), 0)
+
+
+def clusters(lines: Sequence[ClusterLine]) -> RenderableType:
+    """The reasons stand below the table, so that each cluster fits on one line."""
+    has_profiles = len({line.profile for line in lines}) > 1
+    rows = table(
+        *("CLUSTER", "REGION", *["PROFILE"] * has_profiles, "HEALTH", "IN TROUBLE", "ALERTS"),
+        *("KUBERNETES", "REGROW", "RESTORE PROVEN", "NEXT EXPIRY"),
+    )
+    notes = []
+    for line in lines:
+        place = [line.cluster or "?", line.region or "?", *[line.profile or ""] * has_profiles]
+        proven = "failed" if line.last_rehearsal_failed else (line.restore_proven_at or "")[:10]
+        known = (
+            *(line.machines_in_trouble, None if line.alerts is None else len(line.alerts)),
+            *(line.kubernetes, line.regrow, proven or None, (line.next_expiry or "")[:10] or None),
+        )
+        health = Text(line.health, style=_COLOURS[line.health])
+        rows.add_row(*place, health, *("-" if one is None else str(one) for one in known))
+        if line.health != "healthy":
+            notes.append(f"{' · '.join(place)}: {line.summary}")
+    return Group(rows, *[""] * bool(notes), *notes)

@@ -1,0 +1,83 @@
+"""A machine's text loses its secrets, keeps to a size, and names a cause only from the list."""
+
+import json
+import time
+
+import pytest
+
+from functions.clients.command_answers import read_cause
+from functions.clients.table.records import from_json, to_json
+from functions.domain.facts import Unknown
+from functions.domain.known_lines import likely_cause, without_secrets
+from functions.domain.machine_evidence import (
+    MOST_CHARACTERS,
+    MachineEvidence,
+    Occasion,
+    evidence_from,
+)
+from tests.model.builders import NOW
+
+KEY_LINE = "MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7VJTUt9Us8cKj"
+
+
+@pytest.mark.parametrize(
+    ("text", "secret"),
+    [
+        ("kubeadm join --discovery-file x {}", "abcdef.0123456789abcdef"),
+        ("kubeadm join --certificate-key {} --control-plane", "0f" * 32),
+        ("Authorization: Bearer {}", "opaque-value"),
+        ("got {} from the pod", "eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJ4In0.c2ln"),
+        ("id {}", "AKIAIOSFODNN7EXAMPLE"),
+        ("with {}.", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"),
+        ("DB_PASSWORD={} next", "hunter2"),
+        ('{{"password": "{}"}}', "two words"),
+        ('msg="env {{\\"token\\":\\"{}\\"}}"', "hunter2"),
+        ("pull https://ada:{}@example.org/x", "hunter2"),
+        ("-----BEGIN EC PRIVATE KEY-----\n{}\n-----END EC PRIVATE KEY-----", "c2hvcnQ="),
+        ("-----BEGIN PRIVATE KEY-----\n{}", "c2hvcnQ="),
+        ("{}\n-----END PRIVATE KEY-----", KEY_LINE),
+    ],
+)
+def test_a_secret_is_removed(text, secret):
+    assert not set(secret.split()) & set(without_secrets(text.format(secret)).split())
+    assert secret not in without_secrets(text.format(secret))
+
+
+def test_an_ordinary_line_stays():
+    line = f'E0101 kubelet.go:12] "Failed" pod="shop/web-1" containerID="{"0f" * 32}" i-0123abcd'
+    assert without_secrets(line) == line
+
+
+@pytest.mark.parametrize(
+    ("line", "cause"),
+    [
+        ("Out of memory: Killed process 812 (java)", "oom-kill"),
+        ("Memory cgroup out of memory: Killed process 812 (java)", None),
+        ("write /var/lib/containerd/x: no space left on device", "disk-full"),
+        ("inotify_add_watch /sys/fs/cgroup: no space left on device", None),
+        ("NVRM: Xid (PCI:0000:00:1e): 79", "gpu-xid"),
+    ],
+)
+def test_a_line_names_its_cause(line, cause):
+    assert likely_cause([line]) == (cause and (cause, line))
+
+
+def test_the_gravest_cause_of_all_parts_counts():
+    read = {"console": ["Kernel panic - not syncing"], "journals": ["oom-kill"]}
+    assert evidence_from(read, Occasion.REBOOT, NOW).cause == "kernel-panic"
+    assert evidence_from(read | {"console": []}, Occasion.REBOOT, NOW).cause_in == "journals"
+    answers = [read_cause({"cause": one}) for one in ("oom-kill", "<!channel>", ["oom-kill"])]
+    assert answers == ["oom-kill", "", ""]
+
+
+@pytest.mark.parametrize("piece", ["a", "key", "eyJ-", "--", "://", 'key="', "\x1b😀\n", "\\\n"])
+def test_hostile_text_is_cut_quickly_and_stays_plain(piece):
+    read = {name: [piece * 60_000] for name in MOST_CHARACTERS} | {"journals": Unknown(piece * 999)}
+    began_s = time.process_time()
+    evidence = evidence_from(read, Occasion.DEATH, NOW)
+    assert time.process_time() - began_s < 20
+    lines = [line for part in evidence.parts.values() for line in part]
+    assert lines and all(line.isascii() and line.isprintable() for line in lines)
+    assert sum(map(len, lines)) <= sum(MOST_CHARACTERS.values()) == 28_000
+    assert len(json.dumps(to_json(evidence))) < 200_000
+    assert from_json(MachineEvidence, to_json(evidence)) == evidence
