@@ -39,7 +39,7 @@ Pass = Callable[[ReconcileRequest, Ports, Settings, Clock], object]
 Task = Callable[[], "Task | None"]
 
 _CHECK_EVERY_S = 1.0
-_LEAST_EVIDENCE_WAIT = timedelta(seconds=0.2)
+_LEAST_EVIDENCE_WAIT = timedelta(seconds=0.5)
 # Evictions wait for at most so many checks until the other machines are cordoned.
 _CHECKS_FOR_CORDONS = 3
 

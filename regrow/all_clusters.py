@@ -38,11 +38,14 @@ def _read_account(account: Account) -> list[tuple[object, ClusterLine]]:
     """Return each line with something that identifies its cluster."""
     unread = ClusterLine(None, account.region, account.profile)
     try:
-        with aws_errors():
+        with aws_errors(account.profile):
             unread = replace(unread, region=account.region_name)
         installations = list(installed_clusters(account).values())
     except click.ClickException as error:
         return [(account, replace(unread, summary=error.message))]
+    # The program of a credential_process may be missing, or print no JSON.
+    except (OSError, ValueError) as error:
+        return [(account, replace(unread, summary=f"The login has failed: {error}"))]
 
     def read(installation: Installation) -> tuple[object, ClusterLine]:
         line = replace(unread, cluster=installation.cluster, regrow=installation.version or None)
@@ -53,7 +56,7 @@ def _read_account(account: Account) -> list[tuple[object, ClusterLine]]:
         except click.ClickException as error:
             return key, replace(line, summary=error.message)
         # Any function may have such a name.
-        except (KeyError, TypeError, ValueError, AttributeError) as error:
+        except (KeyError, TypeError, ValueError, AttributeError, OSError) as error:
             return key, replace(line, summary=f"Its answer is not understood: {error!r}")
 
     return _at_once(read, installations)

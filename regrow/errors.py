@@ -61,11 +61,12 @@ class OlderFunctionsError(click.ClickException):
 
 
 @contextmanager
-def aws_errors() -> Iterator[None]:
+def aws_errors(profile: str | None = None) -> Iterator[None]:
     """Say what the user can do when AWS refuses or does not answer.
 
     A problem with the login, its rights or the region becomes UserMustActError. Every other error
-    of botocore becomes NotReadError, after which a command may try again.
+    of botocore becomes NotReadError, after which a command may try again. The default of
+    `profile` is that of the running command.
     """
     from botocore import exceptions as aws
     from botocore.parsers import ResponseParserError
@@ -81,9 +82,9 @@ def aws_errors() -> Iterator[None]:
     except aws.NoRegionError as error:
         raise UserMustActError(NO_REGION) from error
     except (aws.SSOError, aws.TokenRetrievalError) as error:
-        raise _log_in_again(error, "aws", "sso", "login") from error
+        raise _log_in_again(error, profile, "aws", "sso", "login") from error
     except (aws.LoginRefreshRequired, aws.LoginTokenLoadError) as error:
-        raise _log_in_again(error, "aws", "login") from error
+        raise _log_in_again(error, profile, "aws", "login") from error
     except (aws.LoginError, aws.CredentialRetrievalError) as error:
         raise UserMustActError(str(error)) from error
     except aws.BotoCoreError as error:
@@ -133,9 +134,9 @@ def kubernetes_errors() -> Iterator[None]:
             raise NotReadError(str(error)) from error
 
 
-def _log_in_again(error: Exception, *command: str) -> UserMustActError:
+def _log_in_again(error: Exception, profile: str | None, *command: str) -> UserMustActError:
     """Name the command for a new login, with the profile that the user has named."""
     context = click.get_current_context(silent=True)
-    profile = context.params.get("profile") if context else None
+    profile = profile or (context.params.get("profile") if context else None)
     login = command_line(*command, *(("--profile", profile) if profile else ()))
     return UserMustActError(f"Your AWS login has expired or is missing. Run `{login}`. ({error})")

@@ -256,7 +256,7 @@ def installed_clusters(account: Account) -> dict[str, Installation]:
     The result maps each cluster's name to its installation. For example, a function
     `regrow-prod-drill` shows that Regrow is installed for `prod`.
     """
-    with aws_errors():
+    with aws_errors(account.profile):
         paginator = account.reader.get_paginator("list_functions")
         pages = paginator.paginate()
         functions = [function for page in pages for function in page["Functions"]]

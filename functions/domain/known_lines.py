@@ -32,17 +32,22 @@ CAUSES = {
 """The first that matches counts, because the later ones often follow from it."""
 
 _BASE64 = "[A-Za-z0-9+/]"
-_NAME = "(?:token|passw(?:or)?d|secret|signature|credentials?|key)"
+_NAME = "(?:token|pass(?:w(?:or)?d|phrase|(?![a-z]))|secret|signature|credential|key|auth(?![a-z]))"
+_VALUE = r"""(?:\\?"(?:[^"\\\n]|\\.){0,500}"|'[^'\n]{0,500}'|\S+)"""
+_BEGIN = "-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----"
 SECRETS = (
-    r"(?s)()-----BEGIN [A-Z ]{0,20}PRIVATE KEY-----.*?(?:PRIVATE KEY-----|\Z)",
-    r"(?i)(\b(?:bearer|basic) )\S{8,}",
-    rf"""(?i)({_NAME}[\w-]{{0,20}}\\?["']? ?[=:] ?)(?:\\?"[^"\n]{{0,500}}"|\S+)""",
-    rf"(?i)(--[a-z-]{{0,30}}{_NAME} )\S+",
-    r"(://[^/\s:@]{0,100}:)[^/\s@]{1,200}(?=@)",
-    # A JWT, and the tokens of EKS, GitHub and Slack.
-    r"(?<![\w-])()(?:eyJ|k8s-aws-v1\.|gh[pousr]_|xox[a-z]-)[\w.-]{16,}",
+    rf"(?s)(){_BEGIN}.{{0,10000}}?-----END [A-Z ]{{0,20}}PRIVATE KEY-----",
+    rf"(){_BEGIN}(?:(?:\s|\\n){{1,80}}{_BASE64}+=*(?=\n|\\n|\Z))*",
+    # The kubelet logs the variables of a container that fails to start.
+    r"(?m)(,Value:).*?(?=,ValueFrom:|$)",
+    r"""(?i)(authorization\\?"?: ?|bearer |basic )\S.*""",
+    rf"""(?i)((?:{_NAME}[\w-]{{0,20}}|"value)\\?["']?[ \t]{{0,8}}[=:]\s{{0,8}}){_VALUE}""",
+    rf"""(?i)(--[a-z-]{{0,30}}{_NAME}\\?"?[ ,]{{1,8}}){_VALUE}""",
+    r"(://[^/\s:@]{0,100}:)\S{1,200}(?=@)",
+    # A JWT, and the tokens of EKS, GitHub and Slack. A colour code may stand right before a token.
+    r"()(?:eyJ|k8s-aws-v1\.|gh[pousr]_|xox[a-z]-)[\w.-]{16,}",
     # A bootstrap token, and the id of an access key.
-    r"()\b(?:[a-z0-9]{6}\.[a-z0-9]{16}|A[KS]IA[A-Z0-9]{16})\b",
+    r"()(?:[a-z0-9]{6}\.[a-z0-9]{16}|A[KS]IA[A-Z0-9]{16})\b",
     # A secret access key, or a line of a private key whose beginning is cut off.
     rf"(?<!{_BASE64})()(?={_BASE64}*?[A-Z])(?={_BASE64}*?[a-z]){_BASE64}{{40,}}=*",
 )

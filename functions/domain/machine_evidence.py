@@ -9,8 +9,9 @@ from enum import Enum
 
 from functions.domain.facts import Facts, Unknown
 from functions.domain.known_lines import CAUSES, likely_cause, without_secrets
+from functions.domain.notice import Cause
 from functions.domain.printable import printable
-from functions.domain.resources import Instance, InstanceId, Node, Pod
+from functions.domain.resources import GroupInstance, Instance, InstanceId, Node, Pod
 
 KEPT = timedelta(days=30)
 MOST_CHARACTERS = {
@@ -25,7 +26,7 @@ MOST_CHARACTERS = {
 JOURNALS = "journals"
 _LONGEST_LINE = 500
 # A console has no dates, and its earlier lines are mostly those of the boot.
-_LINES_FOR_CAUSE = 80
+LINES_FOR_CAUSE = 80
 
 
 class Occasion(Enum):
@@ -88,6 +89,21 @@ def pod_names(pods: Iterable[Pod]) -> list[str]:
     return sorted(f"{pod.namespace}/{pod.name}" for pod in pods)
 
 
+def is_interrupted(facts: Facts) -> bool:
+    return facts.notice is not None and facts.notice.cause is Cause.SPOT
+
+
+def has_failed(facts: Facts, member: GroupInstance | None) -> bool:
+    """Return False for a launch that never joined, and for a planned end of a healthy machine."""
+    node, drained_at = facts.node, facts.draining_since
+    if not isinstance(node, Node):
+        return facts.record is not None
+    if drained_at is None or is_interrupted(facts) or (member and member.in_service):
+        return True
+    since = node.readiness.since if node.readiness else None
+    return not node.ready and since is not None and since < drained_at
+
+
 def may_answer(facts: Facts) -> bool:
     """A command to a dead host would only use up its time."""
     checks = facts.failed_status_checks
@@ -105,29 +121,35 @@ def evidence_from(
         if not isinstance(lines := read.get(name, Unknown("")), Unknown)
     }
     unread = {
-        name: "".join(_end_of([why.reason], _LONGEST_LINE + 1))
+        name: "".join(_end_of([why.reason], _LONGEST_LINE))
         for name, why in read.items()
         if isinstance(why, Unknown)
     }
     named = read.get(JOURNALS, ())
     found = {name: JOURNALS for name in CAUSES if not isinstance(named, Unknown) and name in named}
     for part in ("console", "events", "conditions"):
-        if match := likely_cause(parts.get(part, ())[-_LINES_FOR_CAUSE:]):
+        if match := likely_cause(parts.get(part, ())[-LINES_FOR_CAUSE:]):
             found.setdefault(match[0], part)
     cause = next((name for name in CAUSES if name in found), "")
     return MachineEvidence(at, occasion, parts, unread, cause, found.get(cause, ""), journals)
 
 
 def _end_of(lines: Sequence[str], most: int) -> tuple[str, ...]:
-    """Secrets go first, because a cut could hide one from its pattern."""
-    kept: list[str] = []
-    for line in reversed(without_secrets("\n".join(lines)).splitlines()):
-        plain = printable(line[:_LONGEST_LINE]).encode("ascii", "backslashreplace").decode()
-        plain = plain[: min(_LONGEST_LINE, most - 1)]
-        most -= len(plain) + 1
+    """The first cut limits the time for the patterns. It is wider, so that it hides no secret."""
+    roughly = _cut("\n".join(lines).splitlines(), 3 * _LONGEST_LINE, 3 * most)
+    cleaned = map(printable, without_secrets("\n".join(roughly)).splitlines())
+    plain = [line.encode("ascii", "backslashreplace").decode() for line in cleaned]
+    return _cut(plain, _LONGEST_LINE, most)
+
+
+def _cut(lines: Sequence[str], longest: int, most: int) -> tuple[str, ...]:
+    """Return the beginnings of the last lines."""
+    kept = []
+    for line in reversed(lines):
+        kept.append(line[: min(longest, most)])
+        most -= len(kept[-1]) + 1
         if most <= 0:
             break
-        kept.append(plain)
     return tuple(reversed(kept))
 
 

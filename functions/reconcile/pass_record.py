@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from functions.domain import alert_texts
 from functions.domain.assess import VerdictKind
 from functions.domain.facts import Unknown
-from functions.domain.machine_evidence import Occasion
+from functions.domain.machine_evidence import Occasion, has_failed
 from functions.domain.pause_settings import (
     ANNOTATION_PAUSE_KEPT,
     annotation_pause_key,
@@ -28,7 +28,7 @@ from functions.reconcile.notify import (
     notify_or_raise,
 )
 from functions.reconcile.observing import is_trouble, record_observation
-from functions.reconcile.plan import STEP_WORDS, TaintOutOfService
+from functions.reconcile.plan import STEP_WORDS, DeletePods, OpenCase
 from functions.reconcile.ports import Ports
 from functions.reconcile.steps.evidence import EvidenceSaver
 from functions.settings import Settings
@@ -77,15 +77,12 @@ def record_pass(
 def record_death(
     decision: Decision, outcome: PassResult, ports: Ports, settings: Settings, *, now: datetime
 ) -> None:
-    """Save the evidence after the pass that has tainted the Node, so that no pod waits for it.
-
-    A machine that its group has ended after a drain has not failed.
-    """
-    facts, member = decision.facts, decision.verdict.member
-    was_planned = facts.draining_since is not None and not (member and member.in_service)
-    if not was_planned and any(
-        isinstance(one.step, TaintOutOfService) for one in outcome.completed
-    ):
+    """Save the evidence once the pods are deleted, so that none of them waits for it."""
+    facts, verdict = decision.facts, decision.verdict
+    done = {type(one.step) for one in outcome.completed}
+    has_pods_left = DeletePods in set(map(type, decision.plan.steps)) - done
+    is_due = verdict.kind is VerdictKind.DEAD and not done.isdisjoint({OpenCase, DeletePods})
+    if is_due and not has_pods_left and has_failed(facts, verdict.member):
         EvidenceSaver(Occasion.DEATH, facts, ports, settings, at=now).finish()
 
 

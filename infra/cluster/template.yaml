@@ -162,16 +162,14 @@ Resources:
               - Effect: Allow
                 Action: [ssm:GetParameter, ssm:DeleteParameter]
                 Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/join/*
-                Condition:
-                  StringEquals: {"aws:ResourceTag/InstanceArn": "${ec2:SourceInstanceARN}"}
+                Condition: {StringEquals: {"aws:ResourceTag/InstanceArn": "${ec2:SourceInstanceARN}"}}
               # This is also a Deny, because another policy on this role may allow more, such as
               # AmazonSSMManagedInstanceCore. Without the default 'none', an unresolved variable
               # would make the Deny ineffective.
               - Effect: Deny
                 Action: ssm:GetParameter*
                 Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/join/*
-                Condition:
-                  StringNotEquals: {"aws:ResourceTag/InstanceArn": "${ec2:SourceInstanceARN, 'none'}"}
+                Condition: {StringNotEquals: {"aws:ResourceTag/InstanceArn": "${ec2:SourceInstanceARN, 'none'}"}}
               # Otherwise a machine could make another machine's bundle its own.
               - Effect: Deny
                 Action: [ssm:AddTagsToResource, ssm:RemoveTagsFromResource, ssm:PutParameter]
@@ -202,10 +200,8 @@ Resources:
               - Effect: Deny
                 Action: "*"
                 Resource: "*"
-                Condition:
-                  NumericLessThan: {"ec2:RoleDelivery": "2.0"}
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+                Condition: {NumericLessThan: {"ec2:RoleDelivery": "2.0"}}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   WorkerInstanceProfile:
     Type: AWS::IAM::InstanceProfile
@@ -263,8 +259,7 @@ Resources:
               - Effect: Deny
                 Action: "*"
                 Resource: "*"
-                Condition:
-                  NumericLessThan: {"ec2:RoleDelivery": "2.0"}
+                Condition: {NumericLessThan: {"ec2:RoleDelivery": "2.0"}}
         # As for a worker, a tag shows which bundle and which key belong to this machine. All others
         # are refused.
         - PolicyName: join
@@ -276,15 +271,13 @@ Resources:
                 Resource:
                   - !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/join/*
                   - !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/certificate-key/*
-                Condition:
-                  StringEquals: {"aws:ResourceTag/InstanceArn": "${ec2:SourceInstanceARN}"}
+                Condition: {StringEquals: {"aws:ResourceTag/InstanceArn": "${ec2:SourceInstanceARN}"}}
               - Effect: Deny
                 Action: ssm:GetParameter*
                 Resource:
                   - !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/join/*
                   - !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/certificate-key/*
-                Condition:
-                  StringNotEquals: {"aws:ResourceTag/InstanceArn": "${ec2:SourceInstanceARN, 'none'}"}
+                Condition: {StringNotEquals: {"aws:ResourceTag/InstanceArn": "${ec2:SourceInstanceARN, 'none'}"}}
               # Otherwise a machine could make another machine's bundle its own.
               - Effect: Deny
                 Action: [ssm:AddTagsToResource, ssm:RemoveTagsFromResource, ssm:PutParameter]
@@ -320,8 +313,7 @@ Resources:
               - Effect: Deny
                 Action: ssm:PutParameter
                 Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/certificate-key/*
-                Condition:
-                  StringEquals: {"ssm:Overwrite": "true"}
+                Condition: {StringEquals: {"ssm:Overwrite": "true"}}
               - Effect: Deny
                 Action: ssm:RemoveTagsFromResource
                 Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/certificate-key/*
@@ -357,8 +349,7 @@ Resources:
                 Action: s3:PutObject
                 Resource: !Sub arn:${AWS::Partition}:s3:::regrow-${ClusterName}-${AWS::AccountId}-snapshots/etcd/*
                 # Another account could have created a bucket with this name.
-                Condition:
-                  StringEquals: {"aws:ResourceAccount": !Ref "AWS::AccountId"}
+                Condition: {StringEquals: {"aws:ResourceAccount": !Ref "AWS::AccountId"}}
               - Effect: Allow
                 Action: s3:GetObject
                 Resource:
@@ -389,18 +380,15 @@ Resources:
               - Effect: Allow
                 Action: ssm:GetParameter
                 Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/authorities/*
-                Condition:
-                  StringEquals: {"aws:ResourceTag/InstanceArn": "${ec2:SourceInstanceARN}"}
+                Condition: {StringEquals: {"aws:ResourceTag/InstanceArn": "${ec2:SourceInstanceARN}"}}
               - Effect: Deny
                 Action: ssm:GetParameter*
                 Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/authorities/*
-                Condition:
-                  StringNotEquals: {"aws:ResourceTag/InstanceArn": "${ec2:SourceInstanceARN, 'none'}"}
+                Condition: {StringNotEquals: {"aws:ResourceTag/InstanceArn": "${ec2:SourceInstanceARN, 'none'}"}}
               - Effect: Deny
                 Action: ssm:PutParameter
                 Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/authorities/*
-                Condition:
-                  StringEquals: {"ssm:Overwrite": "true"}
+                Condition: {StringEquals: {"ssm:Overwrite": "true"}}
               - Effect: Deny
                 Action: [ssm:AddTagsToResource, ssm:RemoveTagsFromResource, ssm:DeleteParameter*]
                 Resource: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/authorities/*
@@ -421,8 +409,7 @@ Resources:
                   StringNotEquals: {"aws:ResourceTag/regrow:cluster": !Ref ClusterName}
                   StringLike:
                     kms:EncryptionContext:PARAMETER_ARN: !Sub arn:${AWS::Partition}:ssm:${AWS::Region}:${AWS::AccountId}:parameter/regrow/${ClusterName}/authorities/*
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   ControlPlaneInstanceProfile:
     Type: AWS::IAM::InstanceProfile
@@ -474,8 +461,7 @@ Resources:
           - Effect: Allow
             Action: cloudwatch:PutMetricData
             Resource: "*"
-            Condition:
-              StringEquals: {"cloudwatch:namespace": Regrow/Machines}
+            Condition: {StringEquals: {"cloudwatch:namespace": Regrow/Machines}}
 
   EcrPolicy:
     Type: AWS::IAM::ManagedPolicy
@@ -519,8 +505,7 @@ Resources:
               timeoutSeconds: "120"
               runCommand:
                 - exec python3 /opt/regrow/node/etcd.py '{{ action }}' '{{ first }}' '{{ second }}'
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   # This document is for functions that may read etcd's state but change nothing.
   EtcdMembersDocument:
@@ -541,8 +526,7 @@ Resources:
               timeoutSeconds: "120"
               runCommand:
                 - exec python3 /opt/regrow/node/etcd.py members
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   # This document is for the same functions. It also works while etcd has no quorum.
   InspectDocument:
@@ -563,8 +547,7 @@ Resources:
               timeoutSeconds: "120"
               runCommand:
                 - exec python3 /opt/regrow/node/etcd.py inspect
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   # `number` counts the cluster's restores, so that a machine can refuse a command that comes late.
   RestoreDocument:
@@ -592,8 +575,7 @@ Resources:
               timeoutSeconds: "120"
               runCommand:
                 - exec python3 /opt/regrow/node/etcd.py '{{ action }}' '{{ number }}' '{{ bucket }}' '{{ key }}'
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   # This document is for all machines. Regrow tries these repairs on an unhealthy machine before it
   # replaces the machine.
@@ -619,8 +601,7 @@ Resources:
               timeoutSeconds: "60"
               runCommand:
                 - exec python3 /opt/regrow/node/services.py '{{ action }}'
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   # This document is for the operator who deploys Regrow, not for functions. Whoever may send it can
   # do anything in the cluster.
@@ -644,8 +625,7 @@ Resources:
               timeoutSeconds: "60"
               runCommand:
                 - echo '{{ manifests }}' | base64 -d | gunzip | kubectl --kubeconfig /etc/kubernetes/admin.conf apply -f -
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   # This document is for the same operator, and gives the same power.
   AddOnsDocument:
@@ -670,8 +650,7 @@ Resources:
               timeoutSeconds: "300"
               runCommand:
                 - cd /opt/regrow && exec python3 -m node.add_ons --position '{{ position }}' --bucket '{{ bucket }}' --sha256 '{{ sha256 }}'
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   # `regrow create` shows this log if a machine fails to boot.
   BootLogDocument:
@@ -692,8 +671,7 @@ Resources:
               timeoutSeconds: "30"
               runCommand:
                 - journalctl --unit regrow-boot --quiet --output cat | tail -c 20000
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   # Whoever may send this document administers the cluster for an hour. The program is part of the
   # document, so that it also works on old images. Kubernetes takes the subject from the request. So
@@ -711,7 +689,7 @@ Resources:
         description: A certificate for an administrator of the cluster, valid for one hour
         parameters:
           request: {type: String, description: "PKCS 10, DER, base64", allowedPattern: "^[A-Za-z0-9+/=]{1,700}$"}
-          caller: {type: String, description: "for the audit log", default: "", allowedPattern: "^[A-Za-z0-9+=,.@/:_-]{0,140}$"}
+          caller: {type: String, default: "", allowedPattern: "^[A-Za-z0-9+=,.@/:_-]{0,140}$"}
         mainSteps:
           - action: aws:runShellScript
             name: certify
@@ -723,9 +701,8 @@ Resources:
                   import base64, json, subprocess, sys, time
 
                   def der(tag, content):
-                      high, low = divmod(len(content), 256)
-                      size = [130, high, low] if high else [129, low] if low > 127 else [low]
-                      return bytes([tag, *size]) + content
+                      n = len(content)
+                      return bytes([tag, *([130, n >> 8] if n > 255 else [129] * (n > 127)), n % 256]) + content
 
                   def name(kind, text):
                       return der(49, der(48, der(6, bytes([85, 4, kind])) + der(12, text)))
@@ -768,8 +745,7 @@ Resources:
                   authority = cluster["certificate-authority-data"]
                   print(json.dumps({"certificate": certificate, "authority": authority, "server": cluster["server"]}))
                   END
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   # AWS's own document would let the caller choose any port of the machine.
   TunnelDocument:
@@ -786,8 +762,7 @@ Resources:
         parameters:
           localPortNumber: {type: String, allowedPattern: "^[0-9]{1,5}$"}
         properties: {type: LocalPortForwarding, portNumber: "6443", localPortNumber: "{{ localPortNumber }}"}
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   # Attach this policy to the role of users who may run `regrow connect`.
   ConnectPolicy:
@@ -820,8 +795,7 @@ Resources:
           - Effect: Allow
             Action: [ssm:ResumeSession, ssm:TerminateSession]
             Resource: "*"
-            Condition:
-              StringLike: {"ssm:resourceTag/aws:ssmmessages:session-id": "${aws:userid}*"}
+            Condition: {StringLike: {"ssm:resourceTag/aws:ssmmessages:session-id": "${aws:userid}*"}}
           # These actions do not support resource-level permissions.
           - Effect: Allow
             Action: [autoscaling:DescribeAutoScalingGroups, ssm:GetCommandInvocation]
@@ -834,8 +808,7 @@ Resources:
       VpcId: !Ref VpcId
       SecurityGroupIngress:
         - {IpProtocol: tcp, FromPort: 6443, ToPort: 6443, CidrIp: !Ref VpcCidr, Description: Kubernetes API}
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   # Regrow's functions are in this security group. They reach the API's load balancer like every
   # client in the VPC. No client can reach them.
@@ -844,8 +817,7 @@ Resources:
     Properties:
       GroupDescription: Functions of Regrow
       VpcId: !Ref VpcId
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   # This also carries encapsulated pods: VXLAN, Geneve, IP in IP, WireGuard, and Calico's BGP.
   MachineToMachine:
@@ -892,8 +864,7 @@ Resources:
       LoadBalancerAttributes:
         - {Key: load_balancing.cross_zone.enabled, Value: "true"}
         - !If [SurvivesZones, {Key: zonal_shift.config.enabled, Value: "true"}, !Ref "AWS::NoValue"]
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   ApiTargetGroup:
     Type: AWS::ElasticLoadBalancingV2::TargetGroup
@@ -920,8 +891,7 @@ Resources:
         # Until its first health checks, the only control plane counts as unhealthy. kubeadm's
         # connections must survive that.
         - {Key: target_health_state.unhealthy.connection_termination.enabled, Value: "false"}
-      Tags:
-        - {Key: "regrow:cluster", Value: !Ref ClusterName}
+      Tags: [{Key: "regrow:cluster", Value: !Ref ClusterName}]
 
   ApiListener:
     Type: AWS::ElasticLoadBalancingV2::Listener
@@ -943,8 +913,7 @@ Resources:
         IamInstanceProfile: {Arn: !GetAtt ControlPlaneInstanceProfile.Arn}
         SecurityGroupIds: [!GetAtt MachineSecurityGroup.GroupId]
         # The hop limit keeps pods out, because they are one hop further away.
-        MetadataOptions:
-          {HttpEndpoint: enabled, HttpTokens: required, HttpPutResponseHopLimit: 1}
+        MetadataOptions: {HttpEndpoint: enabled, HttpTokens: required, HttpPutResponseHopLimit: 1}
         BlockDeviceMappings:
           - DeviceName: !Ref RootDevice
             Ebs: {VolumeSize: !Ref VolumeSizeGiB, VolumeType: gp3, Encrypted: true, DeleteOnTermination: true}
@@ -1024,26 +993,19 @@ Resources:
       DefaultResult: ABANDON
 
 Outputs:
-  ControlPlaneGroup:
-    Value: !Ref ControlPlaneGroup
+  ControlPlaneGroup: {Value: !Ref ControlPlaneGroup}
   ApiEndpoint:
     Description: Where the Kubernetes API answers, for machines and functions alike.
     Value: !Sub
       - "${Host}:6443"
       - Host: !If [HasApiAddress, !Ref ApiAddress, !GetAtt ApiLoadBalancer.DNSName]
     Export: {Name: !Sub "regrow-${ClusterName}-api-endpoint"}
-  ApiTargetGroupArn:
-    Value: !Ref ApiTargetGroup
-  LoadBalancerArn:
-    Value: !Ref ApiLoadBalancer
-  WorkerRoleArn:
-    Value: !GetAtt WorkerRole.Arn
-  ControlPlaneRoleArn:
-    Value: !GetAtt ControlPlaneRole.Arn
-  ControlPlaneDocument:
-    Value: !Ref ControlPlaneDocument
-  MachineDocument:
-    Value: !Ref MachineDocument
+  ApiTargetGroupArn: {Value: !Ref ApiTargetGroup}
+  LoadBalancerArn: {Value: !Ref ApiLoadBalancer}
+  WorkerRoleArn: {Value: !GetAtt WorkerRole.Arn}
+  ControlPlaneRoleArn: {Value: !GetAtt ControlPlaneRole.Arn}
+  ControlPlaneDocument: {Value: !Ref ControlPlaneDocument}
+  MachineDocument: {Value: !Ref MachineDocument}
   WorkerInstanceProfileArn:
     Value: !GetAtt WorkerInstanceProfile.Arn
     Export: {Name: !Sub "regrow-${ClusterName}-worker-instance-profile"}
@@ -1053,5 +1015,4 @@ Outputs:
   FunctionSubnetIds:
     Description: Where the functions stand that speak to the Kubernetes API.
     Value: !Join [",", !Ref SubnetIds]
-  FunctionSecurityGroupId:
-    Value: !GetAtt FunctionSecurityGroup.GroupId
+  FunctionSecurityGroupId: {Value: !GetAtt FunctionSecurityGroup.GroupId}

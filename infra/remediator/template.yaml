@@ -335,9 +335,7 @@ Resources:
       Version: "2012-10-17"
       Statement:
       # These calls show whether a hook holds a machine, and whether a renewal can launch one.
-      - Effect: Allow
-        Action: [autoscaling:DescribeAutoScalingInstances, autoscaling:DescribeScalingActivities]
-        Resource: "*"
+      - {Effect: Allow, Action: [autoscaling:DescribeAutoScalingInstances, autoscaling:DescribeScalingActivities], Resource: "*"}
       # A pass for all control planes has no single event, so it asks EC2 for Spot interruptions.
       - {Effect: Allow, Action: "ec2:DescribeSpotInstanceRequests", Resource: "*"}
       - Effect: Allow

@@ -9,7 +9,7 @@ from typing import Any
 import click
 
 from regrow.commands.options import minutes_of, of_a_cluster, with_html
-from regrow.errors import NotReadError, OlderFunctionsError
+from regrow.errors import NotReadError
 from regrow.installation import Installation, Target, refuse_unknown_machine
 
 
@@ -65,10 +65,9 @@ def history(
         refuse_unknown_machine(read(installation, {"do": "explain", "machine": machine}))
     if wait:
         report = follow(installation, machine)
-    if evidence or html:
-        report |= _read_evidence(installation, machine, is_needed=evidence)
+    saved = _read_evidence(installation, machine, is_needed=evidence) if evidence or html else {}
     if evidence:
-        recent = _since(start, report)
+        recent = _since(start, report | saved)
         show(recent, evidence_text(machine, recent["evidence"]), target.output)
     # `follow` has already shown each step as text.
     elif not wait or target.output == "json":
@@ -78,7 +77,7 @@ def history(
             f"{machine}, {lines}" if lines else f"Regrow has done nothing about {machine}{period}."
         )
         show(_since(start, report), text, target.output)
-    write_page(report, html)
+    write_page(report | saved, html)
 
 
 def _read_evidence(installation: Installation, machine: str, *, is_needed: bool) -> dict[str, Any]:
@@ -86,13 +85,14 @@ def _read_evidence(installation: Installation, machine: str, *, is_needed: bool)
 
     try:
         answer = installation.read({"do": "report", "machine": machine, "evidence": True})
-    except OlderFunctionsError:
+    except click.ClickException as error:
         if is_needed:
             raise
+        click.echo(f"The page lacks the evidence: {error.message}", err=True)
         return {}
     saved = [
         with_journals(one, installation.account.client("s3")) if one["journals"] else one
-        for one in answer["evidence"]
+        for one in answer.get("evidence", ())
     ]
     return {"evidence": saved}
 

@@ -100,6 +100,8 @@ def of_a_cluster(command: Callable[..., None], *, repeats: bool = False) -> Call
         if repeats:
             others |= {"regions": region, "profiles": profile}
             region, profile = (given[-1] if given else None for given in (region, profile))
+            # Advice repeats these options of the running command.
+            click.get_current_context().params |= {"region": region, "profile": profile}
         account_options = {"region": region, "profile": profile}
         _refuse_empty({"cluster": cluster, "context": context, **account_options, **others})
         account = Account(region, profile)

@@ -7,6 +7,7 @@ from datetime import datetime
 from textwrap import indent
 
 from functions.domain.known_lines import CAUSES, likely_cause
+from functions.domain.machine_evidence import LINES_FOR_CAUSE
 from regrow.texts.words import Answer
 
 _OCCASIONS = {
@@ -45,8 +46,8 @@ def summary(evidence: Answer) -> tuple[str, str]:
     title = f"{_OCCASIONS.get(evidence['occasion'], 'Saved')}, at {at:%Y-%m-%d %H:%M:%S} UTC"
     parts = evidence["parts"]
     # The function has not seen the journals, and the machine's answer may have come too late.
-    searched = (evidence["cause_in"], *_JOURNALS)
-    lines = [line for name in searched for line in parts.get(name, ())]
+    lines = [line for name in _JOURNALS for line in parts.get(name, ())]
+    lines += parts.get(evidence["cause_in"], [])[-LINES_FOR_CAUSE:]
     name, line = likely_cause(lines) or (evidence["cause"], "")
     lines_of_cause = [f"The likely cause is {CAUSES[name].words}.", line] if name in CAUSES else []
     unread = [f"{_TITLES.get(part, part)}: {why}" for part, why in evidence["unread"].items()]

@@ -36,6 +36,7 @@ _ACTIONS: dict[str, dict[str, tuple[str, ...]]] = {
     "ec2": {
         "launches": ("DescribeLaunchTemplateVersions",),
         "image_tags": ("DescribeImages",),
+        "image_dates": ("DescribeImages",),
         "instance": ("DescribeInstances",),
         "instances": ("DescribeInstances",),
         "listed": ("DescribeInstances",),

@@ -15,7 +15,7 @@ from functions.reconcile.decision import decide
 from functions.reconcile.steps.evidence import EvidenceSaver
 from functions.settings import AlertLevel
 from tests.faults.driving import Drive, one_pass
-from tests.faults.unhealthy_workers import MINUTE, Faulty, cut_off, started
+from tests.faults.unhealthy_workers import MINUTE, Faulty, cut_off, not_ready, started
 from tests.model.builders import ONE, SETTINGS
 from tests.model.fakes import outside_of
 from tests.model.worlds import a_cluster, kill, let_go, listed_as
@@ -106,11 +106,23 @@ def test_after_a_death_the_pods_go_first_and_their_names_are_kept():
     assert "a kernel panic" in text_of(world, "cleanup-finished")
 
 
-def test_a_scale_in_leaves_no_evidence():
+def test_a_death_has_evidence_although_another_program_has_deleted_the_node():
     world = a_cluster()
+    drive = Drive(world, SETTINGS, next_sweep=world.now)
+    drive.run(MINUTE)
+    kill(world, ONE)
+    del world.nodes[ONE]
+    drive.run(5 * MINUTE)
+    assert [(one, saved.occasion) for one, saved in world.evidence] == [(ONE, Occasion.DEATH)]
+
+
+@pytest.mark.parametrize("is_ready", [True, False])
+def test_a_machine_that_its_group_ends_has_evidence_only_if_it_was_not_ready(is_ready):
+    world = a_cluster()
+    not_ready(world, ONE, not is_ready, world.now - MINUTE)
     let_go(world, ONE)
     Drive(world, SETTINGS, next_sweep=world.now).run(10 * MINUTE)
-    assert (ONE in world.nodes, world.evidence) == (False, [])
+    assert (ONE in world.nodes, bool(world.evidence)) == (False, not is_ready)
 
 
 def test_in_a_burst_of_deaths_only_the_first_consoles_are_read():

@@ -27,6 +27,8 @@ def test_nothing_expires_in_ten_years_and_the_authorities_are_announced(tmp_path
     world = cluster.world
     end = world.upkeep.authority_since + 10 * YEAR
     while world.now + STEP < end:
+        # The owner keeps the images patched.
+        world.image_dates = {one.image: world.now + STEP for one in world.instances.values()}
         come_back_after(cluster, STEP)
         cluster.run_until(lambda: not world.later and not world.passes)
         for one in world.disks.of:

@@ -69,11 +69,17 @@ def test_an_unknown_profile_hides_no_cluster_and_none_is_listed_twice(
     functions, tmp_path, monkeypatch
 ):
     keys = "aws_access_key_id = a\naws_secret_access_key = b\n"
-    (tmp_path / "credentials").write_text(f"[one]\n{keys}[two]\n{keys}")
+    (tmp_path / "credentials").write_text(
+        f"[one]\n{keys}[two]\n{keys}[gone]\ncredential_process = {tmp_path}/none"
+    )
     monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(tmp_path / "credentials"))
     install(functions, {"a": overview()})
-    code, found = lines("--profile", "one,two", "--profile", "typo")
-    assert [(one["cluster"], one["profile"]) for one in found] == [(None, "typo"), ("a", "one")]
+    code, found = lines("--profile", "one,two", "--profile", "typo,gone")
+    assert [(one["cluster"], one["profile"]) for one in found] == [
+        (None, "typo"),
+        (None, "gone"),
+        ("a", "one"),
+    ]
     assert (code, "typo" in found[0]["summary"]) == (3, True)
 
 

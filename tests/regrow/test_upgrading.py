@@ -52,7 +52,8 @@ class Model:
         serve(self.functions, self.world, before=self._asked)
 
     def steps(self) -> Upgrade:
-        installation = Installation(ACCOUNT, CLUSTER, frozenset({"drill", "read"}))
+        account = Account("us-east-1", login=ACCOUNT)
+        installation = Installation(account, CLUSTER, frozenset({"drill", "read"}))
         ports = cast(ControlPlanes, self), cast(LaunchTemplates, self)
         return Upgrade(installation, *ports, lambda _: self.at_each_step())
 

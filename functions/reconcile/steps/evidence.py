@@ -14,6 +14,7 @@ from functions.domain.machine_evidence import (
     Lines,
     Occasion,
     evidence_from,
+    is_interrupted,
     known_parts,
     may_answer,
     pod_names,
@@ -66,9 +67,10 @@ class EvidenceSaver:
         machine, node = facts.instance_id, facts.node
         is_death = self._occasion is Occasion.DEATH
         stored = facts.stored
-        if is_death and not isinstance(stored, Unknown) and stored.case_count > _MOST_CASES:
-            skipped = Unknown("many machines have failed at once")
-            self._known |= {"console": skipped, "events": skipped}
+        is_burst = not isinstance(stored, Unknown) and stored.case_count > _MOST_CASES
+        if is_death and (is_burst or is_interrupted(facts)):
+            why = "many machines have failed at once" if is_burst else "EC2 has interrupted it"
+            self._known |= dict.fromkeys(("console", "events"), Unknown(why))
             return {}
         reads: dict[str, Callable[[], Lines]] = {
             "console": lambda: [ports.ec2.console_output(machine)]

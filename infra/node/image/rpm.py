@@ -64,7 +64,9 @@ class RpmUpdates:
     @property
     def _dnf(self) -> list[str]:
         kept = [f"--exclude={name}" for name in self.kept]
-        return ["dnf", "--assumeyes", "--quiet", "--releasever=latest", "--security", *kept]
+        # Otherwise a repository that cannot be reached would seem to have no updates.
+        strict = "--setopt=*.skip_if_unavailable=False"
+        return ["dnf", "--assumeyes", "--quiet", strict, "--releasever=latest", "--security", *kept]
 
     def problem(self) -> str | None:
         try:

@@ -36,6 +36,7 @@ def test_the_example_file_is_a_valid_cluster_description() -> None:
         "REGROW_RESTORE_WAIT_S": "10",
         "REGROW_REHEARSE": "yes",
         "REGROW_MARK_PODS": "yes",
+        "REGROW_SAVE_JOURNALS": "yes",
         "REGROW_DRAIN_DEADLINE_S": "900",
     }
 

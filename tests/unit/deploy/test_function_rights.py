@@ -92,7 +92,7 @@ def test_remediate_may_not_terminate_while_regrow_only_observes() -> None:
         ("autoscaling:DeleteTags", {"SweepRole"}),
         ("elasticloadbalancing:DeregisterTargets", {"RemediateRole"}),
         ("ec2:GetConsoleOutput", {"RemediateRole"}),
-        ("ec2:DescribeImages", {"MintRole", "RemediateRole"}),
+        ("ec2:DescribeImages", {"MintRole", "RemediateRole", "SweepRole", "DrillRole", "ReadRole"}),
         ("autoscaling:StartInstanceRefresh", {"RemediateRole"}),
         ("autoscaling:CancelInstanceRefresh", {"RemediateRole"}),
         ("autoscaling:SetInstanceProtection", {"RemediateRole"}),
@@ -225,8 +225,8 @@ def test_the_drill_function_may_list_etcd_members_but_not_change_them() -> None:
     machines = "arn:${AWS::Partition}:ec2:${AWS::Region}:${AWS::AccountId}:instance/*"
     assert resources_of("DrillRole", "ssm:SendCommand") == [f"{begin}etcd-members", machines]
     assert resources_of("RemediateRole", "ssm:SendCommand") == [
-        f"{begin}control-plane", f"{begin}etcd-members", f"{begin}machine", f"{begin}upkeep",
-        machines,
+        f"{begin}control-plane", f"{begin}etcd-members", f"{begin}journals", f"{begin}machine",
+        f"{begin}upkeep", machines,
     ]  # fmt: skip
 
 
@@ -328,6 +328,7 @@ def test_unhealthy_machines_may_be_rebooted_or_replaced_only_in_their_own_cluste
     assert documents["Resource"] == [
         f"{begin}control-plane",
         f"{begin}etcd-members",
+        f"{begin}journals",
         f"{begin}machine",
         f"{begin}upkeep",
     ]

@@ -69,7 +69,7 @@ def rights(role: str) -> dict[str, set[str]]:
                 "volumeattachments": {"list"},
                 "poddisruptionbudgets": {"list"},
                 "leases": {"get", "list"},
-                "events": {"create"},
+                "events": {"create", "list"},
                 "configmaps": {"patch"},
             },
         ),

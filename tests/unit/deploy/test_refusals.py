@@ -145,6 +145,7 @@ WORDS = {
     "REGROW_REPAIR_FLAPPING": "yes",
     "REGROW_REHEARSE": "yes",
     "REGROW_MARK_PODS": "yes",
+    "REGROW_SAVE_JOURNALS": "yes",
     "REGROW_MOVE_PODS": "no",
     "REGROW_REBALANCE": "drain",
     "REGROW_TELL": "all",

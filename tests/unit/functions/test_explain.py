@@ -77,6 +77,7 @@ READS = {
     *("failed_ebs_checks", "own_hooks", "active_alerts", "first_seen"),
     *("launches", "renewals", "renewal_requests", "seconds_until_unhealthy"),
     *("rehearsals", "regular_snapshots", "has_snapshot", "first_control_plane"),
+    *("image_dates", "version"),
 }
 
 

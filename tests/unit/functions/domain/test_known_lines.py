@@ -32,6 +32,14 @@ KEY_LINE = "MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7VJTUt9Us8cKj"
         ("DB_PASSWORD={} next", "hunter2"),
         ('{{"password": "{}"}}', "two words"),
         ('msg="env {{\\"token\\":\\"{}\\"}}"', "hunter2"),
+        ("EnvVar{{Name:DSN,Value:{},ValueFrom:nil,}}", "hunter2"),
+        ('{{"name":"DSN","value":"{}"}}', "hunter2"),
+        ('["--password","{}"]', "hunter2"),
+        ("DB_PASS:  '{}'", "my hunter2"),
+        ("Authorization: token {}", "hunter2"),
+        ("Using certificate key:\n{}", "0f" * 32),
+        ("\x1b[32m{}", "abcdef.0123456789abcdef"),
+        ("postgres://ada:{}@db", "hun/te@r2"),
         ("pull https://ada:{}@example.org/x", "hunter2"),
         ("-----BEGIN EC PRIVATE KEY-----\n{}\n-----END EC PRIVATE KEY-----", "c2hvcnQ="),
         ("-----BEGIN PRIVATE KEY-----\n{}", "c2hvcnQ="),
@@ -46,6 +54,7 @@ def test_a_secret_is_removed(text, secret):
 def test_an_ordinary_line_stays():
     line = f'E0101 kubelet.go:12] "Failed" pod="shop/web-1" containerID="{"0f" * 32}" i-0123abcd'
     assert without_secrets(line) == line
+    assert without_secrets(f"-----BEGIN PRIVATE KEY-----\nc2hvcnQ=\n{line}") == f"[removed]\n{line}"
 
 
 @pytest.mark.parametrize(
