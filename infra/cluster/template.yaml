@@ -719,9 +719,8 @@ Resources:
                   p256 = bytes.fromhex("3059301306072a8648ce3d020106082a8648ce3d03010703420004")
                   request = base64.b64decode(sys.argv[1])
                   signed = der(48, b"\2\1\0" + subject + p256 + request.partition(p256)[2][:64] + b"\xa0\0")
-                  start = {b"\x30\x81": 3, b"\x30\x82": 4}.get(request[:2])
-                  if not start or not request.startswith(signed, start):
-                      sys.exit("the request must have a P-256 key, no extensions and the subject of regrow connect")
+                  if not request.startswith(signed, 4 if request[1] == 130 else 3):
+                      sys.exit("the request must have a P-256 key, no extensions and the right subject")
                   label = b" CERTIFICATE REQUEST-----\n"
                   pem = b"-----BEGIN" + label + base64.encodebytes(request) + b"-----END" + label
                   csr = kubectl("create", "-f", "-", "-o", "name", given=json.dumps({
