@@ -50,7 +50,7 @@ def _xml(value: object, element: str = "member") -> str:
 
 def query_answer(scene: str, size: int, form: Mapping[str, str]) -> str:
     action = form["Action"]
-    empty = ("instanceStatusSet", "spotInstanceRequestSet", "InstanceRefreshes")
+    empty = ("instanceStatusSet", "spotInstanceRequestSet", "imagesSet", "InstanceRefreshes")
     body = _xml(dict.fromkeys((*empty, "AutoScalingInstances"), ""))
     if action == "DescribeInstances":
         body = _instances(scene, size, form)

@@ -108,6 +108,8 @@ class ApiServer:
         }
         if method != "GET":
             return f"{method} {name if name in ('events', 'status') else kind}", '{"metadata":{}}'
+        if name == "version":
+            return "version", '{"gitVersion":"v1.36.3"}'
         if kind in lists:
             if self._scene == "waiting" and name == machine(SUBJECT):
                 return "not found", json.dumps(

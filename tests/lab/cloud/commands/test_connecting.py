@@ -261,15 +261,19 @@ def test_the_machine_decides_the_subject(
     assert ("the request must have" in invocation["StandardErrorContent"]) == (status == "Failed")
 
 
-def test_a_document_that_knows_no_caller_still_issues_a_certificate(account, control_plane):
+def test_a_document_that_knows_no_caller_still_issues_a_certificate(
+    account, control_plane, request
+):
     def drop_to_unknown_parameter(params, **_):
         if "caller" in params["Parameters"]:
             params["Parameters"]["unknown"] = params["Parameters"].pop("caller")
 
     control_plane.name_server("https://api")
     control_plane.received.clear()
-    ssm = account.session.client("ssm")
-    ssm.meta.events.register("provide-client-params.ssm.SendCommand", drop_to_unknown_parameter)
+    ssm = account.client("ssm")
+    handler = ("provide-client-params.ssm.SendCommand", drop_to_unknown_parameter)
+    ssm.meta.events.register(*handler)
+    request.addfinalizer(lambda: ssm.meta.events.unregister(*handler))
     planes = SimpleNamespace(cluster=CLUSTER, machines=[control_plane.agent.instance_id])
     assert issue(planes, ssm, "user/ada")
     assert [one.get("caller", "") for one in control_plane.received] == [""]
