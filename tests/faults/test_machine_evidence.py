@@ -13,6 +13,7 @@ from functions.domain.requests import ReconcileRequest
 from functions.errors import ConfigurationError, RetryableError
 from functions.reconcile.decision import decide
 from functions.reconcile.steps.evidence import EvidenceSaver
+from functions.reconcile.steps.joining import _boot_log
 from functions.settings import AlertLevel
 from tests.faults.driving import Drive, one_pass
 from tests.faults.unhealthy_workers import MINUTE, Faulty, cut_off, not_ready, started
@@ -104,6 +105,24 @@ def test_after_a_death_the_pods_go_first_and_their_names_are_kept():
     )
     assert called(world).index("delete_pod") < called(world).index("console_output")
     assert "a kernel panic" in text_of(world, "cleanup-finished")
+
+
+def test_no_console_is_read_while_the_deletion_of_a_pod_fails():
+    def refuse_once(call):
+        if call.method == "delete_pod" and called(world).count("delete_pod") == 1:
+            raise RetryableError("too many requests")
+
+    world = a_cluster()
+    world.before = refuse_once
+    kill(world, ONE)
+    Drive(world, SETTINGS, next_sweep=world.now).run(MINUTE)
+    assert "delete_pod" not in called(world)[called(world).index("console_output") :]
+
+
+def test_a_failed_launch_keeps_its_console_without_secrets():
+    world = a_cluster()
+    world.consoles[ONE] = "joining with abcdef.0123456789abcdef"
+    assert _boot_log(ONE, outside_of(world)) == "joining with [removed]"
 
 
 def test_a_death_has_evidence_although_another_program_has_deleted_the_node():

@@ -49,6 +49,8 @@ KEY_LINE = "MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7VJTUt9Us8cKj"
 def test_a_secret_is_removed(text, secret):
     assert not set(secret.split()) & set(without_secrets(text.format(secret)).split())
     assert secret not in without_secrets(text.format(secret))
+    read = {"console": [text.format(secret)], "events": Unknown(text.format(secret))}
+    assert secret not in to_json(evidence_from(read, Occasion.DEATH, NOW))
 
 
 def test_an_ordinary_line_stays():
