@@ -82,7 +82,12 @@ def test_a_call_that_hangs_is_left_behind(method):
     ports = replace(outside_of(world), thread_pool=ThreadPoolExecutor)
     facts = decide(ReconcileRequest(ONE, "a sweep"), ports, SETTINGS, now=world.now).facts
     settings = replace(WITH_JOURNALS, evidence_wait=timedelta(seconds=0.3))
-    world.before = lambda call: call.method == method and released.wait(60) and None
+
+    def hang(call):
+        if call.method == method:
+            released.wait(60)
+
+    world.before = hang
     began_s = time.monotonic()
     EvidenceSaver(Occasion.REBOOT, facts, ports, settings, at=world.now).finish()
     released.set()

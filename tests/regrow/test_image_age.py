@@ -21,7 +21,7 @@ def with_image_of(days):
 
 
 def test_an_old_image_causes_one_alert_a_month_and_ends_no_machine():
-    world, days = with_image_of(80), []
+    world, days = with_image_of(80), list[int]()
     for day in range(75):
         world.now = (NOW + day * DAY).replace(minute=17)
         run_sweep(outside_of(world), SETTINGS, now=world.now)

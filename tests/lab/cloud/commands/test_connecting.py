@@ -274,7 +274,7 @@ def test_a_document_that_knows_no_caller_still_issues_a_certificate(
     handler = ("provide-client-params.ssm.SendCommand", drop_to_unknown_parameter)
     ssm.meta.events.register(*handler)
     request.addfinalizer(lambda: ssm.meta.events.unregister(*handler))
-    planes = SimpleNamespace(cluster=CLUSTER, machines=[control_plane.agent.instance_id])
+    planes: Any = SimpleNamespace(cluster=CLUSTER, machines=[control_plane.agent.instance_id])
     assert issue(planes, ssm, "user/ada")
     assert [one.get("caller", "") for one in control_plane.received] == [""]
 
