@@ -11,6 +11,7 @@ from functions.domain.facts import Unknown
 from functions.domain.known_lines import likely_cause, without_secrets
 from functions.domain.machine_evidence import (
     MOST_CHARACTERS,
+    Lines,
     MachineEvidence,
     Occasion,
     evidence_from,
@@ -49,7 +50,10 @@ KEY_LINE = "MIIEvQIBADANBgkqhkiG9w0BAQEFAASCBKcwggSjAgEAAoIBAQC7VJTUt9Us8cKj"
 def test_a_secret_is_removed(text, secret):
     assert not set(secret.split()) & set(without_secrets(text.format(secret)).split())
     assert secret not in without_secrets(text.format(secret))
-    read = {"console": [text.format(secret)], "events": Unknown(text.format(secret))}
+    read: dict[str, Lines] = {
+        "console": [text.format(secret)],
+        "events": Unknown(text.format(secret)),
+    }
     assert secret not in to_json(evidence_from(read, Occasion.DEATH, NOW))
 
 
