@@ -57,6 +57,8 @@ nav:
   - Reference:
       - CHANGELOG.md
       - docs/settings.md
+      - docs/all-limitations.md
+      - docs/resources.md
       - docs/monitoring.md
       - docs/upkeep.md
       - docs/kubeconfig.md

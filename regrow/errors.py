@@ -21,10 +21,9 @@ IN_TROUBLE = 1
 NOT_READ = 3
 INTERRUPTED = 130
 
-_REFUSALS = frozenset(
+_MISSING_RIGHT = frozenset({"AccessDenied", "AccessDeniedException", "UnauthorizedOperation"})
+_INVALID_LOGIN = frozenset(
     {
-        "AccessDenied",
-        "AccessDeniedException",
         "AuthFailure",
         "ExpiredToken",
         "ExpiredTokenException",
@@ -32,11 +31,9 @@ _REFUSALS = frozenset(
         "InvalidSignatureException",
         "RequestExpired",
         "SignatureDoesNotMatch",
-        "UnauthorizedOperation",
         "UnrecognizedClientException",
     }
 )
-"""Error codes of AWS for a login that lacks a right, is invalid or has expired."""
 
 
 class NotReadError(click.ClickException):
@@ -93,7 +90,13 @@ def aws_errors(profile: str | None = None) -> Iterator[None]:
         raise NotReadError("The answer of AWS cannot be read. A proxy may have sent it.") from error
     except aws.ClientError as error:
         code = error.response["Error"]["Code"]
-        kind = UserMustActError if code in _REFUSALS else NotReadError
+        if code in _INVALID_LOGIN:
+            said = error.response["Error"].get("Message", "")
+            raise UserMustActError(
+                "AWS does not accept your credentials. Log in again, or check --profile and "
+                f"--region. ({code}: {said})"
+            ) from error
+        kind = UserMustActError if code in _MISSING_RIGHT else NotReadError
         raise kind(str(error)) from error
 
 

@@ -3,7 +3,7 @@
 A part that has passed does not run again until a file that it depends on changes. An interrupted
 run therefore continues where it stopped, also on another machine if you commit tests/passed.json.
 `make test-all` ends with an error unless all parts have passed. `PARTS="e2e drill-renew"` runs only
-these parts, and `KUBERNETES=1.37` runs them on this version.
+these parts, and `KUBERNETES=1.37` runs them on this version. `--list` prints the workflow's matrix.
 """
 
 from __future__ import annotations
@@ -93,6 +93,10 @@ PAGES_OF_DRILLS = {
 
 
 def main() -> int:
+    if sys.argv[1:] == ["--list"]:
+        every_part = parts_of(TARGETS, [kubernetes.minor for kubernetes in OFFERED])
+        print(json.dumps([{"part": part, "kubernetes": minor} for part, minor in every_part]))
+        return 0
     selected = sys.argv[1:] or TARGETS
     if unknown := [one for one in selected if one not in TARGETS and not one.startswith("drill-")]:
         print(f"There is no part {', '.join(unknown)}.", file=sys.stderr)

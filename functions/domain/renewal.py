@@ -101,9 +101,13 @@ class Renewal:
 
     @property
     def not_replaced(self) -> int:
-        """Return the `remaining` machines and those that are being drained."""
+        """Return the `remaining` machines and those that are being drained.
+
+        A control plane ends before its successor joins, so it counts until its attempt is over.
+        """
         draining = self.attempt.draining_count if self.attempt else 0
-        return min(self.total, self.remaining + draining)
+        at_start = self.attempt.outdated_count if self.attempt and self.attempt.control_plane else 0
+        return min(self.total, max(self.remaining + draining, at_start))
 
     def at_stage(self, stage: Stage, reason: str, now: datetime) -> Renewal:
         if (stage, reason) == (self.stage, self.reason):

@@ -28,6 +28,11 @@ _without_waiting = click.option(
 @click.option("--security-group-ids", help="Belongs to --subnet-ids.")
 @click.option("--alarm-email", help="The email address that gets alerts. Default: none.")
 @click.option(
+    "--slack",
+    metavar="URL|WORKSPACE/CHANNEL",
+    help="The Slack channel for alerts: the URL of its incoming webhook, or its ids.",
+)
+@click.option(
     "--write",
     "folder",
     metavar="DIR",

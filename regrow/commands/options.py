@@ -6,7 +6,7 @@ import functools
 import os
 import re
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -126,6 +126,11 @@ def of_a_cluster(command: Callable[..., None], *, repeats: bool = False) -> Call
 with_context = click.option(
     "--context", help="Reach the cluster through this context of your kubeconfig."
 )
+
+
+def completing(names: Callable[[], Iterable[str]]) -> Callable[..., list[str]]:
+    """Return a `shell_complete`. `names` runs only then, so it may import what takes long."""
+    return lambda _, __, typed: [name for name in names() if name.startswith(typed)]
 
 
 def with_its_folder(_: click.Context, __: click.Parameter, file: Path | None) -> Path | None:

@@ -13,8 +13,20 @@ from regrow.commands.options import of_a_cluster
 from regrow.installation import Target
 
 
+def _complete(context: click.Context, _: click.Parameter, typed: str) -> list[str]:
+    from regrow.settings.listing import entries
+
+    before = tuple(context.params.get("words") or ())
+    if before not in ((), ("set",), ("unset",)):
+        return []
+    names = [*(() if before else ("set", "unset")), *(entry.name for _, entry in entries())]
+    return [name for name in names if name.startswith(typed)]
+
+
 @click.command()
-@click.argument("words", nargs=-1, metavar="[NAME | set NAME VALUE | unset NAME]")
+@click.argument(
+    "words", nargs=-1, metavar="[NAME | set NAME VALUE | unset NAME]", shell_complete=_complete
+)
 @click.option("--group", help="The Auto Scaling group whose tags you mean.")
 @ask_first
 @of_a_cluster

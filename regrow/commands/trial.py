@@ -9,8 +9,14 @@ import click
 
 from functions.domain.printable import quoted
 from regrow.asking import Confirmation, ask_first
-from regrow.commands.options import account_rules, in_an_account, with_its_folder
+from regrow.commands.options import account_rules, completing, in_an_account, with_its_folder
 from regrow.installation import Account
+
+
+def _scenes() -> list[str]:
+    from regrow.trial.scripts import SCRIPTS
+
+    return [one.name for one in SCRIPTS]
 
 
 @click.command()
@@ -18,6 +24,7 @@ from regrow.installation import Account
     "--only",
     multiple=True,
     metavar="SCENE",
+    shell_complete=completing(_scenes),
     help="Play only this scene. You can repeat the option. --dry-run lists all scenes.",
 )
 @click.option(
@@ -61,13 +68,12 @@ def trial(
     from regrow.aws.account_rules import AccountRules
     from regrow.cluster.file.builder import read_builder
     from regrow.trial.running import remove_trials, run_trial
-    from regrow.trial.scripts import SCRIPTS
 
     if remove:
         if only or html:
             raise click.UsageError("--remove goes with neither --only nor --html.")
         sys.exit(remove_trials(account, confirmation, output))
-    known = [one.name for one in SCRIPTS]
+    known = _scenes()
     if unknown := [one for one in only if one not in known]:
         problem = f"{quoted(unknown[0])} is not one of {', '.join(known)}."
         raise click.BadParameter(problem, param_hint="--only")

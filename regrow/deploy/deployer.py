@@ -342,6 +342,7 @@ class Deployer:
             if untold := unconfirmed_reason(topic_arn, sns, slack=bool(self.listeners.slack)):
                 yield f"Note: {untold}"
         elif self.listeners == AlertTargets():
-            yield f"{NO_RECEIVER} Name one in the cluster's file, or with --alarm-email ADDRESS"
+            in_file = "" if API_SERVER in self._settings else "in the cluster's file, or "
+            yield f"{NO_RECEIVER} Name one {in_file}with --alarm-email ADDRESS or --slack URL"
         if not previous.functions:
             yield COST

@@ -7,7 +7,7 @@ can be run again, from any computer. All state is in the account and in the clus
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import click
@@ -54,6 +54,7 @@ class Options:
     subnet_ids: str | None = None
     security_group_ids: str | None = None
     alarm_email: str | None = None
+    slack: str | None = field(default=None, repr=False)
     allow_downgrade: bool = False
     boundary: str | None = None
     role_path: str | None = None
@@ -130,10 +131,12 @@ def _plan(cluster: ConnectedCluster, deployer: Deployer) -> Plan:
 def _choices(cluster: ConnectedCluster, options: Options) -> Choices:
     """Change only what the cluster or an option asks for."""
     previous = cluster.previous
-    email = options.alarm_email
+    given = {"email": options.alarm_email, "slack": options.slack}
+    listeners = replace(previous.listeners, **{name: one for name, one in given.items() if one})
     return Choices(
         network=cluster.network,
-        listeners=replace(previous.listeners, email=email) if email else None,
+        listeners=listeners if any(given.values()) else None,
+        slack_webhook=listeners.slack_webhook if options.slack else None,
         settings={**previous.settings, MODE: previous.mode.value, **settings_of(cluster)},
         rules=options.rules,
     )
@@ -151,6 +154,8 @@ def _network_notes(cluster: ConnectedCluster) -> Iterator[str]:
 
 
 def write(target: Target, options: Options, folder: Path, confirmation: Confirmation) -> None:
+    if options.slack:
+        raise click.UsageError("With --write, subscribe Slack to the topic with your own tool.")
     if options.rules != AccountRules():
         raise click.UsageError(
             "With --write, your own tool sets the boundary, the path and the tags: give the stack "

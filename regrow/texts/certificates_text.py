@@ -11,7 +11,7 @@ from functions.domain.printable import names
 from functions.domain.upkeep import YEAR
 from regrow.advice import follow_up
 from regrow.texts.output import table
-from regrow.texts.words import Answer
+from regrow.texts.words import Answer, time_text
 
 _WHAT = {
     "certificates": "kubeadm's certificates",
@@ -40,7 +40,10 @@ def listing(overview: Answer) -> RenderableType:
     rows = table("MACHINE", "WHAT", "EXPIRES", "RENEWED BY")
     for one in upkeep["expires"]:
         rows.add_row(one["machine"], _WHAT[one["what"]], one["at"][:10], _who(one, overview))
-    lines = [f"Regrow last asked at {datetime.fromisoformat(upkeep['read_at']):%F %TZ}."]
+    lines = [f"Regrow last asked at {time_text(upkeep['read_at'])}."]
+    planes = {one["machine"] for one in overview["machines"] if one["role"] == "control-plane"}
+    if unread := sorted(planes - {one["machine"] for one in upkeep["expires"]}):
+        lines.append(f"These control planes were new then, or did not answer: {names(unread)}")
     if working := upkeep.get("working"):
         lines.append(f"{working}.")
     if cause := upkeep["problem"] or upkeep["waits_for"]:

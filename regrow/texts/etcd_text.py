@@ -19,7 +19,7 @@ from rich.text import Text
 
 from functions.domain.quorum import quorum_size
 from regrow.texts.output import table
-from regrow.texts.words import Answer
+from regrow.texts.words import Answer, time_text
 
 QUORUM_LOST = "etcd quorum lost: regrow restore"
 
@@ -86,10 +86,10 @@ def _last_snapshot(control_plane: Answer) -> str:
     The field `snapshot_at` is a time, or empty if there is no snapshot. If the time is not known,
     the field is a mapping with the `reason`.
     """
-    snapshot = control_plane["snapshot_at"] or "none"
-    if isinstance(snapshot, Mapping):
-        snapshot = f"unknown ({snapshot['reason']})"
-    return f"last regular snapshot: {snapshot}"
+    at = control_plane["snapshot_at"]
+    if isinstance(at, Mapping):
+        return f"last regular snapshot: unknown ({at['reason']})"
+    return f"last regular snapshot: {time_text(at) if at else 'none'}"
 
 
 def _state(member: Answer) -> RenderableType:

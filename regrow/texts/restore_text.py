@@ -12,7 +12,7 @@ from functions.domain.alert_texts import sentence
 from functions.domain.durations import duration_text
 from regrow.advice import follow_up
 from regrow.texts import readiness_text
-from regrow.texts.words import Answer
+from regrow.texts.words import Answer, time_text
 
 _REMEDIES = {
     "start-instances": "start the instances again",
@@ -55,7 +55,7 @@ def _data(machine: Answer, now: str) -> str:
     if machine["data"] != "yes":
         return str(machine["data"])
     at = machine.get("data_not_older_than")
-    return f"yes, as of {_time(at)}, {_age(at, now)} ago" if at else "yes, of unknown age"
+    return f"yes, as of {time_text(at)}, {_age(at, now)} ago" if at else "yes, of unknown age"
 
 
 def stop_plan(restore: Answer) -> str:
@@ -83,7 +83,7 @@ def plan(preview: Answer) -> str:
     waiting = preview["restore"]
     if waiting and waiting["open"]:
         lines.append(
-            f"Regrow begins by itself at {_time(waiting['begins_at'])}, unless you pause it. "
+            f"Regrow begins by itself at {time_text(waiting['begins_at'])}, unless you pause it. "
             "If you go on, it begins now."
         )
     return "\n".join(lines)
@@ -134,7 +134,9 @@ def nothing_to_restore(preview: Answer) -> str:
         text += f"\n\n{readiness(preview)}"
     last = preview["restore"]
     if last and not last["open"]:
-        text += f"\n\nThe last restore ended at {_time(last['steps'][-1]['at'])}.\n{report(last)}"
+        text += (
+            f"\n\nThe last restore ended at {time_text(last['steps'][-1]['at'])}.\n{report(last)}"
+        )
     return text
 
 
@@ -207,7 +209,7 @@ def _interval(intervals: Answer) -> str:
 
 def snapshots(answer: Answer) -> str:
     rows = [
-        (_time(one["at"]), _age(one["at"], answer["at"]), str(one["revision"]), one["key"])
+        (time_text(one["at"]), _age(one["at"], answer["at"]), str(one["revision"]), one["key"])
         for one in answer["snapshots"]
     ]
     if not rows:
@@ -233,15 +235,11 @@ def _possible(obstacles: Sequence[str]) -> str:
 def _snapshot(snapshot: Answer | None, now: str) -> str:
     if snapshot is None:
         return "none"
-    return f"{_time(snapshot['at'])}, {_age(snapshot['at'], now)} ago"
+    return f"{time_text(snapshot['at'])}, {_age(snapshot['at'], now)} ago"
 
 
 def _age(at: str, now: str) -> str:
     return duration_text(datetime.fromisoformat(now) - datetime.fromisoformat(at))
-
-
-def _time(iso: str) -> str:
-    return f"{datetime.fromisoformat(iso).astimezone(UTC):%F %T} UTC"
 
 
 def _columns(rows: Sequence[Sequence[str]]) -> list[str]:

@@ -392,7 +392,9 @@ def _details(machine: Answer, *, installed: bool) -> Iterator[str]:
     yield from reports
     plan = _plan(machine, installed=installed)
     regrow_waits = waits(installed=acts)
-    if plan:
+    # Each pass of a join looks for certificate requests, also after all were approved.
+    only_looks = plan == plan_text(["Approve"]) and machine["then"]
+    if plan and not only_looks:
         verb = "will" if acts else "would"
         yield f"Regrow {verb} {plan}."
         if acts and _is_eviction_refused(machine):

@@ -6,6 +6,7 @@ Programs read the answers themselves, so the names in the answers never change.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from datetime import UTC, datetime
 from typing import Any
 
 from functions.reconcile.plan import STEP_WORDS as STEP_WORDS
@@ -88,3 +89,7 @@ def plan_text(steps: Iterable[str], *, installed: bool = True) -> str:
         return "".join(texts)
     *first_texts, last_text = texts
     return f"{', '.join(first_texts)} and {last_text}"
+
+
+def time_text(iso: str) -> str:
+    return f"{datetime.fromisoformat(iso).astimezone(UTC):%F %T} UTC"

@@ -1,4 +1,4 @@
-"""The open questions of docs/limitations.md that a trial answers, by their ids there."""
+"""The open questions of docs/all-limitations.md that a trial answers, by their ids there."""
 
 from __future__ import annotations
 

@@ -32,7 +32,14 @@ from regrow.cluster.file.first_file import KUBERNETES
 from regrow.cluster.workloads.issuer import refuse_blocked_buckets
 from regrow.connecting.tunnel import find_plugin
 from regrow.deploy.deploying import is_aws, reject_ended_runtime
-from regrow.errors import IN_TROUBLE, INTERRUPTED, NOT_READ, NotReadError
+from regrow.errors import (
+    IN_TROUBLE,
+    INTERRUPTED,
+    NOT_READ,
+    NotReadError,
+    UserMustActError,
+    aws_errors,
+)
 from regrow.installation import Account
 from regrow.preflight import require_checks
 from regrow.trial import plan
@@ -59,7 +66,14 @@ def run_trial(
     """Return the exit code."""
     name, session = trial_names.new_name(), account.session
     rules = replace(rules, tags={**rules.tags, trial_names.TAG: name})
-    find_plugin()
+    with aws_errors():
+        account.client("sts").get_caller_identity()
+    try:
+        find_plugin()
+    except UserMustActError as missing:
+        if not confirmation.dry_run:
+            raise
+        say(f"Before the real trial: {missing.message}")
     reject_ended_runtime(session, sys.version_info[:2])
     with TemporaryDirectory(prefix="regrow-") as folder:
         file = Path(folder, f"{name}.toml")

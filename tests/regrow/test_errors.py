@@ -117,6 +117,18 @@ def test_a_function_that_does_not_answer_gives_no_verdict_about_the_cluster(
     assert "AWS does not answer" in result.stderr
 
 
+@pytest.mark.parametrize("command", [["status"], ["trial", "--dry-run"]])
+def test_wrong_credentials_stop_a_command_at_once_with_advice(functions, monkeypatch, command):
+    error = b"<ErrorResponse><Error><Code>InvalidClientTokenId</Code></Error></ErrorResponse>"
+    functions.at = {}
+    functions.answers[:] = [answer_json({"__type": "UnrecognizedClientException"}, 403)]
+    with answering(Answer(403, error, "text/xml")) as sts:
+        monkeypatch.setenv("AWS_ENDPOINT_URL_STS", sts.url)
+        result = run(*command)
+    assert result.exit_code == 3
+    assert result.stderr.startswith("Error: AWS does not accept your credentials.")
+
+
 def test_a_missing_right_is_named(functions: Server) -> None:
     denied = {
         "__type": "AccessDeniedException",

@@ -1,6 +1,7 @@
 """`make test-all` runs every drill, and runs a part again after each change that matters to it."""
 
 import ast
+import json
 import os
 import re
 import shutil
@@ -13,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from lab.drills import existing_kinds, kinds
+from lab.versions import OFFERED
 from tests.parts import CHECKOUT, TARGETS, files_of, key_of, parts_of
 
 MAKEFILE = (CHECKOUT / "Makefile").read_text()
@@ -155,3 +157,11 @@ def test_no_module_imports_a_module_of_tests() -> None:
     search = ["git", "grep", "-lE", r"^(from tests[a-z0-9_.]*(\.| import )|    )test_\w+(,| )"]
     found = subprocess.run(search, cwd=CHECKOUT, capture_output=True, text=True, check=False)
     assert (found.stdout, found.stderr) == ("", "")
+
+
+def test_the_workflow_gets_every_part_from_a_python_without_packages():
+    command = [sys.executable, "-S", str(CHECKOUT / "tests/parts.py"), "--list"]
+    listed = json.loads(subprocess.check_output(command, env={}))
+    found = [(one["part"], one["kubernetes"]) for one in listed]
+    assert found == parts_of(TARGETS, [one.minor for one in OFFERED])
+    assert len(found) <= 256  # GitHub's limit for a matrix

@@ -1,0 +1,62 @@
+# Runs each part of `make test-all` on a machine of its own. Commit the artifact `passed` as
+# tests/passed.json, and `make release` accepts the code.
+name: test-all
+
+on: workflow_dispatch
+
+permissions:
+  contents: read
+
+jobs:
+  list:
+    runs-on: ubuntu-24.04
+    outputs:
+      parts: ${{ steps.list.outputs.parts }}
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - id: list
+        run: |
+          parts=$(python3 tests/parts.py --list)
+          echo "parts=$parts" >> "$GITHUB_OUTPUT"
+
+  part:
+    needs: list
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        include: ${{ fromJSON(needs.list.outputs.parts) }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The tests export released commits.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.11"
+      # Without the old passes, the file has only the pass of this part afterwards.
+      - env:
+          PART: ${{ matrix.part }}
+          VERSION: ${{ matrix.kubernetes }}
+        run: |
+          echo '{}' > tests/passed.json
+          sudo git config --system --add safe.directory '*'
+          sudo env "PATH=$PATH" "LD_LIBRARY_PATH=$LD_LIBRARY_PATH" CI=true make test-all PARTS="$PART" KUBERNETES="$VERSION"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: part-${{ strategy.job-index }}
+          path: tests/passed.json
+
+  passed:
+    needs: part
+    if: ${{ !cancelled() }}
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/download-artifact@v4
+        with: {pattern: part-*, path: parts}
+      - run: find parts -name passed.json -print0 | xargs -0 jq --slurp --sort-keys add > passed.json
+      - uses: actions/upload-artifact@v4
+        with: {name: passed, path: passed.json}
