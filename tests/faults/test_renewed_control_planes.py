@@ -106,3 +106,15 @@ def test_a_successor_with_a_wrong_flag_votes_but_costs_no_further_control_plane(
     scene.run_to_rest()
     assert len(world.etcd) == size
     assert all(one.name in world.nodes for one in world.etcd.values())
+
+
+def test_a_control_plane_counts_as_replaced_only_when_its_successor_serves() -> None:
+    scene = all_outdated(1)
+    scene.request(CONTROL_PLANES)
+    scene.run_to_rest()
+    assert scene.world.renewals[CONTROL_PLANES].not_replaced == 0
+    scene = all_outdated()
+    scene.new_workers_join = False
+    scene.request(CONTROL_PLANES)
+    scene.run_until(lambda: scene.ended_at and scene.world.renewals[CONTROL_PLANES].remaining == 2)
+    assert scene.world.renewals[CONTROL_PLANES].not_replaced == 3

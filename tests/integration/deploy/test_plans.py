@@ -94,6 +94,13 @@ def test_changed_limits_and_receivers_stay_until_an_option_changes_them(user: Us
     assert change["details"] == ["AlarmEmail: nothing -> ops@example.org"]
 
 
+def test_install_sends_alerts_to_slack_and_keeps_that(user: User) -> None:
+    plan = user.runs_as_planned(f"{INSTALL} --slack https://hooks.slack.com/services/T0/B0/SECRET")
+    assert ("Slack's incoming webhook" in plan, "SECRET" in plan) == (True, False)
+    changes = user.computer.plan(f"{INSTALL} --alarm-email ops@example.org")["changes"]
+    assert "Slack" not in str(changes)
+
+
 def test_heal_names_the_rights_that_it_gives(user: User) -> None:
     plan = user.runs_as_planned("heal web --repair")
     assert "may get, list, patch, delete nodes" in plan
