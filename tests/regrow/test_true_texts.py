@@ -1,22 +1,24 @@
 """The commands that look say what they do not know, and promise no step that may not come."""
 
-from dataclasses import replace
 from datetime import timedelta
 
+from functions.domain.upkeep import YEAR, Certificate, Report, Upkeep
 from tests.faults.driving import Drive
-from tests.faults.restores import ASK, FIRST, SECOND, Cluster
-from tests.model.builders import SETTINGS, machine
+from tests.faults.restores import FIRST, SECOND, THIRD
+from tests.model.builders import NOW, SETTINGS, machine
 from tests.model.worlds import a_cluster, launch
 from tests.regrow.installed import run, serve
 
 
 def test_certificates_names_the_control_planes_that_it_has_not_read(functions):
-    world = Cluster.of(3, ASK).world
-    serve(functions, world, ASK)
+    world = a_cluster(control_planes=3)
+    serve(functions, world)
+    reports = dict.fromkeys((FIRST, SECOND, THIRD), Report(Certificate("a", NOW, NOW + YEAR)))
+    world.upkeep.stored = Upkeep(NOW, NOW, NOW, reports)
+    assert "Regrow last asked at 2026-11-21 12:00:00 UTC.\n" in run("certificates").stdout
     assert "were new then" not in run("certificates").stdout
-    record = world.upkeep.stored
-    world.upkeep.stored = replace(record, reports={FIRST: record.reports[FIRST]})
-    assert f"or did not answer: {SECOND}" in run("certificates").stdout
+    del reports[SECOND]
+    assert f"or did not answer: {SECOND}\n" in run("certificates").stdout
 
 
 def test_status_says_what_a_join_waits_for(functions):

@@ -200,6 +200,10 @@ def _thing_in_aws(call: Call) -> str:
             return f"write rule regrow-{CLUSTER}-daily"
         case "lambda", "PutFunctionRecursionConfig" | "PutFunctionEventInvokeConfig":
             return "write invocation settings of functions"
+        case "lambda", "AddPermission" | "RemovePermission" if given["FunctionName"].endswith(
+            "-webhook"
+        ):
+            return "write alerts to Slack's incoming webhook"
         case "lambda", "UpdateEventSourceMapping":
             mapping = boto3.client("lambda").get_event_source_mapping(UUID=given["UUID"])
             return f"write function {_short(mapping['FunctionArn'])}"
@@ -211,6 +215,8 @@ def _thing_in_aws(call: Call) -> str:
             return f"write log group {_short(given.get('logGroupName') or given['resourceArn'])}"
         case "ssm", "PutParameter" if "/kubeconfig/" in given["Name"]:
             return f"write token {given['Name'].rpartition('/')[2]}"
+        case "ssm" | "sns", _ if "slack-webhook" in text or f"regrow-{CLUSTER}-webhook" in text:
+            return "write alerts to Slack's incoming webhook"
         case "ssm", "SendCommand":
             action = "delete" if given["DocumentName"] == "AWS-RunShellScript" else "write"
             return f"{action} programs on {given['InstanceIds'][0]}"

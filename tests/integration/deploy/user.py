@@ -24,7 +24,8 @@ class User:
         plan = self.computer.plan(line)
         assert self.world.changed() == set(), "a dry run changes nothing"
         self.computer.run(f"{line} --yes", exit_code)
-        assert self.world.changed() == planned(plan) != set()
+        changed = self.world.changed()
+        assert changed == planned(plan) != set(), changed ^ planned(plan)
         again = self.computer.run(line, exit_code)
         assert "There is nothing to change." in again.stderr
         assert self.world.changed() == set()
