@@ -25,13 +25,13 @@ def read_all(profiles: Sequence[str], regions: Sequence[str]) -> list[ClusterLin
     for profile in named or [None]:
         login = Account(None, profile)
         accounts += [Account(one, profile, login) for one in dict.fromkeys(regions)] or [login]
-    by_topic: dict[object, ClusterLine] = {}
+    by_cluster: dict[object, ClusterLine] = {}
     for found in _at_once(_read_account, accounts):
         for key, line in found:
             # Two profiles may lead to one account, and only one of them may have the rights.
-            if key not in by_topic or by_topic[key].health == "not read":
-                by_topic[key] = line
-    return sorted(by_topic.values(), key=lambda one: (one.cluster or "", one.region or ""))
+            if key not in by_cluster or by_cluster[key].health == "not read":
+                by_cluster[key] = line
+    return sorted(by_cluster.values(), key=lambda one: (one.cluster or "", one.region or ""))
 
 
 def _read_account(account: Account) -> list[tuple[object, ClusterLine]]:
@@ -55,7 +55,7 @@ def _read_account(account: Account) -> list[tuple[object, ClusterLine]]:
             return key, line_of(overview, line)
         except click.ClickException as error:
             return key, replace(line, summary=error.message)
-        # Any function may have such a name.
+        # A function that is not Regrow's may have such a name, and answer anything.
         except (KeyError, TypeError, ValueError, AttributeError, OSError) as error:
             return key, replace(line, summary=f"Its answer is not understood: {error!r}")
 

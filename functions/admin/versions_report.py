@@ -7,7 +7,7 @@ from typing import Any
 
 from functions.admin.shown import to_json_data
 from functions.domain.facts import Unknown, read_or_unknown
-from functions.domain.image_age import OLD_AFTER, how_to_patch
+from functions.domain.image_age import how_to_patch
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
@@ -30,7 +30,7 @@ def versions_report(
                 "machines": one.machines,
                 "created_at": to_json_data(one.created_at),
                 "age_days": max(0, one.least_age(now).days),
-                "advice": advice if one.least_age(now) > OLD_AFTER else None,
+                "advice": advice if one.is_old(now) else None,
             }
             for one in images
         ]

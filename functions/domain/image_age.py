@@ -10,7 +10,7 @@ from datetime import datetime, timedelta
 from functions.domain.alerts import AlertMessage
 from functions.domain.resources import Instance, InstanceState
 
-OLD_AFTER = timedelta(days=90)
+_OLD_AFTER = timedelta(days=90)
 _ALERT_EVERY = timedelta(days=30)
 _MOST_NAMED = 10
 
@@ -26,6 +26,9 @@ class ImageInUse:
 
     def least_age(self, now: datetime) -> timedelta:
         return now - (self.created_at or self.first_launch)
+
+    def is_old(self, now: datetime) -> bool:
+        return self.least_age(now) > _OLD_AFTER
 
 
 def running(instances: Iterable[Instance]) -> list[Instance]:
@@ -53,11 +56,11 @@ def old_images_alert(
     images: Iterable[ImageInUse], cluster: str, *, is_created: bool, now: datetime
 ) -> AlertMessage | None:
     """It has no `Recurrence`, because `regrow status` would then change its exit code."""
-    old = [one for one in images if one.least_age(now) > OLD_AFTER]
+    old = [one for one in images if one.is_old(now)]
     if not old:
         return None
     lines = [
-        f"These images (AMIs) of running machines are older than {OLD_AFTER.days} days:",
+        f"These images (AMIs) of running machines are older than {_OLD_AFTER.days} days:",
         *(
             f"{one.image}: {one.least_age(now).days} days, on {one.machines} of the machines"
             for one in old[:_MOST_NAMED]

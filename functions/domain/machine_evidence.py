@@ -125,13 +125,17 @@ def evidence_from(
         for name, why in read.items()
         if isinstance(why, Unknown)
     }
-    named = read.get(JOURNALS, ())
-    found = {name: JOURNALS for name in CAUSES if not isinstance(named, Unknown) and name in named}
+    cause, cause_in = _gravest_cause(parts, read.get(JOURNALS, ()))
+    return MachineEvidence(at, occasion, parts, unread, cause, cause_in, journals)
+
+
+def _gravest_cause(parts: Mapping[str, Sequence[str]], in_journals: Lines) -> tuple[str, str]:
+    """Return a key of CAUSES and the part that shows it, or two empty texts."""
+    part_of = {} if isinstance(in_journals, Unknown) else dict.fromkeys(in_journals, JOURNALS)
     for part in ("console", "events", "conditions"):
         if match := likely_cause(parts.get(part, ())[-LINES_FOR_CAUSE:]):
-            found.setdefault(match[0], part)
-    cause = next((name for name in CAUSES if name in found), "")
-    return MachineEvidence(at, occasion, parts, unread, cause, found.get(cause, ""), journals)
+            part_of.setdefault(match[0], part)
+    return next(((name, part_of[name]) for name in CAUSES if name in part_of), ("", ""))
 
 
 def _end_of(lines: Sequence[str], most: int) -> tuple[str, ...]:

@@ -28,7 +28,7 @@ _MIRROR = "A mirror: a line of sources.list without `deb`, or a baseurl of dnf."
 )
 @click.option("--instance-type", help="Of the builder. Default: t3.small or t4g.small")
 @click.option("--subnet", help="Where the builder runs. Default: in a VPC of its own")
-@click.option("--containerd", metavar="VERSION", help="Such as 2.3 or 2.3.5. Default: 2.3")
+@click.option("--containerd", metavar="VERSION", help="Such as 2.3.5. Default with apt: 2.3")
 @click.option("--kubernetes-source", metavar="SOURCE", help=_MIRROR)
 @click.option("--containerd-source", metavar="SOURCE", help=_MIRROR)
 @click.option("--etcd-source", metavar="URL", help="A mirror of etcd's releases.")

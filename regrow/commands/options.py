@@ -60,11 +60,11 @@ _local = click.option(
     help="Use the local cluster, which `regrow demo --keep` or `regrow local up` starts.",
 )
 # boto3 reads only AWS_DEFAULT_REGION. So it wins over AWS_REGION if a script sets both.
-_regions = functools.partial(
+_region_option = functools.partial(
     click.option, "--region", envvar=["AWS_DEFAULT_REGION", "AWS_REGION"], help="The AWS region."
 )
 # boto3 reads AWS_PROFILE itself. As with the AWS CLI, keys in the environment then win over it.
-_profiles = functools.partial(click.option, "--profile", help="The AWS profile.")
+_profile_option = functools.partial(click.option, "--profile", help="The AWS profile.")
 
 
 def in_an_account(command: Callable[..., None]) -> Callable[..., None]:
@@ -78,7 +78,7 @@ def in_an_account(command: Callable[..., None]) -> Callable[..., None]:
         with account.exported():
             command(account, **others)
 
-    return _regions()(_profiles()(_local(with_account)))
+    return _region_option()(_profile_option()(_local(with_account)))
 
 
 def of_a_cluster(command: Callable[..., None], *, repeats: bool = False) -> Callable[..., None]:
@@ -111,8 +111,8 @@ def of_a_cluster(command: Callable[..., None], *, repeats: bool = False) -> Call
     options = (
         _local,
         click.option("-o", "--output", type=click.Choice(["table", "json"]), default="table"),
-        _profiles(multiple=repeats),
-        _regions(multiple=repeats),
+        _profile_option(multiple=repeats),
+        _region_option(multiple=repeats),
         click.option(
             "-c",
             "--cluster",

@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from datetime import datetime
 from textwrap import indent
 
 from functions.domain.known_lines import CAUSES, likely_cause
 from functions.domain.machine_evidence import LINES_FOR_CAUSE
-from regrow.texts.words import Answer
+from infra.node.journals import MATCHES
+from regrow.texts.words import Answer, time_text
 
 _OCCASIONS = {
     "reboot": "Before its reboot",
     "replacement": "Before its replacement",
     "death": "After its death",
 }
-_JOURNALS = ("kernel", "kubelet", "containerd")
 _TITLES = {
     "state_reason": "EC2's reason for its end",
     "status_checks": "EC2's status checks",
@@ -42,17 +41,22 @@ def evidence_text(machine: str, saved: Sequence[Answer]) -> str:
 
 def summary(evidence: Answer) -> tuple[str, str]:
     """Return a heading, and the likely cause with its line."""
-    at = datetime.fromisoformat(evidence["at"])
-    title = f"{_OCCASIONS.get(evidence['occasion'], 'Saved')}, at {at:%Y-%m-%d %H:%M:%S} UTC"
+    title = f"{_OCCASIONS.get(evidence['occasion'], 'Saved')}, at {time_text(evidence['at'])}"
+    lines = _cause(evidence)
+    if unread := evidence["unread"]:
+        lines += ["Not read:", *(f"{_TITLES.get(one, one)}: {why}" for one, why in unread.items())]
+    return title, "\n".join(lines)
+
+
+def _cause(evidence: Answer) -> list[str]:
+    """Search the journals here, because the machine's answer may have come too late."""
     parts = evidence["parts"]
-    # The function has not seen the journals, and the machine's answer may have come too late.
-    lines = [line for name in _JOURNALS for line in parts.get(name, ())]
+    lines = [line for name in MATCHES for line in parts.get(name, ())]
     lines += parts.get(evidence["cause_in"], [])[-LINES_FOR_CAUSE:]
-    name, line = likely_cause(lines) or (evidence["cause"], "")
-    lines_of_cause = [f"The likely cause is {CAUSES[name].words}.", line] if name in CAUSES else []
-    unread = [f"{_TITLES.get(part, part)}: {why}" for part, why in evidence["unread"].items()]
-    said = lines_of_cause or ["No line shows a known cause."]
-    return title, "\n".join(filter(None, [*said, *["Not read:"] * bool(unread), *unread]))
+    name, *its_line = likely_cause(lines) or (evidence["cause"],)
+    if name not in CAUSES:
+        return ["No line shows a known cause."]
+    return [f"The likely cause is {CAUSES[name].words}.", *its_line]
 
 
 def sections(evidence: Answer) -> Iterator[tuple[str, str]]:

@@ -15,7 +15,7 @@ from rich.text import Text
 from functions.domain.alert_texts import named, sentence
 from regrow.advice import follow_up
 from regrow.texts.output import indented
-from regrow.texts.words import Answer
+from regrow.texts.words import Answer, counted
 
 _MOST_REASONS = 3
 _STAGES = {
@@ -74,7 +74,7 @@ def in_status(overview: Answer, *, installed: bool) -> Iterator[RenderableType]:
         lines = list(_reasons(outdated))
         if unknown := list(filter(is_unknown, machines)):
             reason = unknown[0]["outdated_reason"]
-            lines.append(f"Not known for {_machines(len(unknown))}: {reason}")
+            lines.append(f"Not known for {counted(len(unknown), 'machine')}: {reason}")
         # The alert about a failure says the rest.
         if not (renewal and renewal["stage"] == "failed"):
             if renewal and _is_news(renewal, has_outdated=bool(outdated)):
@@ -152,7 +152,7 @@ def plan(preview: Answer) -> str:
 def _method(group: Answer, outdated: int) -> str:
     if not outdated:
         return "Regrow has no machine left to replace."
-    replaces = f"Regrow replaces {outdated} of {_machines(max(outdated, group['size']))}"
+    replaces = f"Regrow replaces {outdated} of {counted(max(outdated, group['size']), 'machine')}"
     if group["role"] == "control-plane":
         return f"{replaces}, one at a time and the etcd leader last."
     pace = f"{group['percent']} % of the group" if group["percent"] else "one"
@@ -180,7 +180,3 @@ def result(answer: Answer) -> str:
         progress(ended[name]) if name in ended else f"Regrow does not renew {name} any more."
         for name in groups
     )
-
-
-def _machines(number: int) -> str:
-    return "1 machine" if number == 1 else f"{number} machines"

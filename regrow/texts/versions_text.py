@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from datetime import date, datetime
 
-from regrow.texts.words import Answer
+from regrow.texts.words import Answer, counted
 
 # The end of life of each minor version (https://kubernetes.io/releases/patch-releases/).
 _SUPPORT_ENDS = {
@@ -38,11 +38,10 @@ def in_status(overview: Answer) -> Iterator[str]:
     if version:
         yield f"Kubernetes {version}: {_support(version, overview['at'])}"
     for one in images[:_MOST_IMAGES]:
-        age = f"{one['age_days']} day{'s' * (one['age_days'] != 1)} old"
+        age = f"{counted(one['age_days'], 'day')} old"
         if one["created_at"] is None:
             age = f"at least {age}, and EC2 no longer lists it"
-        count = f"{one['machines']} machine{'s' * (one['machines'] != 1)}"
-        yield f"Image {one['image']}: {age}, on {count}"
+        yield f"Image {one['image']}: {age}, on {counted(one['machines'], 'machine')}"
     if newer := len(images[_MOST_IMAGES:]):
         yield f"`-o json` has {newer} newer images."
     if images and images[0]["advice"]:

@@ -93,3 +93,7 @@ def plan_text(steps: Iterable[str], *, installed: bool = True) -> str:
 
 def time_text(iso: str) -> str:
     return f"{datetime.fromisoformat(iso).astimezone(UTC):%F %T} UTC"
+
+
+def counted(number: int, noun: str) -> str:
+    return f"1 {noun}" if number == 1 else f"{number} {noun}s"

@@ -108,6 +108,6 @@ def _result(call: Future[_Result]) -> _Result | Unknown:
         return Unknown("there was no answer in time")
     try:
         return call.result()
-    # Not even a fault in reading a machine's text may keep that machine from its repair.
+    # Even an unexpected error of a client must not stop the repair.
     except Exception as error:
         return Unknown(str(error))

@@ -63,11 +63,11 @@ def reboot(
     record = step.record
     machine = record.instance
     reserve_slot(machine, ports, at, settings.max_in_flight)
-    evidence = EvidenceSaver(Occasion.REBOOT, facts, ports, settings, at=at).finish()
+    likely_cause = EvidenceSaver(Occasion.REBOOT, facts, ports, settings, at=at).finish()
     message = alert_texts.rebooting(
         machine, record.group, step.reason, record.since, is_drained=bool(record.reboot)
     )
-    notify(ports, message.followed_by(evidence), now=at)
+    notify(ports, message.followed_by(likely_cause), now=at)
     ports.ec2.reboot(machine)
     _record_attempt(record, RepairAction.REBOOT, ports, at)
 
@@ -88,11 +88,11 @@ def replace(
     if step.skips_shutdown and not _is_still_silent(machine, ports):
         return MustWait("the last probe did not find its host silent, so it may be booting", LATER)
     reserve_slot(machine, ports, at, settings.max_in_flight)
-    evidence = (saver or begin_saving()).finish()
+    likely_cause = (saver or begin_saving()).finish()
     _record_attempt(step.record, RepairAction.REPLACE, ports, at)
     tried = [attempt.action.value for attempt in step.record.attempts]
     message = alert_texts.replacing(machine, group, step.reason, tried)
-    notify(ports, message.followed_by(evidence), now=at)
+    notify(ports, message.followed_by(likely_cause), now=at)
     is_terminated = ports.autoscaling.terminate_for_replacement(machine, group)
     if is_terminated and step.skips_shutdown:
         _skip_shutdown(machine, group, ports)
