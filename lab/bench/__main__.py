@@ -118,6 +118,9 @@ def _parser() -> argparse.ArgumentParser:
         action="store_true",
         help="time each handler with up to 5,000 Nodes; it has limits",
     )
+    parser.add_argument(
+        "--traffic", action="store_true", help="count the functions' bytes for the cost of a month"
+    )
     parser.add_argument("--drain", action="store_true", help="take the drain's figures only")
     parser.add_argument("--volume", action="store_true", help="take the volume's figures only")
     parser.add_argument(
@@ -232,16 +235,11 @@ def take_restore(arguments: argparse.Namespace) -> Figures:
 
 
 def take_calls(arguments: argparse.Namespace) -> Figures:
-    """Count API calls with the delays of AWS, because they decide how often a pass repeats.
-
-    This also calculates the cost of a month, and writes docs/calls.md.
-    """
+    """Count API calls with the delays of AWS, because they decide how often a pass repeats."""
     with _world("bench-calls", "aws", arguments.world) as (cluster, progress):
         counted = count_cases(cluster, CASES, progress.say)
         delays = cluster.delays
-    figures = month.figures(counted, delays)
-    month.write_docs(figures)
-    return about_run() | figures
+    return about_run() | month.figures(counted, delays)
 
 
 def take_memory(arguments: argparse.Namespace) -> Figures:
@@ -318,6 +316,7 @@ PARTS: dict[str, Callable[[argparse.Namespace], Figures]] = {
     "state_machine": take_state_machine,
     "restore": take_restore,
     "scale": lambda _: about_run() | scale.measure(Progress().say),
+    "traffic": lambda _: about_run() | scale.traffic(Progress().say),
 }
 """The parts that have a command-line flag of the same name.
 

@@ -12,7 +12,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from functions.domain.leases import CHECK_EVERY
+from functions.domain.pod_marks import QUICK_CHECK_EVERY
 from infra.node.agent.agent import SEND_EVERY_S
+from lab.bench import Figures
 from lab.bench.counting import CHECKS, IDLE, Called, Tallies, Tally
 from regrow.deploy.monitoring.limits import LimitScope, read_limits
 
@@ -22,7 +25,7 @@ MINUTES = 30 * 24 * 60
 LONG_POLL_S = 20
 """The calculation assumes that a poller sends one request to an empty queue in this time."""
 GB = 1e9
-"""The bytes in one GB of logs. Lambda's GB-seconds use 1024 MiB instead."""
+"""The bytes in one GB of logs or traffic. Lambda's GB-seconds use 1024 MiB instead."""
 FIFO_SENDERS = frozenset({"intake"})
 """These functions send to the FIFO queue of passes.
 
@@ -33,6 +36,11 @@ CONSUMERS = {"remediate": "sqs_fifo", "intake": "sqs_standard"}
 """The functions that receive from a queue, each with the name of that queue's price."""
 _DECRYPTED = frozenset({"ssm:GetParameter", "ssm:PutParameter"})
 """Each of these calls is also priced as one request to KMS."""
+
+PROBE_BYTES = 500
+"""A probe opens and closes a TCP connection: seven packets without data."""
+AGENT_REQUEST_BYTES = 12_000
+"""An assumption: 6 kB of TLS handshake, and a signed request with a session token."""
 
 PriceList = Mapping[str, Any]
 """The content of prices.json, as `prices` returns it."""
@@ -193,12 +201,32 @@ def agents_usd(*, machines: int, groups: int, listed: PriceList) -> Costs:
     watched = groups * limits[LimitScope.MACHINE] + limits[LimitScope.CONTROL_PLANE]
     metrics = watched + groups
     requests = machines * MINUTES * 60 / SEND_EVERY_S
+    request_usd = usd["metric_request"] + AGENT_REQUEST_BYTES / GB * usd["nat_gateway_gb"]
     costs = {
         f"{metrics} metrics that agents send": metrics * usd["metric"],
         f"alarms on {watched} of them": watched * usd["alarm"],
-        f"the requests of {machines} agents": requests * usd["metric_request"],
+        f"the requests of {machines} agents, with their traffic": requests * request_usd,
     }
     return {item: round(cost, 2) for item, cost in costs.items()}
+
+
+def traffic_usd(sent: Figures, *, machines: int, marks: bool, listed: PriceList) -> float:
+    """Return the monthly cost of the bytes that quiet sweeps and checks have `sent`, by service.
+
+    Calls to AWS pass a NAT gateway. Calls to Kubernetes pass the load balancer. They and the probes
+    cross the border between two zones once.
+    """
+    usd = {name: price["usd"] for name, price in listed["fixed"].items()}
+    # Without marks, the sweep itself does the first check of a minute.
+    checks = 60 // QUICK_CHECK_EVERY.seconds if marks else 60 // CHECK_EVERY.seconds - 1
+    gb_usd = {
+        "AWS": usd["nat_gateway_gb"],
+        "Kubernetes": usd["load_balancer_gb"] + usd["between_zones_gb"],
+    }
+    minute = sum((sent["sweep"][to] + checks * sent["check"][to]) * gb_usd[to] for to in gb_usd)
+    if marks:
+        minute += checks * machines * PROBE_BYTES * usd["between_zones_gb"]
+    return round(float(minute) * MINUTES / GB, 2)
 
 
 def _count(calls: Counter[Called], action: str) -> Counter[str]:

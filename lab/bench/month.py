@@ -8,13 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, astuple
-from pathlib import Path
 from typing import Any
 
 from lab.bench import Figures
 from lab.bench.calls import CASES
 from lab.bench.cost import (
+    AGENT_REQUEST_BYTES,
     MINUTES,
+    PROBE_BYTES,
     Costs,
     Month,
     PriceList,
@@ -23,6 +24,7 @@ from lab.bench.cost import (
     of_month,
     of_tally,
     prices,
+    traffic_usd,
     unit_prices,
 )
 from lab.bench.counting import CHECKS, IDLE, MARKING, Metric, Tallies, Tally
@@ -160,14 +162,8 @@ def _as_data(name: str, tally: Tally) -> Figures:
     return {"calls": calls, "runs": runs, "dynamodb": units}
 
 
-def write_docs(results: Mapping[str, Any], path: Path = DOCS) -> None:
-    """Write the page about the `results` of `figures`, and replace the present file."""
-    text = "\n".join(page(results))
-    path.write_text(text + "\n")
-
-
-def page(results: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the lines of docs/calls.md. Only the reasons are written by hand."""
+def page(results: Mapping[str, Any], sent: Figures) -> Iterator[str]:
+    """Yield the lines of docs/calls.md. `sent` has the bytes of `bench --traffic`."""
     cases = results["cases"]
     yield from _introduction(results["delays"], cases)
     yield ""
@@ -177,7 +173,7 @@ def page(results: Mapping[str, Any]) -> Iterator[str]:
     invocations_header = ["invocations (cold), billed s", *cases]
     yield from _table(invocations_header, _invocation_rows(cases))
     yield ""
-    yield from _cost(results)
+    yield from _cost(results, sent)
 
 
 def _introduction(delays: str, cases: _Cases) -> Iterator[str]:
@@ -291,7 +287,7 @@ def _units(case: Mapping[str, Any]) -> str:
     return f"{read}, {written}"
 
 
-def _cost(results: Mapping[str, Any]) -> Iterator[str]:
+def _cost(results: Mapping[str, Any], sent: Figures) -> Iterator[str]:
     """Yield the section about a month: the total with its parts, then the costs by use."""
     month = results["month"]
     listed = prices()
@@ -299,9 +295,14 @@ def _cost(results: Mapping[str, Any]) -> Iterator[str]:
     by_use = round(variants[_USUAL_VARIANT]["in all"], 2)
     functions = {"functions, queues, table and logs": by_use, **month["fixed_usd"]}
     agents = agents_usd(machines=month["machines"], groups=GROUPS, listed=listed)
-    parts = (
-        functions | {"[marking pods](how-it-works/marking-pods.md)": month["marks_usd"]} | agents
-    )
+
+    def traffic(machines: int, *, marks: bool = True) -> float:
+        return traffic_usd(sent[str(machines)], machines=machines, marks=marks, listed=listed)
+
+    marks = {"[marking pods](how-it-works/marking-pods.md)": month["marks_usd"]}
+    parts = functions | marks | {"[the functions' traffic](#traffic)": traffic(month["machines"])}
+    parts |= agents
+    installed = sum(functions.values()) + traffic(month["machines"], marks=False)
     total = sum(parts.values())
     larger = agents_usd(machines=month["machines"], groups=GROUPS + 1, listed=listed)
     group_usd = sum(larger.values()) - sum(agents.values())
@@ -319,18 +320,33 @@ These are list prices of us-east-1 of {month["prices_as_of"]}, without free tier
     yield from _table(["part", "USD a month"], [*rows, ["**total**", f"**{total:.2f}**"]])
     yield f"""
 Each further group adds {group_usd:.2f} USD. Without marks and [agents](monitoring.md), as after \
-`regrow install`, the total is {sum(functions.values()):.2f} USD.
+`regrow install`, the total is {installed:.2f} USD.
 
 The cost of marks is the difference between idle minutes with them and without them.
 The benchmark fails if it exceeds {MARKS_LIMIT_USD} USD.
 
-The total leaves out the cluster itself, its snapshots in S3, the functions' traffic, and these:
+The total leaves out the cluster itself, its snapshots in S3, and these:
 
 - The dashboard costs {dashboard_usd:.2f} USD if your account has more than three.
 - A network that `regrow create` makes needs a way out. NAT gateways in three zones cost \
 {3 * network_usd["nat_gateway"]:.2f} USD.
   All {endpoints} interface endpoints in three zones cost \
 {3 * endpoints * network_usd["interface_endpoint"]:.2f} USD.
+
+### Traffic
+"""
+    by_size = [[f"{int(size):,}", f"{traffic(int(size)):.2f}"] for size in sent]
+    yield from _table(["machines", "the functions' traffic with marks, in USD"], by_size)
+    yield f"""
+`python -m bench --traffic` counts the bytes of a quiet sweep and a quiet check of the Leases, with
+[objects of real size](../lab/bench/README.md#large-clusters). It leaves out what TCP and TLS add.
+
+- Calls to AWS are priced as if all passed a NAT gateway. VPC endpoints cost less for each GB.
+- Calls to Kubernetes pass the load balancer and one border between zones. Large answers are \
+compressed.
+  Real objects are less alike than these, so they shrink less.
+- The sizes of a probe ({PROBE_BYTES} bytes) and of an agent's request \
+({AGENT_REQUEST_BYTES // 1000} kB) are assumed.
 
 ### Functions, queues, table and logs
 

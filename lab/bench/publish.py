@@ -1,4 +1,4 @@
-"""Write the stored figures into the page of figures, the README and its chart.
+"""Write the stored figures into the pages of figures and calls, the README and its chart.
 
 A page marks each written part with `<!-- figures: NAME -->` and `<!-- end -->`. A row that has not
 been measured is left out.
@@ -11,7 +11,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from statistics import median
 
-from lab.bench import Figures, request_outage, restores
+from lab.bench import Figures, month, request_outage, restores
 from lab.bench.chart import REGROW, chart, seconds
 from lab.bench.comparing.rows import ROWS, Contender
 from lab.bench.scale.scenes import SCENES, SIZES
@@ -70,7 +70,11 @@ def files(figures: Figures) -> dict[Path, str]:
         opening, name, closing = part.groups()
         return opening + "".join(f"{line}\n" for line in parts[name]) + closing
 
-    return {page: _PART.sub(filled, page.read_text()) for page in _PAGES} | {_CHART: chart(drawn)}
+    texts = {page: _PART.sub(filled, page.read_text()) for page in _PAGES} | {_CHART: chart(drawn)}
+    if "calls" in figures:
+        lines = month.page(figures["calls"], figures["traffic"]["bytes"])
+        texts[month.DOCS] = "".join(f"{line}\n" for line in lines)
+    return texts
 
 
 def _compared(figures: Figures) -> _Table:

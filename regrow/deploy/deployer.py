@@ -65,7 +65,7 @@ from regrow.deploy.verify import Deployed, verify
 from regrow.deploy.zone_rights import zone_rights_changes
 
 COST = (
-    "For 100 machines, Regrow costs about 8 USD a month, or about 27 USD with its agents on the "
+    "For 100 machines, Regrow costs about 10 USD a month, or about 31 USD with its agents on the "
     "machines."
 )
 """docs/calls.md has the method."""

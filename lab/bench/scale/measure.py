@@ -13,6 +13,7 @@ import sys
 import threading
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qsl
 
@@ -40,6 +41,7 @@ class _StandIn(ThreadingHTTPServer):
         self.scene, self.size, self.lock = scene, size, threading.Lock()
         self.table, self.api = aws.Table(scene, size), ApiServer(scene, size)
         self.received: Counter[str] = Counter()
+        self.traffic: Counter[str] = Counter()
 
     @property
     def url(self) -> str:
@@ -79,6 +81,9 @@ class _Handler(BaseHTTPRequestHandler):
         if self.headers.get("Accept-Encoding") == "gzip" and len(body) > 128 * 1024:
             body = gzip.compress(body, 1)
             self.send_header("Content-Encoding", "gzip")
+        with self.server.lock:
+            service = "Kubernetes" if self.path.startswith("/api") else "AWS"
+            self.server.traffic[service] += len(str(self.headers)) + len(content) + len(body)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
@@ -92,16 +97,37 @@ class _Handler(BaseHTTPRequestHandler):
 def measure(say: Say, sizes: Sequence[int] = SIZES) -> Figures:
     """Return the figures of each scene, by the number of Nodes as a text."""
     figures: Figures = {name: {} for name in SCENES}
+    with _running() as (server, process):
+        for name in SCENES:
+            for size in sizes:
+                figures[name][str(size)] = found = _one(name, size, server, process)
+                say(f"{name}, {size} Nodes: {found['seconds']} s, {found['of_timeout']:.0%}")
+    return {"scenes": figures}
+
+
+def traffic(say: Say) -> Figures:
+    """Return the bytes of a quiet sweep and a quiet check, by the number of Nodes and by service.
+
+    Both directions count, as they are sent.
+    """
+    figures: Figures = {str(size): {} for size in SIZES}
+    with _running() as (server, process):
+        for size in SIZES:
+            for name in ("sweep", "check"):
+                _one(name, size, server, process)
+                figures[str(size)][name] = dict(server.traffic)
+                say(f"{name}, {size} Nodes: {server.traffic.total() / 1e6:.2f} MB")
+    return {"bytes": figures}
+
+
+@contextmanager
+def _running() -> Iterator[tuple[_StandIn, subprocess.Popen[str]]]:
     with _StandIn(("127.0.0.1", 0), _Handler) as server, _handlers(server.url) as process:
         threading.Thread(target=server.serve_forever, daemon=True).start()
         try:
-            for name in SCENES:
-                for size in sizes:
-                    figures[name][str(size)] = found = _one(name, size, server, process)
-                    say(f"{name}, {size} Nodes: {found['seconds']} s, {found['of_timeout']:.0%}")
+            yield server, process
         finally:
             server.shutdown()
-    return {"scenes": figures}
 
 
 def _handlers(url: str) -> subprocess.Popen[str]:

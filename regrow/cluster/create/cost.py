@@ -16,8 +16,8 @@ from regrow.cluster.file.workloads import OFF
 HOURS = 730
 """The hours of a month, as in AWS's Pricing Calculator."""
 _NOT_INCLUDED = (
-    "Traffic, the load balancer's capacity units, CPU credits, the image, snapshots and taxes cost "
-    "extra."
+    "The cluster's traffic, the load balancer's capacity units, CPU credits, the image, snapshots "
+    "and taxes cost extra."
 )
 
 
@@ -31,8 +31,8 @@ class Item:
 
 
 def regrow_usd(*, machines: int, groups: int) -> float:
-    """Return what the functions, alarms and agents cost. docs/calls.md has the method."""
-    return 12.35 + 3.10 * groups + 0.0864 * machines
+    """Return what the functions, monitoring and traffic cost. docs/calls.md has the method."""
+    return 12.35 + 3.10 * groups + 0.1198 * machines
 
 
 def monthly_cost(spec: ClusterSpec, listed: PriceList, checked: Checked | None = None) -> str:
@@ -47,7 +47,7 @@ def monthly_cost(spec: ClusterSpec, listed: PriceList, checked: Checked | None =
         rows.append((item.text, None if usd is None else usd * item.units))
     machines = sum(int(group["DesiredCount"]) for group in groups.values())
     own = regrow_usd(machines=machines, groups=len(groups))
-    rows.append(("Regrow: functions, alarms and metrics, estimated for us-east-1", own))
+    rows.append(("Regrow: functions, monitoring and traffic, estimated for us-east-1", own))
     is_complete = all(usd is not None for _, usd in rows)
     total = sum(usd for _, usd in rows if usd is not None)
     rows.append(("total", total if is_complete else None))

@@ -8,9 +8,20 @@ from collections import Counter
 
 import pytest
 
-from lab.bench.cost import MINUTES, Month, agents_usd, fixed_usd, of_month, of_tally, prices
+from lab.bench.cost import (
+    MINUTES,
+    Month,
+    agents_usd,
+    fixed_usd,
+    of_month,
+    of_tally,
+    prices,
+    traffic_usd,
+)
 from lab.bench.counting import Called, Tally, read_units, write_units
-from lab.bench.month import DOCS, page
+from lab.bench.month import DOCS
+from lab.bench.publish import files
+from lab.bench.stored import load
 from lab.drills.invocations import Invocations
 from lab.paths import CHECKOUT
 from regrow.deploy.monitoring.limits import read_limits
@@ -108,16 +119,23 @@ def test_agents_cost_metrics_and_alarms_by_group_and_requests_by_machine():
     watched = 3 * len(limits["machine"]) + len(limits["control-plane"])
     costs = agents_usd(machines=10, groups=3, listed=prices())
     requests = 10 * 30 * 24 * 12
-    expected = [(watched + 3) * 0.30, watched * 0.10, requests * 0.01 / 1000]
+    expected = [(watched + 3) * 0.30, watched * 0.10, requests * (0.01 / 1000 + 12e-6 * 0.045)]
     assert list(costs.values()) == pytest.approx(expected, abs=0.005)
 
 
+@pytest.mark.parametrize(("marks", "checks", "probes_gb"), [(False, 5, 0), (True, 12, 259.2)])
+def test_traffic_costs_by_its_way_and_marks_add_checks_and_probes(marks, checks, probes_gb):
+    sent = {"sweep": {"AWS": 1e6, "Kubernetes": 0}, "check": {"AWS": 0, "Kubernetes": 1e6}}
+    usd = traffic_usd(sent, machines=1000, marks=marks, listed=prices())
+    expected = 43.2 * 0.045 + checks * 43.2 * (0.006 + 0.02) + probes_gb * 0.02
+    assert usd == pytest.approx(expected, abs=0.005)
+
+
 def test_the_manual_has_one_total_that_follows_from_the_limits_and_the_prices():
-    counted = json.loads((CHECKOUT / "lab/bench/figures.json").read_text())["calls"]
     shown = DOCS.read_text()
-    assert shown == "\n".join(page(counted)) + "\n", "call month.write_docs with figures.json"
+    assert shown == files(load())[DOCS], "run python -m bench --publish"
     alarms = sum(not limit.of.reported_by_machines for limit in read_limits())
     assert f"| {alarms} alarms | {alarms * prices()['fixed']['alarm']['usd']:.2f} |" in shown
-    parts = re.findall(r"^\| [^|]+ \| (\d+\.\d\d) \|$", shown, re.MULTILINE)
+    parts = re.findall(r"^\| [^|]+ \| (\d+\.\d\d) \|$", shown.partition("### ")[0], re.MULTILINE)
     assert f"| **total** | **{sum(map(float, parts)):.2f}** |" in shown
     assert f"about {sum(map(float, parts)):.0f} USD a month" in (CHECKOUT / "README.md").read_text()

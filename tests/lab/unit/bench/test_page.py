@@ -9,6 +9,7 @@ import pytest
 from lab.bench.audit import Asked, read, with_audit
 from lab.bench.counting import Called, Tally, metrics_in, to_kubernetes
 from lab.bench.month import figures, misses, page
+from lab.bench.stored import load
 from lab.drills.invocations import Invocations
 
 SWEEP = Tally(
@@ -23,7 +24,9 @@ MARKING = {"idle sweep with marks": SWEEP, "Lease checks with marks": Tally(read
 
 
 def test_the_page_shows_each_call_with_its_counts_and_its_reason() -> None:
-    lines = list(page(figures({**IDLE, **MARKING, "dead": DEAD}, "aws")))
+    lines = list(
+        page(figures({**IDLE, **MARKING, "dead": DEAD}, "aws"), load()["traffic"]["bytes"])
+    )
     (row,) = [line for line in lines if line.startswith("| remediate | `patch nodes`")]
     assert row.split(" | ")[2:5] == ["", "", "2"]
     assert "cordon" in row
