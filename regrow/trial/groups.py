@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from typing import Any
 
 from botocore.exceptions import ClientError
@@ -24,6 +25,7 @@ def shift_a_zone(scene: Scene) -> None:
         "AvailabilityZones"
     ]
     pods, arn = scene.witness.pods, group["AutoScalingGroupARN"]
+    since = datetime.now(UTC)
     scene.begin(machine, f"shifting the workers away from {name}, the zone of")
     try:
         shift = shifts.start_zonal_shift(
@@ -36,12 +38,18 @@ def shift_a_zone(scene: Scene) -> None:
         pages = shifts.get_paginator("list_managed_resources").paginate()
         return "APPLIED" in pages.search(f"items[?arn == '{arn}'].zonalShifts[].appliedStatus")
 
+    def judge_reaction() -> tuple[Finding]:
+        """A missing right fails the scene anyway, so it ends the wait too."""
+        has_reacted = scene.witness.nodes[machine].unschedulable or bool(cluster.denials(since))
+        return (Finding("its worker is cordoned", has_reacted, ""),)
+
     try:
         applied = scene.expect("", is_applied, within_s=120)
         scene.answers.give("shift", applied.kept, applied.seen)
-        scene.must(
-            "its worker is cordoned", lambda: scene.witness.nodes[machine].unschedulable, 300
-        )
+        scene.until(judge_reaction, within_s=300, every_s=5)
+        is_cordoned = scene.witness.nodes[machine].unschedulable
+        waited = f"after {(datetime.now(UTC) - since).total_seconds():.0f} s"
+        scene.require([Finding("its worker is cordoned", is_cordoned, waited)])
         scene.must("an alert names the zone", lambda: scene.alerts.heard(name), 180)
         scene.findings.append(judge_same_pods(pods, scene.witness.pods))
     finally:
