@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
+from click.core import ParameterSource
 
 from functions.domain.printable import printable
 from regrow.commands.options import in_an_account
@@ -27,6 +28,7 @@ _DIRECT_WITHIN_S = 3.0
 
 @click.command()
 @click.argument("cluster", required=False, envvar="REGROW_CLUSTER")
+@click.option("--cluster", "named", help="The same as CLUSTER, as in the other commands.")
 @click.option(
     "--kubeconfig",
     type=click.Path(dir_okay=False, path_type=Path),
@@ -47,6 +49,7 @@ def connect(
     account: Account,
     *,
     cluster: str | None,
+    named: str | None,
     kubeconfig: Path | None,
     tunnels: bool | None,
     port: int | None,
@@ -62,6 +65,10 @@ def connect(
     """
     from regrow.connecting.connection import Connection
 
+    source = click.get_current_context().get_parameter_source("cluster")
+    if named and source is ParameterSource.COMMANDLINE:
+        raise click.UsageError("Name the cluster once, as CLUSTER or with --cluster.")
+    cluster = named or cluster
     if port and tunnels is False:
         raise click.UsageError("--port belongs to a tunnel, so it does not go with --direct.")
     if account_id and cluster:

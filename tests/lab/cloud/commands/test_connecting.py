@@ -212,6 +212,13 @@ def computer(
     Computer(tmp_path).connect("--close")
 
 
+def test_the_cluster_is_named_as_in_other_commands_but_only_once(computer, monkeypatch):
+    assert "once" in computer.connect(CLUSTER, "--cluster", "other", exit_code=2).output
+    monkeypatch.setenv("REGROW_CLUSTER", "other")
+    assert CONTEXT in computer.connect("--cluster", CLUSTER).output
+    monkeypatch.delenv("REGROW_CLUSTER")
+
+
 def test_the_key_stays_here_and_kubectl_renews_it_when_it_is_due(computer, control_plane):
     result = json.loads(computer.connect("-o", "json").stdout)
     assert (result["context"], result["tunnel"]) == (CONTEXT, False)
