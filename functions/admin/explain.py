@@ -43,6 +43,7 @@ from functions.domain.renewal import Renewal
 from functions.domain.requests import ReconcileRequest
 from functions.domain.resources import PAUSE_ANNOTATION, InstanceId, Node, Role
 from functions.domain.restore import Restore
+from functions.domain.restrictions import Restrictions
 from functions.domain.upkeep import Upkeep
 from functions.reconcile.cluster_snapshot import (
     ClusterSnapshot,
@@ -78,6 +79,7 @@ class Explanation:
     control_plane: ControlPlaneState | None = None
     alerts: tuple[Finding, ...] = ()
     outdated: Outdated | Unknown | None = None
+    pause: Pause | None = None
 
 
 @dataclass(frozen=True)
@@ -148,7 +150,8 @@ def explain_machine(
     outdated = read_outdated(groups, cluster.instances.values(), ports, now=now)
     renewals = read_or_unknown(lambda: current_renewals(ports.store, now=now))
     own += failure_findings(renewals, groups, outdated)
-    return Explanation(decision, state, tuple(own), outdated.get(machine))
+    pause = Restrictions.of_machine(decision.facts, settings.policy).pause(machine, group or "")
+    return Explanation(decision, state, tuple(own), outdated.get(machine), pause)
 
 
 def _read_cluster(ports: Ports, settings: Settings, now: datetime) -> ClusterSnapshot:

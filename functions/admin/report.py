@@ -65,6 +65,7 @@ def explained_report(
     report["waits_for"] = _last_wait(explained.decision, history[-1] if history else {})
     report["only_observed"] = _is_only_observed(explained.decision)
     report["alerts"] = [_alert(finding) for finding in explained.alerts]
+    report["paused"] = str(explained.pause) if explained.pause else None
     report |= outdated_report(explained.outdated)
     if explained.control_plane:
         report["control_plane"] = to_json_data(explained.control_plane)

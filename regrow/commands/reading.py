@@ -139,6 +139,8 @@ def _listed(values: Sequence[str]) -> list[str]:
 @with_context
 def machines(target: Target, group: str | None) -> None:
     """List the machines of all managed groups, each with its state and next step."""
+    from rich.console import Group
+
     from regrow.texts import status_text
     from regrow.texts.output import NOT_INSTALLED, show
 
@@ -150,7 +152,7 @@ def machines(target: Target, group: str | None) -> None:
     if group and not members:
         raise click.ClickException(f"No machine is in a group {quoted(group)}.")
     rows = status_text.machines(members, overview["open_cases"], installed=installed)
-    show(members, rows, target.output)
+    show(members, Group(rows, *status_text.pauses(overview)), target.output)
     if not installed:
         click.echo(NOT_INSTALLED, err=True)
 

@@ -38,6 +38,7 @@ class ClusterLine:
     restore_proven_at: str | None = None
     last_rehearsal_failed: bool = False
     next_expiry: str | None = None
+    paused: bool | None = None
 
 
 def line_of(overview: Answer, known: ClusterLine) -> ClusterLine:
@@ -58,6 +59,7 @@ def line_of(overview: Answer, known: ClusterLine) -> ClusterLine:
         restore_proven_at=verdict["at"] if verdict.get("result") == "passed" else None,
         last_rehearsal_failed=verdict.get("result") == "failed",
         next_expiry=expires[0]["at"] if expires else None,
+        paused=None if overview["pauses"] is None else status_text.is_paused(overview),
     )
 
 
@@ -85,4 +87,6 @@ def clusters(lines: Sequence[ClusterLine]) -> RenderableType:
         rows.add_row(*place, health, *("-" if one is None else str(one) for one in known))
         if line.health != "healthy":
             notes.append(f"{' · '.join(place)}: {line.summary}")
+        if line.paused:
+            notes.append(f"{' · '.join(place)}: Regrow is paused")
     return Group(rows, *[""] * bool(notes), *notes)

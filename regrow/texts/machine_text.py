@@ -50,6 +50,8 @@ def explanation(report: Answer, *, installed: bool) -> str:
     if changes or not reports:
         lines += _plan(report, changes, acts=acts)
     lines += _obstacles(report, has_changes=bool(changes), acts=acts)
+    if (paused := report.get("paused")) and paused != report["refused"]:
+        lines += ["", paused]
     if report.get("outdated"):
         lines += ["", f"It is outdated, because {report['outdated_reason']}."]
     for alert in alerts:

@@ -46,7 +46,7 @@ def show(answer: object, text: RenderableType, output: str) -> None:
     at its end. Control characters are shown as escapes.
     """
     if output == "json":
-        print(json.dumps(answer, indent=2, default=str))
+        print(json.dumps(answer, indent=2, default=str), flush=True)
         return
     if sys.stdout.isatty():
         # The terminal itself wraps a plain text, so that its commands can be copied.
@@ -56,7 +56,7 @@ def show(answer: object, text: RenderableType, output: str) -> None:
     with console.capture() as captured:
         console.print(_Escaped(text))
     lines = captured.get().splitlines()
-    print("\n".join(line.rstrip() for line in lines))
+    print("\n".join(line.rstrip() for line in lines), flush=True)
 
 
 def indented(text: str) -> Text:

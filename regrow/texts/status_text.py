@@ -46,6 +46,7 @@ from regrow.texts.words import (
     is_cleaned_up,
     plan_text,
     report_text,
+    time_text,
 )
 
 _SWEEP_OVERDUE = timedelta(minutes=5)
@@ -83,6 +84,10 @@ def is_settled(overview: Answer) -> bool:
     alerts = [one for one in overview.get("alerts", ()) if one["alert"] not in _LIE_AHEAD]
     is_healthy = exit_code({**overview, "alerts": alerts}) == 0
     return is_healthy and not _machines_to_show(overview)
+
+
+def is_paused(overview: Answer) -> bool:
+    return any(pause["of"] == overview["cluster"] for pause in overview["pauses"] or ())
 
 
 def summary(overview: Answer) -> str:
@@ -248,10 +253,14 @@ def _status(overview: Answer, region: str, installed: bool) -> Iterator[Renderab
         yield ""
         yield Text(f"Alert: {alert['subject']}", style="bold")
         yield indented(alert["text"])
+    yield from pauses(overview)
+    yield from _suspensions(overview)
+
+
+def pauses(overview: Answer) -> Iterator[str]:
     if overview["pauses"]:
         yield ""
         yield from map(_pause, overview["pauses"])
-    yield from _suspensions(overview)
 
 
 def _title(overview: Answer, region: str) -> Text:
@@ -266,8 +275,9 @@ def _title(overview: Answer, region: str) -> Text:
         last_sweep = f" · last sweep {_ago(sweep_age)}"
     heading = f"{overview['cluster']} · {region} · "
     bold_summary = (summary(overview), "bold")
+    paused = " · Regrow is paused" if is_paused(overview) else ""
     renewal = "" if overview["held"] else renewal_text.summary(overview)
-    return Text.assemble(heading, bold_summary, renewal and f" · {renewal}", last_sweep)
+    return Text.assemble(heading, bold_summary, paused, renewal and f" · {renewal}", last_sweep)
 
 
 def _suspensions(overview: Answer) -> Iterator[str]:
@@ -431,10 +441,7 @@ def _pause(pause: Answer) -> str:
     A pause without an end lasts until its setting is corrected. The source is named only if it is
     not Regrow's table, which `regrow pause` writes.
     """
-    until = "it is corrected"
-    if pause["until"]:
-        to_the_second = pause["until"][:19]
-        until = f"{to_the_second}Z"
+    until = time_text(pause["until"]) if pause["until"] else "it is corrected"
     source = pause.get("source", "table")
     by = ""
     if source != "table":

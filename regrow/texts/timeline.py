@@ -22,6 +22,8 @@ _ZONE_STEPS = {
     "Terminate": "have its group terminate it",
     "TerminateAndShrink": "have its group terminate it without a replacement",
 }
+_ENDED_BY = {"Mint": "it has no token", "Approve": "it has its token, but"}
+"""A pass names its wait before it acts. So these steps end a wait with this beginning."""
 _BOOT_LOG_LINES = 10
 # `Installation` has replaced the line breaks of an answer by escapes.
 _LINE_BREAK = re.compile(r"(?:\\r)*\\n")
@@ -64,7 +66,9 @@ def timeline(history: Sequence[Answer]) -> Iterator[Line]:
                 state = None
         elif entry.get("then") and entry["then"] != wait:
             wait = entry["then"]
-            yield Line(at, at, f"waits{_for(wait)}")
+            ended = tuple(_ENDED_BY[one["step"]] for one in steps if one["step"] in _ENDED_BY)
+            if not wait.startswith(ended):
+                yield Line(at, at, f"waits{_for(wait)}")
 
 
 def outcome(incident: Incident) -> str:

@@ -218,6 +218,14 @@ def test_the_history_of_a_machine_has_one_short_line_for_each_step(functions):
     assert max(map(len, lines)) <= 100
 
 
+def test_a_join_shows_no_wait_that_the_step_before_it_has_ended(functions):
+    world = settled_cluster()
+    text = "\n".join(shown(functions, world, join(world)))
+    assert "issue a join token" in text
+    assert "it has no token" not in text
+    assert not re.search("approve its certificates\n.*has not asked", text)
+
+
 def test_a_failed_launch_shows_the_end_of_its_boot_log(functions):
     world = settled_cluster()
     lines = [line.strip() for line in shown(functions, world, failed_join(world))]

@@ -114,6 +114,20 @@ def test_status_waits_until_the_cluster_is_healthy(
     assert " · healthy" in result.stdout
 
 
+@pytest.mark.parametrize("subject", [ONE, WORKERS, SETTINGS.cluster])
+def test_a_pause_shows_although_it_blocks_nothing_yet(functions, subject):
+    world = a_cluster(3, volumes=False)
+    world.pauses[subject] = pause(subject)
+    answered(functions, world, do="explain")
+    title = run("status").stdout.splitlines()[0]
+    assert ("Regrow is paused" in title) == (subject == SETTINGS.cluster)
+    assert f"paused: {subject} until 2026-11-21 13:00:00 UTC" in run("machines").stdout
+    answered(functions, world, do="explain", machine=ONE)
+    assert f"{subject} is paused until" in run("explain", ONE).stdout
+    answered(functions, world, do="explain", machine=TWO)
+    assert ("paused" in run("explain", TWO).stdout) == (subject != ONE)
+
+
 def test_explain_shows_what_blocks_the_plan_and_when_it_continues(functions: Server) -> None:
     answered(functions, a_troubled_cluster(), do="explain", machine=ONE)
     result = run("explain", ONE)

@@ -296,7 +296,7 @@ def test_etcd_says_that_both_restores_are_possible(functions):
         "time between snapshots 1 h",
         "authorities' keys saved yes",
         "rehearsal not rehearsed (`regrow restore --rehearse --region us-east-1`)",
-        "too old an image none",
+        "images too old for a restore none",
         'restore = "survivor" by itself: start instances, and restore from a survivor',
     ]
 

@@ -5,14 +5,15 @@ from threading import Barrier
 
 from functions.admin.commands import handle
 from tests.integration.functions.answering import answer_json
-from tests.model.builders import NOW, ONE, SETTINGS
+from tests.model.builders import NOW, ONE, SETTINGS, pause
 from tests.model.fakes import desk_of
 from tests.model.worlds import a_cluster, kill
 from tests.regrow.installed import FUNCTIONS, failure, invoked, run
 
 
-def overview(*dead):
+def overview(*dead, paused=()):
     world = a_cluster(control_planes=3)
+    world.pauses.update({subject: pause(subject) for subject in paused})
     kill(world, *dead)
     return answer_json(handle({"do": "explain"}, desk_of(world), SETTINGS, now=NOW))
 
@@ -48,6 +49,13 @@ def test_a_healthy_cluster_one_in_trouble_and_one_whose_functions_fail(functions
     assert all(name.endswith("-read") for name in invoked(functions))
     text = run("status", "--all").stdout
     assert "c · us-east-1: The function regrow-c-read failed: no module \\x1b[2J" in text
+
+
+def test_a_paused_cluster_is_named_although_it_is_healthy(functions):
+    install(functions, {"a": overview(paused=[ONE]), "b": overview(paused=[SETTINGS.cluster])})
+    code, found = lines()
+    assert (code, [one["paused"] for one in found]) == (0, [False, True])
+    assert run("status", "--all").stdout.endswith("\n\nb · us-east-1: Regrow is paused\n")
 
 
 def test_the_exit_code_says_whether_all_were_read(functions):

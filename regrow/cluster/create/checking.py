@@ -124,7 +124,7 @@ class Problems:
         """Raise one DeploymentError with all problems, if there are any."""
         if len(self._found) > 1:
             lines = [f"\n  {problem}" for problem in self._found]
-            raise DeploymentError("".join(lines))
+            raise DeploymentError(f"There are {len(lines)} problems:{''.join(lines)}")
         if self._found:
             raise DeploymentError(self._found[0])
 

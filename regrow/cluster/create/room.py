@@ -26,7 +26,7 @@ def refuse_small_quotas(spec: ClusterSpec, new_zones: int, session: Any, say: Sa
     checks = list(quota_checks(needs, session))
     for check in checks:
         if check.result == "note":
-            say(check.text)
+            say(": ".join(filter(None, (check.text, check.fix))))
     if failed := [
         f"{one.text}. To ask for more: {one.fix}" for one in checks if one.result == "fail"
     ]:
