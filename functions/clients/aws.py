@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import cache
 from threading import Lock
 from typing import Any
 
@@ -44,7 +45,7 @@ class LazyClient:
     Creating a client takes longer than a call, and few passes use all clients.
     """
 
-    # All clients share this lock, because a boto3 session must not create two clients at once.
+    # All clients share this lock, because a session must not create two clients at once.
     _making = Lock()
 
     def __init__(self, service: str, config: Config = CONFIG) -> None:
@@ -60,21 +61,27 @@ class LazyClient:
         return getattr(self._client, operation)
 
 
-def _new_client(service: str, config: Config) -> Any:
-    import boto3
+@cache
+def shared_session() -> Any:
+    """boto3 would make the same clients, but its import adds a twentieth to a cold start."""
     import botocore.session
 
-    from functions.clients.aws_models import QuickLoader, parse_quickly, skip_unused_fields
+    from functions.clients.aws_models import QuickLoader, parse_quickly
 
-    if boto3.DEFAULT_SESSION is None:
-        session = botocore.session.get_session()
-        session.register_component("data_loader", QuickLoader())
-        parse_quickly(session)
-        boto3.setup_default_session(botocore_session=session)
+    session = botocore.session.get_session()
+    session.register_component("data_loader", QuickLoader())
+    parse_quickly(session)
+    return session
+
+
+def _new_client(service: str, config: Config) -> Any:
+    from functions.clients.aws_models import skip_unused_fields
+
+    session = shared_session()
     # The many objects of a model all stay, so the garbage collector need never search them.
     gc.disable()
     try:
-        client = boto3.client(service, config=config)
+        client = session.create_client(service, config=config)
         if service == "ec2":
             skip_unused_fields(client)
         return client

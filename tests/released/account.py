@@ -286,7 +286,14 @@ class Account:
         """Record the changes that the functions request. Answer for Lambda and for the machines."""
         import boto3
 
-        boto3.setup_default_session(region_name=REGION)
+        try:
+            from functions.clients.aws import shared_session
+        except ImportError:
+            # Up to 0.2.0, the functions use the default session of boto3.
+            session = None
+        else:
+            session = shared_session()
+        boto3.setup_default_session(botocore_session=session, region_name=REGION)
         events = boto3.DEFAULT_SESSION.events
         events.register_last("before-send", refuse)
         events.register("provide-client-params.*.*", self._note)

@@ -24,7 +24,7 @@ def test_a_pass_loads_only_the_apis_of_kubernetes_that_it_calls(modules: list[st
 
 
 @pytest.mark.parametrize(
-    "library", ["cryptography", "oauthlib", "requests", "websocket", "yaml", "zoneinfo"]
+    "library", ["boto3", "cryptography", "oauthlib", "requests", "websocket", "yaml", "zoneinfo"]
 )
 def test_a_pass_does_not_load_a_library_that_it_does_not_use(
     library: str, modules: list[str]
