@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import logging
 import threading
 from collections.abc import Callable
 from typing import Any
+from urllib.parse import parse_qsl
 
 from moto.core.base_backend import BackendDict
 from moto.moto_server.werkzeug_app import (
@@ -13,6 +15,7 @@ from moto.moto_server.werkzeug_app import (
     MotoRequestHandler,
     create_backend_app,
 )
+from moto.sqs.models import sqs_backends
 from werkzeug.serving import BaseWSGIServer, make_server
 
 from lab.cloud import lag, lookups, loop_detection, quotas, tables, zonal_shifts
@@ -25,6 +28,7 @@ from lab.cloud.compute import ec2_api, experiments
 from lab.cloud.compute.metadata import MetadataServer
 from lab.cloud.delays import Delays
 from lab.cloud.events.payloads import Publish
+from lab.cloud.extension import ACCOUNT, REGION
 from lab.cloud.formation import resources
 from lab.cloud.groups import autoscaling_api
 from lab.cloud.registry import Registry
@@ -89,6 +93,23 @@ def without_prices_and_shield(inner: Application) -> Application:
             return inner(environ, start_response)
         start_response("400 Bad Request", headers)
         return [b'{"__type": "NotFoundException", "message": "The local AWS has no prices."}']
+
+    return application
+
+
+def with_queue_counts(inner: Application) -> Application:
+    """Count the messages of each queue that lack a text. SQS never shows a delayed message."""
+
+    def application(environ: dict[str, Any], start_response: Any) -> Any:
+        if environ.get("PATH_INFO") != "/_local/queued":
+            return inner(environ, start_response)
+        text = dict(parse_qsl(environ.get("QUERY_STRING", ""))).get("without")
+        counts = {
+            name: sum(not text or text not in one.body for one in list(queue._messages))
+            for name, queue in list(sqs_backends[ACCOUNT][REGION].queues.items())
+        }
+        start_response("200 OK", [("Content-Type", "application/json")])
+        return [json.dumps(counts).encode()]
 
     return application
 
@@ -167,7 +188,7 @@ class Cloud:
         served = AgentApi(zonal_shifts.with_zonal_shifts(without_prices_and_shield(moto_app)))
         registry = Registry(self.services.world.storage if self.services.world else None)
         gate = Gate(registry.with_logins(served), delays.refill_second_s, self.admin_key)
-        app = Readiness(registry.with_pulls(gate))
+        app = Readiness(registry.with_pulls(with_queue_counts(gate)))
         self._server = make_server(*self._address, app, threaded=True, request_handler=QuietHandler)
         serve = self._server.serve_forever
         threading.Thread(target=serve, args=(POLL_S,), name="aws", daemon=True).start()

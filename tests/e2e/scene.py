@@ -8,12 +8,14 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from typing import Any
+from urllib.parse import urlencode
+from urllib.request import urlopen
 from uuid import uuid4
 
 from kubernetes import client, config
 from urllib3.exceptions import HTTPError
 
-from functions.domain.requests import ReconcileRequest
+from functions.domain.requests import ALL_LEASES, ReconcileRequest
 from functions.domain.resources import InstanceId
 from lab.cluster import COMES_WITHIN_S, Cluster, wait_for
 from lab.drills.actions import WORKLOAD, invoke_drill
@@ -267,21 +269,18 @@ class Scene:
             wait_for("nothing in the queues", self._is_at_rest, within_s=PASSES_END_WITHIN_S)
 
     def _is_at_rest(self) -> bool:
-        """Return whether both queues are empty.
+        """Return whether both queues have nothing but checks of the Leases, which never end.
 
-        Check the inbox twice, because a reconcile request moves back and forth between the queues.
+        Ask twice, because a reconcile request moves back and forth between the queues.
         """
-        return not any(self._messages(queue) for queue in ("inbox", "pass.fifo", "inbox"))
+        return not (self._messages() or self._messages())
 
-    def _messages(self, queue: str) -> int:
-        """Count the messages in a queue that are waiting, in flight or delayed."""
-        asked = {"QueueUrl": self.queue_url(queue), "AttributeNames": ["All"]}
-        counts = self.client("sqs").get_queue_attributes(**asked)["Attributes"]
-        return sum(
-            int(value)
-            for name, value in counts.items()
-            if name.startswith("ApproximateNumberOfMessages")
-        )
+    def _messages(self) -> int:
+        """Count the messages that are waiting, in flight or delayed."""
+        query = urlencode({"without": json.dumps({"machine": ALL_LEASES})[1:-1]})
+        with urlopen(f"{self.client('sqs').meta.endpoint_url}/_local/queued?{query}") as answer:  # noqa: S310 - the local AWS
+            counts = json.load(answer)
+        return sum(counts[self.function(queue)] for queue in ("inbox", "pass.fifo"))
 
 
 def scene_of(cluster: Cluster) -> Scene:

@@ -20,6 +20,7 @@ from functions.reconcile.plans.pod_eviction import (
     CORDON_HOLDS_AFTER,
     LOCAL_DATA,
     RECREATED,
+    RETURNED,
     UNMANAGED,
     EvictionPlan,
     plan_eviction,
@@ -206,21 +207,40 @@ def test_pods_of_the_lowest_priority_go_first_and_the_next_when_they_are_gone(
     assert names(kubernetes) == set()
 
 
+def returning_pod(core: Any, kubernetes: KubernetesClient, **spec: Any) -> datetime:
+    """Return a time after the first pod of a controller that binds its pods to the Node itself."""
+    template = pod_json("any", app="db", **spec)
+    template["metadata"].pop("name")
+    spec = {"serviceName": "db", "selector": {"matchLabels": {"app": "db"}}, "template": template}
+    apps = client.AppsV1Api(core.api_client)
+    apps.create_namespaced_stateful_set(NAMESPACE, {"metadata": {"name": "db"}, "spec": spec})
+    wait_for("the first pod", lambda: names(kubernetes) == {"db-0"})
+    # The time of a pod's creation has only whole seconds.
+    since = seen(kubernetes, "db-0").created_at + timedelta(seconds=1)
+    wait_for("the next second", lambda: datetime.now(UTC) > since)
+    return since
+
+
+def test_a_pod_that_tolerates_the_cordon_is_evicted_only_once(
+    core: Any, kubernetes: KubernetesClient, drain: Callable[..., Passed]
+) -> None:
+    since, first = returning_pod(core, kubernetes), uids(kubernetes)
+    assert drain(since=since).asked == {"db-0"}
+    wait_for("the next pod", lambda: uids(kubernetes) - first != set())
+
+    let_be = drain(since=since)
+    assert (let_be.asked, let_be.kept, let_be.drain.waited_for) == (set(), {"db-0": RETURNED}, ())
+
+
 def test_a_pod_that_is_created_again_is_evicted_again_and_finally_ignored(
     core: Any, kubernetes: KubernetesClient, drain: Callable[..., Passed]
 ) -> None:
-    """A cordon does not stop a controller that binds its pods to the Node by itself."""
-    template = pod_json("any", app="db")
-    template["metadata"].pop("name")
-    spec = {"serviceName": "db", "selector": {"matchLabels": {"app": "db"}}, "template": template}
-    apps, since = client.AppsV1Api(core.api_client), datetime.now(UTC)
-    apps.create_namespaced_stateful_set(NAMESPACE, {"metadata": {"name": "db"}, "spec": spec})
-    wait_for("the first pod", lambda: names(kubernetes) == {"db-0"})
-    first = seen(kubernetes, "db-0")
-    assert drain(since=since).asked == {"db-0"}
-    wait_for("the next pod", lambda: uids(kubernetes) - {first.uid} != set())
-    assert drain(since=since).asked == {"db-0"}
-    wait_for("the third pod", lambda: names(kubernetes) == {"db-0"})
+    # The Node of no machine has the taint not-ready, which pods tolerate for five minutes.
+    since = returning_pod(core, kubernetes, tolerations=[])
+    for _ in range(2):
+        before = uids(kubernetes)
+        assert drain(since=since).asked == {"db-0"}
+        wait_for("the next pod", lambda before=before: uids(kubernetes) - before != set())
 
     let_be = drain(since=since - CORDON_HOLDS_AFTER - timedelta(minutes=1))
     assert (let_be.asked, let_be.drain.waited_for) == (set(), ())
