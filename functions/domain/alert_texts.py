@@ -695,9 +695,9 @@ def api_server_unreachable(
     """Return the alert for one or more control planes that fail the API's health check."""
     listed = ", ".join(instances)
     text = (
-        f"{listed}: the Node is Ready, but the API's load balancer sends it no requests. The other "
-        "control planes serve them. Regrow does not repair this. Check security groups and routes "
-        "for port 6443."
+        f"{listed}: the Node is Ready, but the API's load balancer sends it no requests while "
+        "another control plane is healthy. Regrow does not repair this. Check security groups and "
+        "routes for port 6443."
     )
     for arn in target_groups:
         command = command_line("aws", "elbv2", "describe-target-health", "--target-group-arn", arn)
