@@ -98,14 +98,20 @@ def without_prices_and_shield(inner: Application) -> Application:
 
 
 def with_queue_counts(inner: Application) -> Application:
-    """Count the messages of each queue that lack a text. SQS never shows a delayed message."""
+    """Count some messages of each queue, because SQS never shows a delayed message."""
 
     def application(environ: dict[str, Any], start_response: Any) -> Any:
         if environ.get("PATH_INFO") != "/_local/queued":
             return inner(environ, start_response)
-        text = dict(parse_qsl(environ.get("QUERY_STRING", ""))).get("without")
+        query = dict(parse_qsl(environ.get("QUERY_STRING", "")))
+        text, most_s = query.get("without"), float(query.get("most_delay_s", "inf"))
+
+        def counts_for(message: Any) -> bool:
+            delay_s = (message.delayed_until - message.sent_timestamp) / 1000
+            return delay_s <= most_s and not (text and text in message.body)
+
         counts = {
-            name: sum(not text or text not in one.body for one in list(queue._messages))
+            name: sum(map(counts_for, list(queue._messages)))
             for name, queue in list(sqs_backends[ACCOUNT][REGION].queues.items())
         }
         start_response("200 OK", [("Content-Type", "application/json")])

@@ -52,7 +52,8 @@ def test_while_the_control_plane_hangs_nothing_is_done_about_a_dead_worker(scene
         scene.sweep()
         await_held(passes, "unknown: Kubernetes does not answer", machine=victim)
 
-        assert any("list Nodes" in line.get("held", "") for line in sweeps.lines(message="sweep"))
+        held = [line.get("held", "") for line in sweeps.lines(message="sweep")]
+        assert any("Kubernetes does not answer" in reason for reason in held), held
         assert passes.lines(message="step") == []
         assert scene.case(victim) is None
         assert scene.state_of(victim) == "terminated"
