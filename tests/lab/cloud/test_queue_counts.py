@@ -5,7 +5,7 @@ from urllib.request import urlopen
 
 import boto3
 
-from lab.cloud.extension import REGION
+from lab.cloud.extension import REGION, restore
 from lab.cloud.server import Cloud
 from tests.lab.cloud.machines.rig import QUICK, ListedMachines
 
@@ -29,3 +29,4 @@ def test_a_count_leaves_out_messages_with_a_text_or_a_long_delay():
         assert count("without=leases&most_delay_s=90") == 2
     finally:
         cloud.stop()
+        restore()
