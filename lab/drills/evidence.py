@@ -40,7 +40,7 @@ def fail_two_workers(drill: DrillContext) -> DrillResult:
         )
         findings += _await_replacement(drill, dead, lambda: host_dies(cluster, dead))
     findings += _judge_shown(drill, faulty)
-    (first, *_), (second, *_, death) = (_evidence(cluster, one) for one in (faulty, dead))
+    (first, *_), (second, *_, death) = (_evidence(drill, one) for one in (faulty, dead))
     reason = "".join(death["parts"].get("state_reason", ()))
     delay_s, dead_delay_s = (_until_replaced_s(cluster, one) for one in (first, second))
     findings += (
@@ -82,7 +82,7 @@ def _judge_shown(drill: DrillContext, machine: str) -> tuple[Finding, ...]:
         "the functions' logs": "".join(logs),
         "the alert": "".join(alerts),
     }
-    bucket, _, key = _evidence(cluster, machine)[0]["journals"][len("s3://") :].partition("/")
+    bucket, _, key = _evidence(drill, machine)[0]["journals"][len("s3://") :].partition("/")
     stored = cluster.client("s3").get_object(Bucket=bucket, Key=key)["Body"].read().decode()
     is_text = "\x1b" not in text + page and "<script" not in page and "&lt;script" in page
     return (
@@ -104,8 +104,11 @@ def _regrow(cluster: Cluster, *arguments: str) -> str:
     return follow([*REGROW, *arguments, "--cluster", cluster.name], cluster.environment)[1]
 
 
-def _evidence(cluster: Cluster, machine: str) -> Any:
-    return json.loads(_regrow(cluster, "history", machine, "--evidence", "-o", "json"))["evidence"]
+def _evidence(drill: DrillContext, machine: str) -> list[Any]:
+    """Leave out what an earlier drill in this cluster has caused."""
+    answer = json.loads(_regrow(drill.cluster, "history", machine, "--evidence", "-o", "json"))
+    began_at = drill.timeline.began_at
+    return [one for one in answer["evidence"] if datetime.fromisoformat(one["at"]) >= began_at]
 
 
 def _until_replaced_s(cluster: Cluster, evidence: dict[str, Any]) -> float:
