@@ -108,7 +108,8 @@ def _evidence(drill: DrillContext, machine: str) -> list[Any]:
     """Leave out what an earlier drill in this cluster has caused."""
     answer = json.loads(_regrow(drill.cluster, "history", machine, "--evidence", "-o", "json"))
     began_at = drill.timeline.began_at
-    return [one for one in answer["evidence"] if datetime.fromisoformat(one["at"]) >= began_at]
+    dated = ((datetime.fromisoformat(one["at"]), one) for one in answer["evidence"])
+    return [one for at, one in dated if began_at and at >= began_at]
 
 
 def _until_replaced_s(cluster: Cluster, evidence: dict[str, Any]) -> float:

@@ -216,17 +216,24 @@ def returning_pod(core: Any, kubernetes: KubernetesClient, **spec: Any) -> datet
     apps.create_namespaced_stateful_set(NAMESPACE, {"metadata": {"name": "db"}, "spec": spec})
     wait_for("the first pod", lambda: names(kubernetes) == {"db-0"})
     # The time of a pod's creation has only whole seconds.
-    since = seen(kubernetes, "db-0").created_at + timedelta(seconds=1)
+    since = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=1)
     wait_for("the next second", lambda: datetime.now(UTC) > since)
     return since
+
+
+def evict_and_await_the_next(
+    kubernetes: KubernetesClient, drain: Callable[..., Passed], since: datetime
+) -> None:
+    before = uids(kubernetes)
+    assert drain(since=since).asked == {"db-0"}
+    wait_for("the next pod", lambda: uids(kubernetes) - before != set())
 
 
 def test_a_pod_that_tolerates_the_cordon_is_evicted_only_once(
     core: Any, kubernetes: KubernetesClient, drain: Callable[..., Passed]
 ) -> None:
-    since, first = returning_pod(core, kubernetes), uids(kubernetes)
-    assert drain(since=since).asked == {"db-0"}
-    wait_for("the next pod", lambda: uids(kubernetes) - first != set())
+    since = returning_pod(core, kubernetes)
+    evict_and_await_the_next(kubernetes, drain, since)
 
     let_be = drain(since=since)
     assert (let_be.asked, let_be.kept, let_be.drain.waited_for) == (set(), {"db-0": RETURNED}, ())
@@ -238,9 +245,7 @@ def test_a_pod_that_is_created_again_is_evicted_again_and_finally_ignored(
     # The Node of no machine has the taint not-ready, which pods tolerate for five minutes.
     since = returning_pod(core, kubernetes, tolerations=[])
     for _ in range(2):
-        before = uids(kubernetes)
-        assert drain(since=since).asked == {"db-0"}
-        wait_for("the next pod", lambda before=before: uids(kubernetes) - before != set())
+        evict_and_await_the_next(kubernetes, drain, since)
 
     let_be = drain(since=since - CORDON_HOLDS_AFTER - timedelta(minutes=1))
     assert (let_be.asked, let_be.drain.waited_for) == (set(), ())
