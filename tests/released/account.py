@@ -292,6 +292,8 @@ class Account:
             # Up to 0.2.0, the functions use the default session of boto3.
             session = None
         else:
+            # An earlier account has registered its handlers there.
+            shared_session.cache_clear()
             session = shared_session()
         boto3.setup_default_session(botocore_session=session, region_name=REGION)
         events = boto3.DEFAULT_SESSION.events
