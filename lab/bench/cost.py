@@ -213,8 +213,8 @@ def agents_usd(*, machines: int, groups: int, listed: PriceList) -> Costs:
 def traffic_usd(sent: Figures, *, machines: int, marks: bool, listed: PriceList) -> float:
     """Return the monthly cost of the bytes that quiet sweeps and checks have `sent`, by service.
 
-    Calls to AWS pass a NAT gateway. Calls to Kubernetes pass the load balancer. They and the probes
-    cross the border between two zones once.
+    Calls to AWS pass a NAT gateway. Calls to Kubernetes pass the load balancer and one border
+    between zones. A probe passes only that border.
     """
     usd = {name: price["usd"] for name, price in listed["fixed"].items()}
     # Without marks, the sweep itself does the first check of a minute.

@@ -23,7 +23,7 @@ _ZONE_STEPS = {
     "TerminateAndShrink": "have its group terminate it without a replacement",
 }
 _ENDED_BY = {"Mint": "it has no token", "Approve": "it has its token, but"}
-"""A pass names its wait before it acts. So these steps end a wait with this beginning."""
+"""A pass chooses its wait before it acts. After each step, a wait that begins so is outdated."""
 _BOOT_LOG_LINES = 10
 # `Installation` has replaced the line breaks of an answer by escapes.
 _LINE_BREAK = re.compile(r"(?:\\r)*\\n")

@@ -279,7 +279,8 @@ class Scene:
         """Count the messages that are waiting, in flight or delayed."""
         leases = json.dumps({"machine": ALL_LEASES})[1:-1]
         query = urlencode({"without": leases, "most_delay_s": PASSES_END_WITHIN_S})
-        with urlopen(f"{self.client('sqs').meta.endpoint_url}/_local/queued?{query}") as answer:  # noqa: S310 - the local AWS
+        url = f"{self.client('sqs').meta.endpoint_url}/_local/queued?{query}"
+        with urlopen(url) as answer:  # noqa: S310 - the local AWS
             counts = json.load(answer)
         return sum(counts[self.function(queue)] for queue in ("inbox", "pass.fifo"))
 

@@ -127,8 +127,7 @@ def test_a_login_of_another_partition_is_not_sent(pricing):
 def test_the_cost_of_regrow_is_that_of_the_manual():
     manual = (PROJECT / "docs" / "calls.md").read_text()
     usual = regrow_usd(machines=100, groups=2)
-    total = float(re.findall(r"\*\*total\*\* \| \*\*([\d.]+)", manual)[0])
-    assert usual == pytest.approx(total, rel=0.02), "the counted calls vary from run to run"
+    assert f"| **total** | **{usual:.2f}** |" in manual
     without_agents = float(re.findall(r"`regrow install`, the total is ([\d.]+) USD", manual)[0])
     assert f"about {without_agents:.0f} USD a month, or about {usual:.0f} USD" in COST
     assert f"further group adds {regrow_usd(machines=100, groups=3) - usual:.2f} USD" in manual
