@@ -202,7 +202,7 @@ def destroy(account: Account, file: Path, confirmation: Confirmation) -> None:
 def _remove(
     account: Account, file: Path, build_dir: Path | None, confirmation: Confirmation
 ) -> None:
-    from regrow.cluster.create.removing import all_that_stays, refuse_removal, remove
+    from regrow.cluster.create.removing import all_that_stays, has_stack, refuse_removal, remove
     from regrow.cluster.file.cluster_spec import read_name
 
     with deployment_errors():
@@ -212,10 +212,13 @@ def _remove(
     try:
         with deployment_errors():
             refuse_removal(name, account)
-            stays = all_that_stays(name, account)
+            notes = [f"stays: {line}" for line in all_that_stays(name, account)]
+            if not has_stack(name, account):
+                what = f"what may be left of {name} in {region}"
+                notes.insert(0, "No such cluster exists here. Check the account and the region.")
     except NotReadError as error:
-        stays = [f"its logs, backups and images, which could not be read: {error.message}"]
-    confirmation.about(account).ask_for_name(name, what, [f"stays: {line}" for line in stays])
+        notes = [f"stays: its logs, backups and images, which could not be read: {error.message}"]
+    confirmation.about(account).ask_for_name(name, what, notes)
     with _failing_with_one():
         remove(name, session=account.regional_session(), build=build_dir)
 

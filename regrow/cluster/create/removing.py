@@ -10,7 +10,7 @@ from typing import Any
 from regrow.aws import names
 from regrow.aws.backups import authorities_path, what_stays
 from regrow.aws.emptying import release_machines
-from regrow.aws.stack import remove_stack
+from regrow.aws.stack import describe, remove_stack
 from regrow.basics.progress import Progress, Say
 from regrow.cluster.images.for_cluster import images_of
 from regrow.cluster.workloads import leftovers
@@ -71,6 +71,11 @@ def remove(
 def refuse_removal(cluster: str, session: Any) -> None:
     leftovers.refuse_load_balancers(cluster, session)
     functions.refuse_existing_cluster(cluster, session)
+
+
+def has_stack(cluster: str, session: Any) -> bool:
+    """A creation makes this stack before any machine, and a removal deletes it after the last."""
+    return describe(session.client("cloudformation"), names.stack(cluster, "cluster")) is not None
 
 
 def all_that_stays(cluster: str, session: Any) -> list[str]:

@@ -37,7 +37,9 @@ def test_the_image_is_planned_used_again_and_named_as_staying(aws, tmp_path, mon
     image = with_images(cluster(), aws, print).cluster["ImageId"]
     assert f"use the image {image} again" in regrow("diff", exit_code=1)
     assert f"stays: the image {image}" in regrow("destroy", "--dry-run")
+    assert "No such cluster exists here" in regrow("destroy", "--dry-run")
 
     deploy(aws, image)
+    assert "No such cluster" not in regrow("destroy", "--dry-run")
     assert f"keep the image {image}" in regrow("create", "--dry-run")
     assert "build an image" in regrow("create", "--dry-run", "--new-image")
