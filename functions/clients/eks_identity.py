@@ -71,9 +71,9 @@ class EksIdentity:
 
 def identity_of_function(cluster: str) -> EksIdentity:
     """Return the identity of the Lambda function that runs this code."""
-    import boto3
+    from botocore.session import get_session
 
     def credentials() -> Any:
-        return boto3.Session().get_credentials().get_frozen_credentials()
+        return get_session().get_credentials().get_frozen_credentials()
 
     return EksIdentity(cluster, os.environ["AWS_REGION"], credentials)
