@@ -68,7 +68,7 @@ def figures(counted: Tallies, delays: str) -> Figures:
     counted = {name: counted[name] for name in case_usd}
     case_names = [name for name in counted if name not in (IDLE, CHECKS)]
     most_expensive = max(case_names, key=case_usd.__getitem__)
-    cases = {name: _as_data(name, tally) for name, tally in counted.items()}
+    cases = {name: _as_data(tally) for name, tally in counted.items()}
     rounded_usd = {name: round(cost, 7) for name, cost in case_usd.items()}
     network_usd = {name: listed["fixed"][name]["usd"] for name in _NETWORK_PRICES}
     month = {
@@ -88,6 +88,9 @@ def figures(counted: Tallies, delays: str) -> Figures:
 def misses(results: Figures) -> Iterator[str]:
     if (usd := results["month"]["marks_usd"]) > MARKS_LIMIT_USD:
         yield f"marking pods adds {usd} USD a month; the limit is {MARKS_LIMIT_USD}"
+    for function, _, action, reason in _times_by_kind(results["cases"]):
+        if not reason:
+            yield f"lab/bench/reasons.py has no reason for `{action}` by {function}"
 
 
 def _case_usd(counted: Tallies, listed: PriceList) -> Costs:
@@ -137,26 +140,17 @@ def _fixed_usd(counted: Tallies, listed: PriceList) -> Costs:
     )
 
 
-def _as_data(name: str, tally: Tally) -> Figures:
+def _as_data(tally: Tally) -> Figures:
     """Return a case's counts as JSON data.
 
     - `calls` has each kind of call, with its `times` and its `reason`.
     - `runs` has the `Invocations` of each function.
     - `dynamodb` has the read units and the write units.
-
-    Raise RuntimeError if lab/bench/reasons.py has no reason for a call.
     """
-    calls = []
-    unexplained = []
-    for called in sorted(tally.calls, key=astuple):
-        reason = reason_of(called)
-        if reason is None:
-            unexplained.append(str(called))
-        times = tally.calls[called]
-        calls.append({**asdict(called), "times": times, "reason": reason})
-    if unexplained:
-        listed = "; ".join(unexplained)
-        raise RuntimeError(f"{name}: no reason is given in lab/bench/reasons.py for {listed}")
+    calls = [
+        {**asdict(called), "times": tally.calls[called], "reason": reason_of(called) or ""}
+        for called in sorted(tally.calls, key=astuple)
+    ]
     runs = {function: asdict(invocations) for function, invocations in tally.runs.items()}
     units = {"read_units": tally.read_units, "write_units": tally.write_units}
     return {"calls": calls, "runs": runs, "dynamodb": units}
