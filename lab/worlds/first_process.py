@@ -16,7 +16,7 @@ import time
 from contextlib import suppress
 from typing import NoReturn
 
-from lab.linux import inotify
+from lab.linux import inotify, namespaces
 from lab.linux.cgroups import Cgroup, remove_top_if_empty
 from lab.network import bridge
 from lab.network.plan import AWS_ENDPOINT
@@ -50,6 +50,10 @@ def main() -> int:
         own_group.create()
         own_group.enter()
         bridge.build()
+        # On some disks, it takes ten seconds to delete the thousands of files of a package.
+        packages = world.directory / "functions" / "packages"
+        packages.mkdir(parents=True)
+        namespaces.mount("tmpfs", packages, "tmpfs", options="mode=755")
         return _run(arguments.cloud, arguments.ready)
     except _StopRequestedError:
         return 0
