@@ -217,7 +217,7 @@ slow_aws:
 new_clusters:
 	@$(MAKE) $(IN_TURN) drill-from-nothing drill-real-boot
 
-# Each drill has its own world, so that the next one does not replace its logs.
+# Each drill has its own world, so that its logs have its name (build/logs after a failure).
 own_world = $(shell printf %.15s $(@:drill-%=%))
 
 drill-%: machines programs

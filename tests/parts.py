@@ -24,8 +24,10 @@ CHECKOUT = Path(__file__).resolve().parents[1]
 sys.path.insert(0, str(CHECKOUT))
 
 from lab.building.cache import cache_root  # noqa: E402
+from lab.paths import WorldPaths, state_directory  # noqa: E402
 from lab.releases import RELEASED_VARIABLE  # noqa: E402
 from lab.versions import ETCD_VARIABLE, OFFERED, VARIABLE, chosen  # noqa: E402
+from lab.worlds.leftovers import keep_logs  # noqa: E402
 
 PASSED = CHECKOUT / "tests/passed.json"
 """The last pass of each part, with the key of the code on which it ran."""
@@ -115,7 +117,7 @@ def main() -> int:
 
 
 def _run(target: str, kubernetes: str) -> None:
-    key, began = key_of(target, os.environ), time.monotonic()
+    key, began = key_of(target, os.environ), time.time()
     of_single_tests = cache_root() / "test-all" / f"{kubernetes}-{key}"
     done = subprocess.run(
         ["make", target, f"{VARIABLE}={kubernetes}"],
@@ -127,7 +129,11 @@ def _run(target: str, kubernetes: str) -> None:
         print(f"{target} does not count, because files changed while it ran.", file=sys.stderr)
         shutil.rmtree(of_single_tests, ignore_errors=True)
     elif done.returncode == 0:
-        store_pass(target, kubernetes, key, (time.monotonic() - began) / 60)
+        store_pass(target, kubernetes, key, (time.time() - began) / 60)
+    if done.returncode:
+        for world in WorldPaths.every(state_directory()):
+            if world.settings.exists() and world.settings.stat().st_mtime >= began:
+                keep_logs(world, CHECKOUT)
 
 
 def without_a_pass() -> list[str]:

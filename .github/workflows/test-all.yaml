@@ -49,6 +49,13 @@ jobs:
         with:
           name: part-${{ strategy.job-index }}
           path: tests/passed.json
+      - if: ${{ failure() }}
+        run: sudo tar --ignore-failed-read -czf logs.tgz build/logs build/drills
+      - if: ${{ failure() }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-${{ matrix.part }}-${{ matrix.kubernetes }}
+          path: logs.tgz
 
   passed:
     needs: part

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import sys
 from contextlib import suppress
 from pathlib import Path
 
@@ -54,6 +55,16 @@ def remove_dead_world(world: WorldPaths) -> bool:
     finally:
         os.close(lock)
     return True
+
+
+def keep_logs(world: WorldPaths, checkout: Path) -> None:
+    """Copy the logs of a world and its machines, because the next `up` removes all dead worlds."""
+    kept = checkout / "build" / "logs" / world.name
+    shutil.rmtree(kept, ignore_errors=True)
+    for directory in (world.log, *(machine.log for _, machine in world.machines())):
+        if directory.is_dir():
+            shutil.copytree(directory, kept / directory.relative_to(world.directory), symlinks=True)
+    print(f"\nthe logs of world {world.name} are in {kept}", file=sys.__stderr__)
 
 
 def remove_old_files(world: WorldPaths) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -20,10 +19,9 @@ from lab.cluster import COMES_WITHIN_S, Cluster
 from lab.drills.upgrading import RELEASED
 from lab.paths import CHECKOUT, WorldPaths, is_up, state_directory, take_lock
 from lab.progress import Progress
-from lab.worlds.leftovers import remove_dead_world
+from lab.worlds.leftovers import keep_logs, remove_dead_world
 from lab.worlds.world import World
 
-KEPT_LOGS = CHECKOUT / "build" / "e2e-logs"
 OWN_NAME = re.compile(r"e2e-(?P<pid>[0-9]+)")
 
 
@@ -62,7 +60,7 @@ def own_cluster(
     finally:
         try:
             if request.session.testsfailed or not came_up:
-                _keep_logs(place)
+                keep_logs(place, CHECKOUT)
         finally:
             _remove(place)
 
@@ -103,16 +101,3 @@ def _remove(place: WorldPaths) -> None:
     if is_up(place):
         World.find(place.name).down()
     remove_dead_world(place)
-
-
-def _keep_logs(place: WorldPaths) -> None:
-    kept = KEPT_LOGS / place.name
-    for directory in (place.log, *(machine.log for _, machine in place.machines())):
-        if directory.is_dir():
-            shutil.copytree(
-                directory,
-                kept / directory.relative_to(place.directory),
-                symlinks=True,
-                dirs_exist_ok=True,
-            )
-    print(f"\nthe logs of world {place.name} are in {kept}", file=sys.__stderr__)

@@ -112,6 +112,7 @@ def run_unit_in(project, recipe):
     (project / "Makefile").write_text(f"unit:\n\t{recipe}\n")
     subprocess.run(["git", "init", "--quiet"], cwd=project, check=True)
     variables = os.environ | {"PYTHONPATH": str(CHECKOUT), "REGROW_CACHE": f"{project}-cache"}
+    variables["REGROW_STATE"] = f"{project}-state"
     command = [sys.executable, "tests/parts.py", "unit"]
     done = subprocess.run(command, cwd=project, env=variables, capture_output=True, text=True)
     return done.returncode, "part 1 of 1" in done.stdout
@@ -129,6 +130,18 @@ def test_a_part_whose_files_change_while_it_runs_has_passed_on_neither_version(t
         (tmp_path / "app.py").unlink(missing_ok=True)
         assert run_unit_in(tmp_path, "touch app.py") == (1, True)
     assert run_unit_in(tmp_path, "touch app.py") == (0, True)
+
+
+@pytest.mark.parametrize(("end", "kept"), [("false", ["new"]), ("true", [])])
+def test_a_failed_part_keeps_the_logs_of_its_own_worlds(tmp_path, end, kept):
+    older = tmp_path / "one-state" / "worlds" / "older"
+    (older / "log").mkdir(parents=True)
+    (older / "log" / "aws.log").touch()
+    (older / "world.json").touch()
+    new = older.with_name("new")
+    run_unit_in(tmp_path / "one", f"sleep 0.1; cp -r {older} {new}; {end}")
+    logs = tmp_path.glob("one/build/logs/*/log/aws.log")
+    assert [file.parents[1].name for file in logs] == kept
 
 
 @pytest.mark.parametrize(
