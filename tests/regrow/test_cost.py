@@ -81,8 +81,8 @@ def test_each_part_has_the_price_of_its_region(pricing):
         "109.50 3 NAT gateways",
         "21.90 their 3 public addresses",
         "1.00 the KMS key for backups",
-        "22.37 Regrow: functions, monitoring and traffic, estimated for us-east-1",
-        "700.37 total",
+        "23.11 Regrow: functions, monitoring and traffic, estimated for us-east-1",
+        "701.11 total",
     ]
     assert all("/us-east-1/pricing/" in request.authorization for request in pricing.requests)
 

@@ -32,7 +32,7 @@ class Item:
 
 def regrow_usd(*, machines: int, groups: int) -> float:
     """Return what the functions, monitoring and traffic cost. docs/calls.md has the method."""
-    return 12.35 + 3.10 * groups + 0.1198 * machines
+    return 13.09 + 3.10 * groups + 0.1198 * machines
 
 
 def monthly_cost(spec: ClusterSpec, listed: PriceList, checked: Checked | None = None) -> str:

@@ -18,8 +18,8 @@ from lab.bench.cost import (
     prices,
     traffic_usd,
 )
-from lab.bench.counting import CHECKS, IDLE, MARKING, Called, Tally, read_units, write_units
-from lab.bench.month import DOCS, figures, misses
+from lab.bench.counting import Called, Tally, read_units, write_units
+from lab.bench.month import DOCS
 from lab.bench.publish import files
 from lab.bench.stored import load
 from lab.drills.invocations import Invocations
@@ -139,11 +139,3 @@ def test_the_manual_has_one_total_that_follows_from_the_limits_and_the_prices():
     parts = re.findall(r"^\| [^|]+ \| (\d+\.\d\d) \|$", shown.partition("### ")[0], re.MULTILINE)
     assert f"| **total** | **{sum(map(float, parts)):.2f}** |" in shown
     assert f"about {sum(map(float, parts)):.0f} USD a month" in (CHECKOUT / "README.md").read_text()
-
-
-@pytest.mark.parametrize(("action", "missed"), [("list pods", 0), ("list secrets", 1)])
-def test_a_call_without_a_reason_fails_the_benchmark_but_keeps_its_counts(action, missed):
-    idle = dict.fromkeys((IDLE, CHECKS, *MARKING), tally())
-    counted = figures(idle | {"dead": tally(Called("remediate", "Kubernetes", action))}, "aws")
-    assert [call["action"] for call in counted["cases"]["dead"]["calls"]] == [action]
-    assert [action in line for line in misses(counted)] == [True] * missed

@@ -1,10 +1,8 @@
-"""The page about calls shows their counts. A call without a stated reason stops the bench."""
+"""The page about calls shows their counts. A call without a stated reason fails the bench."""
 
 from __future__ import annotations
 
 from collections import Counter
-
-import pytest
 
 from lab.bench.audit import Asked, read, with_audit
 from lab.bench.counting import Called, Tally, metrics_in, to_kubernetes
@@ -41,10 +39,12 @@ def test_marks_cost_the_difference_between_idle_minutes_and_have_a_limit() -> No
     assert "10.8 USD" in missed
 
 
-def test_a_call_without_a_reason_stops_the_bench() -> None:
+def test_a_call_without_a_reason_fails_the_bench_but_keeps_its_counts() -> None:
     odd = Tally(Counter({Called("mint", "AWS", "iam:CreateUser"): 1}))
-    with pytest.raises(RuntimeError, match="iam:CreateUser"):
-        figures({**IDLE, **MARKING, "dead": odd}, "aws")
+    counted = figures({**IDLE, **MARKING, "dead": odd}, "aws")
+    assert [call["times"] for call in counted["cases"]["dead"]["calls"]] == [1]
+    (missed,) = misses(counted)
+    assert "iam:CreateUser" in missed
 
 
 def test_an_audit_event_is_read_as_an_rbac_verb_and_resource() -> None:
