@@ -10,6 +10,7 @@ from typing import Any
 ISO_MOMENT = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?\+00:00")
 # A number in this range is a Unix time from the years in which these tests run.
 SECONDS = range(1_700_000_000, 2_500_000_000)
+SECONDS_IN_KEY = re.compile(r"^\d{10}(?=#)")
 MOMENT = re.compile(
     r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?(?:\.\d+)?(?:Z|\+00:00)?"
     r"|\d\d:\d\d:\d\dZ|\d{8}T\d{4,6}|\d{4}/\d\d/\d\d/\d{6}"
@@ -80,6 +81,7 @@ def stable(value: Any, names: Mapping[str, str], field: str = "") -> Any:
         return "<random>"
     for name, known in names.items():
         value = value.replace(name, known)
+    value = SECONDS_IN_KEY.sub("<seconds>", value)
     return RANDOM.sub("<random>", MOMENT.sub("<time>", value))
 
 
@@ -100,4 +102,5 @@ def moved(value: Any, by: timedelta) -> Any:
         return value
     if value.isdecimal() and int(value) in SECONDS:
         return str(int(value) + int(by.total_seconds()))
+    value = SECONDS_IN_KEY.sub(lambda found: moved(found[0], by), value)
     return ISO_MOMENT.sub(lambda found: (datetime.fromisoformat(found[0]) + by).isoformat(), value)
