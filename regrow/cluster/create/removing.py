@@ -74,7 +74,7 @@ def refuse_removal(cluster: str, session: Any) -> None:
 
 
 def has_stack(cluster: str, session: Any) -> bool:
-    """A creation makes this stack before any machine, and a removal deletes it after the last."""
+    """The control planes' stack stands for the cluster, because no machine exists without it."""
     return describe(session.client("cloudformation"), names.stack(cluster, "cluster")) is not None
 
 
