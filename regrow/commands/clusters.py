@@ -299,6 +299,7 @@ def deploy(
     from regrow.aws.account_rules import AccountRules
     from regrow.deploy import deploying as functions
     from regrow.deploy.packaging.build_folder import project_of
+    from regrow.deploy.previous import read_previous
 
     if bool(name) == bool(cluster):
         raise click.UsageError("Name the cluster once, as NAME or with --cluster.")
@@ -312,9 +313,11 @@ def deploy(
         session = account.regional_session()
         arguments |= {"session": session, "source": source, "build": build_dir}
         if remove:
-            functions.refuse_existing_cluster(cluster, session)
+            previous = read_previous(cluster, session)
+            previous.refuse_installed()
             what = f"Regrow's functions, queues and table for {cluster} in {account.region_name}"
-            confirmation.ask_for_name(cluster, what)
+            missing = "No such functions exist here. Check the account and the region."
+            confirmation.ask_for_name(cluster, what, [] if previous.functions else [missing])
             functions.remove(cluster, session=session, source=source, build=build_dir)
             return
         approve = partial(confirmation.approve, scripts_go_on=True)

@@ -146,6 +146,13 @@ def test_functions_are_removed_only_with_the_name(words, answer, exit_code, says
     assert bool(functions_left()) == (answer != "prod\n")
 
 
+@pytest.mark.parametrize(("name", "is_missing"), [("prod", False), ("prdo", True)])
+def test_a_removal_says_if_no_such_functions_exist(account, name, is_missing):
+    install_functions("prod", REGROW_CLUSTER="prod")
+    result = account.run("deploy", name, "--remove", "--dry-run")
+    assert (result.exit_code, "No such functions" in result.output) == (0, is_missing)
+
+
 @pytest.mark.usefixtures("account")
 def test_the_plan_of_a_deployment_keeps_the_webhook_secret(tmp_path):
     options = ["--setting", "REGROW_TELL=all", "--slack", "https://hooks.slack.com/services/SECRET"]
