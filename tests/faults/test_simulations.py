@@ -43,6 +43,7 @@ def test_a_machine_that_stays_silent_after_its_zone_is_back_is_replaced(
     assert (dark["whole"], dark["violations"]) == (True, 0)
 
 
+@pytest.mark.before_release
 @pytest.mark.parametrize("seed", [1, 2])
 def test_nothing_is_done_about_machines_that_flap_below_the_thresholds(seed: int) -> None:
     figures = flapping(seed, hours=6)

@@ -3,6 +3,7 @@
 from datetime import timedelta
 from pathlib import Path
 
+import pytest
 from click.testing import CliRunner
 
 from functions.domain.upkeep import YEAR
@@ -18,6 +19,7 @@ STEP = timedelta(days=20)
 """Regrow runs only for some minutes after each step, so it has fewer chances than in reality."""
 
 
+@pytest.mark.before_release
 def test_nothing_expires_in_ten_years_and_the_authorities_are_announced(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     CliRunner().invoke(main, ["init", "mine"])

@@ -217,10 +217,11 @@ def test_failing_status_checks_blame_the_machine_and_not_its_etcd() -> None:
     assert taken(world, SECOND)[:1] == ["replace"]
 
 
-def test_the_only_control_plane_is_never_rebooted_or_replaced_but_reported() -> None:
+@pytest.mark.parametrize("hours", [1, pytest.param(6, marks=pytest.mark.before_release)])
+def test_the_only_control_plane_is_never_rebooted_or_replaced_but_reported(hours: int) -> None:
     world = a_plane(1)
     world.silent[FIRST] = world.now
-    run_for(world, timedelta(hours=6))
+    run_for(world, timedelta(hours=hours))
     assert set(tried(world)) == {"restart"}
     assert world.effects == []
     assert any(
