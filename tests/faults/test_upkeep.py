@@ -46,6 +46,16 @@ def test_certificates_are_renewed_four_months_early_and_the_leader_comes_last(si
     cluster.assert_untouched()
 
 
+@pytest.mark.parametrize(
+    ("days", "order"), [(98, [SECOND, THIRD, FIRST]), (96, [FIRST, SECOND, THIRD])]
+)
+def test_the_leader_does_not_wait_for_certificates_that_end_much_later(days, order):
+    cluster = expiring(Cluster.of(3, ASK), 100)
+    cluster.world.upkeep.issued_at[FIRST] -= (100 - days) * DAY
+    cluster.run(6 * MINUTE)
+    assert cluster.done(RENEW) == order
+
+
 def test_no_second_machine_begins_while_a_slow_one_still_looks_healthy():
     cluster = expiring(Cluster.of(3, ASK), 100)
     cluster.world.upkeep.takes = 5 * MINUTE

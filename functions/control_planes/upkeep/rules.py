@@ -26,6 +26,8 @@ WORTH_DEFRAGMENTING = 0.8
 _WHILE_FULL_EVERY = timedelta(minutes=2)
 _DEFRAGMENTED_EVERY = timedelta(minutes=10)
 _ATTEMPTS_A_LIFETIME = 365
+# Certificates are equally urgent if their ends differ by at most this share of a lifetime.
+_SAME_END = 0.01
 
 
 @dataclass(frozen=True)
@@ -81,15 +83,22 @@ def next_task(
 
 
 def _renew(reports: Mapping[InstanceId, Report], now: datetime) -> Start | Wait | None:
-    """A machine that keeps failing must not let the certificates of the others expire too."""
-    wait = None
+    """A machine that keeps failing must not let the certificates of the others expire too.
+
+    Nor does the leader wait for certificates that end much later than its own.
+    """
+    wait, due = None, {}
     for machine, report in reports.items():
-        if (due := report.certificate) and due.renew_at <= now:
-            pause = max(due.lifetime / _ATTEMPTS_A_LIFETIME, timedelta(minutes=1))
-            if not _ended_since(report, Task.RENEW_CERTIFICATES, now - pause):
-                reason = f"{due.file} expires on {due.not_after:%F}"
-                return Start(machine, Task.RENEW_CERTIFICATES, reason)
-            wait = Wait(f"{machine} has tried it lately")
+        if (its := report.certificate) and its.renew_at <= now:
+            pause = max(its.lifetime / _ATTEMPTS_A_LIFETIME, timedelta(minutes=1))
+            if _ended_since(report, Task.RENEW_CERTIFICATES, now - pause):
+                wait = Wait(f"{machine} has tried it lately")
+            else:
+                due[machine] = its
+    for machine, its in due.items():
+        if all(its.not_after - one.not_after <= _SAME_END * one.lifetime for one in due.values()):
+            reason = f"{its.file} expires on {its.not_after:%F}"
+            return Start(machine, Task.RENEW_CERTIFICATES, reason)
     return wait
 
 
