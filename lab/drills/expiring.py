@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
-from lab.cluster import Cluster
+from lab.cluster import Cluster, wait_for
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.control_plane import control_planes
 from lab.drills.outage import regrow
@@ -38,11 +38,16 @@ def outlive_certificates(drill: DrillContext) -> DrillResult:
         drill.timeline.begin()
         _shorten(drill, LIFETIME)
         for name in ("first", "second"):
+            drill.show(f"waiting for the end of the {name} lifetime, while Regrow renews")
             drill.wait(LIFETIME.total_seconds())
-            findings += [_judge_valid(cluster, name), judge_new_deployment(drill, name)]
+            findings.append(_judge_valid(cluster, name))
+            if findings[-1].kept:
+                # A kubelet doubles its back-off with each restart within ten minutes. So a third
+                # round of renewals would be too slow for this lifetime.
+                _set_lifetime(cluster, _YEAR)
+                findings.append(judge_new_deployment(drill, name))
             if not all(finding.kept for finding in findings):
                 return DrillResult(cluster.control_plane_group, tuple(findings), has_api=False)
-        _set_lifetime(cluster, _YEAR)
         writes, figures = planes.end_writing(LONGEST_GAP_S if planes.wanted > 2 else None)
         findings += (
             *writes,
@@ -109,11 +114,21 @@ def _shorten(drill: DrillContext, lifetime: timedelta) -> None:
 
 
 def _set_lifetime(cluster: Cluster, lifetime: timedelta) -> None:
-    config_map = ("configmap/kubeadm-config", "--namespace=kube-system")
-    text = cluster.kubectl("get", *config_map, "--output=jsonpath={.data.ClusterConfiguration}")
+    """Calls may fail, because a renewal restarts API servers."""
     line = f"certificateValidityPeriod: {lifetime.total_seconds():.0f}s"
-    data = {"ClusterConfiguration": re.sub(r"(?m)^certificateValidityPeriod:.*", line, text)}
-    cluster.kubectl("patch", *config_map, "--patch", json.dumps({"data": data}))
+
+    def kubectl(verb: str, *flags: str) -> str:
+        config_map = ("configmap/kubeadm-config", "--namespace=kube-system")
+        return cluster.kubectl(verb, *config_map, "--request-timeout=5s", *flags, check=False)
+
+    def is_set() -> bool:
+        text = kubectl("get", "--output=jsonpath={.data.ClusterConfiguration}")
+        if text and line not in text:
+            changed = re.sub(r"(?m)^certificateValidityPeriod:.*", line, text)
+            kubectl("patch", "--patch", json.dumps({"data": {"ClusterConfiguration": changed}}))
+        return line in text
+
+    wait_for(f"`{line}` in kubeadm-config", is_set)
 
 
 def _expire_the_rest(drill: DrillContext, machines: list[str], worker: str) -> None:
