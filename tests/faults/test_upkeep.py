@@ -56,6 +56,15 @@ def test_the_leader_does_not_wait_for_certificates_that_end_much_later(days, ord
     assert cluster.done(RENEW) == order
 
 
+def test_a_failing_machine_with_the_earliest_end_does_not_hold_up_the_others():
+    cluster = expiring(Cluster.of(3, ASK), 100)
+    cluster.world.upkeep.issued_at[FIRST] -= 30 * DAY
+    cluster.world.upkeep.failing[FIRST] = 9
+    cluster.run(6 * MINUTE)
+    assert cluster.done(RENEW) == [FIRST, SECOND, THIRD]
+    assert cluster.alerts == ["upkeep-failed"]
+
+
 def test_no_second_machine_begins_while_a_slow_one_still_looks_healthy():
     cluster = expiring(Cluster.of(3, ASK), 100)
     cluster.world.upkeep.takes = 5 * MINUTE
