@@ -1,7 +1,7 @@
 """Decide which control plane renews its certificates, or frees space in etcd, next. Pure.
 
 A task takes a member away for a while. So only one runs at a time, all voters must answer, and the
-leader comes last. The machine checks etcd again itself.
+leader comes last, unless its certificates end much sooner. The machine checks etcd again itself.
 """
 
 from __future__ import annotations
