@@ -76,8 +76,7 @@ test: python ## what must hold before a change lands
 	@set -e; world=$$($(CHOOSE) test); \
 		$(MAKE) --no-print-directory $(VENV)/complete; \
 		$(MAKE) --no-print-directory --jobs=2 --output-sync=target lint unit; \
-		$(MAKE) --no-print-directory --jobs=2 --output-sync=target clients released; \
-		$(MAKE) --no-print-directory light_healing; \
+		$(MAKE) --no-print-directory --jobs=3 --output-sync=target clients released light_healing; \
 		if [ $$world = real ]; then $(MAKE) --no-print-directory healing; else \
 			echo "Passed, with played machines. Left out, because this host cannot run real ones:"; \
 			echo "  - make healing: joins with kubeadm, a control plane that heals, a drain of real pods"; \

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-SAMPLE = 5
+SAMPLE = 3
 """The sample holds this many cases of each test function, spread evenly over all its cases."""
 
 

@@ -1134,6 +1134,7 @@ def test_snapshots_go_on_while_the_group_is_paused() -> None:
     assert len(world.snapshots) >= 5
 
 
+@pytest.mark.before_release
 def test_a_node_that_cannot_be_deleted_is_reported_as_an_unfinished_clean_up() -> None:
     world = a_death()
     no_node_may_be_deleted(world)

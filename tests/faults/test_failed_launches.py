@@ -113,6 +113,7 @@ def test_a_zone_is_blamed_only_for_a_template_that_has_worked(template, is_blame
     assert ("launches-suspended" in cluster.alerts) != is_blamed
 
 
+@pytest.mark.before_release
 def test_the_shift_ends_when_launches_fail_in_another_zone_too():
     cluster = zonal_cluster(9)
     fail_launches(cluster)
@@ -122,6 +123,7 @@ def test_the_shift_ends_when_launches_fail_in_another_zone_too():
     assert shifts(cluster) == []
 
 
+@pytest.mark.before_release
 @pytest.mark.parametrize(("avoided", "is_suspended"), [(C, False), (A, True)])
 def test_failures_in_a_zone_that_the_group_avoids_by_now_suspend_nothing(avoided, is_suspended):
     cluster = zonal_cluster()

@@ -67,6 +67,7 @@ def test_a_machine_that_ec2_forgets_while_its_group_is_paused_is_replaced_after(
     assert (in_service(world), world.cases, world.violations) == (3, {}, [])
 
 
+@pytest.mark.before_release
 def test_a_control_plane_that_died_joining_during_a_pause_makes_way_for_the_next() -> None:
     world = a_cluster(2, volumes=False, control_planes=3)
     run_for(world, 11 * MINUTE)

@@ -250,6 +250,7 @@ def test_the_clean_up_leaves_a_real_restore_its_access(seconds):
     assert (cluster.stage, cluster.world.restore.number) == (Stage.DONE, 1)
 
 
+@pytest.mark.before_release
 @pytest.mark.parametrize("side", ["before", "after"])
 def test_a_crash_at_any_call_leaves_no_access_behind(side):
     sample = running(SNAPSHOT)

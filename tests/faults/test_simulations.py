@@ -26,6 +26,7 @@ def dark() -> dict[str, Any]:
     return zone_falls_silent(100, 50)
 
 
+@pytest.mark.before_release
 def test_a_silent_zone_is_replaced_elsewhere_without_a_termination_and_with_one_alert(
     dark: dict[str, Any],
 ) -> None:
@@ -35,6 +36,7 @@ def test_a_silent_zone_is_replaced_elsewhere_without_a_termination_and_with_one_
     assert dark["alert_after_threshold_s"] <= 60
 
 
+@pytest.mark.before_release
 def test_a_machine_that_stays_silent_after_its_zone_is_back_is_replaced(
     dark: dict[str, Any],
 ) -> None:

@@ -33,6 +33,7 @@ def test_without_root_the_whole_command_with_sudo_is_shown(arguments: list[str])
     assert f"needs root. Run: sudo {sys.executable} -m regrow {shown}\n" in done.stderr
 
 
+@pytest.mark.before_release
 @pytest.mark.skipif(os.geteuid() != 0, reason="the local cluster needs root")
 @pytest.mark.parametrize(
     ("arguments", "exit_code"), [(["status", "--local"], 3), (["local", "shell"], 1)]
