@@ -137,7 +137,7 @@ def _clear_away(drill: ExistingDrill, victim: str, before: Before) -> None:
     """End the machine, and delete its Node, which would stay while Regrow only observes."""
     _terminate(drill.cluster, victim)
     drill.cluster.kubectl("delete", "node", before.victim, "--ignore-not-found", "--wait=false")
-    forget_tries(drill.cluster, victim)
+    forget_tries(drill.cluster)
 
 
 def _is_whole(drill: ExistingDrill) -> bool:

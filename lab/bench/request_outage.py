@@ -183,4 +183,4 @@ def _recover(drill: ExistingDrill, victim: str, node: str) -> None:
     if drill.instance(victim)["State"]["Name"] != "running":
         cluster.kubectl("delete", "node", node, "--ignore-not-found", "--wait=false")
         wait_for("a replacement", lambda: victim not in drill.workers(), within_s=_WITHIN_S)
-    forget_tries(cluster, victim)
+    forget_tries(cluster)

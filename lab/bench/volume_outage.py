@@ -122,7 +122,7 @@ def _measure(cluster: Cluster, witness: Witness, volume: Ledger, say: Say) -> Fi
         if not finding.kept:
             raise WorldError(f"Not kept: {finding.promise} ({finding.seen}).")
     # Otherwise the limit of three replacements an hour would hold the fourth round.
-    forget_tries(cluster, victim)
+    forget_tries(cluster)
     figures = {f"{name}_s": _seconds(died_at, at) for name, at in reached.items()}
     figures[_FIGURES[0]] = _seconds(reached["impaired"], reached["attached_elsewhere"])
     say(f"{victim}: {figures}")

@@ -84,7 +84,7 @@ def report_a_condition(drill: DrillContext, tags: Mapping[str, str] = RULE) -> D
     reached = drill.timeline.milestones
     members, _ = cluster.members()
     machine = first_in_service(members)
-    forget_tries(cluster, machine)
+    forget_tries(cluster)
     before = before_kill(drill.witness, machine)
     old_events = _regrows_events(cluster, before.node_uid)
     watcher = watch(drill, machine)
@@ -126,7 +126,7 @@ def report_a_condition(drill: DrillContext, tags: Mapping[str, str] = RULE) -> D
         lambda: (judge_takes_pods(ready_pods_on(drill, machine)),), within_s=BACK_WITHIN_S
     )
     # Later drills begin with the first repair step.
-    forget_tries(cluster, machine)
+    forget_tries(cluster)
     figures = {
         "cordoned_to_rebooted_s": drill.timeline.between("cordoned", "rebooted"),
         "booted_to_uncordoned_s": drill.timeline.between("booted", "uncordoned"),

@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 import shlex
 from collections.abc import Callable
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any
+
+from kubernetes import client, config
 
 from lab.cloud.access import trail
 from lab.cluster import Cluster
@@ -15,11 +17,12 @@ from lab.drills.condition import CONDITION, REASON, report_condition
 from lab.drills.context import DrillContext, DrillResult
 from lab.drills.operating import host_dies
 from lab.drills.terminal import REGROW, follow
-from lab.drills.unhealthy import SOON, policy
+from lab.drills.unhealthy import SOON, forget_tries, policy
 from lab.paths import CHECKOUT
 from regrow.checks.findings import Finding, before_kill
 
 _LINE = "NVRM: Xid (PCI:0000:00:1e): 79, GPU has fallen off the bus."
+_EVENT = "GpuFellOffTheBus"
 _TOKEN = "abcdef.0123456789abcdef"  # noqa: S105
 _HOSTILE = "<script>alert(1)</script> \x1b[2J <!channel>"
 _TAGS = {**SOON, f"condition:{CONDITION}:{REASON}": "after=0 replace", "fast-replace": "yes"}
@@ -31,6 +34,8 @@ def fail_two_workers(drill: DrillContext) -> DrillResult:
     members, _ = cluster.members()
     faulty = first_in_service(members)
     dead = first_in_service({one: state for one, state in members.items() if one != faulty})
+    forget_tries(cluster)
+    _create_event(cluster, faulty)
     with policy(cluster, _TAGS):
         drill.timeline.begin()
         lines = shlex.join([f"joining with {_TOKEN}", _HOSTILE, _LINE])
@@ -54,6 +59,20 @@ def fail_two_workers(drill: DrillContext) -> DrillResult:
     )
     figures: dict[str, float | None] = {"delay_s": delay_s, "dead_host_delay_s": dead_delay_s}
     return DrillResult(faulty, findings, figures)
+
+
+def _create_event(cluster: Cluster, node: str) -> None:
+    """The kubelet's own Events may be missing: it drops them after a burst, and they expire."""
+    event = client.CoreV1Event(
+        metadata=client.V1ObjectMeta(generate_name=f"{node}-"),
+        involved_object=client.V1ObjectReference(kind="Node", name=node),
+        type="Warning",
+        reason=_EVENT,
+        message="the drill reports a fault",
+        last_timestamp=datetime.now(UTC),
+    )
+    api = config.new_client_from_config(str(cluster.kubeconfig))
+    client.CoreV1Api(api).create_namespaced_event("default", event)
 
 
 def _await_replacement(
@@ -90,7 +109,7 @@ def _judge_shown(drill: DrillContext, machine: str) -> tuple[Finding, ...]:
         Finding(
             "the alert names the cause", any("GPU's Xid" in one for one in alerts), f"{alerts}"
         ),
-        Finding("the Node's events are there", "NodeReady" in text, "NodeReady"),
+        Finding("the Node's events are there", _EVENT in text, _EVENT),
         Finding("the machine has removed a token", "joining with [removed]" in stored, _TOKEN),
         Finding("its text stays text", is_text, ascii(_HOSTILE)),
         *(

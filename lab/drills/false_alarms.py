@@ -95,8 +95,7 @@ def false_alarm(
             ),
         )
         close_breakers(cluster)
-        for member in before:
-            forget_tries(cluster, member)
+        forget_tries(cluster)
         return DrillResult(machine, (*findings, *harm.judge(before, _machines(cluster))))
 
     return play

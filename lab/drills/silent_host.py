@@ -68,7 +68,7 @@ def cut_off_and_return(drill: DrillContext) -> DrillResult:
             Finding("it runs new pods", taken > 0, f"{taken} Ready"),
             Finding("only one pod wrote into its volume", writers == {writer}, ", ".join(writers)),
         )
-    forget_tries(cluster, victim)
+    forget_tries(cluster)
     figures = {
         "failed_to_pods_ready_s": drill.timeline.milestone_seconds().get("pods_ready"),
         "back_to_clean_s": drill.timeline.between("heard", "clean"),

@@ -88,14 +88,16 @@ def policy(cluster: Cluster, wanted: Mapping[str, str], *, group: str = "") -> I
             autoscaling.delete_tags(Tags=on_group(new))
 
 
-def forget_tries(cluster: Cluster, machine: str) -> None:
-    """Delete Regrow's record of the repairs in an earlier drill.
+def forget_tries(cluster: Cluster) -> None:
+    """Delete Regrow's records of the repairs in earlier drills.
 
-    Regrow deletes it only after the machine has been healthy for ten minutes.
+    Regrow keeps a record until its machine has been healthy for ten minutes. And each replaced
+    machine counts towards its group's limit of three in an hour.
     """
-    key = {"pk": {"S": "doubt"}, "sk": {"S": machine}}
-    table = f"regrow-{cluster.name}"
-    cluster.client("dynamodb").delete_item(TableName=table, Key=key)
+    dynamodb = cluster.client("dynamodb")
+    for record in cluster.query("doubt"):
+        key = {"pk": record["pk"], "sk": record["sk"]}
+        dynamodb.delete_item(TableName=f"regrow-{cluster.name}", Key=key)
 
 
 @dataclass
@@ -217,7 +219,7 @@ def fail_a_worker(
     news = drill.news
     with storage_driver(cluster), ledger(cluster) as volume, policy(cluster, tags):
         writer, victim = writer_of(cluster)
-        forget_tries(cluster, victim)
+        forget_tries(cluster)
         before = before_kill(drill.witness, victim)
         deleted_pods = DeletedPods(victim)
         moves = VolumeMoves(drill.timeline, before, attached={victim})
@@ -375,7 +377,7 @@ def freeze_a_kubelet(drill: DrillContext) -> DrillResult:
     reached = drill.timeline.milestones
     members, _ = cluster.members()
     machine = first_in_service(members)
-    forget_tries(cluster, machine)
+    forget_tries(cluster)
     before = before_kill(drill.witness, machine)
     leases = Leases.of(cluster)
     watcher = watch(drill, machine)

@@ -10,7 +10,6 @@ import pytest
 
 from lab.drills.never_joining import JOIN_DEADLINE_S
 from lab.drills.setup import spot_members
-from lab.drills.unhealthy import forget_tries
 from tests.e2e.drilling import COMES, DIES, assert_in_order, drill
 from tests.e2e.scene import Scene, settings_of
 
@@ -25,13 +24,6 @@ LEAVES = [
     "pods_ready",
     "node_gone",
 ]
-
-
-@pytest.fixture
-def no_earlier_replacements(scene: Scene) -> None:
-    """Regrow replaces three machines of a group in an hour, and the tests share their group."""
-    for record in scene.cluster.query("doubt"):
-        forget_tries(scene.cluster, record["sk"]["S"])
 
 
 def test_a_dead_worker_heals_and_so_does_the_next_one_right_after(scene: Scene) -> None:
@@ -150,7 +142,6 @@ def test_a_stopped_machine_comes_back_as_it_was(scene: Scene) -> None:
 
 @pytest.mark.storage
 @pytest.mark.before_release
-@pytest.mark.usefixtures("no_earlier_replacements")
 def test_a_host_that_dies_in_silence_is_replaced(scene: Scene) -> None:
     tags = scene.cluster.workers()["Tags"]
     record = drill(scene, "host-dies")
@@ -161,7 +152,6 @@ def test_a_host_that_dies_in_silence_is_replaced(scene: Scene) -> None:
 
 @pytest.mark.storage
 @pytest.mark.before_release
-@pytest.mark.usefixtures("no_earlier_replacements")
 def test_a_machine_without_a_network_is_replaced_when_nothing_helps(scene: Scene) -> None:
     record = drill(scene, "cut-off")
     assert_in_order(
@@ -171,7 +161,6 @@ def test_a_machine_without_a_network_is_replaced_when_nothing_helps(scene: Scene
 
 @pytest.mark.storage
 @pytest.mark.before_release
-@pytest.mark.usefixtures("no_earlier_replacements")
 def test_stateless_pods_leave_a_silent_host_before_its_volume_does(scene: Scene) -> None:
     record = drill(scene, "silent-host")
     assert_in_order(record, "cordoned", "pods_ready", "replaced", "terminated", "detached")
@@ -225,7 +214,6 @@ def test_a_ready_node_with_a_listed_condition_is_drained_before_its_reboot(scene
 
 
 @pytest.mark.before_release
-@pytest.mark.usefixtures("no_earlier_replacements")
 def test_the_evidence_of_a_replaced_worker_names_the_cause(scene: Scene) -> None:
     workers = scene.workers()
     drill(scene, "evidence")
