@@ -6,9 +6,12 @@ A failure therefore comes from a change in the code, and never from a busy host.
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import settings
 
 from tests.speed import speed_up
 
 settings.load_profile("ci")
 speed_up()
+# Otherwise a failed assertion in these helpers would not show its values.
+pytest.register_assert_rewrite("tests.e2e.drilling", "tests.e2e.joiner", "tests.e2e.scene")
