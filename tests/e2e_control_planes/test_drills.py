@@ -119,7 +119,7 @@ def answering(cluster: Cluster, asked: str) -> list[str]:
 STEPS = ("OpenCase", "Fence", "RemoveMember", "CompleteHook", "Admit", "Mint")
 
 
-# This runs only before a release, because tests/faults tries a kill at each call in every run.
+# This runs only before a release, because tests/faults also kills the function at its calls.
 @RARE
 def test_a_control_plane_is_replaced_although_the_function_is_killed_after_its_steps(
     cluster: Cluster,
