@@ -135,6 +135,9 @@ class Plane:
         self.put(KUBE_SYSTEM, "k8s")
         self.put(ROOT_CA, "k8s" + (self.pods.pki / "ca.crt").read_text())
         self.put("written", "before")
+        # For up to 100 ms, a write is only in etcd's log. A snapshot commits it to the database.
+        self.ctl("snapshot", "save", f"{self.root}/filled.db")
+        (self.root / "filled.db").unlink()
 
     def run_pods(self) -> None:
         for manifest in (self.pods.folder / "manifests").glob("*.yaml"):
