@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from infra.node.base.aws import Api
+from infra.node.base.failures import NodeError
 from infra.node.base.machine import run
 from infra.node.base.plain_pods import PlainPods
 from infra.node.base.retrying import retry_until
@@ -230,12 +231,18 @@ def test_while_etcd_is_down_the_tools_come_from_containerds_image(
         command = [str(programs / "ctr"), "--namespace=k8s.io", *words]
         return run(command, timeout_s=120, variables=machine.variables)
 
+    def require_no_mount_of_containerd() -> None:
+        """containerd mounts the image for ctr, and its garbage collection unmounts it."""
+        if f" {state}/" in Path("/proc/mounts").read_text():
+            raise NodeError("containerd still has a mount")
+
     with subprocess.Popen([programs / "containerd", f"--config={state}/config.toml"]) as daemon:
         try:
             retry_until(lambda: ctr("images", "import", f"{state}/image.tar"), 120)
             assert machine.deliver()["lacks"] == []
             assert str(machine.root) not in Path("/proc/mounts").read_text()
             assert str(machine.root) not in ctr("snapshots", "list") + ctr("leases", "list")
+            retry_until(require_no_mount_of_containerd, 60)
         finally:
             daemon.terminate()
     assert machine.step("freeze")["database"]["intact"]
