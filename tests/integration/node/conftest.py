@@ -22,6 +22,14 @@ from tests.integration.node.restoring import Plane
 from tests.lab.local.control_plane import ControlPlane, control_plane
 
 
+@pytest.fixture(autouse=True)
+def _remove_write_ahead_logs(tmp_path: Path) -> Iterator[None]:
+    """Each etcd allocates 128 MB for its log, and pytest keeps the folders of three runs."""
+    yield
+    for folder in list(tmp_path.rglob("wal")):
+        shutil.rmtree(folder)
+
+
 @pytest.fixture(scope="module")
 def new_plane(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ControlPlane]:
     """Start an empty API server, because RBAC objects of another module would change results."""
