@@ -18,6 +18,7 @@ from functions.domain.silent_hosts import Probe
 from functions.domain.zones import Impairment, silent_zones
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.zones.facts import ZoneFacts
+from functions.zones.standby import STANDBY_AFTER
 
 RECOVERED_FOR = timedelta(minutes=10)
 # Without a machine, only a launch can show whether the zone works again.
@@ -28,6 +29,8 @@ SAMPLE = 600
 # More machines than these may be silent because of their data centre, and still run.
 _FEW_HOSTS = 3
 DEAD_AFTER = timedelta(hours=1)
+# The status checks may also fail in a zone that is partly dark. Its workers are in standby by then.
+_DEAD_WITH_FAILED_CHECK_AFTER = 2 * STANDBY_AFTER
 
 
 @dataclass(frozen=True)
@@ -52,8 +55,9 @@ def lone_silences(facts: ZoneFacts) -> list[InstanceId]:
 def dead_hosts(
     lone: Collection[InstanceId], failing: Collection[InstanceId], facts: ZoneFacts
 ) -> frozenset[InstanceId]:
-    """Return the lone silences that EC2 blames on the host, or that have lasted for an hour."""
-    return frozenset(one for one in lone if one in failing or _silent_for(one, facts) >= DEAD_AFTER)
+    """Return the lone silences that have lasted for an hour, or minutes if EC2 blames the host."""
+    waits = dict.fromkeys(failing, _DEAD_WITH_FAILED_CHECK_AFTER)
+    return frozenset(one for one in lone if _silent_for(one, facts) >= waits.get(one, DEAD_AFTER))
 
 
 def _silent_for(machine: InstanceId, facts: ZoneFacts) -> timedelta:

@@ -60,6 +60,20 @@ def test_two_dead_hosts_are_repaired_if_the_third_machine_of_their_zone_answers(
     assert cluster.world.violations == []
 
 
+@pytest.mark.parametrize("checks_fail_after_s", [0, 60, 120])
+def test_workers_leave_a_half_dark_zone_however_early_its_status_checks_fail(checks_fail_after_s):
+    cluster = ZonalCluster()
+    world, dark = cluster.world, cluster.darken(A, spared=1)
+    for one in cluster.outage.dark:
+        world.impaired[one] = world.now + checks_fail_after_s * MINUTE / 60
+    cluster.run(0.75 * MINUTE)
+    assert not cluster.pods_on(dark)
+    cluster.run(1.25 * MINUTE)
+    assert len(cluster.serving()) == 6
+    assert cluster.all_run(cluster.outage.dark)
+    assert (cluster.alerts, world.violations) == (["zone-impaired"], [])
+
+
 def test_a_few_silent_hosts_that_pass_their_checks_stop_counting_after_an_hour():
     cluster = ZonalCluster(9)
     plane, _living, *others = in_zone(cluster)
