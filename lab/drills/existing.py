@@ -221,16 +221,17 @@ class ExistingDrill:
     def pods_ready(self, without: str = "") -> bool:
         """Return whether all pods of the workload are Ready.
 
-        Pods on the Node `without` do not count.
+        Pods on the Node `without` do not count. On a dead Node, the containers stay "ready", and
+        only the pod's condition changes.
         """
-        columns = "NODE:.spec.nodeName,READY:.status.containerStatuses[0].ready"
+        columns = 'NODE:.spec.nodeName,READY:.status.conditions[?(@.type=="Ready")].status'
         selection = ("pods", "--selector", "app=web")
         layout = ("--no-headers", "-o", f"custom-columns={columns}")
         table = self.cluster.kubectl("get", *selection, *layout)
         ready_count = 0
         for line in table.splitlines():
             row = line.split()
-            is_ready = row[1:] == ["true"]
+            is_ready = row[1:] == ["True"]
             if is_ready and row[0] != without:
                 ready_count += 1
         return ready_count == _REPLICAS
