@@ -29,7 +29,7 @@ SAMPLE = 600
 # More machines than these may be silent because of their data centre, and still run.
 _FEW_HOSTS = 3
 DEAD_AFTER = timedelta(hours=1)
-# The status checks may also fail in a zone that is partly dark. Its workers are in standby by then.
+# Status checks may also fail in a partly dark zone, so this wait lets its workers enter standby.
 _DEAD_WITH_FAILED_CHECK_AFTER = 2 * STANDBY_AFTER
 
 

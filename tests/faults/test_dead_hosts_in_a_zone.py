@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
@@ -65,10 +66,10 @@ def test_workers_leave_a_half_dark_zone_however_early_its_status_checks_fail(che
     cluster = ZonalCluster()
     world, dark = cluster.world, cluster.darken(A, spared=1)
     for one in cluster.outage.dark:
-        world.impaired[one] = world.now + checks_fail_after_s * MINUTE / 60
-    cluster.run(0.75 * MINUTE)
+        world.impaired[one] = world.now + timedelta(seconds=checks_fail_after_s)
+    cluster.run(timedelta(seconds=45))
     assert not cluster.pods_on(dark)
-    cluster.run(1.25 * MINUTE)
+    cluster.run(timedelta(seconds=75))
     assert len(cluster.serving()) == 6
     assert cluster.all_run(cluster.outage.dark)
     assert (cluster.alerts, world.violations) == (["zone-impaired"], [])
