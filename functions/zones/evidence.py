@@ -35,11 +35,15 @@ _DEAD_WITH_FAILED_CHECK_AFTER = 2 * STANDBY_AFTER
 
 @dataclass(frozen=True)
 class Evidence:
-    """`zone` is None if no single zone is to blame. `unreachable` has its silent machines."""
+    """`zone` is None if no single zone is to blame. `unreachable` has its silent machines.
+
+    Evidence that `rests_on_dead_hosts` lets them leave an impaired zone, but does not prolong that.
+    """
 
     reason: str
     zone: str | None = None
     unreachable: frozenset[InstanceId] = frozenset()
+    rests_on_dead_hosts: bool = False
 
 
 def lone_silences(facts: ZoneFacts) -> list[InstanceId]:
@@ -152,7 +156,7 @@ def next_impairment(
     before: Impairment | None, evidence: Evidence, ready: Collection[bool], now: datetime
 ) -> Impairment | None:
     """`ready` has the readiness of the machines in the zone of `before`, without dead hosts."""
-    if before and before.zone == evidence.zone:
+    if before and before.zone == evidence.zone and not evidence.rests_on_dead_hosts:
         is_confirmed = before.is_confirmed or now - before.since >= CHECK_EVERY
         return Impairment(before.zone, before.since, evidence.reason, is_confirmed)
     if before is None or not before.is_confirmed:

@@ -5,7 +5,7 @@ The passes of single machines move the pods. This pass only tells them that thei
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence, Set
 from dataclasses import replace
 from datetime import datetime, timedelta
 
@@ -143,10 +143,22 @@ def _hear(
     # In a zone that is known to be impaired, these machines need the same help as the others.
     explained -= {one for one in explained if cluster.zone_of(one) == record.impaired_zone}
     explained |= facts.dead_hosts
+    evidence = _probe_and_weigh(silent, explained, cluster, ports)
+    # No repair runs in an impaired zone, so its dead hosts would get no help at all.
+    held = {one for one in facts.dead_hosts if cluster.zone_of(one) == record.impaired_zone}
+    if held and evidence.zone is None:
+        evidence = _probe_and_weigh(silent, explained - held, cluster, ports)
+        evidence = replace(evidence, rests_on_dead_hosts=True)
+    return facts, evidence
+
+
+def _probe_and_weigh(
+    silent: Set[InstanceId], explained: Set[InstanceId], cluster: ClusterSnapshot, ports: Ports
+) -> Evidence:
     zone_of = {one: zone for one, zone in cluster.joined_zones.items() if one not in explained}
     probed = machines_to_probe(zone_of, silent, cluster)
     probes = probe_machines({one: cluster.instances[one].address for one in probed}, ports)
-    return facts, weigh(zone_of, silent, probes)
+    return weigh(zone_of, silent, probes)
 
 
 def _dead_hosts(facts: ZoneFacts, ports: Ports) -> frozenset[InstanceId]:

@@ -75,6 +75,33 @@ def test_workers_leave_a_half_dark_zone_however_early_its_status_checks_fail(che
     assert (cluster.alerts, world.violations) == (["zone-impaired"], [])
 
 
+@pytest.mark.parametrize("obstacle", ["pause", "refused shift"])
+def test_workers_that_count_as_dead_hosts_by_now_still_leave_their_impaired_zone(obstacle):
+    cluster = ZonalCluster()
+    world, dark = cluster.world, cluster.darken(A, spared=1)
+    world.impaired.update(dict.fromkeys(cluster.outage.dark, world.now))
+    until = world.now + 5 * MINUTE
+
+    def refuse(call):
+        if call.method == "start" and world.now < until:
+            raise RetryableError("no answer")
+
+    if obstacle == "pause":
+        world.pauses[CLUSTER] = pause(CLUSTER)
+    else:
+        world.before = refuse
+    cluster.run(5 * MINUTE)
+    assert len(cluster.serving()) == 5
+    world.pauses.clear()
+    cluster.run(2 * MINUTE)
+    assert not cluster.pods_on(dark)
+    assert len(cluster.serving()) == 6
+    assert cluster.all_run(cluster.outage.dark)
+    cluster.run(7 * MINUTE)
+    assert not shifted(cluster)
+    assert world.violations == []
+
+
 def test_a_few_silent_hosts_that_pass_their_checks_stop_counting_after_an_hour():
     cluster = ZonalCluster(9)
     plane, _living, *others = in_zone(cluster)
