@@ -112,6 +112,10 @@ class ZoneRecord:
     def impaired_zone(self) -> str | None:
         return self.impairment.zone if self.impairment and self.impairment.is_confirmed else None
 
+    @property
+    def is_dark(self) -> bool:
+        return self.impairment is not None and self.impairment.recovers_since is None
+
     def applied_shift(self, resource: str) -> ZonalShift | None:
         return next((s for s in self.shifts if s.resource == resource and s.is_applied), None)
 

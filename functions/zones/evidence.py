@@ -15,7 +15,7 @@ from datetime import datetime, timedelta
 from functions.domain.leases import CHECK_EVERY
 from functions.domain.resources import InstanceId
 from functions.domain.silent_hosts import Probe
-from functions.domain.zones import Impairment, silent_zones
+from functions.domain.zones import Impairment, ZoneRecord, silent_zones
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.zones.facts import ZoneFacts
 from functions.zones.standby import STANDBY_AFTER
@@ -56,10 +56,14 @@ def lone_silences(facts: ZoneFacts) -> list[InstanceId]:
     return [one for there in silent.values() if len(there) <= _FEW_HOSTS for one in there]
 
 
-def dead_hosts(
-    lone: Collection[InstanceId], failing: Collection[InstanceId], facts: ZoneFacts
-) -> frozenset[InstanceId]:
-    """Return the lone silences that have lasted for an hour, or minutes if EC2 blames the host."""
+def dead_hosts(record: ZoneRecord, facts: ZoneFacts) -> frozenset[InstanceId]:
+    """Return the lone silences that have lasted for an hour, or minutes if EC2 blames the host.
+
+    In a zone that recovers, unknown checks count as failed, or an API error would restart its wait.
+    """
+    lone, zone_of = lone_silences(facts), facts.cluster.joined_zones
+    recovering = record.impaired_zone if not record.is_dark else None
+    failing = (one for one in lone if facts.fails_checks.get(one, zone_of[one] == recovering))
     waits = dict.fromkeys(failing, _DEAD_WITH_FAILED_CHECK_AFTER)
     return frozenset(one for one in lone if _silent_for(one, facts) >= waits.get(one, DEAD_AFTER))
 

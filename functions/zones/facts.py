@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
 
@@ -16,11 +16,14 @@ from functions.reconcile.cluster_snapshot import ClusterSnapshot
 
 @dataclass(frozen=True)
 class ZoneFacts:
+    """`fails_checks` has only the machines whose status checks EC2 has reported in this pass."""
+
     cluster: ClusterSnapshot
     restrictions: Restrictions
     late: Mapping[InstanceId, LateLease]
     now: datetime
     dead_hosts: frozenset[InstanceId] = frozenset()
+    fails_checks: Mapping[InstanceId, bool] = field(default_factory=dict)
 
     @property
     def worker_groups(self) -> Iterator[Group]:

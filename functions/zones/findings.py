@@ -75,7 +75,8 @@ def _impaired(impairment: Impairment, cluster: ClusterSnapshot, policy: Policy) 
     if since := impairment.recovers_since:
         is_empty = zone not in cluster.joined_zones.values()
         until = since + (EMPTY_FOR if is_empty else RECOVERED_FOR)
-        state = "No machine runs there" if is_empty else "The zone answers again"
+        answers = "Not counting dead hosts, at least half of its machines are Ready"
+        state = "No machine runs there" if is_empty else answers
         lines.append(f"{state}. If that lasts, Regrow uses it again from {until:%TZ}.")
     lines.append(
         "Check the AWS Health Dashboard. If the zone is well, check its subnets, and terminate "
@@ -142,7 +143,8 @@ def _return_stalled(
         lines.append(
             "It waits for pauses, shifts and suspended processes. It terminates no worker that is "
             "protected from scale-in or that pods need, and silent ones only within the limits of "
-            "repairs. Remove the obstacle, or terminate these workers."
+            "repairs, and if the group's repair steps include a replacement. Remove the obstacle, "
+            "or terminate these workers."
         )
     return AlertMessage("zone-return-stalled", "Workers stay in standby", "\n".join(lines), DAY)
 

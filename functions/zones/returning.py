@@ -13,7 +13,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from functions.domain.circuit_breaker import find_open_breakers
-from functions.domain.repair_policy import RepairAction, repair_policy_of
+from functions.domain.repair_policy import RepairAction, Symptom, repair_policy_of
 from functions.domain.resources import REBALANCE_PROCESS, Group, GroupInstance, InstanceId
 from functions.domain.zones import Swap, ZoneRecord
 from functions.zones.evidence import RECOVERED_FOR
@@ -135,20 +135,28 @@ def _end_dead_workers(group: Group, record: ZoneRecord, facts: ZoneFacts) -> Dec
         if facts.restrictions.on(group, one.id) is None
     ]
     policy = facts.restrictions.policy
-    ladder = repair_policy_of(group, policy.repair).silent
     silent = [
         one.id
         for one in _may_return(group, record, facts)
         if _stays_silent(one.id, facts) and not facts.is_terminated(one.id)
-        if not one.scale_in_protected
+        if not one.scale_in_protected and _may_replace(one.id, group, facts)
     ]
-    may_replace = any(step.action is RepairAction.REPLACE for step in ladder)
-    if not (silent and may_replace and _is_calm(group, record, facts)):
+    if not (silent and _is_calm(group, record, facts)):
         return record, steps
     silent = silent[: max(0, policy.limits.replaced_an_hour - len(record.terminated_at))]
     reason = "it stays silent, although its zone is back"
     steps += (ZoneStep(Call.TERMINATE, group.name, reason, (one,)) for one in silent)
     return replace(record, terminated_at=(*record.terminated_at, *[facts.now] * len(silent))), steps
+
+
+def _may_replace(worker: InstanceId, group: Group, facts: ZoneFacts) -> bool:
+    """If its status checks are unknown, the repair steps for both symptoms must allow it."""
+    repair = repair_policy_of(group, facts.restrictions.policy.repair)
+    fails = facts.fails_checks.get(worker)
+    symptoms = list(Symptom) if fails is None else [Symptom.IMPAIRED if fails else Symptom.SILENT]
+    return all(
+        any(step.action is RepairAction.REPLACE for step in repair.steps(one)) for one in symptoms
+    )
 
 
 def _shrink_or_return(group: Group, record: ZoneRecord, facts: ZoneFacts) -> Decided:

@@ -72,10 +72,10 @@ def suspend_rebalancing(record: ZoneRecord, facts: ZoneFacts) -> Decided:
     So suspend it as soon as the shift may end: the zone answers, or the shift is of another.
     """
     steps = []
-    is_dark = record.impairment is not None and record.impairment.recovers_since is None
     for group in facts.worker_groups:
         shift = record.applied_shift(group.arn)
-        if (is_dark and shift and shift.is_own) or REBALANCE_PROCESS in group.suspended_processes:
+        shift_stays = record.is_dark and shift and shift.is_own
+        if shift_stays or REBALANCE_PROCESS in group.suspended_processes:
             continue
         if any(member.id in record.standby for member in group.members) and facts.may_change(group):
             record = replace(record, suspended=tuple(sorted({*record.suspended, group.name})))

@@ -54,6 +54,8 @@ _FAILING_FOR = timedelta(minutes=2)
 _MOVED_AGAIN_AFTER = timedelta(seconds=45)
 # The passes of more machines would not begin while the probes still count.
 _MOVES_A_PASS = 500
+# DescribeInstanceStatus accepts this many instances (EC2 API reference).
+_STATUS_CHECKS_A_CALL = 100
 
 
 def run_zone_pass(
@@ -138,7 +140,8 @@ def _hear(
     late = {one: by_name[node.name] for one, node in cluster.nodes.items() if node.name in by_name}
     silent = {machine for machine, lease in late.items() if lease.is_silent} - cluster.rebooting
     facts = replace(facts, late=late)
-    facts = replace(facts, dead_hosts=_dead_hosts(facts, ports))
+    facts = replace(facts, fails_checks=_read_status_checks(record, facts, ports))
+    facts = replace(facts, dead_hosts=dead_hosts(record, facts))
     explained = announced(silent, facts)
     # In a zone that is known to be impaired, these machines need the same help as the others.
     explained -= {one for one in explained if cluster.zone_of(one) == record.impaired_zone}
@@ -161,14 +164,19 @@ def _probe_and_weigh(
     return weigh(zone_of, silent, probes)
 
 
-def _dead_hosts(facts: ZoneFacts, ports: Ports) -> frozenset[InstanceId]:
-    """If EC2 does not answer, it blames no host."""
+def _read_status_checks(
+    record: ZoneRecord, facts: ZoneFacts, ports: Ports
+) -> dict[InstanceId, bool]:
+    """Ask about the machines that may be dead hosts, and those in standby that may have to end."""
+    waiting = () if record.is_dark else sorted(record.standby.keys() & facts.cluster.instances)
     lone = lone_silences(facts)
-    failing = read_or_unknown(lambda: ports.ec2.failed_status_checks(lone)) if lone else {}
+    asked = [*lone, *(one for one in waiting if one not in lone and not facts.is_ready(one))]
+    asked = asked[:_STATUS_CHECKS_A_CALL]
+    failing = read_or_unknown(lambda: ports.ec2.failed_status_checks(asked)) if asked else {}
     if isinstance(failing, Unknown):
         _report(failing.reason, ports, facts.now)
-        failing = {}
-    return dead_hosts(lone, failing, facts)
+        return {}
+    return {one: one in failing for one in asked}
 
 
 def _decide(

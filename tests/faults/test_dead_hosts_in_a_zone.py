@@ -7,11 +7,12 @@ from datetime import timedelta
 
 import pytest
 
+from functions.domain.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG
 from functions.domain.resources import API_LOAD_BALANCER_TAG
 from functions.errors import RetryableError
 from tests.faults.operating import change_group, come_back_after
 from tests.faults.restores import MINUTE
-from tests.faults.zones import A, B, ZonalCluster
+from tests.faults.zones import A, B, ZonalCluster, replaced_elsewhere, zone_returns
 from tests.model.builders import CLUSTER, pause
 from tests.model.worlds import CONTROL_PLANES
 
@@ -100,6 +101,46 @@ def test_workers_that_count_as_dead_hosts_by_now_still_leave_their_impaired_zone
     cluster.run(7 * MINUTE)
     assert not shifted(cluster)
     assert world.violations == []
+
+
+def fail_status_reads(world, is_failing):
+    def fail(call):
+        if call.method == "failed_status_checks" and is_failing():
+            raise RetryableError("throttled")
+
+    world.before = fail
+
+
+def test_a_failed_read_of_the_status_checks_does_not_delay_the_repair_of_dead_hosts():
+    cluster = ZonalCluster()
+    plane, _living, worker = in_zone(cluster)
+    world, began = cluster.world, cluster.world.now
+    fail_status_reads(world, lambda: 7 * MINUTE < world.now - began < 9 * MINUTE)
+    silence(cluster, [plane, worker], fails_checks=True)
+    assert cluster.time_until(lambda: is_whole(cluster, [plane, worker])) <= 16 * MINUTE
+
+
+@pytest.mark.parametrize(
+    ("tag", "checks", "is_terminated"),
+    [
+        (REPAIR_IMPAIRED_TAG, "fail", False),
+        (REPAIR_IMPAIRED_TAG, "pass", True),
+        (REPAIR_IMPAIRED_TAG, "unknown", False),
+        (REPAIR_SILENT_TAG, "fail", True),
+        (REPAIR_SILENT_TAG, "pass", False),
+        (REPAIR_SILENT_TAG, "unknown", False),
+        (None, "unknown", True),
+    ],
+)
+def test_a_worker_in_standby_ends_only_if_the_repair_steps_for_its_problem_replace_it(
+    tag, checks, is_terminated
+):
+    cluster, (lost, _) = replaced_elsewhere(tags={tag: "reboot=300"} if tag else {})
+    silence(cluster, [lost], fails_checks=checks == "fail")
+    fail_status_reads(cluster.world, lambda: checks == "unknown")
+    zone_returns(cluster, minutes=13)
+    assert not shifted(cluster)
+    assert cluster.all_run([lost]) != is_terminated
 
 
 def test_a_few_silent_hosts_that_pass_their_checks_stop_counting_after_an_hour():
