@@ -120,6 +120,16 @@ def test_a_failed_read_of_the_status_checks_does_not_delay_the_repair_of_dead_ho
     assert cluster.time_until(lambda: is_whole(cluster, [plane, worker])) <= 16 * MINUTE
 
 
+@pytest.mark.parametrize("ec2_answers", [False, True])
+def test_machines_of_a_dark_zone_count_as_dead_hosts_only_once_ec2_has_blamed_them(ec2_answers):
+    cluster = ZonalCluster()
+    plane, _living, worker = in_zone(cluster)
+    fail_status_reads(cluster.world, lambda: not ec2_answers)
+    silence(cluster, [plane, worker], fails_checks=True)
+    cluster.run(16 * MINUTE)
+    assert bool(shifted(cluster)) == cluster.all_run([plane, worker]) == (not ec2_answers)
+
+
 @pytest.mark.parametrize(
     ("tag", "checks", "is_terminated"),
     [
