@@ -11,9 +11,9 @@ from datetime import datetime, timedelta
 from functions.control_planes import broken_rules as broken
 from functions.domain.alerts import MUST_LAST, Finding
 from functions.domain.control_plane import ControlPlaneState
-from functions.domain.facts import read_or_unknown
+from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.policy import Policy
-from functions.domain.repair_policy import RepairAction, RepairRecord, repair_policy_of
+from functions.domain.repair_policy import RepairPolicy, RepairRecord, Symptom, repair_policy_of
 from functions.domain.resources import Group, InstanceId, InstanceState
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.reconcile.execute import PassResult
@@ -69,14 +69,22 @@ def read_broken(
     if wait is None or machine is None or cluster.is_in_impaired_zone(machine):
         return None
     group = next(group for group in cluster.groups if group.member(machine))
-    steps = repair_policy_of(group, policy.repair).silent
-    if all(step.action is not RepairAction.REPLACE for step in steps):
+    if not _may_replace(machine, repair_policy_of(group, policy.repair), cluster):
         return None
     key = broken.announcement_key(machine)
     sent_at = read_or_unknown(lambda: ports.store.flag_set_at(key, now=state.at))
     due_at = (sent_at if isinstance(sent_at, datetime) else state.at) + wait
     earlier = broken.replaced_within_a_day(cluster.repair_records.values(), machine, state.at)
     return BrokenMachine(machine, group, isinstance(sent_at, datetime), due_at, earlier)
+
+
+def _may_replace(machine: InstanceId, repair: RepairPolicy, cluster: ClusterSnapshot) -> bool:
+    """Unknown status checks do not restart the wait. The guards hold the replacement then."""
+    checks = cluster.failed_status_checks
+    failed = () if isinstance(checks, Unknown) else checks.get(machine, ())
+    if any(one.blames_machine for one in failed) and not repair.replaces(Symptom.IMPAIRED):
+        return False
+    return repair.replaces(Symptom.SILENT)
 
 
 def announce(

@@ -99,7 +99,7 @@ def find_problem(facts: Facts) -> HealthProblem | None:
         for condition in reported
     )
     evidence = (*checks, *failure.evidence, *conditions)
-    machine_checks = [failed for failed in failed_checks if failed.check != "ebs"]
+    machine_checks = [failed for failed in failed_checks if failed.blames_machine]
     if failure.condition or not machine_checks:
         return HealthProblem(
             Symptom.SILENT,

@@ -107,7 +107,7 @@ def has_failed(facts: Facts, member: GroupInstance | None) -> bool:
 def may_answer(facts: Facts) -> bool:
     """A command to a dead host would only use up its time."""
     checks = facts.failed_status_checks
-    is_impaired = not isinstance(checks, Unknown) and any(one.check != "ebs" for one in checks)
+    is_impaired = not isinstance(checks, Unknown) and any(one.blames_machine for one in checks)
     return not is_impaired and not (isinstance(facts.node, Node) and facts.node.unreachable_since)
 
 

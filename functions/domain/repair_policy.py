@@ -78,6 +78,10 @@ class FailedStatusCheck:
     check: str
     since: datetime | None
 
+    @property
+    def blames_machine(self) -> bool:
+        return self.check != "ebs"
+
 
 @dataclass(frozen=True)
 class HealthProblem:
@@ -212,6 +216,9 @@ class RepairPolicy:
     def steps(self, symptom: Symptom) -> tuple[RepairStep, ...]:
         """Return the repair steps for this symptom, in the order in which Regrow tries them."""
         return self.impaired if symptom is Symptom.IMPAIRED else self.silent
+
+    def replaces(self, symptom: Symptom) -> bool:
+        return any(step.action is RepairAction.REPLACE for step in self.steps(symptom))
 
     def with_rule(self, rule: ConditionRule | None) -> RepairPolicy:
         """Return the policy for a condition with this rule. Invalid tags leave no step."""

@@ -13,7 +13,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from functions.domain.circuit_breaker import find_open_breakers
-from functions.domain.repair_policy import RepairAction, Symptom, repair_policy_of
+from functions.domain.repair_policy import Symptom, repair_policy_of
 from functions.domain.resources import REBALANCE_PROCESS, Group, GroupInstance, InstanceId
 from functions.domain.zones import Swap, ZoneRecord
 from functions.zones.evidence import RECOVERED_FOR
@@ -154,9 +154,7 @@ def _may_replace(worker: InstanceId, group: Group, facts: ZoneFacts) -> bool:
     repair = repair_policy_of(group, facts.restrictions.policy.repair)
     fails = facts.fails_checks.get(worker)
     symptoms = list(Symptom) if fails is None else [Symptom.IMPAIRED if fails else Symptom.SILENT]
-    return all(
-        any(step.action is RepairAction.REPLACE for step in repair.steps(one)) for one in symptoms
-    )
+    return all(map(repair.replaces, symptoms))
 
 
 def _shrink_or_return(group: Group, record: ZoneRecord, facts: ZoneFacts) -> Decided:

@@ -10,7 +10,7 @@ import pytest
 
 from functions.admin.commands import handle
 from functions.domain.facts import Pause
-from functions.domain.repair_policy import REPAIR_SILENT_TAG
+from functions.domain.repair_policy import REPAIR_IMPAIRED_TAG, REPAIR_SILENT_TAG
 from functions.errors import RetryableError
 from functions.settings import Settings
 from tests.faults.control_planes import (
@@ -26,6 +26,7 @@ from tests.faults.control_planes import (
     replacements,
 )
 from tests.faults.driving import at, run_for
+from tests.faults.simulations import readiness
 from tests.model.builders import NOW, SETTINGS
 from tests.model.fakes import desk_of
 from tests.model.world import Call, Crash, World
@@ -137,6 +138,26 @@ def test_the_machine_stays_while_something_else_is_wrong(trouble: Callable[[Worl
     assert replaced(world) == []
     # Only the failure of the snapshot shows after the announcement.
     assert bool(announcements(world)) is (trouble is snapshots_fail)
+
+
+@pytest.mark.parametrize("checks", ["pass", "fail", "unknown"])
+def test_a_group_that_replaces_no_impaired_machine_loses_one_only_if_its_checks_pass(checks):
+    world = with_dead_member()
+    group = world.groups[CONTROL_PLANES]
+    world.groups[CONTROL_PLANES] = replace(group, tags={REPAIR_IMPAIRED_TAG: "reboot=300"})
+    world.silent[SECOND] = world.now - MINUTE
+    readiness(world)
+    if checks != "pass":
+        world.impaired[SECOND] = world.now
+
+    def refuse(call):
+        if call.method == "failed_status_checks" and checks == "unknown":
+            raise RetryableError("throttled")
+
+    world.before = refuse
+    run(world, 25)
+    assert replaced(world) == ([SECOND] if checks == "pass" else [])
+    assert bool(announcements(world)) == (checks != "fail")
 
 
 @pytest.mark.parametrize(("hours_later", "is_replaced"), [(22, False), (24, True)])
