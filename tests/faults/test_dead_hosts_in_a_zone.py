@@ -62,6 +62,22 @@ def test_two_dead_hosts_are_repaired_if_the_third_machine_of_their_zone_answers(
     assert cluster.world.violations == []
 
 
+@pytest.mark.parametrize("flapping", [1, 2])
+def test_a_dead_host_waits_while_all_other_machines_of_its_zone_fail_again_and_again(flapping):
+    cluster = ZonalCluster()
+    plane, *workers = in_zone(cluster)
+    silence(cluster, [plane], fails_checks=True)
+    for _ in range(3):
+        silence(cluster, workers[:flapping], fails_checks=False)
+        cluster.run(MINUTE)
+        cluster.outage.dark.update(workers)
+        cluster.outage.end()
+        cluster.run(5 * MINUTE)
+    assert cluster.all_run([plane]) == bool(shifted(cluster)) == (flapping == len(workers))
+    cluster.drive.checks_leases = False
+    assert cluster.time_until(lambda: is_whole(cluster, [plane])) <= 10 * MINUTE
+
+
 @pytest.mark.parametrize("checks_fail_after_s", [0, 60, 120])
 def test_workers_leave_a_half_dark_zone_however_early_its_status_checks_fail(checks_fail_after_s):
     cluster = ZonalCluster()
