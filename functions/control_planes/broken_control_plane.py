@@ -37,8 +37,8 @@ _SNAPSHOT_AT_MOST = timedelta(minutes=5)
 class BrokenMachine:
     """A control plane that the settings let Regrow replace.
 
-    `due_at` moves on until the alert is sent. `earlier` is a machine whose replacement within the
-    last 24 hours forbids this one.
+    `due_at` moves on until the alert is sent, and while status checks that matter are unknown.
+    `earlier` is a machine whose replacement within the last 24 hours forbids this one.
     """
 
     instance: InstanceId
@@ -62,29 +62,36 @@ class BrokenMachine:
 def read_broken(
     cluster: ClusterSnapshot, state: ControlPlaneState, ports: Ports, policy: Policy
 ) -> BrokenMachine | None:
-    """This changes nothing. It asks the table only if a machine is broken."""
+    """This changes nothing. It asks the table and EC2 only if a machine is broken."""
     wait = policy.replaces_broken_after
     running = [one.id for one in cluster.instances.values() if one.state is InstanceState.RUNNING]
     machine = broken.broken_control_plane(state, running)
     if wait is None or machine is None or cluster.is_in_impaired_zone(machine):
         return None
     group = next(group for group in cluster.groups if group.member(machine))
-    if not _may_replace(machine, repair_policy_of(group, policy.repair), cluster):
+    may_replace = _may_replace(machine, repair_policy_of(group, policy.repair), ports)
+    if may_replace is False:
         return None
     key = broken.announcement_key(machine)
     sent_at = read_or_unknown(lambda: ports.store.flag_set_at(key, now=state.at))
     due_at = (sent_at if isinstance(sent_at, datetime) else state.at) + wait
+    if isinstance(may_replace, Unknown):
+        if not isinstance(sent_at, datetime):
+            return None
+        due_at = max(due_at, state.at + _CHECK_EVERY)
     earlier = broken.replaced_within_a_day(cluster.repair_records.values(), machine, state.at)
     return BrokenMachine(machine, group, isinstance(sent_at, datetime), due_at, earlier)
 
 
-def _may_replace(machine: InstanceId, repair: RepairPolicy, cluster: ClusterSnapshot) -> bool:
-    """Unknown status checks do not restart the wait. The guards hold the replacement then."""
-    checks = cluster.failed_status_checks
-    failed = () if isinstance(checks, Unknown) else checks.get(machine, ())
-    if any(one.blames_machine for one in failed) and not repair.replaces(Symptom.IMPAIRED):
+def _may_replace(machine: InstanceId, repair: RepairPolicy, ports: Ports) -> bool | Unknown:
+    if not repair.replaces(Symptom.SILENT):
         return False
-    return repair.replaces(Symptom.SILENT)
+    if repair.replaces(Symptom.IMPAIRED):
+        return True
+    failed = read_or_unknown(lambda: ports.ec2.failed_status_checks((machine,)))
+    if isinstance(failed, Unknown):
+        return failed
+    return not any(one.blames_machine for one in failed.get(machine, ()))
 
 
 def announce(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
+from itertools import cycle
 
 import pytest
 
@@ -140,24 +141,40 @@ def test_the_machine_stays_while_something_else_is_wrong(trouble: Callable[[Worl
     assert bool(announcements(world)) is (trouble is snapshots_fail)
 
 
-@pytest.mark.parametrize("checks", ["pass", "fail", "unknown"])
-def test_a_group_that_replaces_no_impaired_machine_loses_one_only_if_its_checks_pass(checks):
+def in_a_group_that_replaces_no_impaired_machine(is_throttled):
     world = with_dead_member()
     group = world.groups[CONTROL_PLANES]
     world.groups[CONTROL_PLANES] = replace(group, tags={REPAIR_IMPAIRED_TAG: "reboot=300"})
     world.silent[SECOND] = world.now - MINUTE
     readiness(world)
-    if checks != "pass":
-        world.impaired[SECOND] = world.now
 
     def refuse(call):
-        if call.method == "failed_status_checks" and checks == "unknown":
+        if call.method == "failed_status_checks" and is_throttled():
             raise RetryableError("throttled")
 
     world.before = refuse
+    return world
+
+
+@pytest.mark.parametrize("throttling", [[False], [True], [True, False], [True, False, False]])
+def test_failed_checks_keep_the_machine_if_the_steps_for_them_do_not_replace_it(throttling):
+    world = in_a_group_that_replaces_no_impaired_machine(cycle(throttling).__next__)
+    world.impaired[SECOND] = world.now - MINUTE
     run(world, 25)
-    assert replaced(world) == ([SECOND] if checks == "pass" else [])
-    assert bool(announcements(world)) == (checks != "fail")
+    assert (replaced(world), announcements(world)) == ([], [])
+
+
+@pytest.mark.parametrize("ebs_fails", [False, True])
+def test_unknown_checks_hold_the_replacement_but_do_not_restart_its_wait(ebs_fails):
+    world = in_a_group_that_replaces_no_impaired_machine(
+        lambda: 5 * MINUTE < world.now - NOW < 22 * MINUTE
+    )
+    if ebs_fails:
+        world.fails_ebs_check.add(SECOND)
+    run(world, 21)
+    assert replaced(world) == []
+    run(world, 5)
+    assert (replaced(world), len(announcements(world))) == ([SECOND], 1)
 
 
 @pytest.mark.parametrize(("hours_later", "is_replaced"), [(22, False), (24, True)])

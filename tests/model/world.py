@@ -201,6 +201,8 @@ class World:
     unserved: dict[InstanceId, datetime] = field(default_factory=dict)
     # Machines whose status checks fail, and since when.
     impaired: dict[InstanceId, datetime] = field(default_factory=dict)
+    # Machines that fail the status check of their volumes.
+    fails_ebs_check: set[InstanceId] = field(default_factory=set)
     # Running machines that answer no probe, although their status checks may pass.
     unreachable: set[InstanceId] = field(default_factory=set)
     # Machines that answer a probe even while their status checks fail.

@@ -68,12 +68,17 @@ class FakeEc2(FakeService):
         self, instances: Iterable[InstanceId]
     ) -> dict[InstanceId, tuple[FailedStatusCheck, ...]]:
         with self.call("failed_status_checks") as world:
+            asked = list(instances)
+            ebs = {
+                one: (FailedStatusCheck("ebs", None),)
+                for one in world.fails_ebs_check.intersection(asked)
+            }
             failing = {
                 one: world.impaired[one]
-                for one in instances
+                for one in asked
                 if world.impaired.get(one, world.now) < world.now
             }
-            return {
+            return ebs | {
                 one: (FailedStatusCheck("system", since), FailedStatusCheck("instance", since))
                 for one, since in failing.items()
             }
