@@ -176,7 +176,7 @@ def _read_status_checks(
     if isinstance(failing, Unknown):
         _report(failing.reason, ports, facts.now)
         return {}
-    return {one: one in failing for one in asked}
+    return {one: any(check.blames_machine for check in failing.get(one, ())) for one in asked}
 
 
 def _decide(

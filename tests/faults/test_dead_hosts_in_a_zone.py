@@ -151,9 +151,11 @@ def test_machines_of_a_dark_zone_count_as_dead_hosts_only_once_ec2_has_blamed_th
     [
         (REPAIR_IMPAIRED_TAG, "fail", False),
         (REPAIR_IMPAIRED_TAG, "pass", True),
+        (REPAIR_IMPAIRED_TAG, "only ebs fails", True),
         (REPAIR_IMPAIRED_TAG, "unknown", False),
         (REPAIR_SILENT_TAG, "fail", True),
         (REPAIR_SILENT_TAG, "pass", False),
+        (REPAIR_SILENT_TAG, "only ebs fails", False),
         (REPAIR_SILENT_TAG, "unknown", False),
         (None, "unknown", True),
     ],
@@ -163,6 +165,8 @@ def test_a_worker_in_standby_ends_only_if_the_repair_steps_for_its_problem_repla
 ):
     cluster, (lost, _) = replaced_elsewhere(tags={tag: "reboot=300"} if tag else {})
     silence(cluster, [lost], fails_checks=checks == "fail")
+    if checks == "only ebs fails":
+        cluster.world.fails_ebs_check.add(lost)
     fail_status_reads(cluster.world, lambda: checks == "unknown")
     zone_returns(cluster, minutes=13)
     assert not shifted(cluster)
