@@ -166,7 +166,7 @@ def test_failed_checks_keep_the_machine_if_the_steps_for_them_do_not_replace_it(
 
 @pytest.mark.parametrize("ebs_fails", [False, True])
 def test_unknown_checks_hold_the_replacement_but_do_not_restart_its_wait(ebs_fails):
-    world = in_a_group_that_replaces_no_impaired_machine(
+    world: World = in_a_group_that_replaces_no_impaired_machine(
         lambda: 5 * MINUTE < world.now - NOW < 22 * MINUTE
     )
     if ebs_fails:
