@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
-from itertools import cycle
+from itertools import count, cycle
 
 import pytest
 
@@ -175,6 +175,20 @@ def test_unknown_checks_hold_the_replacement_but_do_not_restart_its_wait(ebs_fai
     assert replaced(world) == []
     run(world, 5)
     assert (replaced(world), len(announcements(world))) == ([SECOND], 1)
+
+
+@pytest.mark.parametrize("answered", range(6))
+def test_failed_checks_keep_an_overdue_machine_if_only_one_read_is_answered(answered):
+    reads = count()
+
+    def is_throttled():
+        since = world.now - NOW
+        return since > 5 * MINUTE and (since < 20 * MINUTE or next(reads) != answered)
+
+    world: World = in_a_group_that_replaces_no_impaired_machine(is_throttled)
+    world.impaired[SECOND] = NOW + 6 * MINUTE
+    run(world, 25)
+    assert (replaced(world), len(announcements(world))) == ([], 1)
 
 
 @pytest.mark.parametrize(("hours_later", "is_replaced"), [(22, False), (24, True)])
