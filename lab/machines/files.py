@@ -130,6 +130,9 @@ def containerd_settings(
 
     `root` is the directory for its store, and `run` is the directory for its state and its socket.
     Without `may_raise_limits`, `restrict_oom_score_adj` is turned on.
+
+    By default, containerd 2.3 reads the statistics of each container every second. All machines
+    share the host's cores, so that would starve the API servers.
     """
     restrict = "false" if may_raise_limits else "true"
     unused = [
@@ -155,6 +158,7 @@ disabled_plugins = {json.dumps(disabled)}
   sandbox = "{PAUSE_IMAGE}"
 [plugins.'io.containerd.cri.v1.runtime']
   restrict_oom_score_adj = {restrict}
+  stats_collect_period = "30s"
 [plugins.'io.containerd.cri.v1.runtime'.cni]
   bin_dirs = ["{PROGRAMS}", "/opt/cni/bin"]
   conf_dir = "/etc/cni/net.d"
