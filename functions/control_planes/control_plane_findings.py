@@ -79,7 +79,8 @@ def _unhealthy_members(
     """The alert is urgent if a member has an alarm, or if no further voter may fail."""
     voters = state.etcd.voters if isinstance(state.etcd, Etcd) else ()
     answering = sum(voter.responds for voter in voters)
-    spare = answering - quorum.quorum_size(len(voters))
+    # Fewer than a quorum may answer without a loss of it; see `quorum.is_lost`.
+    spare = max(0, answering - quorum.quorum_size(len(voters)))
     may_fail = f"{spare} more may fail" if spare else "none may fail"
     alarms = sorted({alarm for member in unhealthy for alarm in member.alarms})
     ids = [member.id for member in unhealthy]
