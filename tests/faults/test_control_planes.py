@@ -38,6 +38,7 @@ from tests.faults.driving import at, one_pass, run_for, run_to_end, with_another
 from tests.model.builders import CLUSTER, NOW, ONE, SETTINGS, machine, pause, said
 from tests.model.etcds import address, etcd_member, unstarted
 from tests.model.fakes import outside_of
+from tests.model.fakes.commands import FakeCommands
 from tests.model.upkeep import QUOTA
 from tests.model.world import Call, Crash, World
 from tests.model.worlds import (
@@ -911,6 +912,36 @@ def test_a_lost_quorum_is_reported_if_etcd_is_dead_on_two_of_three_machines(
     assert alert == "etcd-quorum-lost"
     assert "1 of 3 voters answer" in text
     assert effects_on_control_planes(world) == []
+
+
+@pytest.mark.parametrize(
+    ("late", "told", "severity"),
+    [
+        (1, "4 of 5 voters answer: 1 more may fail", "warning"),
+        (2, "3 of 5 voters answer: none may fail", "critical"),
+        (3, "2 of 5 voters answer: none may fail", "critical"),
+    ],
+)
+def test_the_alert_stays_urgent_if_a_quorum_confirms_the_members_but_fewer_answer_in_time(
+    late: int, told: str, severity: str
+) -> None:
+    world = in_between_half_hours(5)
+    too_late = (FIRST, SECOND, THIRD)[:late]
+
+    class BusyMembers(FakeCommands):
+        def etcd(self, on):
+            etcd = super().etcd(on)
+            members = (replace(one, responds=one.name not in too_late) for one in etcd.members)
+            return replace(etcd, members=tuple(members))
+
+    ports = replace(outside_of(world), commands=BusyMembers(world, "commands"))
+    for _ in range(4):
+        run_control_plane_pass(ReconcileRequest(LINE, "a test"), ports, SETTINGS, lambda: world.now)
+        world.now += timedelta(minutes=1)
+    ((alert, text),) = world.alerts
+    assert alert == "etcd-unhealthy"
+    assert told in text
+    assert [about.severity.value for about in world.alerts_about] == [severity]
 
 
 def test_after_one_silent_machine_the_others_are_asked_about_etcd_in_parallel() -> None:
