@@ -53,10 +53,10 @@ def autoscaler(cluster, flags=QUICK):
 
 
 class _WithoutNewcomers(Api):
-    """Leaves out the pods and Nodes for which the real autoscaler still waits.
+    """Hides new pods and Nodes, so that the played autoscaler waits as the real one does.
 
-    It adds no worker for pods that are younger than two seconds. And it counts a Ready Node as
-    one that is coming while the Node still has the taint not-ready.
+    The real one adds no worker for pods that are younger than two seconds. It also counts a Ready
+    Node as still starting while that Node has the taint not-ready.
     """
 
     def items(self, path):

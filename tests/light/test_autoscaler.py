@@ -37,7 +37,7 @@ def test_it_adds_a_worker_and_removes_an_empty_one_while_regrow_heals_the_group(
     cluster.regrow("heal", "workers", "--yes")
     let_it_resize(cluster, "workers")
     cluster.kubectl("apply", "-f", "-", manifest=ONE_FOR_EACH_WORKER)
-    # So that a scan also falls between Regrow's taint on the dead Node and its deletion.
+    # With this interval, a scan falls between Regrow's taint on the dead Node and its deletion.
     with autoscaler(cluster, QUICK | {"scan-interval": "0.02s"}) as played:
         dead = min(settled(cluster, 3))
         assert (played.added, played.removed) == (["workers"], [])
