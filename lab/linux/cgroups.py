@@ -108,6 +108,14 @@ class Cgroup:
                     hand_on_controllers(tree.mount / parent)
             _make(tree, directory)
 
+    def set_cpu_weight(self, times: int) -> None:
+        """Give the group this multiple of the default weight, which counts when CPU is short."""
+        for tree, directory in self._directories():
+            name, default = ("cpu.weight", 100) if tree.unified else ("cpu.shares", 1024)
+            # Only a tree with the CPU controller has the file.
+            if (directory / name).exists():
+                (directory / name).write_text(str(times * default))
+
     def enter(self) -> None:
         """Put this process into the group."""
         for _, directory in self._directories():

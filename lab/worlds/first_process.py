@@ -25,6 +25,8 @@ from lab.paths import WorldPaths
 END_WITHIN_S = 10.0
 OWN_GROUP = "world"
 """The control group of all processes in the world that do not belong to a machine."""
+OWN_CPU_WEIGHT = 16
+"""With the weight of one machine, the load balancers stall for seconds while machines are busy."""
 
 
 class _StopRequestedError(Exception):
@@ -48,6 +50,7 @@ def main() -> int:
     try:
         own_group = Cgroup.of(world.group, OWN_GROUP)
         own_group.create()
+        own_group.set_cpu_weight(OWN_CPU_WEIGHT)
         own_group.enter()
         bridge.build()
         # On some disks, it takes ten seconds to delete the thousands of files of a package.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import socket
 import subprocess
 import threading
@@ -13,6 +14,7 @@ import pytest
 from lab.linux.cgroups import Cgroup, hierarchies
 from lab.machines.machines import MachineError
 from lab.network.bridge import cable
+from lab.worlds.first_process import OWN_GROUP
 from tests.lab.local.worlds.light import LightWorld, Machine, eventually
 
 SERVER = "exec python3 -m http.server 8000"
@@ -25,6 +27,19 @@ def groups(machine: Machine) -> list[Path]:
 
 def cables(light: LightWorld) -> str:
     return light.inside.submit(lambda: str(socket.if_nameindex())).result()
+
+
+def test_aws_gets_most_of_a_processor_that_a_machine_wants_too(light: LightWorld) -> None:
+    machine = light.machine().start()
+    world, processor = light.world.place.group, min(os.sched_getaffinity(0))
+    busy = f"exec taskset --cpu-list {processor} timeout 3 sha256sum /dev/zero"
+    entries = (
+        Cgroup.of(world, OWN_GROUP).entering(),
+        Cgroup.of(world, machine.instance_id).entering(settled=True),
+    )
+    pids = [os.posix_spawnp("sh", ["sh", "-ec", f"{one} {busy}"], os.environ) for one in entries]
+    of_aws, of_machine = (os.wait4(pid, 0)[2].ru_utime for pid in pids)
+    assert of_aws > 4 * of_machine > 0
 
 
 def test_user_data_runs_as_root_at_the_first_boot_and_never_again(light: LightWorld) -> None:
