@@ -11,6 +11,7 @@ import json
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from lab.light.api import Api, Object
@@ -27,6 +28,7 @@ DEFAULTS = {
 }
 """The flags that are played. Times are in seconds."""
 _TO_BE_DELETED = "ToBeDeletedByClusterAutoscaler"
+_NOT_READY = "node.kubernetes.io/not-ready"
 _KEEP = "cluster-autoscaler.kubernetes.io/scale-down-disabled"
 _TEMPLATE = "k8s.io/cluster-autoscaler/node-template/"
 
@@ -73,9 +75,11 @@ class Autoscaler:
         keys = set(self._flags["node-group-auto-discovery"].removeprefix("asg:tag=").split(","))
         described = self._autoscaling.describe_auto_scaling_groups()["AutoScalingGroups"]
         groups = [group for group in described if keys <= _tags(group, "").keys()]
-        nodes = {node["metadata"]["name"]: node for node in self._api.items("/api/v1/nodes")}
+        listed = self._api.items("/api/v1/nodes")
+        nodes = {node["metadata"]["name"]: node for node in listed if not _is_starting(node)}
         pods = self._api.items("/api/v1/pods")
         pods = [pod for pod in pods if pod["status"]["phase"] in ("Pending", "Running")]
+        pods = [pod for pod in pods if not _is_new(pod)]
         self._scale_up(groups, nodes, pods)
         self._scale_down(groups, nodes, pods)
 
@@ -213,9 +217,22 @@ def _is_of_daemon_set(pod: Object) -> bool:
     return any(one["kind"] == "DaemonSet" for one in pod["metadata"].get("ownerReferences", ()))
 
 
+def _is_new(pod: Object) -> bool:
+    """The real program leaves a pod to the scheduler for two seconds."""
+    age = datetime.now(UTC) - datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
+    return "nodeName" not in pod["spec"] and age < timedelta(seconds=2)
+
+
+def _is_starting(node: Object) -> bool:
+    return _condition(node, "Ready") == "True" and _has_taint(node, _NOT_READY)
+
+
 def _is_ready(node: Object) -> bool:
-    is_removed = any(one["key"] == _TO_BE_DELETED for one in node["spec"].get("taints", ()))
-    return _condition(node, "Ready") == "True" and not is_removed
+    return _condition(node, "Ready") == "True" and not _has_taint(node, _TO_BE_DELETED)
+
+
+def _has_taint(node: Object, key: str) -> bool:
+    return any(one["key"] == key for one in node["spec"].get("taints", ()))
 
 
 def _condition(item: Object, kind: str) -> str | None:

@@ -6,7 +6,6 @@ import re
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from datetime import UTC, datetime, timedelta
 
 import boto3
 from botocore.exceptions import ClientError
@@ -15,7 +14,6 @@ from lab.drills.recipes import blocks
 from lab.light.api import Api, ApiError
 from lab.light.autoscaler import Autoscaler
 from regrow.cluster.file.autoscaler_tags import tag_changes, wanted_tags
-from tests.light.looking import condition
 
 RECIPE = "The Cluster Autoscaler"
 QUICK = {
@@ -41,7 +39,7 @@ def autoscaler(cluster, flags=QUICK):
     keys = ",".join(f"k8s.io/cluster-autoscaler/{end}" for end in ("enabled", cluster.name))
     of_recipe["node-group-auto-discovery"] = f"asg:tag={keys}"
     server = json.loads(cluster.world.kubeconfig.read_text())["clusters"][0]["cluster"]["server"]
-    api = _WithoutNewcomers(server, cluster.world.place.directory)
+    api = Api(server, cluster.world.place.directory)
     played, stop = Autoscaler(api, _session(cluster), of_recipe | flags), threading.Event()
     with ThreadPoolExecutor() as pool:
         running = pool.submit(_scan_until, stop, played)
@@ -50,29 +48,6 @@ def autoscaler(cluster, flags=QUICK):
         finally:
             stop.set()
             running.result()
-
-
-class _WithoutNewcomers(Api):
-    """Hides new pods and Nodes, so that the played autoscaler waits as the real one does.
-
-    The real one adds no worker for pods that are younger than two seconds. It also counts a Ready
-    Node as still starting while that Node has the taint not-ready.
-    """
-
-    def items(self, path):
-        is_new = {"/api/v1/pods": _is_new_pod, "/api/v1/nodes": _is_new_node}.get(path)
-        return [item for item in super().items(path) if not (is_new and is_new(item))]
-
-
-def _is_new_pod(pod):
-    age = datetime.now(UTC) - datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
-    return "nodeName" not in pod["spec"] and age < timedelta(seconds=2)
-
-
-def _is_new_node(node):
-    taints = {taint["key"] for taint in node["spec"].get("taints", ())}
-    is_ready = condition(node, "Ready").get("status") == "True"
-    return is_ready and "node.kubernetes.io/not-ready" in taints
 
 
 def _scan_until(stop, played):
