@@ -29,10 +29,10 @@ class Environment:
         self.programs = folder / "environment" / "bin"
         subprocess.run([interpreter(python), "-m", "venv", self.programs.parent], check=True)
 
-    def run(self, *command: str) -> subprocess.CompletedProcess[str]:
+    def run(self, *command: str, **more: str) -> subprocess.CompletedProcess[str]:
         variables = {
             name: value for name, value in os.environ.items() if not name.startswith("PYTHON")
-        }
+        } | more
         argv = [str(self.programs / command[0]), *command[1:]]
         return subprocess.run(
             argv, cwd=self.folder, env=variables, capture_output=True, text=True, check=False
@@ -97,7 +97,13 @@ def test_a_cluster_heals_with_nothing_but_the_installed_package(
         requirement = f"{wheel}[local]"
     environment.install(requirement)
 
-    demo = environment.run("regrow", "demo")
+    # In the shared cache, a demo that a developer has kept would be in the way.
+    cache = tmp_path / "cache"
+    cache.mkdir()
+    for name in ("programs", "packages"):
+        (cache_root() / name).mkdir(parents=True, exist_ok=True)
+        (cache / name).symlink_to(cache_root() / name)
+    demo = environment.run("regrow", "demo", REGROW_CACHE=str(cache))
     assert demo.returncode == 0, demo.stdout + demo.stderr
 
     world = f"installed-{source}"

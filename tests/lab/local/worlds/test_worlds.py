@@ -139,7 +139,8 @@ def test_several_simultaneous_starts_can_remove_the_same_dead_world(state: Path)
 
 def test_cleaning_does_not_touch_worlds_of_another_state_directory(tmp_path: Path) -> None:
     light = light_world("same")
-    environment = {**os.environ, "REGROW_STATE": str(tmp_path)}
+    # `clean` also removes the demo, which is in the cache.
+    environment = {**os.environ, "REGROW_STATE": str(tmp_path), "REGROW_CACHE": str(tmp_path)}
     cleaned = subprocess.run(
         [sys.executable, "-m", "lab", "clean"],
         env=environment,
