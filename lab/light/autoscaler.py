@@ -79,7 +79,7 @@ class Autoscaler:
         nodes = {node["metadata"]["name"]: node for node in listed if not _is_starting(node)}
         pods = self._api.items("/api/v1/pods")
         pods = [pod for pod in pods if pod["status"]["phase"] in ("Pending", "Running")]
-        pods = [pod for pod in pods if not _is_new(pod)]
+        pods = [pod for pod in pods if not _is_left_to_scheduler(pod)]
         self._scale_up(groups, nodes, pods)
         self._scale_down(groups, nodes, pods)
 
@@ -217,13 +217,14 @@ def _is_of_daemon_set(pod: Object) -> bool:
     return any(one["kind"] == "DaemonSet" for one in pod["metadata"].get("ownerReferences", ()))
 
 
-def _is_new(pod: Object) -> bool:
-    """The real program leaves a pod to the scheduler for two seconds."""
+def _is_left_to_scheduler(pod: Object) -> bool:
+    """The real program adds no worker for a pod that is younger than two seconds."""
     age = datetime.now(UTC) - datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
     return "nodeName" not in pod["spec"] and age < timedelta(seconds=2)
 
 
 def _is_starting(node: Object) -> bool:
+    """Such a Node takes no pods yet, so the real program counts it as still coming."""
     return _condition(node, "Ready") == "True" and _has_taint(node, _NOT_READY)
 
 

@@ -26,7 +26,7 @@ END_WITHIN_S = 10.0
 OWN_GROUP = "world"
 """The control group of all processes in the world that do not belong to a machine."""
 OWN_CPU_WEIGHT = 16
-"""With the weight of one machine, the load balancers stall for seconds while machines are busy."""
+"""As a multiple of a machine's weight. With 1, busy machines stall the load balancers."""
 
 
 class _StopRequestedError(Exception):
