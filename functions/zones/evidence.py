@@ -85,6 +85,25 @@ def announced(silent: Set[InstanceId], facts: ZoneFacts) -> set[InstanceId]:
     }
 
 
+def in_dark_zones(
+    planned: Set[InstanceId], facts: ZoneFacts, probes: Mapping[InstanceId, Probe]
+) -> set[InstanceId]:
+    """Return the `planned` silences that count for their zone after all.
+
+    They do if no machine of the zone answers, and one is silent that nobody has announced. A
+    machine without a probe is judged by its Lease alone.
+    """
+    zone_of = facts.cluster.joined_zones
+    answering, unexplained = set(), set()
+    for one, zone in zone_of.items():
+        late, probe = facts.late.get(one), probes.get(one, Probe.SILENT)
+        if not (late and late.is_silent) or probe is Probe.ANSWERED:
+            answering.add(zone)
+        elif probe is Probe.SILENT and one not in planned and one not in facts.cluster.rebooting:
+            unexplained.add(zone)
+    return {one for one in planned if zone_of.get(one) in unexplained - answering}
+
+
 def machines_to_probe(
     zone_of: Mapping[InstanceId, str], silent: Set[InstanceId], cluster: ClusterSnapshot
 ) -> list[InstanceId]:

@@ -5,7 +5,7 @@ The passes of single machines move the pods. This pass only tells them that thei
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence, Set
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from dataclasses import replace
 from datetime import datetime, timedelta
 
@@ -19,6 +19,7 @@ from functions.domain.resources import (
     InstanceId,
     Transition,
 )
+from functions.domain.silent_hosts import Probe
 from functions.domain.zones import ZonalShift, ZoneRecord
 from functions.errors import ConfigurationError, ConflictError, RetryableError
 from functions.reconcile.cluster_snapshot import ClusterSnapshot, read_cluster, restrictions_of
@@ -37,6 +38,7 @@ from functions.zones.evidence import (
     Evidence,
     announced,
     dead_hosts,
+    in_dark_zones,
     lone_silences,
     machines_to_probe,
     next_impairment,
@@ -142,26 +144,34 @@ def _hear(
     facts = replace(facts, late=late)
     facts = replace(facts, fails_checks=_read_status_checks(record, facts, ports))
     facts = replace(facts, dead_hosts=dead_hosts(record, facts))
-    explained = announced(silent, facts)
+    planned = announced(silent, facts)
     # In a zone that is known to be impaired, these machines need the same help as the others.
-    explained -= {one for one in explained if cluster.zone_of(one) == record.impaired_zone}
-    explained |= facts.dead_hosts
-    evidence = _probe_and_weigh(silent, explained, cluster, ports)
+    planned -= {one for one in planned if cluster.zone_of(one) == record.impaired_zone}
+    evidence = _probe_and_weigh(silent, planned, facts.dead_hosts, facts, ports)
     # No repair runs in an impaired zone, so its dead hosts would get no help at all.
     held = {one for one in facts.dead_hosts if cluster.zone_of(one) == record.impaired_zone}
     if held and evidence.zone is None:
-        evidence = _probe_and_weigh(silent, explained - held, cluster, ports)
+        evidence = _probe_and_weigh(silent, planned, facts.dead_hosts - held, facts, ports)
         evidence = replace(evidence, rests_on_dead_hosts=True)
     return facts, evidence
 
 
 def _probe_and_weigh(
-    silent: Set[InstanceId], explained: Set[InstanceId], cluster: ClusterSnapshot, ports: Ports
+    silent: Set[InstanceId],
+    planned: Set[InstanceId],
+    dead: Set[InstanceId],
+    facts: ZoneFacts,
+    ports: Ports,
 ) -> Evidence:
-    zone_of = {one: zone for one, zone in cluster.joined_zones.items() if one not in explained}
-    probed = machines_to_probe(zone_of, silent, cluster)
+    cluster = facts.cluster
+
+    def counted(probes: Mapping[InstanceId, Probe]) -> dict[InstanceId, str]:
+        explained = dead | (planned - in_dark_zones(planned, facts, probes))
+        return {one: zone for one, zone in cluster.joined_zones.items() if one not in explained}
+
+    probed = machines_to_probe(counted({}), silent, cluster)
     probes = probe_machines({one: cluster.instances[one].address for one in probed}, ports)
-    return weigh(zone_of, silent, probes)
+    return weigh(counted(probes), silent, probes)
 
 
 def _read_status_checks(

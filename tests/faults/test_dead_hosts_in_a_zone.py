@@ -203,18 +203,53 @@ def test_nothing_ends_in_a_zone_where_all_machines_or_more_than_three_are_silent
     assert "terminate the instances whose hosts are dead" in cluster.text_of("zone-impaired")
 
 
+def announce(world, machines, announcement):
+    for one in machines:
+        if announcement == "cordon":
+            world.nodes[one] = replace(world.nodes[one], unschedulable=True)
+            world.cordoned_by_people.add(world.nodes[one].uid)
+        elif announcement == "pause":
+            world.pauses[one] = pause(one)
+
+
 @pytest.mark.parametrize("announcement", ["cordon", "pause", None])
 def test_workers_whose_reboot_a_person_has_announced_do_not_impair_their_zone(announcement):
     cluster = ZonalCluster()
     world, (_, *workers) = cluster.world, in_zone(cluster)
-    for one in workers:
-        if announcement == "cordon":
-            world.nodes[one] = replace(world.nodes[one], unschedulable=True)
-        elif announcement == "pause":
-            world.pauses[one] = pause(one)
+    announce(world, workers, announcement)
     silence(cluster, workers, fails_checks=False)
     cluster.run(2 * MINUTE)
     assert ("zone-impaired" in cluster.alerts) == bool(shifted(cluster)) == (announcement is None)
+
+
+@pytest.mark.parametrize("announcement", ["cordon", "pause"])
+@pytest.mark.parametrize(
+    ("workers", "announced"), [(3, slice(0, 1)), (3, slice(1, 2)), (6, slice(1, 3))]
+)
+def test_announced_machines_do_not_hide_the_outage_of_their_zone(announcement, workers, announced):
+    cluster = ZonalCluster(workers)
+    machines = in_zone(cluster)
+    announce(cluster.world, machines[announced], announcement)
+    cluster.darken(A)
+    cluster.run(3 * MINUTE)
+    assert cluster.world.zones.record.impaired_zone == A
+    cluster.drive.checks_leases = False
+    for _ in range(3):
+        come_back_after(cluster, 15 * MINUTE)
+    assert cluster.all_run(machines)
+    assert (cluster.done("replace"), cluster.done("reboot")) == ([], [])
+
+
+@pytest.mark.parametrize("third", ["is announced too", "answers probes", "is silent"])
+def test_a_planned_reboot_is_an_outage_only_if_an_unannounced_machine_answers_nothing(third):
+    cluster = ZonalCluster()
+    world, (plane, *workers) = cluster.world, in_zone(cluster)
+    announce(world, [plane, *workers] if third == "is announced too" else workers, "cordon")
+    silence(cluster, [plane, *workers], fails_checks=False)
+    if third == "answers probes":
+        world.unreachable.remove(plane)
+    cluster.run(2 * MINUTE)
+    assert ("zone-impaired" in cluster.alerts) == bool(shifted(cluster)) == (third == "is silent")
 
 
 def with_shifted_api():
