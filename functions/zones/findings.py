@@ -53,7 +53,7 @@ def _lacks_room(group: Group, cluster: ClusterSnapshot) -> bool:
     record = cluster.zones
     waiting = [one for one in group.members if one.in_standby and one.id in record.standby]
     return any(
-        group.min_size == group.max_size or one.id in record.outrun
+        0 < group.min_size == group.max_size or one.id in record.outrun
         for one in waiting
         if cluster.schedulable_nodes.get(one.id) and group.desired + one.weight > group.max_size
     )

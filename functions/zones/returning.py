@@ -38,7 +38,8 @@ def come_back(record: ZoneRecord, facts: ZoneFacts) -> Decided:
     for group in facts.worker_groups:
         if not facts.may_change(group):
             continue
-        for decide in (_end_dead_workers, _shrink_or_return):
+        bring_back = _empty if _is_scaled_to_zero(group, record) else _shrink_or_return
+        for decide in (_end_dead_workers, bring_back):
             record, decided = decide(group, record, facts)
             steps += decided
         has_work = _swaps_of(group, record) or any(
@@ -157,6 +158,21 @@ def _may_replace(worker: InstanceId, group: Group, facts: ZoneFacts) -> bool:
     return all(map(repair.replaces, symptoms))
 
 
+def _is_scaled_to_zero(group: Group, record: ZoneRecord) -> bool:
+    """Return whether the desired capacity is zero, unless Regrow has lowered it to make room."""
+    has_made_room = any(one.id in record.outrun for one in group.members)
+    return group.desired == 0 and not (has_made_room or _swaps_of(group, record))
+
+
+def _empty(group: Group, record: ZoneRecord, facts: ZoneFacts) -> Decided:
+    """Terminate the Ready workers in standby, because a scale-in leaves them running."""
+    return record, [
+        ZoneStep(Call.TERMINATE, group.name, "its group is scaled to zero", (one.id,))
+        for one in _may_return(group, record, facts)
+        if facts.is_ready(one.id) and not one.scale_in_protected and _is_calm(group, record, facts)
+    ]
+
+
 def _shrink_or_return(group: Group, record: ZoneRecord, facts: ZoneFacts) -> Decided:
     """Take the next step of one worker, because each changes the capacity for the next.
 
@@ -212,6 +228,8 @@ def _shrink(
     if not may_end or not (is_chosen or _has_turn(group, record, facts)):
         return record, []
     spare = (one for one in _spare(worker, group, facts) if group.desired - one.weight >= least)
+    # The swap of a terminated worker ends, so the group would not shrink for that one.
+    spare = (one for one in spare if all(one.id != other.worker for other in record.swaps))
     chosen = next((one.id for one in spare if not is_chosen or one.id == swap.replacement), None)
     if chosen is None:
         is_late = facts.now - swap.at >= _CHOSEN_WITHIN

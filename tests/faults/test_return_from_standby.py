@@ -12,6 +12,7 @@ from tests.faults.operating import alerts_in_status, change_group, come_back_aft
 from tests.faults.restores import MINUTE
 from tests.faults.zones import A, B, ZonalCluster, replaced_elsewhere, zone_returns
 from tests.model.builders import WORKERS
+from tests.model.worlds import let_go
 
 
 def group(cluster):
@@ -124,3 +125,57 @@ def test_a_termination_that_fails_for_some_minutes_is_tried_again_at_the_maximum
     zone_returns(cluster, 18)
     assert len(tried_at) > 2
     assert (len(cluster.done("replace")), in_standby(cluster)) == (2, [])
+
+
+def protect(cluster, machines):
+    members = (
+        replace(one, scale_in_protected=one.id in machines) for one in group(cluster).members
+    )
+    change_group(cluster, WORKERS, members=tuple(members))
+
+
+def scale_in(cluster, desired, **changes):
+    for one in cluster.serving()[desired:]:
+        let_go(cluster.world, one)
+    change_group(cluster, WORKERS, desired=desired, **changes)
+    cluster.run(MINUTE)
+
+
+@pytest.mark.parametrize(
+    ("workers", "desired", "max_size"), [(3, 0, 9), (6, 0, 9), (6, 0, 0), (6, 1, 9), (6, 2, 9)]
+)
+def test_a_group_that_is_scaled_in_during_the_outage_ends_at_that_size(workers, desired, max_size):
+    cluster, _ = replaced_elsewhere(workers)
+    scale_in(cluster, desired, max_size=max_size)
+    zone_returns(cluster, 25)
+    assert len(group(cluster).members) == group(cluster).desired == desired
+    assert not (cluster.world.zones.record.needs_pass or group(cluster).suspended_processes)
+    assert (cluster.alerts, cluster.world.violations) == (["zone-impaired"], [])
+
+
+def test_a_protected_worker_stays_in_standby_if_its_group_is_scaled_to_zero():
+    cluster, (protected, other) = replaced_elsewhere()
+    scale_in(cluster, 0)
+    protect(cluster, [protected])
+    zone_returns(cluster)
+    come_back_after(cluster, 60 * MINUTE)
+    assert (cluster.done("replace"), in_standby(cluster)) == ([other], [protected])
+    assert group(cluster).desired == 0
+    assert alerts_in_status(cluster) == ["zone-return-stalled"]
+
+
+def test_a_capacity_of_zero_that_only_makes_room_does_not_cost_the_worker_in_standby():
+    cluster, (worker,) = replaced_elsewhere(3)
+    scale_in(cluster, 1, max_size=1)
+    world, tried_at = cluster.world, []
+
+    def throttle(call):
+        if call.method == "exit_standby":
+            tried_at.append(world.now)
+            if world.now - tried_at[0] < 3 * MINUTE:
+                raise RetryableError("Throttling")
+
+    world.before = throttle
+    zone_returns(cluster, 18)
+    assert len(tried_at) > 2
+    assert (cluster.serving(), group(cluster).desired) == ([worker], 1)
