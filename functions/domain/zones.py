@@ -91,6 +91,7 @@ class ZoneRecord:
     - `swapped_at`: the same for healthy replacements.
     - `outrun`: standby workers whose replacement has ended, but whose room another has taken.
     - `ended_at`: when the last impairment ended.
+    - `dead_hosts`: since when each counts as one, for a pass that cannot read the status checks.
     """
 
     impairment: Impairment | None = None
@@ -103,6 +104,7 @@ class ZoneRecord:
     version: int = 0
     swapped_at: tuple[datetime, ...] = ()
     outrun: tuple[InstanceId, ...] = ()
+    dead_hosts: Mapping[InstanceId, datetime] = field(default_factory=dict, hash=False)
 
     @property
     def needs_pass(self) -> bool:

@@ -56,16 +56,21 @@ def lone_silences(facts: ZoneFacts) -> list[InstanceId]:
     return [one for there in silent.values() if len(there) <= _FEW_HOSTS for one in there]
 
 
-def dead_hosts(record: ZoneRecord, facts: ZoneFacts) -> frozenset[InstanceId]:
+def dead_hosts(record: ZoneRecord, facts: ZoneFacts) -> dict[InstanceId, datetime]:
     """Return the lone silences that have lasted for an hour, or minutes if EC2 blames the host.
 
-    In a zone that recovers, unknown checks count as failed, or an API error would restart its wait.
+    Each has the time since which it counts as dead. If its status checks cannot be read, a machine
+    stays what it was, as long as the same silence lasts.
     """
-    lone, zone_of = lone_silences(facts), facts.cluster.joined_zones
-    recovering = record.impaired_zone if not record.is_dark else None
-    failing = (one for one in lone if facts.fails_checks.get(one, zone_of[one] == recovering))
-    waits = dict.fromkeys(failing, _DEAD_WITH_FAILED_CHECK_AFTER)
-    return frozenset(one for one in lone if _silent_for(one, facts) >= waits.get(one, DEAD_AFTER))
+    dead = {}
+    for one in lone_silences(facts):
+        silent_for, since = _silent_for(one, facts), record.dead_hosts.get(one)
+        if since and facts.now - since > silent_for:
+            since = None
+        fails = facts.fails_checks.get(one, since is not None)
+        if silent_for >= (_DEAD_WITH_FAILED_CHECK_AFTER if fails else DEAD_AFTER):
+            dead[one] = since or facts.now
+    return dead
 
 
 def _silent_for(machine: InstanceId, facts: ZoneFacts) -> timedelta:

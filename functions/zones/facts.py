@@ -22,7 +22,7 @@ class ZoneFacts:
     restrictions: Restrictions
     late: Mapping[InstanceId, LateLease]
     now: datetime
-    dead_hosts: frozenset[InstanceId] = frozenset()
+    dead_hosts: Mapping[InstanceId, datetime] = field(default_factory=dict)
     fails_checks: Mapping[InstanceId, bool] = field(default_factory=dict)
 
     @property

@@ -147,11 +147,11 @@ def _hear(
     planned = announced(silent, facts)
     # In a zone that is known to be impaired, these machines need the same help as the others.
     planned -= {one for one in planned if cluster.zone_of(one) == record.impaired_zone}
-    evidence = _probe_and_weigh(silent, planned, facts.dead_hosts, facts, ports)
+    evidence = _probe_and_weigh(silent, planned, facts.dead_hosts.keys(), facts, ports)
     # No repair runs in an impaired zone, so its dead hosts would get no help at all.
     held = {one for one in facts.dead_hosts if cluster.zone_of(one) == record.impaired_zone}
     if held and evidence.zone is None:
-        evidence = _probe_and_weigh(silent, planned, facts.dead_hosts - held, facts, ports)
+        evidence = _probe_and_weigh(silent, planned, facts.dead_hosts.keys() - held, facts, ports)
         evidence = replace(evidence, rests_on_dead_hosts=True)
     return facts, evidence
 
@@ -193,10 +193,10 @@ def _decide(
     record: ZoneRecord, evidence: Evidence, facts: ZoneFacts, *, knows_shifts: bool
 ) -> Decided:
     cluster, zone = facts.cluster, record.impaired_zone
-    there = {one for one, its in cluster.joined_zones.items() if its == zone} - facts.dead_hosts
-    ready = [cluster.nodes[one].ready for one in there]
+    there = {one for one, its in cluster.joined_zones.items() if its == zone}
+    ready = [cluster.nodes[one].ready for one in there if one not in facts.dead_hosts]
     impairment = next_impairment(record.impairment, evidence, ready, facts.now)
-    record = replace(record, impairment=impairment)
+    record = replace(record, impairment=impairment, dead_hosts=facts.dead_hosts)
     steps: list[ZoneStep] = []
     if zone and impairment is None:
         record = replace(record, ended_at=facts.now)

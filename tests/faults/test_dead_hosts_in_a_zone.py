@@ -13,7 +13,7 @@ from functions.errors import RetryableError
 from tests.faults.operating import change_group, come_back_after
 from tests.faults.restores import MINUTE
 from tests.faults.zones import A, B, ZonalCluster, replaced_elsewhere, zone_returns
-from tests.model.builders import CLUSTER, pause
+from tests.model.builders import CLUSTER, WORKERS, pause
 from tests.model.worlds import CONTROL_PLANES
 
 BALANCER = "arn-of-the-api"
@@ -134,6 +134,45 @@ def test_a_failed_read_of_the_status_checks_does_not_delay_the_repair_of_dead_ho
     fail_status_reads(world, lambda: 7 * MINUTE < world.now - began < 9 * MINUTE)
     silence(cluster, [plane, worker], fails_checks=True)
     assert cluster.time_until(lambda: is_whole(cluster, [plane, worker])) <= 16 * MINUTE
+
+
+@pytest.mark.parametrize("checks", ["unknown", "pass", "fail"])
+def test_a_zone_that_goes_mostly_dark_again_stays_avoided_unless_ec2_blames_its_hosts(checks):
+    cluster = ZonalCluster(9)
+    world, (plane, _living, *workers) = cluster.world, in_zone(cluster)
+    silence(cluster, [plane, *workers], fails_checks=False)
+    cluster.run(4 * MINUTE)
+    cluster.outage.dark.add(workers[0])
+    cluster.outage.end()
+    cluster.run_until(lambda: not world.zones.record.is_dark)
+    fail_status_reads(world, lambda: checks == "unknown")
+    silence(cluster, [plane, *workers], fails_checks=checks == "fail")
+    cluster.run(16 * MINUTE)
+    assert bool(shifted(cluster)) == (not cluster.done("cancel shift")) == (checks != "fail")
+
+
+def test_dead_hosts_do_not_impair_their_zone_again_when_the_status_checks_become_unreadable():
+    cluster = ZonalCluster()
+    change_group(cluster, WORKERS, tags={REPAIR_IMPAIRED_TAG: "reboot=300"})
+    world, (_, *workers) = cluster.world, in_zone(cluster)
+    silence(cluster, workers, fails_checks=True)
+    cluster.run_until(lambda: world.zones.record.ended_at)
+    fail_status_reads(world, lambda: True)
+    cluster.run(3 * MINUTE)
+    assert (shifted(cluster), cluster.alerts.count("zone-impaired")) == (set(), 1)
+
+
+@pytest.mark.parametrize("dead_for_min", [2, 60])
+def test_a_machine_stays_a_dead_host_only_while_the_same_silence_lasts(dead_for_min):
+    cluster = ZonalCluster()
+    world, (_, *workers) = cluster.world, in_zone(cluster)
+    fail_status_reads(world, lambda: True)
+    silence(cluster, workers, fails_checks=False)
+    cluster.run(6 * MINUTE)
+    dead = dict.fromkeys(workers, world.now - dead_for_min * MINUTE)
+    world.zones.record = replace(world.zones.record, dead_hosts=dead)
+    cluster.run(2 * MINUTE)
+    assert world.zones.record.is_dark == (dead_for_min > 6)
 
 
 @pytest.mark.parametrize("ec2_answers", [False, True])
