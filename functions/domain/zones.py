@@ -92,6 +92,7 @@ class ZoneRecord:
     - `outrun`: standby workers whose replacement has ended, but whose room another has taken.
     - `ended_at`: when the last impairment ended.
     - `dead_hosts`: since when each counts as one, for a pass that cannot read the status checks.
+    - `not_ready_seen`: when Regrow first saw each of these reports Ready=False of a kubelet.
     """
 
     impairment: Impairment | None = None
@@ -105,6 +106,7 @@ class ZoneRecord:
     swapped_at: tuple[datetime, ...] = ()
     outrun: tuple[InstanceId, ...] = ()
     dead_hosts: Mapping[InstanceId, datetime] = field(default_factory=dict, hash=False)
+    not_ready_seen: Mapping[str, datetime] = field(default_factory=dict, hash=False)
 
     @property
     def needs_pass(self) -> bool:

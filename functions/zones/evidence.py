@@ -56,6 +56,12 @@ def lone_silences(facts: ZoneFacts) -> list[InstanceId]:
     return [one for there in silent.values() if len(there) <= _FEW_HOSTS for one in there]
 
 
+def not_ready_seen(record: ZoneRecord, facts: ZoneFacts) -> dict[str, datetime]:
+    """Return when Regrow first saw each report Ready=False that one of its waits depends on."""
+    reports = map(facts.not_ready_report, (*lone_silences(facts), *record.standby))
+    return {one: record.not_ready_seen.get(one, facts.now) for one in reports if one}
+
+
 def dead_hosts(record: ZoneRecord, facts: ZoneFacts) -> dict[InstanceId, datetime]:
     """Return the lone silences that have lasted for an hour, or minutes if EC2 blames the host.
 
@@ -74,8 +80,7 @@ def dead_hosts(record: ZoneRecord, facts: ZoneFacts) -> dict[InstanceId, datetim
 
 
 def _silent_for(machine: InstanceId, facts: ZoneFacts) -> timedelta:
-    node, late = facts.cluster.nodes[machine], facts.late.get(machine)
-    since = node.readiness.since if node.readiness and not node.ready else None
+    since, late = facts.not_ready_since(machine), facts.late.get(machine)
     return max(facts.now - (since or facts.now), late.unchanged_for if late else timedelta(0))
 
 

@@ -16,7 +16,10 @@ from functions.reconcile.cluster_snapshot import ClusterSnapshot
 
 @dataclass(frozen=True)
 class ZoneFacts:
-    """`fails_checks` has only the machines whose status checks EC2 has reported in this pass."""
+    """`fails_checks` has only the machines whose status checks EC2 has reported in this pass.
+
+    `not_ready_seen` is as in `ZoneRecord`.
+    """
 
     cluster: ClusterSnapshot
     restrictions: Restrictions
@@ -24,6 +27,7 @@ class ZoneFacts:
     now: datetime
     dead_hosts: Mapping[InstanceId, datetime] = field(default_factory=dict)
     fails_checks: Mapping[InstanceId, bool] = field(default_factory=dict)
+    not_ready_seen: Mapping[str, datetime] = field(default_factory=dict)
 
     @property
     def worker_groups(self) -> Iterator[Group]:
@@ -39,6 +43,23 @@ class ZoneFacts:
         """A Node stays Ready for some time after its Lease has fallen silent."""
         node, late = self.cluster.nodes.get(machine), self.late.get(machine)
         return node is not None and node.ready and not (late and late.is_silent)
+
+    def not_ready_report(self, machine: InstanceId) -> str | None:
+        """Return a key for the kubelet's report Ready=False, which changes with each failure."""
+        node = self.cluster.nodes.get(machine)
+        ready = node.readiness if node else None
+        return f"{machine}#{ready.since}" if ready and ready.status == "False" else None
+
+    def not_ready_since(self, machine: InstanceId) -> datetime | None:
+        """Return since when the Node has not been Ready, None if it is or does not say.
+
+        The controller manager dates the status Unknown. The kubelet dates False by its machine's
+        clock, which may be wrong, so that counts from when Regrow first saw it.
+        """
+        if report := self.not_ready_report(machine):
+            return self.not_ready_seen.get(report, self.now)
+        node = self.cluster.nodes[machine]
+        return node.readiness.since if node.readiness and not node.ready else None
 
     def is_terminated(self, machine: InstanceId) -> bool:
         instance = self.cluster.instances.get(machine)

@@ -275,5 +275,5 @@ def _stays_silent(machine: InstanceId, facts: ZoneFacts) -> bool:
     node = facts.cluster.nodes.get(machine)
     if node is None:
         return True
-    since = node.readiness.since if node.readiness else None
+    since = facts.not_ready_since(machine)
     return not node.ready and (since is None or facts.now - since >= RECOVERED_FOR)

@@ -42,6 +42,7 @@ from functions.zones.evidence import (
     lone_silences,
     machines_to_probe,
     next_impairment,
+    not_ready_seen,
     weigh,
 )
 from functions.zones.facts import Call, Decided, ZoneFacts, ZoneStep
@@ -142,6 +143,7 @@ def _hear(
     late = {one: by_name[node.name] for one, node in cluster.nodes.items() if node.name in by_name}
     silent = {machine for machine, lease in late.items() if lease.is_silent} - cluster.rebooting
     facts = replace(facts, late=late)
+    facts = replace(facts, not_ready_seen=not_ready_seen(record, facts))
     facts = replace(facts, fails_checks=_read_status_checks(record, facts, ports))
     facts = replace(facts, dead_hosts=dead_hosts(record, facts))
     planned = announced(silent, facts)
@@ -196,7 +198,8 @@ def _decide(
     there = {one for one, its in cluster.joined_zones.items() if its == zone}
     ready = [cluster.nodes[one].ready for one in there if one not in facts.dead_hosts]
     impairment = next_impairment(record.impairment, evidence, ready, facts.now)
-    record = replace(record, impairment=impairment, dead_hosts=facts.dead_hosts)
+    record = replace(record, impairment=impairment)
+    record = replace(record, dead_hosts=facts.dead_hosts, not_ready_seen=facts.not_ready_seen)
     steps: list[ZoneStep] = []
     if zone and impairment is None:
         record = replace(record, ended_at=facts.now)
