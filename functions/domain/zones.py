@@ -70,7 +70,8 @@ class Swap:
     """A worker leaves standby, and `replacement` is terminated for it.
 
     `desired` is the capacity that their group has before and afterwards. `replacement` is no
-    instance's id until one is chosen.
+    instance's id until one is chosen. If no replacement has come, Regrow only lowers the capacity,
+    and `lowered_from` is the one that it found. It repeats that call only at the same capacity.
     """
 
     group: str
@@ -78,6 +79,7 @@ class Swap:
     replacement: InstanceId
     desired: int
     at: datetime
+    lowered_from: int = 0
 
 
 @dataclass(frozen=True)

@@ -100,7 +100,11 @@ def _goes_on(swap: Swap, group: Group, facts: ZoneFacts) -> bool:
         return group.desired > swap.desired or is_new
     if swap.replacement == _NOT_CHOSEN:
         return group.desired > swap.desired
-    return swap.replacement == _NEVER_CAME and group.desired > swap.desired and is_new
+    return _is_still_to_lower(swap, group) and group.desired > swap.desired and is_new
+
+
+def _is_still_to_lower(swap: Swap, group: Group) -> bool:
+    return swap.replacement == _NEVER_CAME and group.desired == swap.lowered_from
 
 
 def _swaps_of(group: Group, record: ZoneRecord) -> list[Swap]:
@@ -218,9 +222,11 @@ def _shrink(
     least = max(group.min_size, swap.desired - (worker.weight if worker.in_standby else 0))
     present = sum(one.weight for one in group.members if one.in_service or one.pending)
     lowered = group.desired - worker.weight
-    if swap.replacement in (_NOT_CHOSEN, _NEVER_CAME) and lowered >= max(least, present):
+    may_lower = swap.replacement == _NOT_CHOSEN or _is_still_to_lower(swap, group)
+    if may_lower and lowered >= max(least, present):
         if swap.replacement == _NOT_CHOSEN:
-            record = _with(replace(swap, replacement=_NEVER_CAME, at=facts.now), record)
+            swap = replace(swap, replacement=_NEVER_CAME, at=facts.now, lowered_from=group.desired)
+            record = _with(swap, record)
         reason = f"{worker.id} returns from standby, and its replacement has never come"
         return record, [ZoneStep(Call.SET_CAPACITY, group.name, reason, capacity=lowered)]
     is_chosen = swap.replacement != _NOT_CHOSEN

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -64,6 +65,28 @@ def test_workers_return_without_any_end_if_their_replacements_never_came(sizes):
     zone_returns(cluster)
     assert cluster.is_at_rest
     assert (cluster.serving(), cluster.done("replace")) == (cluster.workers, [])
+
+
+@pytest.mark.parametrize("fault", [None, "before", "after"])
+@pytest.mark.parametrize(("workers", "returning"), [(3, 1), (6, 2)])
+def test_a_scale_out_loses_one_step_for_each_worker_that_returns(workers, returning, fault):
+    cluster = ZonalCluster(workers)
+    world, failed = cluster.world, []
+    world.sold_out = True
+    cluster.darken(A)
+    cluster.run_until(lambda: len(in_standby(cluster)) == returning)
+
+    def interfere(when, call):
+        if (when, call.method) == ("after", "exit_standby") and not in_standby(cluster):
+            change_group(cluster, WORKERS, desired=20)
+        if (when, call.method) == (fault, "set_desired_capacity") and not failed:
+            failed.append(call)
+            raise RetryableError("no answer")
+
+    world.before, world.after = partial(interfere, "before"), partial(interfere, "after")
+    zone_returns(cluster)
+    assert (group(cluster).desired, cluster.done("replace")) == (20 - returning, [])
+    assert not world.zones.record.needs_pass
 
 
 @pytest.mark.parametrize("max_size", [6, 100])
