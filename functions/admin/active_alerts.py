@@ -44,6 +44,7 @@ from functions.sweep.group_checks import check_group
 from functions.sweep.sweep import failed_volume_checks, last_wait
 from functions.sweep.sweep_rules import find_work
 from functions.zones.findings import zone_findings
+from functions.zones.leftovers import leftover_findings
 
 # `status --watch` reads every 10 s. For further groups, the sweep's last check counts.
 _MAX_GROUPS_READ = 20
@@ -89,6 +90,7 @@ def _of_sweep(
     if blocker:
         yield Finding(alert_texts.sweep_stopped(settings.cluster, blocker, unread=work.unread))
     yield from zone_findings(cluster, settings.policy, now)
+    yield from leftover_findings(cluster, settings.policy, now)
     if work.unexplained_breakers:
         yield breaker_finding(work.unexplained_breakers, settings.cluster)
     yield from cluster_findings(cluster, failed_volume_checks(ports), settings, now=now)

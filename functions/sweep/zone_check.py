@@ -1,4 +1,4 @@
-"""Order a zone pass while it has work, and alert if one zone holds the majority of etcd."""
+"""Order a zone pass while it has work, and send the alerts about zones that need no such pass."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from functions.reconcile.notify import notify_of
 from functions.reconcile.ports import Ports
 from functions.settings import Settings
 from functions.zones.findings import majority_findings
+from functions.zones.leftovers import leftover_findings
 from functions.zones.zone_pass import read_shifts
 
 
@@ -24,5 +25,6 @@ def check_zones(
     if has_work:
         request = ReconcileRequest(ALL_ZONES, "the sweep: a zone is impaired or avoided")
         ports.queues.enqueue_now(QueuedRequest(request, f"sweep-zones-{now:%Y%m%dT%H%M}"))
-    for finding in majority_findings(cluster, now):
+    leftovers = leftover_findings(cluster, settings.policy, now)
+    for finding in (*majority_findings(cluster, now), *leftovers):
         notify_of(ports, finding, now=now)

@@ -134,10 +134,7 @@ def _return_stalled(
     ]
     for group in full:
         size = group.desired + sum(one.weight for one in group.members if one.id in record.standby)
-        command = command_line(
-            *("aws", "autoscaling", "update-auto-scaling-group"),
-            *("--auto-scaling-group-name", group.name, "--max-size", str(size)),
-        )
+        command = group_command(group, "update-auto-scaling-group", "--max-size", str(size))
         lines.append(f"{printable(group.name)} has no room for them. To make room, run: {command}")
     if not full:
         lines.append(
@@ -147,6 +144,11 @@ def _return_stalled(
             "or terminate these workers."
         )
     return AlertMessage("zone-return-stalled", "Workers stay in standby", "\n".join(lines), DAY)
+
+
+def group_command(group: Group, call: str, *options: str) -> str:
+    of_group = ("--auto-scaling-group-name", group.name)
+    return command_line("aws", "autoscaling", call, *of_group, *options)
 
 
 def call_failed(error: str) -> AlertMessage:

@@ -78,6 +78,7 @@ PAST_EVENTS = {
     "zone-majority",
     "zone-return-stalled",
     "zone-shifted",
+    "zone-standby-unknown",
 }
 
 
