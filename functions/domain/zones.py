@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Collection, Iterable, Mapping, Set
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta
 from enum import Enum
 
 from functions.domain.quorum import quorum_size
-from functions.domain.resources import InstanceId
+from functions.domain.resources import Group, InstanceId
 
 # Kubernetes calls a zone partially disrupted at the same share.
 _SILENT_PERCENT = 55
 _LEAST_SILENT = 2
+# After this time, the larger size of a group counts as the operator's choice.
+_SURPLUS_SHOWN_FOR = timedelta(days=1)
 
 
 class ShiftKind(Enum):
@@ -83,6 +85,23 @@ class Swap:
 
 
 @dataclass(frozen=True)
+class Surplus:
+    """Regrow has given up shrinking a group after a worker's return from standby.
+
+    `desired` is the capacity that the group had before. `reasons` are texts for the alert.
+    """
+
+    group: str
+    desired: int
+    reasons: tuple[str, ...]
+    at: datetime
+
+    def lasts_in(self, group: Group, now: datetime) -> bool:
+        is_larger = group.name == self.group and group.desired > max(self.desired, group.min_size)
+        return is_larger and now - self.at < _SURPLUS_SHOWN_FOR
+
+
+@dataclass(frozen=True)
 class ZoneRecord:
     """What only the zone pass writes.
 
@@ -95,6 +114,7 @@ class ZoneRecord:
     - `ended_at`: when the last impairment ended.
     - `dead_hosts`: since when each counts as one, for a pass that cannot read the status checks.
     - `not_ready_seen`: when Regrow first saw each of these reports Ready=False of a kubelet.
+    - `surpluses`: at most one for each group.
     """
 
     impairment: Impairment | None = None
@@ -109,6 +129,7 @@ class ZoneRecord:
     outrun: tuple[InstanceId, ...] = ()
     dead_hosts: Mapping[InstanceId, datetime] = field(default_factory=dict, hash=False)
     not_ready_seen: Mapping[str, datetime] = field(default_factory=dict, hash=False)
+    surpluses: tuple[Surplus, ...] = ()
 
     @property
     def needs_pass(self) -> bool:
@@ -121,6 +142,9 @@ class ZoneRecord:
     @property
     def is_dark(self) -> bool:
         return self.impairment is not None and self.impairment.recovers_since is None
+
+    def lasting_surpluses(self, groups: Collection[Group], now: datetime) -> tuple[Surplus, ...]:
+        return tuple(s for s in self.surpluses if any(s.lasts_in(one, now) for one in groups))
 
     def applied_shift(self, resource: str) -> ZonalShift | None:
         return next((s for s in self.shifts if s.resource == resource and s.is_applied), None)

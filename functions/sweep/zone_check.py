@@ -19,6 +19,8 @@ def check_zones(
     cluster: ClusterSnapshot, ports: Ports, settings: Settings, *, now: datetime
 ) -> None:
     has_work = cluster.zones.needs_pass or any(n.is_only_shifted for n in cluster.nodes.values())
+    # The pass forgets a surplus that is over, so that a later scale-out does not look like it.
+    has_work |= cluster.zones.lasting_surpluses(cluster.groups, now) != cluster.zones.surpluses
     if not has_work:
         shifts = read_shifts(cluster, ports, settings, now=now)
         has_work = not isinstance(shifts, Unknown) and bool(shifts)

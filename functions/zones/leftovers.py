@@ -11,6 +11,7 @@ from functions.domain.policy import Policy
 from functions.domain.printable import command_line, printable
 from functions.domain.resources import REBALANCE_PROCESS, Group, GroupInstance, Role
 from functions.domain.restrictions import resume_command
+from functions.domain.zones import Surplus
 from functions.reconcile.cluster_snapshot import ClusterSnapshot
 from functions.zones.findings import group_command
 
@@ -30,6 +31,25 @@ def leftover_findings(cluster: ClusterSnapshot, policy: Policy, now: datetime) -
         if workers := _unknown_standby(group, cluster, now):
             machines = tuple(one.id for one in workers)
             yield Finding(_standby_unknown(group, workers, cluster), machines, _UNKNOWN_FOR)
+        # While other workers return, the group may still shrink.
+        if all(swap.group != group.name for swap in cluster.zones.swaps):
+            for surplus in cluster.zones.lasting_surpluses([group], now):
+                yield Finding(_stays_larger(group, surplus))
+
+
+def _stays_larger(group: Group, surplus: Surplus) -> AlertMessage:
+    command = _terminate_command("--should-decrement-desired-capacity")
+    lines = [
+        f"{printable(group.name)} has a desired capacity of {group.desired}. It had "
+        f"{surplus.desired} before its workers returned from standby. Regrow could not shrink it "
+        "for each of them, and does not try again.",
+        *(["Among the reasons:", named(surplus.reasons)] if surplus.reasons else ()),
+        "If you keep this size, the alert clears after a day. To shrink the group, choose a worker "
+        f"whose pods can move, and run: {command}",
+    ]
+    key, about = f"zone-group-larger#{group.name}", AlertAttributes(group=group.name)
+    subject = f"{group.name} stays larger after a zone outage"
+    return AlertMessage(key, subject, "\n".join(lines), DAY, about)
 
 
 def _unknown_standby(group: Group, cluster: ClusterSnapshot, now: datetime) -> list[GroupInstance]:

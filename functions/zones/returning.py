@@ -8,14 +8,14 @@ worker in standby costs at most one healthy worker, whatever an autoscaler does 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from datetime import datetime, timedelta
 
 from functions.domain.circuit_breaker import find_open_breakers
 from functions.domain.repair_policy import Symptom, repair_policy_of
 from functions.domain.resources import REBALANCE_PROCESS, Group, GroupInstance, InstanceId
-from functions.domain.zones import Swap, ZoneRecord
+from functions.domain.zones import Surplus, Swap, ZoneRecord
 from functions.zones.evidence import RECOVERED_FOR
 from functions.zones.facts import Call, Decided, ZoneFacts, ZoneStep
 
@@ -29,6 +29,8 @@ _CHOSEN_WITHIN = timedelta(minutes=15)
 # A blocked drain holds up the next end only for this long.
 _DRAINED_WITHIN = timedelta(minutes=10)
 _HOUR = timedelta(hours=1)
+# The record is one item of the table, and a group may have thousands of workers.
+_REASONS_KEPT = 5
 
 
 def come_back(record: ZoneRecord, facts: ZoneFacts) -> Decided:
@@ -61,8 +63,11 @@ def _without_finished(record: ZoneRecord, facts: ZoneFacts) -> ZoneRecord:
     }
     swaps = [s for s in record.swaps if s.group in groups and _goes_on(s, groups[s.group], facts)]
     # An autoscaler has taken the room that was made for these workers.
-    ended = (s for s in record.swaps if s not in swaps and s.group in groups)
+    ended = [s for s in record.swaps if s not in swaps and s.group in groups]
     outrun = {s.worker for s in ended if _has_made_room(s, groups[s.group])}
+    for swap in ended:
+        if reason := _why_unfinished(swap, groups[swap.group]):
+            record = _with_surplus(groups[swap.group], [reason], record, now)
     suspended = [
         name
         for name in record.suspended
@@ -78,7 +83,30 @@ def _without_finished(record: ZoneRecord, facts: ZoneFacts) -> ZoneRecord:
         suspended=tuple(suspended),
         terminated_at=tuple(at for at in record.terminated_at if now - at < _HOUR),
         swapped_at=tuple(at for at in record.swapped_at if now - at < _HOUR),
+        surpluses=record.lasting_surpluses(groups.values(), now),
     )
+
+
+def _why_unfinished(swap: Swap, group: Group) -> str | None:
+    """Return why the swap has ended before the group has shrunk for it, None if it has not."""
+    worker = group.member(swap.worker)
+    if group.desired <= swap.desired or _has_made_room(swap, group):
+        return None
+    if _is_still_to_lower(swap, group):
+        return f"lowering the capacity for {swap.worker} has failed or was undone"
+    is_gone = worker is None or worker.terminating
+    return f"{swap.worker} has left the group after its return" if is_gone else None
+
+
+def _with_surplus(
+    group: Group, reasons: Iterable[str], record: ZoneRecord, now: datetime
+) -> ZoneRecord:
+    """Record why the group stays larger than it was before the first of its workers returned."""
+    earlier = [one for one in record.surpluses if one.group == group.name]
+    desired = min([s.desired for s in _swaps_of(group, record)] + [s.desired for s in earlier])
+    kept = tuple(dict.fromkeys(reasons))[:_REASONS_KEPT]
+    others = (one for one in record.surpluses if one not in earlier)
+    return replace(record, surpluses=(*others, Surplus(group.name, desired, kept, now)))
 
 
 def _has_made_room(swap: Swap, group: Group) -> bool:
@@ -239,6 +267,8 @@ def _shrink(
     chosen = next((one.id for one in spare if not is_chosen or one.id == swap.replacement), None)
     if chosen is None:
         is_late = facts.now - swap.at >= _CHOSEN_WITHIN
+        if is_late and group.desired > swap.desired:
+            record = _with_surplus(group, _why_none_ends(worker, group, facts), record, facts.now)
         others = tuple(one for one in record.swaps if one != swap or not is_late)
         return replace(record, swaps=others), []
     if not is_chosen:
@@ -270,11 +300,26 @@ def _spare(successor: GroupInstance, group: Group, facts: ZoneFacts) -> Iterator
         return sizes[cluster.zone_of(one.id)], cluster.instances[one.id].launched_at, one.id
 
     for one in sorted(serving, key=rank, reverse=True):
-        both = (one.id, successor.id)
-        if one == successor or one.scale_in_protected or not all(map(facts.is_ready, both)):
-            continue
-        if not (facts.restrictions.on(group, *both) or cluster.workers.ending_blocker(*both)):
+        if one != successor and not _refusal(one, successor, group, facts):
             yield one
+
+
+def _refusal(
+    worker: GroupInstance, successor: GroupInstance, group: Group, facts: ZoneFacts
+) -> str | None:
+    """Return why the worker may not be terminated for the successor, None if it may."""
+    both = (worker.id, successor.id)
+    if worker.scale_in_protected:
+        return f"{worker.id} is protected from scale-in"
+    if unready := [one for one in both if not facts.is_ready(one)]:
+        return f"{unready[-1]} is not Ready"
+    blocker = facts.restrictions.on(group, *both) or facts.cluster.workers.ending_blocker(*both)
+    return blocker.reason if blocker else None
+
+
+def _why_none_ends(successor: GroupInstance, group: Group, facts: ZoneFacts) -> Iterator[str]:
+    others = (one for one in group.members if one.in_service and one != successor)
+    return filter(None, (_refusal(one, successor, group, facts) for one in others))
 
 
 def _stays_silent(machine: InstanceId, facts: ZoneFacts) -> bool:

@@ -71,7 +71,7 @@ def test_workers_return_without_any_end_if_their_replacements_never_came(sizes):
 @pytest.mark.parametrize(("workers", "returning"), [(3, 1), (6, 2)])
 def test_a_scale_out_loses_one_step_for_each_worker_that_returns(workers, returning, fault):
     cluster = ZonalCluster(workers)
-    world, failed = cluster.world, []
+    world, faults = cluster.world, [RetryableError("no answer")]
     world.sold_out = True
     cluster.darken(A)
     cluster.run_until(lambda: len(in_standby(cluster)) == returning)
@@ -79,14 +79,13 @@ def test_a_scale_out_loses_one_step_for_each_worker_that_returns(workers, return
     def interfere(when, call):
         if (when, call.method) == ("after", "exit_standby") and not in_standby(cluster):
             change_group(cluster, WORKERS, desired=20)
-        if (when, call.method) == (fault, "set_desired_capacity") and not failed:
-            failed.append(call)
-            raise RetryableError("no answer")
+        if (when, call.method) == (fault, "set_desired_capacity") and faults:
+            raise faults.pop()
 
     world.before, world.after = partial(interfere, "before"), partial(interfere, "after")
     zone_returns(cluster)
     assert (group(cluster).desired, cluster.done("replace")) == (20 - returning, [])
-    assert not world.zones.record.needs_pass
+    assert (world.zones.record.needs_pass, cluster.alerts) == (False, ["zone-impaired"])
 
 
 @pytest.mark.parametrize("max_size", [6, 100])
@@ -102,6 +101,8 @@ def test_no_replacement_ends_for_a_worker_that_takes_no_pods(max_size, change):
     assert len(cluster.done("replace")) == 1
     assert fit in cluster.serving()
     assert cluster.world.zones.record.swaps == ()
+    assert alerts_in_status(cluster) == (["zone-group-larger"] if max_size > 6 else [])
+    assert max_size == 6 or f"\n{unfit} " in cluster.text_of("zone-group-larger")
 
 
 def test_the_last_worker_of_a_zone_with_volumes_does_not_end_for_one_that_returns():
@@ -202,3 +203,61 @@ def test_a_capacity_of_zero_that_only_makes_room_does_not_cost_the_worker_in_sta
     zone_returns(cluster, 18)
     assert len(tried_at) > 2
     assert (cluster.serving(), group(cluster).desired) == ([worker], 1)
+
+
+def returned_beside_protected_workers(unprotected=0):
+    cluster, dark = replaced_elsewhere()
+    protect(cluster, [*dark, *cluster.serving()[unprotected:]])
+    zone_returns(cluster, 29)
+    return cluster
+
+
+@pytest.mark.parametrize("unprotected", [0, 1, 2])
+def test_an_alert_says_why_a_group_stays_larger(unprotected):
+    cluster = returned_beside_protected_workers(unprotected)
+    size = 8 - unprotected
+    assert len(cluster.serving()) == group(cluster).desired == size
+    expected = ["zone-group-larger"] if size > 6 else []
+    assert cluster.alerts[1:] == alerts_in_status(cluster) == expected
+    for said in (f"capacity of {size}. It had 6 before", "is protected from scale-in"):
+        assert size == 6 or said in cluster.text_of("zone-group-larger")
+
+
+@pytest.mark.parametrize("ending", ["a scale-in", "a higher minimum", "a day"])
+def test_the_alert_about_a_larger_group_clears_and_a_later_scale_out_does_not_revive_it(ending):
+    cluster = returned_beside_protected_workers()
+    if ending == "a scale-in":
+        scale_in(cluster, 6)
+    elif ending == "a higher minimum":
+        change_group(cluster, WORKERS, min_size=8)
+    come_back_after(cluster, (24 * 60 if ending == "a day" else 0) * MINUTE)
+    change_group(cluster, WORKERS, desired=9)
+    cluster.run(2 * MINUTE)
+    assert "zone-group-larger" not in alerts_in_status(cluster)
+    assert cluster.alerts.count("zone-group-larger") == 1
+
+
+def test_an_alert_says_that_a_group_stays_larger_if_a_worker_dies_right_after_its_return():
+    cluster, (worker,) = replaced_elsewhere(3)
+    cluster.outage.end()
+    cluster.run_until(lambda: cluster.done("exit standby"))
+    cluster.lose(worker)
+    cluster.run(5 * MINUTE)
+    assert len(cluster.serving()) == group(cluster).desired == 4
+    assert f"{worker} has left the group" in cluster.text_of("zone-group-larger")
+
+
+def test_an_alert_says_that_a_group_stays_larger_if_its_capacity_cannot_be_lowered():
+    cluster = ZonalCluster(3)
+    cluster.world.sold_out = True
+    cluster.darken(A)
+    cluster.run_until(lambda: in_standby(cluster))
+
+    def throttle(call):
+        if call.method == "set_desired_capacity":
+            raise RetryableError("Throttling")
+
+    cluster.world.before = throttle
+    zone_returns(cluster)
+    assert group(cluster).desired == 4
+    assert "lowering the capacity" in cluster.text_of("zone-group-larger")

@@ -74,6 +74,7 @@ PAST_EVENTS = {
     "snapshot-overdue",
     "upgrade-unfinished",
     "zone-call-failed",
+    "zone-group-larger",
     "zone-impaired",
     "zone-majority",
     "zone-return-stalled",
