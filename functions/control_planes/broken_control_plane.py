@@ -1,14 +1,17 @@
 """Announce the replacement of a broken control plane, and plan it when its time has come.
 
-The wait begins with the alert. So the table's record of that alert is the only state.
+The wait begins with the table's record of the alert. A problem that forbids the replacement deletes
+that record. A second record then says that the operator knows, so the next wait needs no alert.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from functools import partial
 
 from functions.control_planes import broken_rules as broken
+from functions.domain.alert_texts import DAY
 from functions.domain.alerts import MUST_LAST, Finding
 from functions.domain.control_plane import ControlPlaneState
 from functions.domain.facts import Unknown, read_or_unknown
@@ -45,6 +48,7 @@ class BrokenMachine:
     group: Group
     is_announced: bool
     due_at: datetime
+    wait: timedelta
     earlier: InstanceId | None
 
     def is_due(self, now: datetime) -> bool:
@@ -55,7 +59,7 @@ class BrokenMachine:
         if self.earlier:
             message = broken.second_failure(self.instance, self.group.name, self.earlier)
         else:
-            message = broken.announcement(self.instance, self.group.name, self.due_at)
+            message = broken.announcement(self.instance, self.group.name, self.due_at, self.wait)
         return Finding(message, (self.instance,), MUST_LAST)
 
 
@@ -80,7 +84,7 @@ def read_broken(
             return None
         due_at = max(due_at, state.at + _CHECK_EVERY)
     earlier = broken.replaced_within_a_day(cluster.repair_records.values(), machine, state.at)
-    return BrokenMachine(machine, group, isinstance(sent_at, datetime), due_at, earlier)
+    return BrokenMachine(machine, group, isinstance(sent_at, datetime), due_at, wait, earlier)
 
 
 def _may_replace(machine: InstanceId, repair: RepairPolicy, ports: Ports) -> bool | Unknown:
@@ -105,11 +109,15 @@ def announce(
         return PassResult(())
     now = state.at
     for instance, member in state.member_by_instance.items():
-        if member.responds or machine is None:
-            _withdraw(instance, ports, now)
+        # If the table fails, the next pass tries again.
+        if member.responds:
+            read_or_unknown(partial(_withdraw, instance, ports, now))
+        elif machine is None:
+            read_or_unknown(partial(_interrupt, instance, ports, now))
     if machine is None:
         return PassResult(())
-    notify_of(ports, machine.finding, now=now)
+    if machine.earlier or read_or_unknown(partial(_resume, machine.instance, ports, now)) is False:
+        notify_of(ports, machine.finding, now=now)
     after = _CHECK_EVERY if machine.is_announced or machine.earlier else MUST_LAST
     if now < machine.due_at:
         after = min(after, max(SOON, machine.due_at - now))
@@ -117,10 +125,26 @@ def announce(
 
 
 def _withdraw(machine: InstanceId, ports: Ports, now: datetime) -> None:
-    """If the table fails, the next pass tries again."""
-    key = broken.announcement_key(machine)
-    if read_or_unknown(lambda: ports.store.flag_set_at(key, now=now)):
-        read_or_unknown(lambda: ports.store.clear_flag(key))
+    for key in (broken.announcement_key(machine), broken.interruption_key(machine)):
+        if ports.store.flag_set_at(key, now=now):
+            ports.store.clear_flag(key)
+
+
+def _interrupt(machine: InstanceId, ports: Ports, now: datetime) -> None:
+    """End the wait, and remember its alert until that may be repeated."""
+    store, key = ports.store, broken.announcement_key(machine)
+    if sent_at := store.flag_set_at(key, now=now):
+        store.clear_flag(key)
+        store.acquire_once(broken.interruption_key(machine), now=sent_at, within=DAY)
+
+
+def _resume(machine: InstanceId, ports: Ports, now: datetime) -> bool:
+    """Begin an interrupted wait again, when a new alert would. Return whether there is one."""
+    store = ports.store
+    if not store.flag_set_at(broken.interruption_key(machine), now=now):
+        return False
+    store.acquire_once(broken.announcement_key(machine), now=now + MUST_LAST, within=DAY)
+    return True
 
 
 def plan_replacement(

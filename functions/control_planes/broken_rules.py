@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 
 from functions.domain.alerts import AlertAttributes, AlertKind, AlertMessage
 from functions.domain.control_plane import ControlPlaneState
+from functions.domain.durations import duration_text
 from functions.domain.etcd import Etcd
 from functions.domain.printable import command_line
 from functions.domain.repair_policy import RepairAction, RepairRecord
@@ -57,14 +58,23 @@ def announcement_key(machine: InstanceId) -> str:
     return f"control-plane-broken#{machine}"
 
 
-def announcement(machine: InstanceId, group: str, due_at: datetime) -> AlertMessage:
+def interruption_key(machine: InstanceId) -> str:
+    return f"control-plane-broken-interrupted#{machine}"
+
+
+def announcement(
+    machine: InstanceId, group: str, due_at: datetime, wait: timedelta
+) -> AlertMessage:
     pause = command_line("regrow", "pause", machine, "--for", "1d", "--reason", "repair")
     text = (
         f"The etcd member of {machine} does not answer, although its instance runs. All other "
         f"members are healthy. If it still does not answer at {due_at:%H:%M:%SZ}, Regrow replaces "
-        f"the machine.\nTo keep the machine, run: {pause}"
+        "the machine, unless another problem forbids that, such as a second silent member, or a "
+        "failed status check for which the group replaces no machine. When that problem ends, "
+        f"Regrow waits {duration_text(wait)} again, without another alert.\n"
+        f"To keep the machine, run: {pause}"
     )
-    subject = f"Regrow will replace the control plane {machine}"
+    subject = f"Regrow plans to replace the control plane {machine}"
     about = AlertAttributes(AlertKind.WARNING, machine, group)
     return AlertMessage(announcement_key(machine), subject, text, _DAY, about)
 

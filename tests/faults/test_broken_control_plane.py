@@ -141,8 +141,8 @@ def test_the_machine_stays_while_something_else_is_wrong(trouble: Callable[[Worl
     assert bool(announcements(world)) is (trouble is snapshots_fail)
 
 
-def in_a_group_that_replaces_no_impaired_machine(is_throttled):
-    world = with_dead_member()
+def in_a_group_that_replaces_no_impaired_machine(is_throttled, size=3):
+    world = with_dead_member(size)
     group = world.groups[CONTROL_PLANES]
     world.groups[CONTROL_PLANES] = replace(group, tags={REPAIR_IMPAIRED_TAG: "reboot=300"})
     world.silent[SECOND] = world.now - MINUTE
@@ -162,6 +162,50 @@ def test_failed_checks_keep_the_machine_if_the_steps_for_them_do_not_replace_it(
     world.impaired[SECOND] = world.now - MINUTE
     run(world, 25)
     assert (replaced(world), announcements(world)) == ([], [])
+
+
+def checks_fail(world, *, fails):
+    if fails:
+        world.impaired[SECOND] = world.now
+    else:
+        del world.impaired[SECOND]
+
+
+def second_member_fails(world, *, fails):
+    change_member(world, THIRD, responds=not fails)
+
+
+def alarm_is_raised(world, *, fails):
+    change_member(world, FIRST, alarms=("NOSPACE",) if fails else ())
+
+
+@pytest.mark.parametrize("trouble", [checks_fail, second_member_fails, alarm_is_raised])
+def test_trouble_that_comes_and_goes_restarts_the_wait_without_another_alert(trouble):
+    world = in_a_group_that_replaces_no_impaired_machine(lambda: False, size=5)
+    for _ in range(3):
+        run(world, 4)
+        trouble(world, fails=True)
+        run(world, 3)
+        trouble(world, fails=False)
+    run(world, 15)
+    (text,) = announcements(world)
+    assert "Regrow waits 15 min again, without another alert" in text
+    assert (replaced(world), "control-plane-broken" in in_status(world)) == ([], True)
+    run(world, 7)
+    assert (replaced(world), len(announcements(world))) == ([SECOND], 1)
+
+
+def test_a_member_that_answers_after_an_interrupted_wait_gets_a_new_alert():
+    world = in_a_group_that_replaces_no_impaired_machine(lambda: False)
+    run(world, 4)
+    checks_fail(world, fails=True)
+    run(world, 3)
+    change_member(world, SECOND, responds=True)
+    checks_fail(world, fails=False)
+    run(world, 3)
+    change_member(world, SECOND, responds=False)
+    run(world, 4)
+    assert len(announcements(world)) == 2
 
 
 @pytest.mark.parametrize("ebs_fails", [False, True])
