@@ -17,7 +17,7 @@ from tests.model.worlds import interrupt, let_go, schedule
 EVERY_TAINT = Toleration("")
 
 
-def keep_on_node(world, toleration=EVERY_TAINT):
+def keep_on_node(world, toleration=EVERY_TAINT, **fields):
     """Run a pod there, and create it again after each eviction. Its times have whole seconds."""
 
     def controller(_):
@@ -27,7 +27,7 @@ def keep_on_node(world, toleration=EVERY_TAINT):
         if is_missing and ONE in world.nodes and ("complete hook", ONE) not in world.effects:
             name = f"operator-{len(world.effects)}"
             pod = Pod("ops", name, name, False, owner="operator", tolerations=(toleration,))
-            world.pods[replace(pod, created_at=world.now.replace(microsecond=0))] = ONE
+            world.pods[replace(pod, created_at=world.now.replace(microsecond=0), **fields)] = ONE
 
     world.now = NOW - timedelta(hours=1)
     controller(None)
@@ -52,6 +52,17 @@ def test_a_returning_pod_is_evicted_once_and_causes_no_alert(leaves, toleration)
     assert evictions(world) == 1
     assert alert_about_pods(world) is None
     assert leaves in (interrupt, maintain) or at["complete hook"] <= 10
+
+
+@pytest.mark.parametrize("leaves", [let_go, interrupt, renew, maintain])
+@pytest.mark.parametrize("is_daemonset", [True, False])
+def test_a_returning_pod_that_fails_at_once_is_evicted_once(leaves, is_daemonset):
+    world = with_pod()
+    world.budgeted.add("web")
+    keep_on_node(world, finished=True, is_daemonset=is_daemonset)
+    leaves(world, ONE)
+    seconds(world, 3)
+    assert evictions(world) == 1
 
 
 def test_a_returning_pod_does_not_hold_a_reboot():

@@ -109,12 +109,14 @@ def plan_eviction(
     for pod in pods:
         if reason := _skip_reason(pod, policy):
             kept.append((pod, reason))
+        elif _has_returned(pod, since):
+            kept.append((pod, RETURNED))
+        elif pod.finished and _ignores_cordon(pod, since):
+            kept.append((pod, RECREATED))
         elif pod.finished:
             # If the deletion of a finished pod waits for a finalizer, there is nothing left to do.
             if not pod.is_terminating:
                 finished.append(pod)
-        elif _has_returned(pod, since):
-            kept.append((pod, RETURNED))
         elif reason := _give_up_reason(pod, policy, at=at, since=since):
             kept.append((pod, reason))
             abandoned.append(pod)
@@ -187,7 +189,8 @@ def _has_returned(pod: Pod, since: datetime | None) -> bool:
     if since is None or pod.created_at is None or pod.owner is None:
         return False
     is_new = pod.created_at >= since.replace(microsecond=0)
-    return is_new and any(toleration.may_match(_CORDON) for toleration in pod.tolerations)
+    tolerates = pod.is_daemonset or any(one.may_match(_CORDON) for one in pod.tolerations)
+    return is_new and tolerates
 
 
 def _give_up_reason(
@@ -205,10 +208,13 @@ def _give_up_reason(
         if at - deadline <= policy.stuck_pod_timeout:
             return None
         return f"its grace period ended at {deadline:%H:%M:%SZ}, but it is still there"
+    return RECREATED if _ignores_cordon(pod, since) else None
+
+
+def _ignores_cordon(pod: Pod, since: datetime | None) -> bool:
     if since is None or pod.created_at is None:
-        return None
-    ignores_cordon = pod.created_at > since + CORDON_HOLDS_AFTER
-    return RECREATED if ignores_cordon else None
+        return False
+    return pod.created_at > since + CORDON_HOLDS_AFTER
 
 
 def _is_out_of_time(

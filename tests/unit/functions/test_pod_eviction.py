@@ -25,6 +25,7 @@ from functions.reconcile.plans.pod_eviction import (
     MIRROR,
     NOT_SELECTED,
     RECREATED,
+    RETURNED,
     UNMANAGED,
     EvictionPlan,
     plan_eviction,
@@ -187,6 +188,15 @@ OWN_ROWS = {
     ),
     "one that came long after the cordon": Row(
         pod(created_at=NOW - timedelta(minutes=7, seconds=59)), KUBECTL, Fate.RELEASED, RECREATED
+    ),
+    "one that came just after the cordon and has finished": Row(
+        pod(created_at=NOW - timedelta(minutes=8), finished=True), KUBECTL, Fate.REMOVED
+    ),
+    "a DaemonSet's that came just after the cordon and has finished": Row(
+        daemon(created_at=NOW - timedelta(minutes=9), finished=True), KUBECTL, Fate.LEFT, RETURNED
+    ),
+    "one that came long after the cordon and has finished": Row(
+        pod(created_at=NOW - timedelta(minutes=7), finished=True), KUBECTL, Fate.LEFT, RECREATED
     ),
     "one that came long after the cordon and goes again": Row(
         ending(30, created_at=NOW - timedelta(minutes=1)), KUBECTL, Fate.ENDS
