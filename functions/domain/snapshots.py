@@ -25,6 +25,12 @@ _DAMAGE = re.compile(
 )
 TOO_LARGE = "its data needs more than etcd's quota, so a new machine could write nothing"
 _NO_ROOM = re.compile("No space left|out of memory|cannot allocate memory", re.IGNORECASE)
+# Older images call a snapshot damaged after these errors too. zstd's "Read error (39)" is a file
+# that ends too early.
+_DISK_ERROR = re.compile(
+    r"input/output error|read-only file system|structure needs cleaning|\d : Read error",
+    re.IGNORECASE,
+)
 # This is more than a restore looks at, so that none is offered twice.
 _MOST_FAILURES = 60
 
@@ -64,8 +70,13 @@ def with_passed_over(earlier: Iterable[PassedOver], new: PassedOver) -> tuple[Pa
 
 
 def blames_snapshot(error: str) -> bool:
-    """Return whether another machine would fail on the snapshot too. A full disk is no reason."""
-    return bool(_DAMAGE.search(error)) and not _NO_ROOM.search(error)
+    """Return whether another machine would fail on the snapshot too."""
+    return bool(_DAMAGE.search(error)) and not (_NO_ROOM.search(error) or blames_disk(error))
+
+
+def blames_disk(error: str) -> bool:
+    """Return whether the machine could not read or write its own disk."""
+    return bool(_DISK_ERROR.search(error))
 
 
 @dataclass(frozen=True)

@@ -17,10 +17,12 @@ from tests.faults.driving import at
 from tests.faults.operating import command
 from tests.faults.renewals import IMAGE, OLD
 from tests.faults.restores import (
+    ASK,
     FIRST,
     HOUR,
     MINUTE,
     SNAPSHOT,
+    Cluster,
     running,
     skip,
 )
@@ -173,6 +175,34 @@ def test_a_damaged_snapshot_gets_one_alert_and_no_restore_takes_it():
     assert verdict.report.result is Result.PASSED
     assert verdict.snapshot.key != damaged
     assert cluster.lacks() is None
+
+
+def test_a_machine_with_an_io_error_leaves_the_rehearsal_to_another():
+    cluster = running()
+    disks = cluster.world.disks
+    faulty = disks.rehearsals.last.machine
+    disks.with_io_errors.add(faulty)
+    last = rehearse(cluster).last
+    assert (last.machine, last.report.result) == (faulty, Result.POSTPONED)
+    stored = rehearse(cluster)
+    assert (stored.last.report.result, stored.passed_over) == (Result.PASSED, ())
+    assert cluster.alerts == []
+
+
+def test_an_io_error_in_a_real_restore_blames_the_machine_and_keeps_the_snapshot():
+    cluster = Cluster.of(1, ASK)
+    world = cluster.world
+    cluster.lose(FIRST)
+    cluster.run(5 * MINUTE)
+    remedy = cluster.ask()
+    (faulty,) = remedy.machines
+    world.disks.with_io_errors.add(faulty)
+    cluster.run(3 * MINUTE)
+    assert f"The disk of {faulty} has failed" in cluster.text_of("restore-failed")
+    cluster.lose(faulty)
+    cluster.run(5 * MINUTE)
+    assert cluster.ask().snapshot == remedy.snapshot
+    cluster.run_until(lambda: cluster.lacks() is None)
 
 
 def test_two_damaged_snapshots_in_a_row_speak_against_all_but_the_proven_ones():

@@ -143,6 +143,8 @@ class Disks:
     rehearsal_requested_at: datetime | None = None
     rehearsing: dict[InstanceId, tuple[int, datetime, dict[str, Any]]] = field(default_factory=dict)
     without_room: set[InstanceId] = field(default_factory=set)
+    # These machines call every snapshot damaged, as released images do after an I/O error.
+    with_io_errors: set[InstanceId] = field(default_factory=set)
     # The Nodes that a snapshot lacks. A kubelet registers only when it starts.
     unregistered: dict[str, Node] = field(default_factory=dict)
     # The machines whose bootstrap token is in etcd, and the one whose kubeadm-certs is.
@@ -331,6 +333,8 @@ class Disks:
             return "AccessDenied"
         if authorities and self.key_state != "Enabled":
             return "GetParameter was refused: InvalidKeyId"
+        if one in self.with_io_errors:
+            return "etcd.db is damaged: Error: read etcd.db: input/output error"
         if saved.is_damaged:
             return "etcd.db is damaged: Error: expected sha256"
         if saved.is_foreign:

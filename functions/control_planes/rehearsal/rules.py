@@ -15,7 +15,7 @@ from functions.domain.outdated import Launches
 from functions.domain.rehearsal import Rehearsal, RehearsalReport, Rehearsals, Result
 from functions.domain.resources import Instance, InstanceId, Role
 from functions.domain.restrictions import Restrictions
-from functions.domain.snapshots import PassedOver, blames_snapshot, with_passed_over
+from functions.domain.snapshots import PassedOver, blames_disk, blames_snapshot, with_passed_over
 from functions.domain.upkeep import Upkeep
 from functions.settings import Settings
 
@@ -107,10 +107,12 @@ def next_rehearsal(
 
 
 def with_answer(running: Rehearsal, answer: RehearsalReport | Unknown, now: datetime) -> Rehearsal:
-    """A machine that does not answer says nothing about the backup."""
+    """A machine that does not answer, or whose disk fails, says nothing about the backup."""
     if isinstance(answer, Unknown):
         is_silent = now - running.at >= _ANSWERS_WITHIN
         return postponed(running, answer.reason, now) if is_silent else running
+    if answer.result is Result.FAILED and blames_disk(answer.error):
+        return postponed(running, answer.error, now)
     if answer.result is Result.RUNNING and now - running.began_at >= ENDS_WITHIN:
         return postponed(running, "it has not ended in time", now)
     return replace(running, at=now, report=answer)

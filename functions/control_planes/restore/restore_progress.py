@@ -43,7 +43,13 @@ from functions.domain.restore import (
     Source,
     Stage,
 )
-from functions.domain.snapshots import TOO_LARGE, PassedOver, blames_snapshot, with_passed_over
+from functions.domain.snapshots import (
+    TOO_LARGE,
+    PassedOver,
+    blames_disk,
+    blames_snapshot,
+    with_passed_over,
+)
 
 _MAX_FAILURES = 2
 _FROZEN_WITHIN = timedelta(minutes=5)
@@ -140,9 +146,16 @@ def _left(restore: Restore, chosen: InstanceId, reason: str, now: datetime) -> R
 
 def after_failure(restore: Restore, error: str, now: datetime) -> Restore:
     """Go back, and do not offer the snapshot again if it is to blame."""
-    snapshot = restore.source.snapshot if restore.source else None
-    if snapshot and blames_snapshot(error):
-        restore = _passing_over(restore, PassedOver.failed(snapshot, error))
+    source = restore.source
+    if source and source.snapshot and blames_snapshot(error):
+        restore = _passing_over(restore, PassedOver.failed(source.snapshot, error))
+    elif source and source.snapshot and blames_disk(error):
+        step = "Terminate that machine" if source.is_new_machine else "Repair that disk"
+        note = (
+            f"The disk of {source.machine} has failed, so Regrow still offers the snapshot. "
+            f"{step} before you restore again."
+        )
+        restore = replace(restore, notes=(*restore.notes, note))
     return _going_back(restore, f"etcd could not be restored: {error}", now)
 
 

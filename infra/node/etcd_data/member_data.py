@@ -14,7 +14,7 @@ from ..base.failures import NodeError, ProgramError
 from ..base.machine import move, remove_folder, run
 from .backups import etcdutl_version, minor
 from .etcd_members import require_space
-from .snapshots import DatabaseStatus, status_of
+from .snapshots import DatabaseStatus, raise_if_disk_failed, status_of
 
 ETCDUTL_S = 900.0
 BUMP = 1_000_000_000
@@ -99,6 +99,7 @@ class EtcdData:
         try:
             run(command, timeout_s=ETCDUTL_S)
         except ProgramError as problem:
+            raise_if_disk_failed(problem, source)
             if "sha256" in problem.cause or "hash" in problem.cause:
                 raise NodeError(f"{source.name} is damaged: {problem.cause[:40]}") from problem
             raise

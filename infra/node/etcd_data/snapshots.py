@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from ..base.aws import Api
-from ..base.failures import NodeError, ProgramError
+from ..base.failures import NodeError, ProgramError, UnfinishedError
 from ..base.machine import STATE_FOLDER, Machine, run
 from .backups import Authorities, Description, kubernetes_version
 from .etcd_members import Etcd, require_space
@@ -31,6 +31,11 @@ ZSTD_S = 300.0
 _FLUSH_EVERY_S = 0.05
 LARGEST_BYTES = 5 * 1024**3
 """One PutObject accepts at most this size (Amazon S3 user guide, "Uploading objects")."""
+# zstd's "Read error (39)" is no disk error, but a file that ends too early.
+_DISK_ERROR = re.compile(
+    r"input/output error|read-only file system|structure needs cleaning|\d : Read error",
+    re.IGNORECASE,
+)
 
 
 @dataclass(frozen=True)
@@ -140,8 +145,16 @@ def unpacked(file: Path) -> Path:
             require_space(plain.name, int(size), file.parent)
         run(["zstd", "--decompress", "--quiet", "--force", "--rm", str(file)], timeout_s=ZSTD_S)
     except ProgramError as problem:
+        raise_if_disk_failed(problem, file)
         raise NodeError(f"{file.name} is damaged: {problem.cause}") from problem
     return plain
+
+
+def raise_if_disk_failed(problem: ProgramError, file: Path) -> None:
+    """Raise UnfinishedError after a disk error, because that says nothing about the snapshot."""
+    if found := _DISK_ERROR.search(problem.output):
+        before = problem.output[: found.end()].splitlines()[-1]
+        raise UnfinishedError(f"the disk has failed at {file.name}: {before[-200:]}") from problem
 
 
 @dataclass(frozen=True)

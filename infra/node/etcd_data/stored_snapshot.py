@@ -13,7 +13,7 @@ from ..base.retrying import retry_until
 from .backups import Authorities, Description, shares_certificate
 from .etcd_members import Etcd, require_space
 from .member_data import ETCDUTL_S
-from .snapshots import DatabaseStatus, status_of, unpacked
+from .snapshots import DatabaseStatus, raise_if_disk_failed, status_of, unpacked
 
 ROOT_CA = "/registry/configmaps/kube-system/kube-root-ca.crt"
 ENCRYPTED = b"k8s:enc:"
@@ -33,6 +33,7 @@ class StoredSnapshot:
         try:
             return file, status_of(file, timeout_s=ETCDUTL_S)
         except ProgramError as problem:
+            raise_if_disk_failed(problem, file)
             raise NodeError(f"{file.name} is damaged: {problem.cause}") from problem
 
     def description(self) -> Description:
