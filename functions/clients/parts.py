@@ -16,7 +16,6 @@ _MISSING = frozenset(
     {
         "AWS.SimpleQueueService.NonExistentQueue",
         "NoSuchBucket",
-        "NoSuchTagSet",
         "NotFound",
         "NotFoundException",
         "QueueDoesNotExist",

@@ -14,6 +14,7 @@ from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 
+from functions.clients.aws import error_code
 from functions.clients.parts import means_missing
 from functions.domain.printable import command_line
 from regrow.aws.stack_values import NAMED_BY, StackValues
@@ -50,6 +51,17 @@ def _read(call: Callable[[], Any]) -> Any:
         return False if means_missing(error) else None
 
 
+def _lacks(read: Callable[..., object], bucket: str, code: str) -> bool:
+    """Return whether S3 answers with this code, which says that the bucket lacks a setting."""
+    try:
+        read(Bucket=bucket)
+    except ClientError as error:
+        if error_code(error) != code:
+            raise
+        return True
+    return False
+
+
 @dataclass(frozen=True)
 class _Part:
     stack: StackValues
@@ -66,7 +78,6 @@ class _Part:
         word, arn = self.kind.rpartition(":")[2].lower(), stack.arn_of(self.logical)
         url = f"{client.meta.endpoint_url}/{stack.account}/{name}"
         look, create, lost = {
-            # Tags come last, so a bucket without them is unfinished.
             "bucket": (lambda: client.get_bucket_tagging(Bucket=name), self._bucket, "objects"),
             "table": (lambda: client.describe_table(TableName=name), self._table, "items"),
             "queue": (lambda: client.get_queue_attributes(QueueUrl=url), self._queue, "messages"),
@@ -82,6 +93,15 @@ class _Part:
         elif found and word == "rule" and found["State"] == "DISABLED":
             enable = partial(self._make, subject, lambda _: client.enable_rule(Name=name))
             yield Change(Action.UPDATE, subject, enable, ["state: DISABLED -> ENABLED"])
+        elif word == "bucket" and not found and _read(self._is_unfinished_bucket):
+            finish = partial(self._make, subject, self._finish_bucket)
+            yield Change(Action.UPDATE, subject, finish, ["it has neither its policy nor its tags"])
+
+    def _is_unfinished_bucket(self) -> bool:
+        """Return whether the bucket lacks both settings that its creation puts last."""
+        s3, name = self.client, self.name
+        has_no_tags = _lacks(s3.get_bucket_tagging, name, "NoSuchTagSet")
+        return has_no_tags and _lacks(s3.get_bucket_policy, name, "NoSuchBucketPolicy")
 
     def _make(self, subject: str, make: Callable[[dict[str, Any]], object], _: Say) -> None:
         try:
@@ -91,7 +111,9 @@ class _Part:
             step = "Correct that, and run this command again"
             if code == "BucketAlreadyExists":
                 step = "Another account has taken its name, so ask AWS Support to free it"
-            elif not subject.startswith("bucket") and not any(self.changes()):
+            elif subject.startswith("bucket"):
+                step += ". It also needs s3:GetBucketPolicy and s3:GetLifecycleConfiguration then"
+            elif not any(self.changes()):
                 step = "It is incomplete now. Delete it, correct that, and run this command again"
             raise DeploymentError(
                 f"{subject} is missing or disabled, and its repair has failed: {error}. {step}"
@@ -124,7 +146,18 @@ class _Part:
         except ClientError as error:
             if error.response["Error"]["Code"] != "BucketAlreadyOwnedByYou":
                 raise
-        own = {"Bucket": self.name, "ExpectedBucketOwner": self.stack.account}
+        self._configure_bucket(properties)
+        self._put_policy_and_tags(properties)
+
+    def _finish_bucket(self, properties: dict[str, Any]) -> None:
+        """Add what is missing. With lifecycle rules, the bucket has all earlier settings too."""
+        read = self.client.get_bucket_lifecycle_configuration
+        if _lacks(read, self.name, "NoSuchLifecycleConfiguration"):
+            self._configure_bucket(properties)
+        self._put_policy_and_tags(properties)
+
+    def _configure_bucket(self, properties: dict[str, Any]) -> None:
+        s3, own = self.client, {"Bucket": self.name, "ExpectedBucketOwner": self.stack.account}
         block = properties["PublicAccessBlockConfiguration"]
         s3.put_public_access_block(**own, PublicAccessBlockConfiguration=block)
         if versioning := properties.get("VersioningConfiguration"):
@@ -138,6 +171,9 @@ class _Part:
         if lifecycle := properties.get("LifecycleConfiguration"):
             rules = list(map(_lifecycle_rule, lifecycle["Rules"]))
             s3.put_bucket_lifecycle_configuration(**own, LifecycleConfiguration={"Rules": rules})
+
+    def _put_policy_and_tags(self, properties: dict[str, Any]) -> None:
+        s3, own = self.client, {"Bucket": self.name, "ExpectedBucketOwner": self.stack.account}
         for policy in self._attached("AWS::S3::BucketPolicy", "Bucket"):
             s3.put_bucket_policy(**own, Policy=json.dumps(policy["PolicyDocument"]))
         s3.put_bucket_tagging(**own, Tagging={"TagSet": self._tags(properties)["Tags"]})

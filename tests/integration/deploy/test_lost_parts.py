@@ -12,9 +12,10 @@ from botocore.exceptions import ClientError
 
 from functions.clients.parts import ISSUER_FILES, PartsClient
 from regrow.aws import image_features
-from regrow.aws.stack import describe, ensure_stack, tag_list
+from regrow.aws.stack import describe, ensure_stack, lost_parts, tag_list
 from regrow.aws.stack_changes import stack_changes
-from regrow.aws.template_files import REMEDIATOR
+from regrow.aws.template_files import REMEDIATOR, SNAPSHOTS
+from regrow.basics.changes import Action
 from regrow.basics.errors import DeploymentError
 from regrow.cluster.create.checking import check
 from regrow.cluster.create.creating import make_stacks
@@ -115,6 +116,30 @@ def test_a_denied_read_changes_nothing_and_a_denied_creation_names_the_part(worl
         ensure(site, denying("UpdateTimeToLive"))
 
 
+@pytest.mark.parametrize("loses_policy", [False, True])
+def test_a_bucket_without_tags_keeps_the_settings_of_the_operator(world, loses_policy):
+    s3, formation = world.site.client("s3"), world.site.client("cloudformation")
+    name, text, given = "regrow-lost-snapshots", SNAPSHOTS.read_text(), {"ClusterName": "lost"}
+    ensure_stack(formation, name, text, given, print, session=world.site.session)
+    year = {"ID": "year", "Status": "Enabled", "Filter": {}, "Expiration": {"Days": 365}}
+    s3.put_bucket_lifecycle_configuration(Bucket=BUCKET, LifecycleConfiguration={"Rules": [year]})
+    policy = s3.get_bucket_policy(Bucket=BUCKET)["Policy"]
+    s3.delete_bucket_tagging(Bucket=BUCKET)
+    if loses_policy:
+        s3.delete_bucket_policy(Bucket=BUCKET)
+
+    def changes(session):
+        return lost_parts(formation, describe(formation, name), text, session)
+
+    assert changes(denying("GetBucketPolicy")) == []
+    found = changes(world.site.session)
+    assert [one.action for one in found] == [Action.UPDATE] * loses_policy
+    ensure_stack(formation, name, text, given, print, session=world.site.session)
+    (rule,) = s3.get_bucket_lifecycle_configuration(Bucket=BUCKET)["Rules"]
+    assert rule["Expiration"] == {"Days": 365}
+    assert json.loads(s3.get_bucket_policy(Bucket=BUCKET)["Policy"]) == json.loads(policy)
+
+
 def test_diff_names_lost_buckets_and_create_makes_them_again(world: World) -> None:
     site, s3 = world.site, world.site.client("s3")
     file = {"name": "lost", "image": site.image(), "workers": {"worker": {}}, "pod_identity": "on"}
@@ -154,8 +179,9 @@ def test_diff_names_lost_buckets_and_create_makes_them_again(world: World) -> No
         s3.delete_bucket(Bucket=bucket)
         assert f"create bucket {bucket}" in diff()
 
-    with pytest.raises(DeploymentError, match=f"bucket {BUCKET} .*PutBucketPolicy"):
-        make_stacks(spec, denying("PutBucketPolicy"), print)
+    for call in ("PutBucketVersioning", "PutBucketPolicy"):
+        with pytest.raises(DeploymentError, match=f"bucket {BUCKET} .*{call}"):
+            make_stacks(spec, denying(call), print)
     make_stacks(spec, site.session, print)
     issuer.publish("lost", url, PUBLIC, site.session)
     assert (settings(), diff()) == (before, "")
