@@ -20,6 +20,8 @@ LASTING_PREFIX = "etcd/lasting/"
 REGULAR_USED_FOR = timedelta(days=30, hours=-6)
 # A regular snapshot may come right before a change of etcd's members, which must not wait.
 _FOLLOWS_AFTER = timedelta(minutes=2)
+# Regrow's restores and those of the runbook raise the revision by at least this much.
+_RESTORED_REVISION = 1_000_000_000
 
 
 def lasting_due(
@@ -57,10 +59,25 @@ def why_worse(
     *,
     saves_authorities: bool,
 ) -> str | None:
-    """Return why `new`, stored under `key`, must not take the place of the lasting snapshot."""
-    if lasting is None or lasting.key.rpartition("/")[0] != key.rpartition("/")[0]:
+    """Return why `new`, stored under `key`, must not take the place of the lasting snapshot.
+
+    etcd gets another cluster id from a restore, but also if it starts empty. Only a restore raises
+    the revision. A new folder for the same id means that the operator has accepted older data.
+    """
+    if lasting is None:
         return None
-    if new.revision < lasting.revision:
+    folder, old_folder = key.rpartition("/")[0], lasting.key.rpartition("/")[0]
+    if folder.rpartition("-")[2] != old_folder.rpartition("-")[2]:
+        lacks_configuration = lasting.versions is not None and new.versions is None
+        has_less = new.revision < lasting.revision or lacks_configuration
+        if has_less and new.revision < _RESTORED_REVISION:
+            return (
+                f"etcd has another cluster id, and may have started empty: {new.key} has a lower "
+                f"revision than {lasting.key}, or lacks kubeadm's configuration"
+            )
+    elif folder != old_folder:
+        return None
+    elif new.revision < lasting.revision:
         return f"{new.key} has revision {new.revision}, but {lasting.key} has {lasting.revision}"
     if saves_authorities and lasting.authorities_saved and not new.authorities_saved:
         return f"a new machine could restore {lasting.key}, but not {new.key}"

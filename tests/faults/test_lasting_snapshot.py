@@ -10,9 +10,11 @@ from functions.domain.lasting_snapshots import LASTING_PREFIX, REGULAR_USED_FOR
 from functions.errors import RetryableError
 from functions.reconcile.plan import TakeSnapshot
 from functions.reconcile.steps.etcd import take_snapshot
+from infra.node.etcd_data.member_data import BUMP
 from regrow.aws.template_files import SNAPSHOTS, with_long_names
 from tests.faults.operating import come_back_after
 from tests.faults.restores import ASK, FIRST, MINUTE, SECOND, THIRD, Cluster
+from tests.model.disks import Data
 from tests.model.fakes import outside_of
 from tests.model.world import Crash
 
@@ -143,6 +145,51 @@ def test_a_worse_snapshot_does_not_replace_the_lasting_one(flaw):
     take(world)
     assert lasting_data(world) == before
     assert flaw in cluster.text_of("snapshot-failed")
+
+
+def with_another_etcd(cluster, revision, *, has_configuration):
+    """Let the only member serve other data, and try a regular and a lasting snapshot."""
+    world = cluster.world
+    world.now += MINUTE
+    world.disks.cluster = "e0"
+    world.disks.of[FIRST].data = Data("e0", revision, world.now)
+    world.disks.of[FIRST].is_old = not has_configuration
+    for lasting_of in ("", "e0"):
+        step = TakeSnapshot(FIRST, "a test", True, lasting_of=lasting_of)
+        take_snapshot(step, outside_of(world), cluster.drive.settings, at=world.now)
+
+
+@pytest.mark.parametrize("settings", [ASK, replace(ASK, authorities_key="")], ids=["CAs", "no CAs"])
+@pytest.mark.parametrize(
+    ("revision", "has_configuration", "is_good"),
+    [(200, False, False), (200, True, False), (10**6, False, False), (10**6, True, True)],
+)
+def test_an_etcd_that_has_started_empty_with_another_id_replaces_no_lasting_snapshot(
+    settings, revision, has_configuration, is_good
+):
+    cluster = Cluster.of(1, settings)
+    cluster.run(2 * MINUTE)
+    before = lasting_data(cluster.world)
+    with_another_etcd(cluster, revision, has_configuration=has_configuration)
+    assert (lasting_data(cluster.world) != before) is is_good
+    assert is_good or "another cluster id" in cluster.text_of("snapshot-failed")
+
+
+def test_a_restore_by_hand_replaces_the_lasting_snapshot_even_with_a_lower_revision():
+    cluster = saved_cluster()
+    world = cluster.world
+    world.lasting_snapshot = replace(world.lasting_snapshot, revision=3 * BUMP)
+    with_another_etcd(cluster, BUMP + 200, has_configuration=True)
+    assert lasting_data(world).cluster == "e0"
+
+
+def test_the_operator_can_accept_an_etcd_that_has_started_empty():
+    cluster = saved_cluster()
+    world = cluster.world
+    before, key = lasting_data(world), world.lasting_snapshot.key
+    world.lasting_snapshot = None
+    with_another_etcd(cluster, 200, has_configuration=True)
+    assert (lasting_data(world).cluster, world.disks.bucket[key].data) == ("e0", before)
 
 
 def test_a_running_lasting_snapshot_does_not_count_as_a_regular_one():
