@@ -9,7 +9,7 @@ from typing import Any
 from functions.admin.restore_report import snapshot_report
 from functions.admin.shown import to_json_data
 from functions.control_planes.restore.observe_readiness import has_restores, read_readiness
-from functions.control_planes.restore.obstacles import Readiness, obstacles
+from functions.control_planes.restore.obstacles import Readiness, obstacles, untried_launches
 from functions.domain.facts import Unknown, read_or_unknown
 from functions.domain.frequent_snapshots import is_current
 from functions.domain.rehearsal import Rehearsal, Rehearsals
@@ -51,7 +51,7 @@ def readiness_report(ready: Readiness, settings: Settings, now: datetime) -> dic
             {"reason": one.reason, "remedy": one.remedy or None, "alerts": bool(one.alert)}
             for one in found
         ],
-        "unread": ready.unread,
+        "unread": [*ready.unread, *untried_launches(ready)],
         "warnings": majority_warnings(zones, evidence.desired) if evidence else [],
         "protected": settings.policy.is_protected,
         "loses_at_most_s": _loses_at_most_s(ready, settings, now),

@@ -13,11 +13,11 @@ from dataclasses import dataclass, field
 from functions.control_planes.restore.restore_decision import can_open, silence, snapshot_blocker
 from functions.domain.etcd import StoredSnapshot, Versions
 from functions.domain.facts import Absent, Unknown
-from functions.domain.outdated import Launches
-from functions.domain.printable import names, printable
+from functions.domain.outdated import Launches, Outdated, why_outdated
+from functions.domain.printable import command_line, names, printable
 from functions.domain.rehearsal import Rehearsals
 from functions.domain.resources import LAUNCH_PROCESS, VERSION_TAG, Group
-from functions.domain.restore import Evidence, OldImage, RemedyKind
+from functions.domain.restore import Evidence, MachineState, OldImage, RemedyKind
 from functions.domain.restrictions import NEEDED_TO_REPLACE, resume_command
 from functions.domain.snapshots import PassedOver, blames_snapshot
 from functions.settings import Settings
@@ -85,6 +85,31 @@ def obstacles(ready: Readiness, settings: Settings) -> list[RestoreObstacle]:
         *_of_rehearsal(ready),
         *(_of_machines(ready.evidence, ready.snapshot) if ready.evidence else ()),
     ]
+
+
+def untried_launches(ready: Readiness) -> Iterator[str]:
+    """Name each group that would launch something that no running control plane has joined with.
+
+    This is no obstacle, because the launch may work. It can be tried only while etcd has a quorum.
+    """
+    evidence = ready.evidence
+    if evidence is None or not evidence.has_quorum:
+        return
+    for group in ready.groups:
+        launches = ready.launches.get(group.name)
+        changes = [
+            why_outdated(one.member, one.instance, launches, None, evidence.at)
+            for one in evidence.machines
+            if launches and one.member and one.instance and group.member(one.id)
+            if (one.state.joined if isinstance(one.state, MachineState) else one.member.in_service)
+        ]
+        outdated = [one for one in changes if isinstance(one, Outdated)]
+        if outdated and outdated == changes:
+            yield (
+                "whether new control planes can start, because none has joined with what "
+                f"{group.name} launches now (for one of them, {outdated[0].reason}). Before you "
+                f"terminate them all, run: {command_line('regrow', 'renew', group.name)}"
+            )
 
 
 def _of_cluster(ready: Readiness, settings: Settings) -> Iterator[RestoreObstacle]:
